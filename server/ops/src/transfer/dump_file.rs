@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use base::config::Settings;
 use storage::rdb::file::FileHead;
 
-/// Symbolic links that are followed, one to the next.
+/// The longest chain of symbolic links that is followed.
 const MAX_LINKS: usize = 40;
 
 /// Redis's append-only file, as one and as a directory of several.
 const APPEND_ONLY: [&str; 2] = ["appendonly.aof", "appendonlydir"];
 
-/// Where a file is to be written: in place of an older one of the server that calls itself `writer`, or of nothing. A symbolic
-/// link stays, and leads to the new file. The error says what lies there, and what to do.
+/// The path at which to write the file. Only an older file of the server `writer` may be replaced. A symbolic link stays, and leads to the
+/// new file. The error says what is in the way, and what to do.
 pub fn place(settings: &Settings, writer: u64) -> Result<PathBuf, String> {
     let path = settings.dir.join(&settings.dbfilename);
     let shown = path.display();
@@ -28,11 +28,11 @@ pub fn place(settings: &Settings, writer: u64) -> Result<PathBuf, String> {
     ))
 }
 
-/// Whether nothing is there but perhaps a file of this server's.
+/// Whether the path is free, or holds a file of this server.
 fn is_free(path: &Path, writer: u64) -> bool {
     match fs::metadata(path) {
         Err(error) => error.kind() == io::ErrorKind::NotFound,
-        // A pipe would be waited for.
+        // Opening a pipe would block.
         Ok(found) if !found.is_file() => false,
         Ok(_) => {
             let head = File::open(path).map(FileHead::read);
@@ -52,7 +52,7 @@ fn behind_links(path: &Path) -> io::Result<PathBuf> {
     Err(io::Error::other("too many symbolic links"))
 }
 
-/// What lies in the data directory that Redis would load at a start, and this server does not.
+/// Warnings about files in the data directory that Redis would load at a start, and this server does not.
 pub fn not_loaded(settings: &Settings, writer: u64) -> Vec<String> {
     let mut found = Vec::new();
     let dump = settings.dir.join(&settings.dbfilename);

@@ -1,6 +1,6 @@
-//! Makes the first data of a Region that RAFT.RECOVER has founded, from what this Store has of the lost one.
+//! Builds the first data of a Region that RAFT.RECOVER has created, from this node's replica of the lost Region.
 //!
-//! It works on a copy. So the replica stays whole until the heir's Peer is made, and after a crash the work begins anew.
+//! It works on a copy. So the replica stays whole until the recovered Region's Peer is made, and after a crash the work starts again.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::offline::Offline;
 /// The keys of one purge. They are in memory together.
 const PURGE_KEYS: u32 = 1 << 16;
 
-/// This Store's replica of the lost Region. Its Peer is stopped.
+/// This node's replica of the lost Region. Its Peer is stopped.
 pub struct Replica {
     /// Its log and its data.
     pub engines: Engines,
@@ -31,7 +31,7 @@ pub struct Replica {
     pub last_index: LogIndex,
 }
 
-/// Fills the empty engine `kv`. Without a replica, the heir has only the catalog.
+/// Fills the empty engine `kv`. Without a replica, the recovered Region has only the catalog.
 pub fn make(
     shared: &Shared,
     (heir, legacy): (RegionId, &Legacy),
@@ -51,7 +51,7 @@ pub fn make(
         execute_log(&data, lost, replica)?;
     }
     data.step(end_of_move(&data, heir, &legacy.owners), now_ms)?;
-    // The heir may own their slots, and such keys are only a part of what was there.
+    // Purges leftover keys: the recovered Region may own their slots, and they are only a part of those slots' keys.
     while data.step(Action::Purge(PURGE_KEYS), now_ms)? {}
     let whole = root.memory().catalog();
     let lacking = data.machine.dataset().read().lacking_of(whole);
@@ -63,7 +63,7 @@ pub fn make(
     Ok(recover::rename(&**kv, lost, heir)?)
 }
 
-/// The whole log counts, because nobody is left to say otherwise.
+/// Executes the whole log. All entries count as committed, because no other replica is left to contradict.
 fn execute_log(data: &Offline, lost: RegionId, replica: &Replica) -> anyhow::Result<()> {
     let (first, last) = (data.index().next(), replica.last_index.max(data.index()));
     for entry in stored_entries(&*replica.engines.raft, lost, first, last.next()) {
@@ -79,7 +79,7 @@ fn execute_log(data: &Offline, lost: RegionId, replica: &Replica) -> anyhow::Res
     Ok(())
 }
 
-/// The step that ends the replica's open move, if it has one. It keeps all keys that it has of the heir's slots, unless they are a part.
+/// The shard command that ends the replica's open move, if any. Keys in the recovered Region's slots are kept, unless they are incomplete.
 fn end_of_move(data: &Offline, heir: RegionId, told: &[Owner]) -> Action {
     let mut owners = Owners::default();
     owners.learn(told);

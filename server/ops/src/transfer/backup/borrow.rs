@@ -1,4 +1,4 @@
-//! Reads a checkpoint of a Region, here or on a Store that [lends](node::services::loans) it.
+//! Reads a checkpoint of a Region: locally, or as a [remote snapshot](node::services::loans) on another node.
 
 use std::io;
 
@@ -21,7 +21,7 @@ pub(super) fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
     Ok(runtime.block_on(future))
 }
 
-/// A backup takes this as it takes an election: it begins anew.
+/// A backup treats the loss of the remote node like an election: it starts again.
 fn lender_is_gone<E>(_: E) -> raftstore::Error {
     raftstore::Error::NotLeader { leader: None }
 }
@@ -32,7 +32,7 @@ pub(super) enum Checkpoint<'s> {
     Borrowed(Box<Borrowed<'s>>),
 }
 
-/// It is given back when it is dropped.
+/// A remote snapshot. Dropping it closes it.
 pub(super) struct Borrowed<'s> {
     shared: &'s Shared,
     lender: StoreId,
@@ -42,7 +42,7 @@ pub(super) struct Borrowed<'s> {
 }
 
 impl<'s> Checkpoint<'s> {
-    /// Makes one. With `catches_up` it has all acknowledged writes; a borrowed one always has.
+    /// Makes a checkpoint. With `catches_up` it has all acknowledged writes; a remote snapshot always has them.
     pub(super) fn make(
         shared: &'s Shared,
         target: &Target,
@@ -59,7 +59,7 @@ impl<'s> Checkpoint<'s> {
             }
         };
         block_on(shared.regions.confirm(remote, false))?.map_err(lender_is_gone)?;
-        // First, so that it is given back even if the answer is lost.
+        // Created first, so that the snapshot is closed even if the response is lost.
         let mut borrowed = Box::new(Borrowed {
             shared,
             lender: target.leader().unwrap_or(shared.store.id),
@@ -78,7 +78,7 @@ impl<'s> Checkpoint<'s> {
         }
     }
 
-    /// The last entry that it has.
+    /// The index of the checkpoint's last entry.
     pub(super) fn index(&self) -> LogIndex {
         LogIndex(
             self.header()
@@ -114,7 +114,7 @@ impl Borrowed<'_> {
                     Ok(answer) => answer.records,
                     Err(error) => return Some(Err(error)),
                 };
-                // The least key behind the last one.
+                // The smallest key after the last one.
                 from_key = [&records.last()?.key[..], &[0]].concat().into();
                 page = records.into_iter();
             }
@@ -125,7 +125,7 @@ impl Borrowed<'_> {
 
 impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
-        // If the link has ended, so has the loan.
+        // If the link has ended, the remote snapshot is already closed.
         let _ = self.ask(close_snapshot(self.region, self.id));
     }
 }

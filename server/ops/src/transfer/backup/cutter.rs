@@ -1,6 +1,6 @@
 //! Takes the [cuts](raftstore::cut) of a sharded cluster, and keeps them until their entries are saved.
 //!
-//! They are only in memory until then. If this Store ends first, their moments cannot be restored, but the next cut has all their writes.
+//! Until then they are only in memory. If this node stops first, their moments cannot be restored, but the next cut has all their writes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,21 +22,21 @@ use super::describe;
 use super::layout::Layout;
 use super::log::Log;
 
-/// After a cut that does not count. Writers have the time in between to themselves.
+/// The pause after a failed cut. Writers are not disturbed in between.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// For a cut, until this Store has executed its entries.
+/// The timeout for a cut, until this node has executed its entries.
 const CUT_LIMIT: Duration = Duration::from_secs(10);
-/// Between two looks at how far it has.
+/// Time between two checks of that progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
-/// Cuts that wait while the storage is down: a day's by default. Beyond it every second one is dropped.
+/// The most cuts that wait while the storage is down: a day's by default. Beyond that, every second one is dropped.
 const MAX_UNSAVED: usize = 8640;
 
-/// See the module's page.
+/// Takes cuts, and holds the unsaved ones.
 #[derive(Default)]
 pub(super) struct Cutter {
     /// The oldest first.
     pub(super) unsaved: Vec<Cut>,
-    /// When the last cut that counts was due.
+    /// When the last valid cut was due.
     taken: Option<Instant>,
     failed: Option<Instant>,
 }
@@ -48,7 +48,7 @@ impl Cutter {
             && self.failed.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL)
     }
 
-    /// Tries to take the cut that was `due` then. A failure is no fault of the backups: they become late if it lasts.
+    /// Tries to take the cut that was due at `due`. A failure is not a backup error, but backups become late if it lasts.
     pub(super) fn take(&mut self, shared: &Shared, due: Instant) {
         let cut = take(shared, CUT_LIMIT);
         shared.backups.state.lock().cut_error = cut.as_ref().err().map(describe);
@@ -64,7 +64,7 @@ impl Cutter {
     }
 }
 
-/// Blocks for `limit` at most. The entries of the cut are then executed, on this Store if it has their Region.
+/// Takes a cut, blocking for `limit` at most. Its entries are then executed, also on this node if it has their Region.
 pub(super) fn take(shared: &Shared, limit: Duration) -> anyhow::Result<Cut> {
     let cut = block_on(async { tokio::time::timeout(limit, cut_now(shared)).await })?;
     cut.map_err(|_| anyhow!("a Region does not answer, or this node is far behind"))?
@@ -96,7 +96,7 @@ async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
     Ok(cut)
 }
 
-/// How far each Region is executed, behind a ReadIndex.
+/// How far each Region is executed, after a ReadIndex.
 async fn catch_up(shared: &Shared, regions: &[Target]) -> anyhow::Result<BTreeMap<RegionId, Mark>> {
     let stand = async |target: &Target| match target {
         Target::Replica(region) => region.barrier().await.ok().map(|()| loans::stand(region)),
@@ -126,7 +126,7 @@ async fn catch_up(shared: &Shared, regions: &[Target]) -> anyhow::Result<BTreeMa
     Ok(marks)
 }
 
-/// Steps 1 and 2. Answers the Unix time of the moment too.
+/// Steps 1 and 2 of a cut. Also returns the Unix time of its moment.
 async fn stop_together(shared: &Shared, regions: &[Target]) -> anyhow::Result<(Cutting, u64)> {
     let ids: Vec<RegionId> = regions.iter().map(|region| region.id()).collect();
     for stop_ms in STOP_LIMITS_MS {

@@ -1,7 +1,7 @@
-//! The records of backups. A backup is a full layer, and above it the layers of what has changed.
+//! The records of backups. A backup is a full layer, with layers of changes on top.
 //!
-//! Changes are found by reading the last backup beside the checkpoint, both in order of keys. That needs no bookkeeping on the way of a
-//! write, works on any node, and checks the old layers each time.
+//! Changes are found by reading the last backup beside the checkpoint, both in key order. That needs no bookkeeping on the write path,
+//! works on any node, and checks the old layers each time.
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, Bytes, BytesMut};
@@ -67,7 +67,7 @@ pub(super) struct Records<'a> {
     series: &'a Series<'a>,
     manifest: &'a Manifest,
     readers: Vec<LayerReader<'a>>,
-    /// Of the last record that was read.
+    /// The key of the last record read.
     key: Bytes,
     digest: u64,
 }
@@ -90,7 +90,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The place behind the last record that was read.
+    /// The position after the last record read.
     pub(super) fn position(&self) -> Position {
         Position {
             key: self.key.clone(),
@@ -107,7 +107,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The number of parts that are needed no more.
+    /// The number of parts that are no longer needed.
     pub(super) fn parts_done(&self) -> u64 {
         let parts = self.readers.iter().map(LayerReader::parts_done);
         parts.map(u64::from).sum()
@@ -123,7 +123,7 @@ impl<'a> Records<'a> {
             {
                 reader.fill(self.series)?;
             }
-            // Of equal keys the first is the least, and that is the newest here.
+            // Among equal keys `min_by_key` takes the first, which here is the newest.
             let fronts = self.readers.iter().enumerate().rev();
             let least = fronts
                 .filter_map(|(at, reader)| Some((at, &reader.front.as_ref()?.0)))
@@ -175,7 +175,7 @@ impl LayerWriter<'_> {
     }
 }
 
-/// Writes the layer that turns `below` into `records`. Answers layers and digest of the new backup.
+/// Writes the layer that turns `below` into `records`. Returns the layers and the digest of the new backup.
 pub(super) fn write(
     series: &Series<'_>,
     name: String,

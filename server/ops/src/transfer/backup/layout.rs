@@ -1,4 +1,4 @@
-//! Which Regions a cluster has. With the Root alone, the end of any entry is a true moment. With more, only a cut is.
+//! Which Regions a cluster has. With the Root alone, the state after any entry is consistent. With more Regions, only a cut is.
 
 use node::route::Target;
 use node::services::Shared;
@@ -6,7 +6,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Cut;
 use storage::proto::shard::Map;
 
-/// Ids are never given twice. So if two layouts of a cluster are equal, it had no other one between them.
+/// The Regions of a cluster. Ids are never reused, so if two layouts are equal, the cluster had no other layout between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     /// All but the Root, ascending.
@@ -16,7 +16,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// As far as this Store has executed the Root's log.
+    /// The layout, as far as this node has executed the Root's log.
     pub(super) fn of(shared: &Shared) -> Self {
         Self::of_map(shared.regions.root().memory().shard().map())
     }
@@ -45,7 +45,7 @@ impl Layout {
         !self.others.is_empty() || *self != last.map(Self::of_cut).unwrap_or_default()
     }
 
-    /// The Root first. `None` if this Store has no way to one yet.
+    /// The Regions, the Root first. `None` if this node cannot reach one of them yet.
     pub(super) fn regions(&self, shared: &Shared) -> Option<Vec<Target>> {
         let ids = [&FIRST_REGION].into_iter().chain(&self.others);
         ids.map(|id| shared.regions.target(*id)).collect()

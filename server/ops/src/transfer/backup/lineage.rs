@@ -3,12 +3,12 @@
 //! The id in a series' name proves nothing: nodes that start on empty disks with the same secret and peers derive the same id. A series
 //! is this cluster's if
 //!
-//! * a Store has begun it, or has the last saved entry in its own log ([`super::place`]), or
+//! * a node has begun it, or has the last saved entry in its own log ([`super::place`]), or
 //! * the `lineage` object of such a series names it, or
-//! * it has no such object, and fits into this Store's past ([`is_predecessor`]).
+//! * it has no such object, and fits into this node's past ([`is_predecessor`]).
 //!
-//! Each Store keeps what it knows in a file, and merges that with the object of the current series ([`super::survey`]). So the knowledge
-//! outlasts restarts, gaps and the replacement of all members. If it is lost all the same, old series just stay.
+//! Each node keeps the lineage in a file, and merges it with the object of the current series ([`super::survey`]). So the lineage survives
+//! restarts, gaps and the replacement of all members. If it is lost anyway, old series are just not deleted.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -25,7 +25,7 @@ use super::series::Series;
 /// In the data directory: [`stamp`], then a `Lineage`.
 const FILE: &str = "backup-lineage";
 
-/// Of each kind. The oldest names are forgotten.
+/// The most names in each list. The oldest are forgotten.
 const MAX_NAMES: usize = 1000;
 
 /// Whether the cluster of `lineage` has written this series.
@@ -35,7 +35,7 @@ pub(super) fn owns(lineage: &Lineage, series: &Series<'_>) -> bool {
     lineage.own.contains(&series.name) && !lineage.found.contains(&series.name)
 }
 
-/// What this Store knows.
+/// The lineage that this node knows.
 pub(super) fn known(shared: &Shared) -> Lineage {
     shared.backups.lineage.lock().clone()
 }
@@ -54,7 +54,7 @@ pub(super) fn claim(shared: &Shared, series: &Series<'_>) {
     learn(shared, &Lineage { own, found });
 }
 
-/// Adds to what this Store knows.
+/// Adds `more` to this node's lineage.
 pub(super) fn learn(shared: &Shared, more: &Lineage) {
     let mut known = shared.backups.lineage.lock();
     let all = merge(&known, more);
@@ -67,7 +67,7 @@ pub(super) fn learn(shared: &Shared, more: &Lineage) {
     }
 }
 
-/// All that either knows.
+/// The union of two lineages.
 pub(super) fn merge(one: &Lineage, other: &Lineage) -> Lineage {
     let union = |one: &[String], other: &[String]| {
         let mut names = [one, other].concat();
@@ -83,7 +83,7 @@ pub(super) fn merge(one: &Lineage, other: &Lineage) -> Lineage {
 
 /// Whether this cluster wrote `series` before `current`, with a version that knows no lineage.
 ///
-/// This Store must be older than the series, which rules out a cluster that was lost before this one was founded.
+/// This node must be older than the series. That rules out a cluster that was lost before this one was bootstrapped.
 pub(super) fn is_predecessor(
     shared: &Shared,
     series: &Series<'_>,
@@ -98,7 +98,7 @@ pub(super) fn is_predecessor(
         && ends_before(series, current)?)
 }
 
-/// Whether `series` ends before `next` begins, by both time and index. A cluster that is founded again counts its entries anew.
+/// Whether `series` ends before `next` begins, by both time and index. A cluster that is bootstrapped again restarts its indexes.
 pub(super) fn ends_before(series: &Series<'_>, next: &Series<'_>) -> anyhow::Result<bool> {
     let (head, backups) = (series.head()?, next.backups()?);
     Ok(backups.first().is_some_and(|first| {
@@ -106,7 +106,7 @@ pub(super) fn ends_before(series: &Series<'_>, next: &Series<'_>) -> anyhow::Res
     }))
 }
 
-/// Unix time at which this Store got its log, if the file system tells.
+/// Unix time at which this node's log was created, if the file system records it.
 fn born_ms(shared: &Shared) -> Option<u64> {
     let log = fs::metadata(shared.store.config.load().dir.join("raft")).ok()?;
     let born = log.created().ok()?.duration_since(UNIX_EPOCH).ok()?;

@@ -1,4 +1,4 @@
-//! A Region's log, as backups read it: on this Store, or on the Stores that have seats.
+//! A Region's log, as backups read it: on this node, or on the nodes that have its replicas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,21 +17,21 @@ use tokio::time::timeout;
 use super::borrow::block_on;
 use super::repository::OBJECT_BYTES;
 
-/// A Store that takes longer to tell how far its log is, is left out for this time.
+/// A node that takes longer than this to report its log status is left out this time.
 const STAND_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The replicas of a Region that can be read. At least one.
 pub(super) struct Log<'s> {
     shared: &'s Shared,
     pub(super) id: RegionId,
-    /// This Store's own.
+    /// This node's replica.
     own: Option<Arc<Region>>,
-    /// Those of other Stores, as they were when this was made.
+    /// The log status of the other nodes' replicas, when this value was created.
     others: Vec<(StoreId, Stand)>,
 }
 
 impl<'s> Log<'s> {
-    /// The Root's.
+    /// The Root's log.
     pub(super) fn root(shared: &'s Shared) -> Self {
         let own = Some(Arc::clone(shared.regions.root()));
         Self {
@@ -42,7 +42,7 @@ impl<'s> Log<'s> {
         }
     }
 
-    /// Of the other Regions that the Root's map has. One of which no replica answers is left out.
+    /// The logs of the other Regions in the Root's map. A Region is left out if none of its replicas answers.
     pub(super) fn others(shared: &'s Shared) -> anyhow::Result<Vec<Self>> {
         let root = shared.regions.root().shard();
         let of = async |id| {
@@ -71,7 +71,7 @@ impl<'s> Log<'s> {
         Ok(all)
     }
 
-    /// Of the replica that has executed most.
+    /// The log status of the replica that has executed most.
     pub(super) fn stand(&self) -> Stand {
         let others = self.others.iter().map(|(_, stand)| *stand);
         let all = others.chain(self.own.as_deref().map(loans::stand));
@@ -79,9 +79,9 @@ impl<'s> Log<'s> {
             .unwrap_or_default()
     }
 
-    /// Whether a replica has not given up the entry at `index`.
+    /// Whether some replica still keeps the entry at `index`.
     pub(super) fn is_kept(&self, index: u64) -> bool {
-        // One that waits for its first snapshot has nothing.
+        // A replica that waits for its first snapshot has nothing.
         let keeps = |stand: &Stand| stand.applied_index > 0 && index >= stand.first_index;
         let is_alone = self.others.is_empty();
         let keeps_own = |region: &Region| {
@@ -138,7 +138,7 @@ impl<'s> Log<'s> {
         self.entries(index, index).next().transpose()
     }
 
-    /// Makes `object` of the entries from `first` on, up to `last` at most. Answers index, term and data of its last one, if it has any.
+    /// Packs the entries from `first` up to at most `last` into `object`. Returns index, term and data of the last one packed, if any.
     pub(super) fn pack(
         &self,
         (first, last): (u64, u64),
@@ -150,7 +150,7 @@ impl<'s> Log<'s> {
             let (term, data) = entry?;
             index += 1;
             batch::push(object, &[&data]);
-            // The Root's last entry tells whose series it is, which an empty one cannot.
+            // The Root's last entry identifies the cluster of the series. An empty entry cannot do that.
             if !data.is_empty() || self.id != FIRST_REGION {
                 (end, len) = (Some((index, term, data)), object.len());
             }
@@ -158,7 +158,7 @@ impl<'s> Log<'s> {
                 break;
             }
         }
-        // Another Store may have gone just now. The next round finds the rest.
+        // Another node may have gone just now. The next round finds the rest.
         let is_whole = index >= last || len >= OBJECT_BYTES || !self.others.is_empty();
         ensure!(
             is_whole && self.is_kept(first),
@@ -170,14 +170,14 @@ impl<'s> Log<'s> {
     }
 }
 
-/// Gives up the entries before `index`.
+/// Lets the log drop the entries before `index`.
 pub(super) fn keep_from(region: &Region, index: u64) {
     if let Some(hold) = region.log_hold() {
         hold.keep_from(LogIndex(index));
     }
 }
 
-/// How far this Store's replica is, without its lock. The term and the keys are left out.
+/// The log status of this node's replica, read without its lock. The term and the keys are left out.
 pub(super) fn glance(region: &Region) -> Stand {
     let status = region.status();
     Stand {
@@ -189,7 +189,7 @@ pub(super) fn glance(region: &Region) -> Stand {
     }
 }
 
-/// Whether about an object's worth of entries is executed behind `index`.
+/// Whether about an object's worth of entries is executed after `index`.
 pub(super) fn fills_object(stand: &Stand, index: u64) -> bool {
     let entries = stand.last_index.saturating_sub(stand.first_index) + 1;
     let waiting = stand.applied_index.saturating_sub(index);

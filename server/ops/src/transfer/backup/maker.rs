@@ -1,4 +1,4 @@
-//! Makes backups: on the leader when one is due, and on any Store for RAFT.BACKUP.
+//! Makes backups: on the leader when one is due, and on any node for RAFT.BACKUP.
 
 use std::sync::Arc;
 use std::thread;
@@ -25,7 +25,7 @@ use super::{count_keys, describe, goes_on, lineage, of_region, open, time};
 /// A reader has one part of each layer in memory.
 const MAX_LAYERS: usize = 8;
 
-/// After a failure. The wait doubles from the first to the second.
+/// The first and the longest wait after a failure. The wait doubles each time.
 const RETRY_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
 /// A backup waits this long for a series: while the storage fails, and otherwise.
@@ -34,14 +34,14 @@ const SERIES_LIMITS: (Duration, Duration) = (Duration::from_secs(3), Duration::f
 /// A backup that is written waits this long for the log of its moment, even through an outage.
 const LOG_LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// Between two looks of a backup that waits.
+/// Time between two checks while a backup waits.
 const LOG_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a backup begins again because the Regions or their leaders change, and the wait before it does.
 const RESTARTS: (u32, Duration) = (40, Duration::from_millis(250));
 const HOUR_MS: u64 = 3_600_000;
 
-/// The thread.
+/// The body of the backup thread.
 pub(super) fn run(shared: &Shared, stopped: &Receiver<()>) {
     let (mut not_before, mut wait, mut was_late) = (Instant::now(), RETRY_INTERVALS.0, false);
     let mut surveys = Surveys::new();
@@ -78,7 +78,7 @@ fn is_due(settings: &BackupSettings, last_ms: u64, now_ms: u64) -> bool {
     number(now_ms) > number(last_ms)
 }
 
-/// Makes one, and deletes what is too old. Answers its time.
+/// Makes a backup, and deletes data that is too old. Returns the backup's time.
 pub(super) fn make(shared: &Shared) -> anyhow::Result<u64> {
     let _turn = shared.backups.turn.lock();
     let made = make_and_prune(shared);
@@ -118,7 +118,7 @@ fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
     Ok(id.unix_ms)
 }
 
-/// Deletes what is too old now that `newest` is made, and notices if somebody else has deleted more of the log.
+/// Deletes data that is too old now that `newest` exists. Also detects whether something else has deleted more of the log.
 fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Result<()> {
     let keep_ms = shared.store.config.load().backup.keep_days * 24 * HOUR_MS;
     let since_ms = newest.unix_ms.saturating_sub(keep_ms);
@@ -193,7 +193,7 @@ fn try_backup(
         .into_iter()
         .map(|(region, source)| write_share(shared, series, id, region, &source));
     let written: anyhow::Result<Vec<_>> = shares.collect();
-    // The manifest offers its moment, and the checkpoint lacks the writes since it began.
+    // The manifest promises that its moment can be restored, but the checkpoint lacks the writes since it began.
     let written = written.and_then(|written| {
         save_until(shared, series, id.unix_ms)?;
         Ok(written)
@@ -306,7 +306,7 @@ fn save_until(shared: &Shared, series: &Series<'_>, unix_ms: u64) -> anyhow::Res
     })
 }
 
-/// Has the shipper save the log until `wanted_ms`, and waits until `outcome` has an answer.
+/// Asks the shipper to save the log until `wanted_ms`, and waits until `outcome` returns `Some`.
 fn wait_for<T>(
     shared: &Shared,
     wanted_ms: u64,

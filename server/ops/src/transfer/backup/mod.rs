@@ -1,18 +1,18 @@
 //! Backups while serving, from which any moment can be restored.
 //!
 //! A *backup* holds the records of one checkpoint, as far as they differ from the backup before. The leader also saves every entry of the
-//! log. Entries carry their time and are executed deterministically, so a backup and the entries behind it give every later state.
+//! log. Entries carry their time and are executed deterministically, so a backup and the entries after it give every later state.
 //!
 //! A *series* is a history without a hole. A new one begins when no member's log continues what was saved. Objects below `backup-url`:
 //!
 //! | object | content |
 //! |---|---|
-//! | SERIES`/head` | `Head`: how far the log is saved. A Store replaces it at most once a second, so the log may reach further |
-//! | SERIES`/lineage` | `Lineage`: which series its cluster has written. Replaced when a Store knows more, and with each backup |
+//! | SERIES`/head` | `Head`: how far the log is saved. A node replaces it at most once a second, so the log may reach further |
+//! | SERIES`/lineage` | `Lineage`: which series its cluster has written. Replaced when a node knows more, and with each backup |
 //! | SERIES`/log/`FIRST`-`LAST | the data of these entries; empty for a change of members. Objects may overlap |
 //! | SERIES`/backups/`TIME`-`INDEX | `Manifest`, written when all its parts have been read back |
 //! | SERIES`/parts/`TIME`-`INDEX`.`N | records as key and value, or a key alone for a deleted one |
-//! | SERIES`/parts/`TIME`-`INDEX`-`REGION`.`N | the same of a Region besides the Root. One manifest names the layers of all |
+//! | SERIES`/parts/`TIME`-`INDEX`-`REGION`.`N | the records of a Region besides the Root. One manifest names the layers of all |
 //! | SERIES`/regions/`REGION`/`FIRST`-`LAST | the log of such a Region |
 //! | SERIES`/cuts/`TIME | `Cut`, written when its entries are saved. While there are several Regions, only these moments can be restored |
 //!
@@ -24,9 +24,9 @@
 //! | `series` | their names, and which of them are kept |
 //! | `layers` | writes and merges the records of backups |
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
-//! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a Store's log goes on from there |
+//! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a node's log continues it |
 //! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
-//! | `borrow` | the checkpoint of a Region that this Store lacks |
+//! | `borrow` | the checkpoint of a Region that this node lacks |
 //! | `maker`, `moment`, `pace` | the thread that makes backups; the checkpoints that one holds; its share of the CPU |
 //! | [`restore`] | from objects to a data directory |
 //! | `task` | `--backup list`, `check` and `export` |
@@ -64,22 +64,22 @@ use log::Log;
 use repository::Repository;
 pub use task::Task;
 
-/// How often the threads look for work.
+/// How often the threads check for work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a stopping Store waits until the end of its log is saved.
+/// How long a stopping node waits until the end of its log is saved.
 const FINISH_LIMIT: Duration = Duration::from_secs(5);
 
-/// The threads of a Store with `backup-url`.
+/// The threads of a node with `backup-url`.
 pub struct Threads {
-    /// Dropped, it stops them.
+    /// Dropping it stops the threads.
     stop: Sender<()>,
     log_saved: Receiver<()>,
 }
 
-/// Starts them. Wrong settings are an error; storage that does not answer is tried again.
+/// Starts the threads. Wrong settings are an error; storage that does not answer is tried again.
 ///
-/// `is_vacant`: this Store is a founder, and has never taken part in a cluster.
+/// `is_vacant`: this node is an initial member, and has never taken part in a cluster.
 pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
     open(shared).context("backup-url")?;
     lineage::recall(shared);
@@ -108,13 +108,13 @@ impl Threads {
     }
 }
 
-/// Makes a backup on this Store, whichever leads. Answers its time.
+/// Makes a backup on this node, leader or not. Returns its time.
 pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
     ensure!(
         shared.store.config.load().backup.is_on(),
         "backups are off: start the nodes with backup-url"
     );
-    // An election is waited for, as by any command.
+    // Waits for an election, as any command does.
     let caught_up = shared.regions.catch_up().await;
     caught_up.map_err(|failure| anyhow!(outcome::text(&failure)))?;
     let (own, (done, made)) = (Arc::clone(shared), oneshot::channel());
@@ -142,7 +142,7 @@ fn of_region(region: RegionId) -> String {
     }
 }
 
-/// Waits a moment. False when the Store stops.
+/// Waits a moment. False when the node stops.
 fn goes_on(stopped: &Receiver<()>) -> bool {
     stopped
         .recv_timeout(LOOK_INTERVAL)

@@ -1,4 +1,4 @@
-//! What a backup holds: a checkpoint of each Region. They are not of one moment, so with several Regions a cut behind them belongs to it.
+//! A backup holds a checkpoint of each Region. The checkpoints are from different moments, so several Regions also need a later cut.
 
 use node::services::Shared;
 use storage::ids::RegionId;
@@ -8,7 +8,7 @@ use super::borrow::Checkpoint;
 use super::layout::{self, Layout};
 use super::series::BackupId;
 
-/// See the module's page.
+/// The checkpoints of one backup, and its cut.
 pub(super) struct Moment<'s> {
     pub(super) id: BackupId,
     /// The Root's first.
@@ -17,7 +17,7 @@ pub(super) struct Moment<'s> {
 }
 
 impl<'s> Moment<'s> {
-    /// Makes the checkpoints. `None` if this Store's Regions are not those of `layout` all the while.
+    /// Makes the checkpoints. `None` if this node's Regions differ from `layout` at any time meanwhile.
     pub(super) fn now(shared: &'s Shared, layout: &Layout) -> anyhow::Result<Option<Self>> {
         let Some(regions) = layout.regions(shared) else {
             return Ok(None);
@@ -41,7 +41,7 @@ impl<'s> Moment<'s> {
         }))
     }
 
-    /// The backup is of the moment of `cut`. `None` unless that has the same Regions, and lies behind all checkpoints.
+    /// Gives the backup the moment of `cut`. `None` unless the cut has the same Regions and includes all checkpoints.
     pub(super) fn at(mut self, cut: Cut) -> Option<Self> {
         let fits = cut.indexes.len() == self.sources.len()
             && (self.sources.iter())

@@ -6,13 +6,13 @@ use rustix::time::{ClockId, clock_gettime};
 use storage::ids::SLOT_COUNT;
 use storage::keys;
 
-/// Between two looks at the clocks: about a millisecond of work.
+/// Bytes between two reads of the clocks: about a millisecond of work.
 const SLICE_BYTES: usize = 256 << 10;
 
 /// For each unit of CPU time that this thread takes, a busy process gets this many without it.
 const REST_FACTOR: u32 = 24;
 
-/// The process is busy if its other threads take more than one part in this many of a core.
+/// The process is busy if its other threads use more than 1/`BUSY_PARTS` of a core.
 const BUSY_PARTS: u32 = 6;
 
 /// In a shorter time, threads that this one has displaced would look idle.
@@ -20,7 +20,7 @@ const JUDGING_INTERVAL: Duration = Duration::from_millis(50);
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// See the module's page.
+/// Throttles one activity, and logs its progress.
 pub(super) struct Pace {
     activity: &'static str,
     yields: bool,
@@ -33,7 +33,7 @@ pub(super) struct Pace {
     shown: Instant,
 }
 
-/// Of this thread, and of all others.
+/// The CPU time of this thread, and of all others.
 fn cpu_times() -> (Duration, Duration) {
     let cpu = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
     let own = cpu(ClockId::ThreadCPUTime);
@@ -41,7 +41,7 @@ fn cpu_times() -> (Duration, Duration) {
 }
 
 impl Pace {
-    /// For a process without clients.
+    /// Full speed, for a process without clients.
     pub(super) fn full(activity: &'static str) -> Self {
         let (own, others) = cpu_times();
         Self {
@@ -55,7 +55,7 @@ impl Pace {
         }
     }
 
-    /// For a server.
+    /// Yields the CPU to clients, for a server.
     pub(super) fn yielding(activity: &'static str) -> Self {
         Self {
             yields: true,

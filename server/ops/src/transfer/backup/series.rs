@@ -62,7 +62,7 @@ pub(super) fn share(backup: &Manifest, region: RegionId) -> Option<&Manifest> {
     shares(backup).find(|share| id(share) == Some(region.get()))
 }
 
-/// The entry behind which a restore from `backup` reads this Region's log. `None` if the Region had ended by then.
+/// The entry after which a restore from `backup` reads this Region's log. `None` if the Region had ended by then.
 pub(super) fn log_start(backup: &Manifest, region: RegionId) -> Option<u64> {
     match share(backup, region) {
         Some(share) => Some(share.header.as_ref()?.apply_state.as_ref()?.applied_index),
@@ -81,7 +81,7 @@ fn is_series(name: &str) -> bool {
 }
 
 impl<'r> Series<'r> {
-    /// One that has no objects yet. `random` keeps apart two clusters with the same id that begin in the same millisecond.
+    /// A series without objects. `random` keeps apart two clusters with the same id that begin in the same millisecond.
     pub(super) fn new(
         repository: &'r Repository,
         cluster: [u8; 16],
@@ -93,7 +93,7 @@ impl<'r> Series<'r> {
         Self { repository, name }
     }
 
-    /// Of all clusters, the oldest first. A repository may also be the folder of one series.
+    /// The series of all clusters, the oldest first. A repository may also be the folder of one series.
     pub(super) fn all(repository: &'r Repository) -> anyhow::Result<Vec<Self>> {
         let mut names = repository.list("")?;
         if ["backups", "parts"]
@@ -112,7 +112,7 @@ impl<'r> Series<'r> {
             .collect())
     }
 
-    /// Those with this id, the oldest first. Some may be another cluster's: see [`super::lineage`].
+    /// The series with this cluster id, the oldest first. Some may be another cluster's: see [`super::lineage`].
     pub(super) fn of_cluster(
         repository: &'r Repository,
         cluster: [u8; 16],
@@ -130,12 +130,12 @@ impl<'r> Series<'r> {
         self.id() == hex(cluster)
     }
 
-    /// Of its cluster, as the name has it.
+    /// The cluster id in the name.
     pub(super) fn id(&self) -> &str {
         self.name.split_once("Z-").map_or("", |(_, id)| id)
     }
 
-    /// What `restore` takes to choose this series, if `url` is the repository's.
+    /// The value of `restore` that chooses this series. `url` is the repository's.
     pub(super) fn url(&self, url: &str) -> String {
         format!("{}/{}", url.trim_end_matches('/'), self.name)
     }
@@ -194,7 +194,7 @@ impl<'r> Series<'r> {
             .map(drop)
     }
 
-    /// The oldest first.
+    /// The backups, the oldest first.
     pub(super) fn backups(&self) -> anyhow::Result<Vec<BackupId>> {
         let pairs = self.pairs("backups")?.into_iter();
         Ok(pairs
@@ -239,7 +239,7 @@ impl<'r> Series<'r> {
         Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Their times, ascending.
+    /// The times of the cuts, ascending.
     pub(super) fn cuts(&self) -> anyhow::Result<Vec<u64>> {
         self.numbers("cuts")
     }
@@ -288,7 +288,7 @@ impl<'r> Series<'r> {
         Ok(None)
     }
 
-    /// The first entry behind `index` and up to `until` that no object holds. It goes by names, and reads no object.
+    /// The first entry after `index` and up to `until` that no object holds. It uses only the names, and reads no object.
     fn missing_entry(
         &self,
         region: RegionId,
@@ -303,7 +303,7 @@ impl<'r> Series<'r> {
         Ok((index < until).then_some(index + 1))
     }
 
-    /// Gives the entries behind `index` to `take`, each once and in order, until it answers false. A hole is an error.
+    /// Passes the entries after `index` to `take`, each once and in order, until it returns false. A hole is an error.
     pub(super) fn read_log(
         &self,
         region: RegionId,
@@ -341,7 +341,7 @@ impl<'r> Series<'r> {
         Ok(())
     }
 
-    /// Deletes what no moment from `since_ms` on needs.
+    /// Deletes the objects that are needed only for moments before `since_ms`.
     pub(super) fn prune(&self, since_ms: u64) -> anyhow::Result<()> {
         let backups = self.backups()?;
         let older = backups.partition_point(|id| id.unix_ms <= since_ms);
@@ -392,14 +392,14 @@ impl<'r> Series<'r> {
         Ok(())
     }
 
-    /// Deletes the parts of the layers whose name `goes`.
+    /// Deletes the parts of the layers for whose name `goes` returns true.
     pub(super) fn delete_parts(&self, goes: impl Fn(&str) -> bool) -> anyhow::Result<()> {
         self.delete_in("parts", |name| {
             name.split_once('.').is_some_and(|(layer, _)| goes(layer))
         })
     }
 
-    /// Deletes all of it.
+    /// Deletes the whole series.
     pub(super) fn delete(&self) -> anyhow::Result<()> {
         for folder in ["backups", "parts", "log", "cuts"] {
             self.delete_in(folder, |_| true)?;

@@ -1,18 +1,18 @@
 //! Saves the log. The leader writes. The others read the head, and keep their logs from there on.
 //!
-//! Only executed entries are saved, and they are the same on all Stores. So any Store may save them, and two that do so at once do no harm.
+//! Only executed entries are saved, and they are equal on all nodes. So any node may save them, and two that do so at once do no harm.
 //!
 //! | event | what happens |
 //! |---|---|
 //! | another leader, or other members | the leader proposes an entry and saves it at once. So a new member has the head's entry in its log |
 //! | the leader does not save | a follower does. The leader may not reach the storage, or its log may begin with a snapshot |
-//! | the leader's log begins behind the head | it waits for such a follower. If none helps, it begins a new series |
-//! | the Store is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
+//! | the leader's log begins after the head | it waits for such a follower. If none helps, it begins a new series |
+//! | the node is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
 //! | nothing is written | the head only tells that time passes, and is written less often |
-//! | the Store stops | it saves what is left, because it may be the last one |
+//! | the node stops | it saves what is left, because it may be the last one |
 //!
-//! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads those that it lacks
-//! from the Stores that have seats.
+//! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads the logs that it
+//! lacks from the nodes that have replicas.
 
 use std::time::{Duration, Instant};
 
@@ -32,18 +32,18 @@ use super::series::Series;
 use super::{LOOK_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
 use crate::cluster::identity;
 
-/// After a failure, and the least between two looks at the head or for backups.
+/// The pause after a failure. Also the least time between two checks of the head or for backups.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While failures go on, the log repeats it this often.
+/// While failures go on, the warning is repeated this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A leader waits this long for a follower to move the head, and this long in all. Then it begins a new series.
 const HELP_LIMITS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(300));
-/// A Store that stops tries this long for a last cut: its Regions have just got other leaders.
+/// A stopping node tries this long for a last cut: its Regions have just got other leaders.
 const LAST_CUT_LIMIT: Duration = Duration::from_secs(2);
 
-/// The thread. `is_vacant`: this Store is a founder, and had never taken part in a cluster when it started.
+/// The body of the thread. `is_vacant`: this node is an initial member, and had never taken part in a cluster when it started.
 pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     let mut warned: Option<Instant> = None;
     let mut cutter = Cutter::default();
@@ -99,7 +99,7 @@ struct Shipper<'a> {
     repository: &'a Repository,
     cutter: &'a mut Cutter,
     is_vacant: bool,
-    /// The leader has one only if its log continues it.
+    /// The current series. The leader has one only if its log continues it.
     place: Option<Place<'a>>,
     role: Role,
     role_since: Instant,
@@ -134,7 +134,7 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Until the Store stops, or something fails.
+    /// Runs until the node stops, or something fails.
     fn run(mut self, stopped: &Receiver<()>) -> anyhow::Result<()> {
         while goes_on(stopped) {
             self.follow_role();
@@ -237,7 +237,7 @@ impl<'a> Shipper<'a> {
         };
         let has_log = place.last.is_some() || place.read_end(shared)?;
         if place.last.is_some() {
-            // Another Store may have saved entries that are still on their way here.
+            // Another node may have saved entries that are still on their way here.
             for region in shared
                 .regions
                 .targets()
@@ -255,7 +255,7 @@ impl<'a> Shipper<'a> {
             // An earlier attempt to begin it has failed.
             return self.begin(place.series, Vec::new()).map(Some);
         }
-        // A node that was just removed helps too, so a Store with links waits even if it is the only member.
+        // A node that was just removed helps too, so a node with links waits even if it is the only member.
         if (place.last.is_some() || place.is_before_log(shared))
             && (!shared.regions.root().is_alone() || shared.store.transport().is_some())
         {
@@ -265,7 +265,7 @@ impl<'a> Shipper<'a> {
                 );
             }
             let others: u64 = place.head.regions.values().map(|end| end.index).sum();
-            // If only other logs than the Root's are lacking, followers cannot tell. They look each interval, and wait for another one.
+            // Followers cannot tell if only logs other than the Root's are lacking. They check once per interval, then wait one more.
             let notice = place.last.map_or(Duration::ZERO, |_| 2 * interval(shared));
             if self.stalled_for(place.head.index + others) < HELP_LIMITS.0 + notice
                 && self.role_since.elapsed() < HELP_LIMITS.1
@@ -340,7 +340,7 @@ impl<'a> Shipper<'a> {
         let state = shared.backups.state.lock().clone();
         let is_wanted = state.wanted_ms > state.saved_ms.max(place.head.until_ms);
         let is_stalled = !is_current && place.is_behind(shared)?;
-        // Only if it may have to save, because that asks other Stores.
+        // Only if this follower may have to save, because the check asks other nodes.
         if (is_stalled || is_wanted) && !place.continues_regions(shared)? {
             return Ok(());
         }
@@ -444,7 +444,7 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Notes the series and its newest backup, whoever has made it. The leader lists them, and the head tells the others.
+    /// Records the series and its newest backup, made by any node. The leader lists the backups; the others read the head.
     fn look_for_backups(&mut self) -> anyhow::Result<()> {
         let Some(place) = &self.place else {
             return Ok(());
@@ -509,13 +509,13 @@ impl<'a> Shipper<'a> {
     }
 }
 
-/// Whether a follower looks after the leader each second: until that has saved an entry of its term, and when the follower is removed.
+/// Whether a follower checks on the leader each second: until the leader has saved an entry of its term, or if the follower is removed.
 fn may_need_help(shared: &Shared, last_saved: Proposed, role: Role) -> bool {
     last_saved.term < role.term || shared.regions.was_removed()
 }
 
-/// Between two heads, when nothing was written for `quiet`. Any Store calls the log late after three intervals and 30 seconds, and a
-/// follower may see the head an interval later.
+/// The pause between two writes of the head, when nothing was written for `quiet`. Any node reports the log as late after three intervals
+/// and 30 seconds, and a follower may see the head an interval later.
 fn idle_pause(quiet: Duration, interval: Duration) -> Duration {
     let longest = (interval * 4).min(interval * 2 + Duration::from_secs(20));
     quiet.clamp(interval, longest)

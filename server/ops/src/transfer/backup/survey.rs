@@ -1,6 +1,6 @@
-//! Looks at all series below `backup-url`, and tells the operator of gaps, of damage, and of the backups of a lost cluster.
+//! Examines all series below `backup-url`, and warns the operator of gaps, of damage, and of the backups of a lost cluster.
 //!
-//! Every Store does that for itself, so each one shows the same after a restart or an election.
+//! Every node does that for itself, so each one shows the same after a restart or an election.
 
 use std::path;
 use std::time::{Duration, Instant};
@@ -14,12 +14,12 @@ use storage::proto::backup::Lineage;
 use super::series::Series;
 use super::{describe, lineage, of_region, open, time};
 
-/// Between two surveys. The wait grows from the first to the second, because Stores tell each other most when a series is new.
+/// The first and the longest wait between two surveys. It grows, because nodes learn most from each other when a series is new.
 const INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
 
 /// When the next survey is due.
 pub(super) struct Surveys {
-    /// The series and its newest backup at the last one.
+    /// The series and its newest backup at the last survey.
     seen: (String, u64),
     wait: Duration,
     next: Instant,
@@ -34,7 +34,7 @@ impl Surveys {
         }
     }
 
-    /// Makes one if it is due, or if there is a new backup. The series of `state` is this cluster's.
+    /// Makes a survey if one is due, or if there is a new backup. The series of `state` is this cluster's.
     pub(super) fn keep_up(&mut self, shared: &Shared, state: &BackupState) {
         if self.seen.0 != state.series {
             self.wait = INTERVALS.0;
@@ -55,7 +55,7 @@ impl Surveys {
     }
 }
 
-/// Makes a survey. Answers the series that this cluster has written before `current`.
+/// Makes a survey. Returns the series that this cluster has written before `current`.
 pub(super) fn look<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<Vec<Series<'r>>> {
     let stored = current.lineage()?.unwrap_or_default();
     lineage::learn(shared, &stored);
@@ -95,7 +95,7 @@ pub(super) fn look<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<
     Ok(earlier)
 }
 
-/// Tells that objects of this cluster cannot be read. `what` is a clause.
+/// Reports that objects of this cluster cannot be read. `what` is a clause.
 pub(super) fn note_damage(shared: &Shared, what: &str) {
     let warning = Warning {
         problem: format!("Earlier moments may be lost: {what}."),
@@ -154,7 +154,7 @@ impl Gap {
     }
 }
 
-/// Of the history that leads to `current`, the oldest first.
+/// The gaps in the history that leads to `current`, the oldest first.
 ///
 /// An earlier series counts even if it only seems to be of the same cluster: all members that knew may be gone.
 fn gaps<'r>(

@@ -34,7 +34,7 @@ pub enum Task {
 }
 
 impl Task {
-    /// Takes its words from the command line.
+    /// Parses the task from the command line.
     pub fn parse(args: &mut impl Iterator<Item = OsString>) -> anyhow::Result<Self> {
         const USAGE: &str = "--backup takes list, check or export FILE, and then a configuration file or --backup-url URL";
         match args.next().unwrap_or_default().to_str() {
@@ -50,7 +50,7 @@ impl Task {
         }
     }
 
-    /// Does it, and prints the result.
+    /// Runs the task, and prints the result.
     pub fn run(&self, settings: &Settings, registry: &Registry) -> anyhow::Result<()> {
         let url = &settings.backup.url;
         ensure!(
@@ -150,7 +150,7 @@ impl Task {
     }
 }
 
-/// Answers the number of entries.
+/// Reads the log. Returns the number of entries.
 fn check_log(series: &Series<'_>, region: RegionId, after: u64) -> anyhow::Result<u64> {
     ensure!(series.head()?.index > 0, "its head is missing or damaged");
     let mut entries = 0u64;
@@ -220,7 +220,7 @@ fn export(target: &Path, settings: &Settings, registry: &Registry) -> anyhow::Re
                 with_keys: true,
                 skew: ClockSkew::default(),
                 memory_bytes: 0,
-                // No server takes it for its own, and replaces it.
+                // So that no server mistakes the file for its own and replaces it.
                 writer: u64::MAX,
             };
             let (_, saved) = file::save_all(

@@ -12,11 +12,11 @@ use storage::ids::DB_COUNT;
 
 use super::BATCH_BYTES;
 
-/// The way around a command that cannot be executed.
+/// The advice for a command that cannot be executed.
 pub(super) const AS_KEYS: &str =
     "Have that server write its keys instead (SAVE), and import its dump.rdb";
 
-/// What is read at once.
+/// The size of one read.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// Commands in their order.
@@ -31,7 +31,7 @@ pub(super) struct Commands<R> {
     position: u64,
 }
 
-/// What follows.
+/// The result of reading on.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
     /// See [`Commands::args`].
@@ -42,7 +42,7 @@ enum Next {
 }
 
 impl<R: Read> Commands<R> {
-    /// Of an input that begins at this position of its file.
+    /// Reads an input that begins at `position` of its file.
     pub(super) fn new(input: R, position: u64) -> Self {
         Self {
             input,
@@ -162,8 +162,8 @@ impl<R: Read> Gatherer<R> {
         }
     }
 
-    /// Reads the file to its end, or until nobody takes the batches any more. Answers where what is whole ends: behind that stands the
-    /// beginning of a command or of a transaction.
+    /// Reads the file to its end, or until the receiver is gone. Returns where the complete commands end. Only an unfinished command or
+    /// transaction can follow.
     pub(super) fn run(mut self, is_last: bool) -> anyhow::Result<u64> {
         // Of a transaction that has not ended: where it begins, and its commands.
         let mut transaction: Option<(u64, Vec<Kept>)> = None;

@@ -1,4 +1,4 @@
-//! From keys of a file to commands, in batches: the reading thread of an import.
+//! The reading thread of an import: turns the keys of a file into batches of commands.
 
 use std::collections::BTreeSet;
 use std::io::BufRead;
@@ -31,7 +31,7 @@ const MOST_IN_ONE: usize = 1 << 20;
 /// Strings that one command sets: more save nothing.
 const STRINGS: usize = 64;
 
-/// What a key holds whose value does not decode.
+/// Describes the value of a key that does not decode.
 fn undecodable(key: &FileKey) -> String {
     match key.module_type() {
         Some(name) => format!("a value of the module {name} that is damaged or beyond the limits"),
@@ -63,29 +63,29 @@ pub(crate) struct Feed {
     batch: Batch,
     /// Keys and values of strings for one command.
     strings: Vec<Vec<u8>>,
-    /// What these take.
+    /// The size of `strings`.
     strings_bytes: usize,
     totals: Totals,
     /// Unix time: what has expired by then is left out.
     now_ms: u64,
     others: Others,
-    /// See [`Self::of_copy`].
+    /// The feed was made by [`Self::of_copy`].
     is_copy: bool,
     unreadable: Unreadable,
     /// A slice of the present key was damaged.
     skips_slices: bool,
-    /// What was passed over. The log names each kind once.
+    /// The kinds of content that were skipped. The log names each kind once.
     skipped: BTreeSet<&'static str>,
 }
 
-/// Keys that may be there when those of the file come.
+/// How the import treats existing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Others {
-    /// None, and nobody else writes.
+    /// There are no keys, and no other writers.
     None,
-    /// Those of the file take their place.
+    /// The file's keys replace them.
     Replaced,
-    /// They stay: one of the same name ends the import.
+    /// They stay. A key of the same name ends the import.
     Kept,
 }
 
@@ -120,7 +120,7 @@ impl Feed {
         }
     }
 
-    /// Reads the file to its end, or until nobody takes the commands any more.
+    /// Reads the file to its end, or until the receiver is gone.
     pub(super) fn run<R: BufRead>(mut self, reader: &mut FileReader<R>) -> anyhow::Result<Totals> {
         while let Some(part) = reader.next_part()? {
             if self.part(part)?.is_none() {
@@ -132,10 +132,10 @@ impl Feed {
         self.end()
     }
 
-    /// Hands over a part of a file; `None` when nobody takes it any more.
+    /// Hands over a part of a file; `None` when the receiver is gone.
     pub(crate) fn part(&mut self, part: FilePart) -> anyhow::Result<Option<()>> {
         match part {
-            // They are only counted from there on.
+            // From then on, keys are only counted.
             FilePart::Key(_) if self.unreadable.ends_import() => {}
             FilePart::Unreadable(key, what) => self.unreadable.meet(&key, what),
             FilePart::Key(key) => return self.key(&key),
@@ -154,7 +154,7 @@ impl Feed {
         Ok(Some(()))
     }
 
-    /// So much of the file has been read.
+    /// Records that the file has been read up to `position`.
     pub(crate) fn reach(&mut self, position: u64) {
         self.batch.position = position;
     }
@@ -166,7 +166,7 @@ impl Feed {
         Ok(self.totals)
     }
 
-    /// Hands over a key of a data set; none when nobody takes it any more.
+    /// Hands over a key of a data set; `None` when the receiver is gone.
     pub(super) fn object(
         &mut self,
         db: u8,
@@ -230,7 +230,7 @@ impl Feed {
                 self.batch.keys = self.batch.keys.saturating_sub(1);
                 self.unreadable.meet(&key.key, undecodable(key));
                 self.skips_slices = true;
-                // Earlier slices must not pass for the whole.
+                // Earlier slices must not be mistaken for the whole value.
                 Ok(if key.is_first {
                     Some(())
                 } else {
@@ -257,7 +257,7 @@ impl Feed {
         Ok(())
     }
 
-    /// Whether a value does not decode. Where such keys are left out, no command is sent for one; elsewhere RESTORE finds it out.
+    /// Whether a value does not decode. Checked only if such keys are skipped; otherwise RESTORE detects the damage.
     fn is_damaged(&self, key: &FileKey) -> bool {
         self.unreadable.are_left_out() && key.value().is_err()
     }
@@ -296,7 +296,7 @@ impl Feed {
         self.strings_bytes = 0;
     }
 
-    /// A hash, where there is none of this name. Its payload would be taken apart by the thread that executes everything.
+    /// A hash whose key does not exist yet. With RESTORE, the thread that executes all commands would have to parse its payload.
     fn hash(&mut self, key: &FileKey, fields: &[ExpiringField]) -> Option<()> {
         let command: [&[u8]; 2] = [b"HSET", &key.key];
         let fields = fields.iter();
@@ -331,7 +331,7 @@ impl Feed {
         self.batch.push(&args);
     }
 
-    /// A key whose value is too large for one command: it grows, a command at a time. None when nobody takes them any more.
+    /// Builds a value that is too large for one command with several commands. `None` when the receiver is gone.
     fn large(&mut self, key: &FileKey, value: &Value) -> Option<()> {
         if key.is_first && self.others == Others::Replaced {
             self.grow(&key.key, b"DEL", &[])?;
@@ -378,7 +378,7 @@ impl Feed {
         Some(())
     }
 
-    /// In pieces: an entry of the log is copied several times on its way.
+    /// Sends a string in chunks, because a log entry is copied several times on its way.
     fn large_string(&mut self, key: &[u8], string: &[u8]) -> Option<()> {
         let (first, others) = string.split_at(string.len().min(MOST_IN_ONE));
         self.grow(key, b"SET", &[first])?;
@@ -402,8 +402,8 @@ impl Feed {
         Some(())
     }
 
-    /// A large stream. First everything but the entries, as a payload, because no commands tell when consumers were seen and
-    /// which deleted entries are pending; it has had no entries as yet, so that they can be added one by one.
+    /// A large stream. Everything but the entries goes first, as a payload, because no command sets when consumers were seen or which
+    /// deleted entries are pending. The payload describes a stream that never had entries, so they can be added one by one.
     fn stream(&mut self, key: &FileKey, stream: StreamRef<'_>) -> Option<()> {
         if stream.is_empty() && key.has_payload() {
             self.restore(key);

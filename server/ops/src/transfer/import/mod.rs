@@ -3,15 +3,15 @@
 //! | module | what it does |
 //! |---|---|
 //! | `source` | finds out what a path holds |
-//! | `commands`, `replay`, `scratch` | what keys come of an append-only file |
+//! | `commands`, `replay`, `scratch` | turn an append-only file into keys |
 //! | `feed`, `send` | keys become commands; these go to the leaders of their Regions |
 //! | `unreadable` | keys of types that do not exist here, and damaged ones |
 //! | [`unfinished`] | a part is never taken for the whole |
 //!
-//! The file is read as a stream by a thread of its own. Its keys become ordinary commands, in batches of about `BATCH_BYTES`: every
-//! Store of the Region executes them as it executes those of clients. Several are under way at a time, so that one is executed while
-//! the next ones reach the disk. A key with a larger value becomes several commands (`feed`), which keep their order. Of the file, a few
-//! batches and one value, or one slice of a large collection, are in memory at a time.
+//! A separate thread reads the file as a stream. Its keys become ordinary commands, in batches of about `BATCH_BYTES`. Every replica
+//! executes them like clients' commands. Several batches are in flight, so that one is executed while the next ones reach the disk. A key
+//! with a larger value becomes several commands (`feed`), which keep their order. Memory holds only a few batches and one value, or one
+//! slice of a large collection.
 
 mod commands;
 pub(crate) mod feed;
@@ -53,7 +53,7 @@ use source::Source;
 use unfinished::Trigger;
 use unreadable::Unreadable;
 
-/// A request's commands, before the last one that fits. Larger ones keep other clients of a cluster waiting.
+/// A batch ends with the command that reaches this size. Larger batches keep other clients of a cluster waiting.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Batches that are read ahead.
@@ -62,19 +62,19 @@ pub(crate) const BATCHES_AHEAD: usize = 4;
 /// Batches that are sent before the first of them is answered.
 const BATCHES_UNDER_WAY: usize = 12;
 
-/// With `maxmemory`, one batch is under way for each of these bytes: the log holds it several times over.
+/// One batch is in flight per this many bytes of `maxmemory`: the log holds it several times over.
 const MAXMEMORY_PER_BATCH: u64 = 32 << 20;
 
-/// What is read from the file at once.
+/// The size of one read from the file.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Between two messages about progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Between two tries while no Store leads.
+/// Between two tries while no node leads.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often the leaders of Regions with seats are asked for their keys.
+/// The most times that the leaders of placed Regions are asked for their key counts.
 const MOST_COUNTS: usize = 100;
 
 /// Commands for one database, and what they are for.
@@ -83,14 +83,14 @@ pub(crate) struct Batch {
     pub(crate) commands: BytesMut,
     /// How many keys they bring.
     keys: u64,
-    /// The first command is for the key of the last one before: that has to be executed by then.
+    /// The first command continues the last key of the previous batch, which must be executed first.
     goes_on: bool,
     pub(crate) needs_level: Level,
-    /// Of the file, read so far.
+    /// Bytes of the file read so far.
     pub(crate) position: u64,
 }
 
-/// An import that somebody wants.
+/// A request for an import.
 #[derive(Clone, Copy, Debug)]
 pub struct Order<'a> {
     /// The file.
@@ -101,12 +101,11 @@ pub struct Order<'a> {
     pub skip_unreadable: bool,
     /// An earlier process has left a part of the same file.
     pub again: bool,
-    /// Who wants it.
+    /// What started the import.
     pub trigger: Trigger,
 }
 
-/// Loads a file, of which `importing` tells the progress. Until all of it is there, the data directory is marked
-/// ([`unfinished`]).
+/// Loads a file, and reports the progress to `importing`. The data directory is marked ([`unfinished`]) until the import is complete.
 /// Needs a `LocalSet`.
 pub async fn run(
     shared: &Arc<Shared>,
@@ -133,7 +132,7 @@ pub async fn run(
     result
 }
 
-/// Everything is there: also after a power cut, before the mark goes.
+/// Makes the import safe against a power cut, and then removes the mark.
 async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
     let settings = shared.store.config.snapshot();
     if settings.appendfsync != AppendFsync::Always {
@@ -144,7 +143,7 @@ async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
             .iter()
             .filter(|it| it.replica().is_none())
         {
-            // A step is synced on a majority, and with it all entries before.
+            // A shard command is synced on a majority, and with it all earlier entries.
             match shared
                 .regions
                 .step_surely(remote.id(), Action::Look(Empty {}))
@@ -214,7 +213,7 @@ impl Keys {
     }
 }
 
-/// What comes of an append-only file.
+/// Replays an append-only file, and returns its keys.
 async fn replayed(
     shared: &Shared,
     files: Vec<PathBuf>,
@@ -265,7 +264,7 @@ async fn load_keys(
     tracing::info!("importing {name}");
     importing.begin(size);
     settled(shared).await;
-    // The other Stores of a cluster may have served clients meanwhile, whose keys are not to be replaced unasked.
+    // Other nodes of the cluster may have served clients meanwhile. Their keys must not be replaced unasked.
     let goes_on = order.again && shared.regions.root().members().list.len() <= 1;
     let replace = order.replace || goes_on;
     let is_empty = count_keys(shared) == 0 && !has_keys_elsewhere(shared).await?;
@@ -277,7 +276,7 @@ async fn load_keys(
     }
     let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
     let unix_now_ms = shared.store.time.unix_now_ms();
-    // Nobody else writes to a Store that is alone and serves no clients yet.
+    // Nobody else writes to a node that is alone and serves no clients yet.
     let is_alone =
         order.trigger == Trigger::AtStart && shared.regions.root().members().list.len() <= 1;
     let others = match replace {
@@ -302,7 +301,7 @@ async fn load_keys(
             tracing::info!("importing {name}: {percent} %, {keys} keys");
         }
     };
-    // Dropped when one fails, the others are forgotten.
+    // If one batch fails, dropping the set abandons the others.
     let mut under_way = JoinSet::new();
     let maxmemory_bytes = shared.store.config.load().maxmemory_bytes;
     let most_under_way = batches_under_way(maxmemory_bytes);
@@ -341,14 +340,14 @@ pub(crate) fn batches_under_way(maxmemory_bytes: u64) -> usize {
     }
 }
 
-/// Waits until this Store's memory has everything that was acknowledged.
+/// Waits until this node's memory has all acknowledged writes.
 async fn settled(shared: &Shared) {
     while shared.regions.catch_up().await.is_err() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Whether a Region with seats has keys, as its leader reports.
+/// Whether a placed Region has keys, as its leader reports.
 async fn has_keys_elsewhere(shared: &Shared) -> anyhow::Result<bool> {
     for _ in 0..MOST_COUNTS {
         let root = shared.regions.root().shard();
@@ -390,13 +389,13 @@ fn count_keys(shared: &Shared) -> u64 {
     databases.map(|db| dataset.view(db, 0).len()).sum()
 }
 
-/// A batch whose commands every Store will execute.
+/// A batch whose commands every node will execute.
 struct Executed {
     keys: u64,
     position: u64,
 }
 
-/// Sends a batch, and looks at the replies.
+/// Sends a batch, and checks the replies.
 async fn execute(shared: Arc<Shared>, batch: Batch) -> anyhow::Result<Executed> {
     let request = Request {
         db: batch.db,

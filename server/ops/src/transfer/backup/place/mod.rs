@@ -1,6 +1,6 @@
-//! The end of a series, and how this Store's log goes on from there.
+//! The end of a series, and how this node's log continues it.
 //!
-//! Entries hold a time and a random seed. So a Store that has the last saved entry in its log has proved that the series is its cluster's.
+//! Entries hold a time and a random seed. So a node that has the last saved entry in its log has proved that the series is its cluster's.
 
 mod regions;
 
@@ -37,10 +37,10 @@ pub(super) struct Place<'r> {
     pub(super) head: Head,
     /// The object `head`, as it was last read or written.
     pub(super) stored: Head,
-    /// Of the entry that `head` names. `None` if this Store's log lacks it, and so cannot continue the series.
+    /// When the entry that `head` names was proposed. `None` if this node's log lacks it, and so cannot continue the series.
     pub(super) last: Option<Proposed>,
     written: Option<Instant>,
-    /// An entry that is worth saving. It spares reading the log again and again.
+    /// The index of an entry that is worth saving. Remembering it avoids rereading the log.
     waiting: u64,
     /// For the next object.
     buffer: BytesMut,
@@ -61,7 +61,7 @@ impl<'r> Place<'r> {
         }
     }
 
-    /// The start of a series, behind the entries that are executed now.
+    /// The start of a series, after the entries that are executed now.
     pub(super) fn start(shared: &Shared, series: Series<'r>) -> anyhow::Result<Self> {
         let mut place = Self::new(series);
         place.hold_logs(shared);
@@ -83,9 +83,9 @@ impl<'r> Place<'r> {
         Ok(place)
     }
 
-    /// The series that this Store's log continues. Failing that, the one that is most likely its cluster's.
+    /// The series that this node's log continues. Failing that, the one that is most likely its cluster's.
     ///
-    /// If the Store `is_new`, it has not written what it cannot read, such as a series with another key.
+    /// If the node `is_new`, a series that it cannot read is not its own, such as one with another key.
     pub(super) fn find(
         shared: &Shared,
         repository: &'r Repository,
@@ -105,7 +105,7 @@ impl<'r> Place<'r> {
                 Ok(_) if place.last.is_some() => return Ok(Some(place)),
                 Ok(_) if is_own => own = own.or(Some(place)),
                 Ok(_) if place.is_before_log(shared) && !was_found => {
-                    // A newer one than the Store knows has begun while the Store was away.
+                    // A series newer than the known ones began while this node was away.
                     likely = likely.or(own.is_none().then_some(place));
                 }
                 Ok(_) => {}
@@ -114,12 +114,12 @@ impl<'r> Place<'r> {
         failure.map_or(Ok(likely.or(own)), Err)
     }
 
-    /// Whether the series ends before this Store's log begins. Another Store may have the entries in between.
+    /// Whether the series ends before this node's log begins. Another node may have the entries in between.
     pub(super) fn is_before_log(&self, shared: &Shared) -> bool {
         self.head.index > 0 && !Log::root(shared).is_kept(self.head.index)
     }
 
-    /// True if another Store has written it since the last time.
+    /// Reads the head. True if another node has written it since the last time.
     pub(super) fn read_head(&mut self, shared: &Shared) -> anyhow::Result<bool> {
         let head = self.series.head()?;
         self.go_to(shared, head.clone())?;
@@ -175,7 +175,7 @@ impl<'r> Place<'r> {
         }
     }
 
-    /// Lets the logs drop what the stored head names. After a restart nothing else may tell where they go on: objects are pruned.
+    /// Lets the logs drop entries only up to the stored head. After a restart only the head may show where to continue: objects are pruned.
     pub(super) fn hold_logs(&self, shared: &Shared) {
         for region in shared.regions.each() {
             log::keep_from(&region, saved_index(&self.stored, region.id()));
@@ -216,7 +216,7 @@ impl<'r> Place<'r> {
         Ok(is_due)
     }
 
-    /// Saves the executed entries of all Regions. They take turns, so no log grows while another one is saved. `between` follows
+    /// Saves the executed entries of all Regions. They take turns, so no log grows while another one is saved. `between` is called after
     /// each turn but the last.
     pub(super) fn save_logs(
         &mut self,

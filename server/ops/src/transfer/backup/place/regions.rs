@@ -1,6 +1,6 @@
-//! The same for the Regions besides the Root, and the cuts through all of them.
+//! Saves the logs of the Regions besides the Root, and the cuts through all Regions.
 //!
-//! A new Region needs no backup: its log is saved from the first entry. Of a Region that ends, nothing behind its last cut is needed,
+//! A new Region needs no backup: its log is saved from the first entry. Of a Region that ends, nothing after its last cut is needed,
 //! because its keys have gone through the logs of others.
 
 use std::time::{Duration, Instant};
@@ -17,10 +17,10 @@ use super::Place;
 use crate::transfer::backup::layout::{self, Layout};
 use crate::transfer::backup::log::{self, Log};
 
-/// Between two looks of the leader at the logs that it lacks.
+/// Time between two checks, by the leader, of the logs that it lacks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How far the Regions on other Stores were, and when.
+/// The last known log status of the Regions on other nodes, and when it was read.
 #[derive(Default)]
 pub(super) struct Seen {
     at: Option<Instant>,
@@ -41,7 +41,7 @@ fn hash(term: Term, data: &[u8]) -> u64 {
 }
 
 impl Place<'_> {
-    /// Whether the logs go on from the head in all of them.
+    /// Whether the logs of all these Regions continue from the head.
     pub(in crate::transfer::backup) fn continues_regions(
         &self,
         shared: &Shared,
@@ -62,7 +62,7 @@ impl Place<'_> {
         }
     }
 
-    /// How far the logs are. Any Store looks after its own replicas, and the leader also after the Regions that it lacks.
+    /// The log status of the Regions. Every node covers its own replicas, and the leader also the Regions that it lacks.
     pub(super) fn stands(&self, shared: &Shared) -> Vec<(RegionId, Stand)> {
         let Seen { at, stands: seen } = &mut *self.seen.borrow_mut();
         if !shared.regions.root().leads() || !shared.regions.is_placed() {
@@ -96,7 +96,7 @@ impl Place<'_> {
         self.needs_cut(shared) && self.head.cut.as_ref().is_none_or(is_behind)
     }
 
-    /// As [`Self::save_object`].
+    /// Like [`Self::save_object`], for a Region besides the Root.
     pub(super) fn save_object_of(
         &mut self,
         shared: &Shared,

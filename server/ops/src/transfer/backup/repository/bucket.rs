@@ -42,7 +42,7 @@ impl CredentialProvider for Signer {
     }
 }
 
-/// See the module's page.
+/// The S3 storage of a repository.
 pub(super) struct Bucket {
     name: String,
     root: Path,
@@ -96,7 +96,7 @@ impl Failure {
     fn of_object(self, name: &str) -> anyhow::Error {
         let unreadable = |advice| Loss::Unreadable(format!("{}. {advice}", self.text)).of(name);
         match self.answer() {
-            // A proxy that has lost its service answers so.
+            // A proxy that has lost its service answers like this.
             (404, "") => Unavailable(self.text).into(),
             (404, code) if code != "NoSuchBucket" => Loss::Missing.of(name),
             (_, "InvalidObjectState") => unreadable(

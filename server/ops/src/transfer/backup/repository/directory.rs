@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{Loss, Page, Storage, Unavailable};
 use crate::cluster::identity;
 
-/// What a network file system answers while its server is away.
+/// The errors of a network file system while its server is away.
 const PASSING: [ErrorKind; 5] = [
     ErrorKind::TimedOut,
     ErrorKind::StaleNetworkFileHandle,
@@ -20,13 +20,13 @@ const PASSING: [ErrorKind; 5] = [
     ErrorKind::NotConnected,
 ];
 
-/// See the module's page.
+/// The storage of a repository in a directory.
 pub(super) struct Directory {
     root: PathBuf,
 }
 
 impl Directory {
-    /// It is made by the first write.
+    /// The first write creates the directory.
     pub(super) fn open(path: &str) -> anyhow::Result<Self> {
         let root = resolve(&path::absolute(path)?);
         Ok(Self { root })

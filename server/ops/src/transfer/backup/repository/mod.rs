@@ -1,6 +1,6 @@
 //! Named objects in a directory or in S3. Every call blocks.
 //!
-//! A request that fails for a reason that can pass is sent again: for a moment, or for minutes if the repository is
+//! A request that fails for a transient reason is sent again: for a moment, or for minutes if the repository is
 //! [patient](Repository::patient). The type of an error tells callers what to do:
 //!
 //! | error | meaning |
@@ -86,7 +86,7 @@ trait Storage {
 
 type Page = (Vec<String>, Option<String>);
 
-/// See the module's page.
+/// Stores objects by name, with compression, encryption and retries.
 pub(super) struct Repository {
     storage: Box<dyn Storage>,
     packer: Packer,
@@ -112,7 +112,7 @@ impl Repository {
         })
     }
 
-    /// For work that would be lost by a failure. Nothing may wait for such work when the Store stops.
+    /// Retries for minutes, for work that a failure would lose. Nothing may wait for such work when the node stops.
     pub(super) fn patient(self) -> Self {
         Self {
             patience: Patience::Long,
@@ -120,7 +120,7 @@ impl Repository {
         }
     }
 
-    /// Writes an object, atomically and durably. Answers its size.
+    /// Writes an object, atomically and durably. Returns its size.
     pub(super) fn put(&self, name: &str, content: &[u8]) -> anyhow::Result<u64> {
         Ok(self.put_raw(name, content)?.len() as u64)
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::Unavailable;
 
-/// Between two attempts. The pause doubles from the first to the second.
+/// The first and the longest pause between two attempts. The pause doubles each time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// Outlasts a limit of one write a second to a name.
@@ -13,7 +13,7 @@ const BRIEF_LIMIT: Duration = Duration::from_secs(2);
 
 const LONG_LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// While failures go on, the log repeats it this often.
+/// While failures go on, the warning is repeated this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a request is tried.

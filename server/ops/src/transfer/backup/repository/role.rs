@@ -56,13 +56,13 @@ struct Grant {
     renewal: Instant,
 }
 
-/// See the module's page.
+/// Fetches and renews the credentials of a role.
 pub(super) struct Role {
     service: Service,
     url: String,
     client: Client,
     grant: RefCell<Option<Grant>>,
-    /// How many more [`TOKEN_REFUSALS`] can pass. All can, once the service has given credentials.
+    /// How many more [`TOKEN_REFUSALS`] count as transient. All do, once the service has given credentials.
     token_retries: Cell<u32>,
 }
 
@@ -119,7 +119,7 @@ impl Role {
         Ok(credential)
     }
 
-    /// The bucket says that the credentials have expired, whatever this machine's clock says.
+    /// Drops the credentials. The bucket says that they have expired, whatever this machine's clock says.
     pub(super) fn forget(&self) {
         self.grant.take();
     }

@@ -18,11 +18,11 @@ const PROFILE: &str = "AWS_PROFILE";
 /// How long the other side may be silent, unless `AWS_TIMEOUT` gives seconds.
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);
 
-/// See the module's page. None is empty.
+/// The `AWS_…` variables by name. No value is empty.
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
-    /// As they are now. `file` may be empty.
+    /// Reads the current values. `file` may be empty.
     pub(super) fn read(file: &str) -> anyhow::Result<Self> {
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -44,7 +44,7 @@ impl Variables {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The access key that they give.
+    /// The access key in the variables.
     pub(super) fn credential(&self) -> anyhow::Result<AwsCredential> {
         let (key_id, secret_key) = self.get(KEY_ID).zip(self.get(SECRET_KEY)).context(
             "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in the environment or in backup-credentials-file. Or set backup-role",
@@ -69,7 +69,7 @@ impl Variables {
         // Time limits are left to `wire`, and retries to `retry`.
         let options = ClientOptions::new().with_timeout_disabled();
         let mut builder = AmazonS3Builder::new()
-            // Every store knows DELETE, but some lack the request that deletes many objects.
+            // Every service knows DELETE, but some lack the request that deletes many objects.
             .with_disable_bulk_delete(true)
             .with_client_options(options.with_allow_http(true))
             .with_http_connector(Connector {
@@ -174,7 +174,7 @@ fn of_file(
     Ok(common)
 }
 
-/// The library panics on what does not fit into a request.
+/// Whether `text` is safe in a request. The library panics on other text.
 pub(super) fn is_word(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
     !text.is_empty() && text.bytes().all(fits)

@@ -17,10 +17,10 @@ use object_store::client::{
     ReqwestConnector,
 };
 
-/// The client tells nothing of an upload's progress, so an upload gets the time that it needs at this speed. TCP notices a dead link sooner.
+/// The client reports no upload progress, so an upload gets the time that it needs at this speed. TCP notices a dead link sooner.
 const SLOWEST_UPLOAD_BYTES_PER_SECOND: u64 = 16 << 10;
 
-/// Of a refusal's message. The rest is left out.
+/// A refusal's message is cut to this length.
 const MAX_MESSAGE_CHARS: usize = 400;
 
 /// An answer other than success.
@@ -63,7 +63,7 @@ impl Refusal {
     }
 }
 
-/// Whether a request has got no whole answer, for a reason that can pass.
+/// Whether a request got no complete response, for a transient reason.
 pub(super) fn is_broken_link(error: &anyhow::Error) -> bool {
     let is_of_link = error
         .chain()

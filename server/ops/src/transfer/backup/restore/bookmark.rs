@@ -1,4 +1,4 @@
-//! A file that tells how far a restore has come, so that the next start goes on from there.
+//! A file that records the progress of a restore, so that the next start continues from there.
 //!
 //! It is written after the engine has the data, so it may lag. That is harmless: records are written again, and the engine itself knows
 //! the last entry that was executed. Without a readable bookmark the restore begins again.

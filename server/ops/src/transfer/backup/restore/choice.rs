@@ -11,7 +11,7 @@ use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::series::Series;
 use crate::transfer::backup::{layout, time};
 
-/// A founder of a restored cluster may start this long after the others, who have begun a series by then.
+/// An initial member of a restored cluster may start this long after the others, which have begun a series by then.
 const LATE_FOUNDER_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// A series that has a backup.
@@ -68,7 +68,7 @@ impl<'r> Offer<'r> {
     }
 }
 
-/// The only series that has the moment, or without one the series with the newest moment. Answers its last moment too.
+/// The only series that has `moment_ms`, or with `None` the series with the newest moment. Also returns its last moment.
 ///
 /// `has_cofounders`: other nodes restore too, and must come to the same data.
 pub(super) fn choose<'r>(

@@ -9,16 +9,16 @@ use crate::transfer::backup::repository::Damaged;
 use crate::transfer::backup::series::{BackupId, Series};
 use crate::transfer::backup::time;
 
-/// See the module's page.
+/// The end point of a restore, and the backups that it can start from.
 pub(super) struct Goal {
-    /// Those until `asked_ms`, the oldest first.
+    /// The backups up to `asked_ms`, the oldest first.
     pub(super) backups: Vec<BackupId>,
     /// The last of them.
     pub(super) newest: BackupId,
     pub(super) asked_ms: Option<u64>,
     /// About where the logs end.
     pub(super) until_ms: u64,
-    /// The data has all its entries. Empty if there is none since `newest`.
+    /// The restored data includes all entries of this cut. Empty if there is no cut since `newest`.
     pub(super) cut: Cut,
 }
 
@@ -72,7 +72,7 @@ fn readable<T>(read: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     }
 }
 
-/// Empty if there is none until `asked_ms`. The loss of one behind `backup` is an error: an older one would pass for that moment.
+/// The newest cut up to `asked_ms`, or an empty one. A lost cut after `backup` is an error: an older one would be mistaken for it.
 fn newest_cut(series: &Series<'_>, backup: BackupId, asked_ms: u64) -> anyhow::Result<Cut> {
     let (of_head, mut times) = (series.head()?.cut, series.cuts()?);
     times.extend(of_head.as_ref().map(|cut| cut.unix_ms));

@@ -1,16 +1,16 @@
-//! From a backup and the log behind it to the data of one moment.
+//! Restores the data of one moment from a backup and the log after it.
 //!
-//! Each founder of the new cluster does this for itself, before it has an identity. The result is deterministic, and the cluster's id is
-//! derived from it ([`crate::cluster::identity`]). The data is built aside, and renamed when it is complete.
+//! Each initial member of the new cluster does this for itself, before it has an identity. The result is deterministic, and the cluster's
+//! id is derived from it ([`crate::cluster::identity`]). The data is built aside, and renamed when it is complete.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `choice`, `goal` | choose the series, and where its logs end |
 //! | `whole` | has each Region built, and checks that they have all slots |
-//! | `share` | with `shard-replicas`, chooses the Regions of each founder |
+//! | `share` | with `shard-replicas`, chooses the Regions of each initial member |
 //! | `rebuild` | for one Region, reads a backup and executes the log; takes an older backup if one is damaged |
-//! | `bookmark` | tells the next start how far the work has come |
-//! | `progress` | tells the operator |
+//! | `bookmark` | records the progress for the next start |
+//! | `progress` | shows the progress to the operator |
 
 mod bookmark;
 mod choice;
@@ -39,13 +39,13 @@ use node::services::registry::Registry;
 /// Where the data is built, in the data directory.
 const UNFINISHED: &str = "restoring";
 
-/// Tells what the data directory was restored from, so that `restore` may stay in the configuration.
+/// Records what the data directory was restored from, so that `restore` may stay in the configuration.
 const MARK: &str = "restored";
 
-/// If only a share of the Regions was restored, it tells for whom.
+/// If only a share of the Regions was restored, this file records for which node.
 const SHARE: &str = "restored-share";
 
-/// What the share of a founder follows from, as one line.
+/// The settings that determine an initial member's share, as one line.
 fn founders(settings: &Settings) -> String {
     let mut ids: Vec<_> = settings
         .cluster_peers
@@ -56,7 +56,7 @@ fn founders(settings: &Settings) -> String {
     format!("node {} of {}\n", settings.store_id(), list(&ids))
 }
 
-/// For a founder whose configuration was corrected. An error if it has restored another share than it is to have now.
+/// For an initial member whose configuration was corrected. Fails if it restored a different share than it should now have.
 pub fn check_share(settings: &Settings) -> anyhow::Result<()> {
     let restored = fs::read_to_string(settings.dir.join(SHARE)).ok();
     let Some(other) = restored.filter(|it| *it != founders(settings)) else {
@@ -131,7 +131,7 @@ fn is_due(settings: &Settings) -> anyhow::Result<bool> {
             settings.backup.restore_time.is_empty(),
             "restore-time needs restore"
         );
-        // An empty server would pass for the restored one.
+        // An empty server would be mistaken for the restored one.
         let place = dir.join(UNFINISHED);
         ensure!(
             has_data || !bookmark::is_in(&place),

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 /// Between two lines in the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// See the module's page.
+/// The progress of a restore.
 pub(in crate::transfer::backup) struct Progress {
     line: watch::Sender<String>,
     activity: String,

@@ -1,4 +1,4 @@
-//! Builds one Region's data: the records of a backup, and then the entries of the log behind it.
+//! Builds one Region's data: the records of a backup, and then the log entries after it.
 
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ use crate::transfer::offline::Offline;
 /// The folder of the kv engine.
 pub(super) const KV: &str = "kv";
 
-/// What is the same for all Regions of a restore.
+/// The parameters that all Regions of a restore share.
 pub(super) struct Job<'a> {
     /// See [`Bookmark`].
     pub(super) order: String,
@@ -44,7 +44,7 @@ pub(super) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Goes on with what an earlier start has left of the Region. Answers its data, and the time of its last entry.
+    /// Builds the Region, continuing the work of an earlier start. Returns its data, and the time of its last entry.
     pub(super) fn build(
         &self,
         region: RegionId,
@@ -113,7 +113,7 @@ impl Rebuild<'_> {
         }
     }
 
-    /// Takes up the bookmark of an earlier start, if it has the same order and one of `backups`. Answers that backup.
+    /// Resumes from the bookmark of an earlier start, if it has the same order and one of `backups`. Returns that backup.
     fn take_up(&mut self, backups: &[BackupId]) -> Option<BackupId> {
         let earlier = bookmark::read(self.place)?;
         let is_same =
@@ -161,7 +161,7 @@ impl Rebuild<'_> {
         Ok(Offline::open(self.region, engine, hash_seed, memory_bytes)?)
     }
 
-    /// Throws away all that is there.
+    /// Discards all data built so far.
     fn begin_again(&mut self, id: BackupId) -> anyhow::Result<()> {
         bookmark::remove(self.place)?;
         if self.place.join(KV).exists() {
@@ -294,7 +294,7 @@ impl Rebuild<'_> {
     }
 }
 
-/// A Region's part of a backup. One that was made later begins without records, and with the Root's hash seed.
+/// A Region's part of a backup. A Region created after the backup begins without records, and with the Root's hash seed.
 fn share_or_empty(backup: Manifest, region: RegionId) -> Manifest {
     if let Some(share) = series::share(&backup, region) {
         return share.clone();

@@ -1,13 +1,13 @@
-//! Which founders of a restored cluster build each Region, so that none needs room for all data.
+//! Which initial members of a restored cluster build each Region, so that none needs room for all data.
 //!
-//! The founders have not spoken to each other yet. So the choice follows from their list alone, and the balancer heeds their zones later.
+//! They have not talked to each other yet. So the choice depends only on their list, and the balancer considers their zones later.
 
 use base::config::Settings;
 use storage::dataset::Dataset;
 use storage::ids::StoreId;
 use storage::level::PLACEMENT;
 
-/// See the module's page.
+/// The assignment of Regions to initial members.
 pub(super) struct Share {
     pub(super) replicas: u32,
     /// Ascending.
@@ -15,7 +15,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// `None` if the cluster of the restored Root keeps every Region on every Store, at least at first.
+    /// `None` if the cluster of the restored Root keeps every Region on every node, at least at first.
     pub(super) fn of(root: &Dataset, settings: &Settings) -> Option<Self> {
         let of_cluster = root.settings().values.get("shard-replicas");
         let of_cluster = of_cluster.and_then(|it| it.value.parse().ok());
@@ -30,7 +30,7 @@ impl Share {
         (is_possible && replicas > 0 && founders.len() > 1).then_some(Self { replicas, founders })
     }
 
-    /// The Stores of the first Region besides the Root, of the second, and so on. They take turns.
+    /// The nodes of the `nth` Region besides the Root, assigned round-robin.
     pub(super) fn founders(&self, nth: usize) -> Vec<StoreId> {
         let copies = self.founders.len().min(self.replicas as usize);
         let turns = self.founders.iter().cycle().skip(nth * copies);

@@ -24,8 +24,8 @@ use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::time;
 use crate::transfer::offline::Offline;
 
-/// Builds the data of `restore-time` in the directory `place`. Goes on with what an earlier call with the same order has left there.
-/// Answers the data of each Region, the Root's first. A founder of a cluster with `shard-replicas` builds only its [`Share`].
+/// Builds the data of `restore-time` in the directory `place`, continuing the work of an earlier call with the same order.
+/// Returns the data of each Region, the Root's first. With `shard-replicas`, an initial member builds only its [`Share`].
 pub(in crate::transfer::backup) fn rebuild(
     url: &str,
     settings: &Settings,
@@ -65,7 +65,7 @@ pub(in crate::transfer::backup) fn rebuild(
     {
         folders::remove(place, id)?;
     }
-    // The last steps take indexes that are not the log's, so no later start may go on behind them.
+    // The final changes use indexes that are not the log's, so no later start may resume after them.
     for (id, _) in regions.iter().rev() {
         bookmark::remove(&folders::of_region(place, *id))?;
     }
@@ -127,7 +127,7 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&Share>) {
     txn.forget_stores();
     if let Some(share) = share.filter(|_| txn.dataset().shard().is_root()) {
         txn.place(share.replicas, |nth| share.founders(nth));
-        // Founders that share the Regions out otherwise must not find each other.
+        // Initial members that assign the Regions differently must not find each other.
         let map = txn.dataset().shard().map().encode_to_vec();
         txn.note_reply(&map);
     }
@@ -135,14 +135,14 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&Share>) {
         txn.end_pause();
     }
     if goal.is_cut() {
-        // The cluster's id comes of the Root's digest. Founders with different cuts must differ in it, even if the Root was idle.
+        // The cluster id derives from the Root's digest. It must differ for nodes with different cuts, even if the Root was idle.
         for index in goal.cut.indexes.values() {
             txn.note_reply(&index.to_le_bytes());
         }
     }
 }
 
-/// The same for some of the Regions: each has the slots that the Root names, but for those of its move. Leaders end that move later.
+/// Checks that each of these Regions has the slots that the Root names, except those of its move. Leaders end that move later.
 fn check_share(regions: &[Offline]) -> anyhow::Result<()> {
     let shards: Vec<_> = regions
         .iter()
@@ -159,7 +159,7 @@ fn check_share(regions: &[Offline]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whatever was lost or mixed up, a part of the slots never passes for the whole.
+/// Checks that every slot has exactly one Region, so that partial data is never mistaken for the whole.
 fn check_slots(regions: &[Offline]) -> anyhow::Result<()> {
     let datasets: Vec<_> = regions
         .iter()
