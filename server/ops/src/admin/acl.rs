@@ -19,13 +19,13 @@ use super::answer::{self, encode, subcommand_now};
 const ANYBODY: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 const OPERATORS: Flags = ANYBODY.with(Flags::ADMIN);
 
-/// Entries of ACL LOG without a count.
+/// The default count of ACL LOG.
 const LOG_ENTRIES: i64 = 10;
-/// Bits of ACL GENPASS without a number, and at most.
+/// The default and the maximum number of bits of ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;
 const MAX_PASSWORD_BITS: i64 = 4096;
 
-/// The family.
+/// ACL and its subcommands.
 pub static COMMANDS: &[AdminCommand] = &[row("acl", -2, |call| subcommand_now(call, help))
     .subcommands(&[
         row("acl|cat", -2, |call| subcommand_now(call, cat)).flags(ANYBODY),

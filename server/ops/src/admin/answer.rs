@@ -46,7 +46,7 @@ pub fn map(out: &mut Writer<'_>, write: impl FnOnce(&mut Fields<'_, '_>)) {
     fields.out.map_since(mark, fields.count);
 }
 
-/// See [`map`].
+/// Writes and counts the fields of a [`map`].
 pub struct Fields<'f, 'w> {
     out: &'f mut Writer<'w>,
     count: usize,

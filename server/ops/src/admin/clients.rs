@@ -1,4 +1,4 @@
-//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE: they reach the clients of all Stores. Subcommands that affect only the caller's
+//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE: they reach the clients of all nodes. Subcommands that affect only the caller's
 //! connection are in [`node::client::commands::client`].
 
 use bytes::BytesMut;
@@ -31,7 +31,7 @@ const fn row(name: &'static str, arity: i32) -> AdminCommand {
     )
 }
 
-/// Valkey's filters wait for their level. An older Store would refuse them, and its clients would be missed.
+/// Valkey's filters wait for their level. An older node would refuse them, and its clients would be missed.
 async fn run_at_level(call: AdminCall) -> CommandResult<BytesMut> {
     if let Errand::List(filter) | Errand::Kill(filter) = Errand::parse(&call.slices())?
         && filter.is_of_valkey
@@ -44,10 +44,10 @@ async fn run_at_level(call: AdminCall) -> CommandResult<BytesMut> {
     run(call).await
 }
 
-/// Runs any of them.
+/// Runs any of these subcommands.
 pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
     let mut args = call.slices();
-    // Other Stores know it by its own name only.
+    // Other nodes know the command only by its original name.
     args[0] = b"client";
     let asked = ClientsCommand {
         shared: &call.shared,
@@ -66,7 +66,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         Errand::Kill(filter) => {
             check_users(&call.shared, &filter)?;
             let closed = clients::kill(asked, &filter).await;
-            // CLIENT KILL ip:port tells no number.
+            // CLIENT KILL ip:port returns no count.
             if args.len() > 3 {
                 return integer(&call, closed);
             }

@@ -1,6 +1,6 @@
 //! Valkey's COMMANDLOG, and SLOWLOG, which is its log `slow`.
 //!
-//! GET answers exactly Redis's six fields, because clients count them. SLOWLOG STAGES tells the rest.
+//! GET returns exactly Redis's six fields, because clients count them. SLOWLOG STAGES returns the rest.
 
 use base::insight::command_log::Logged;
 use base::insight::{CommandLog, STAGES};
@@ -19,7 +19,7 @@ const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN);
 
 const DEFAULT_COUNT: usize = 10;
 
-/// The family.
+/// COMMANDLOG and SLOWLOG.
 pub static COMMANDS: &[AdminCommand] = &[
     row("commandlog", -2, |call| subcommand_now(call, help)).subcommands(&[
         row("commandlog|get", 4, |call| subcommand_now(call, get)).flags(OPERATORS),

@@ -12,7 +12,7 @@ use super::answer::{self, subcommand_now};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
-/// The family.
+/// CONFIG and its subcommands.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("config", -2, Group::Server, |call| {
     subcommand_now(call, config_help)
 })
@@ -69,7 +69,7 @@ async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
     let sets_password = names.any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     let shared = std::sync::Arc::clone(&call.shared);
     let reply = subcommand_now(call, config_set).await?;
-    // It may have asked for more key events.
+    // The new settings may ask for more key events.
     node::services::feeds::prepare(&shared, None).await;
     if sets_password {
         super::acl::follow_requirepass(&shared).await?;
@@ -82,7 +82,7 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
     let (pairs, []) = args.rest().as_chunks::<2>() else {
         return Err(CommandError::arity("config|set"));
     };
-    // A value that is not UTF-8 is refused by name; an unknown name is told as it came.
+    // A value that is not UTF-8 is refused by name; an unknown name is echoed as it came.
     let texts = pairs
         .iter()
         .map(|[name, value]| {

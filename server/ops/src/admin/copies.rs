@@ -1,8 +1,8 @@
-//! How many voters have what was written: the answers of WAIT and WAITAOF. The Region with the fewest copies counts.
+//! Counts the voters that have the writes, for WAIT and WAITAOF. The Region with the fewest copies decides.
 //!
-//! A leader knows how far each voter is. Any other Store knows only that a majority has the writes. In a sharded cluster no Store leads
-//! all Regions, so a Store that needs more than a majority asks the others how far they are. For a Region that it lacks, those
-//! reports are all that it has.
+//! A leader knows each voter's progress. Any other node knows only that a majority has the writes. In a sharded cluster no node leads all
+//! Regions, so a node that needs more than a majority asks the others for their progress. For a Region that it lacks, it has only these
+//! reports.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::replicas::Replicas;
 
-/// Between two looks at the voters' progress, which is published once a tick.
+/// Time between two checks of the voters' progress, which is published once a tick.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A place in the log of each Region.
+/// A position in the log of each Region.
 pub(super) struct Written(Vec<(RegionId, LogIndex)>);
 
 impl Written {
-    /// What this Store has executed, or was answered.
+    /// The positions that this node has executed, or has seen in responses.
     pub(super) fn applied(shared: &Shared) -> Self {
         let place = |target: &Target| match target {
             Target::Replica(region) => (
@@ -36,7 +36,7 @@ impl Written {
         Self(shared.regions.targets().iter().map(place).collect())
     }
 
-    /// Behind everything that was acknowledged. A leader has executed that; another Store asks it. `None` when nobody leads in time.
+    /// Positions that cover all acknowledged writes. A leader has executed them; another node asks it. `None` if no leader appears in time.
     pub(super) async fn acknowledged(shared: &Shared, deadline: Option<Instant>) -> Option<Self> {
         let reach = |id| async move {
             loop {
@@ -67,7 +67,7 @@ impl Written {
             .then(|| Self::applied(shared))
     }
 
-    /// How many voters besides the leader have it in their logs.
+    /// How many voters besides the leader have these writes in their logs.
     pub(super) fn holding(&self, shared: &Shared, reports: &[Report]) -> u64 {
         self.least(shared, |target, index| {
             let told = followers(target, reports).filter(|it| it.commit_index >= index.get());
@@ -82,9 +82,9 @@ impl Written {
         })
     }
 
-    /// Whether it is on the leader's disk, 1 or 0, and on how many other voters'.
+    /// Whether these writes are on the leader's disk (1 or 0), and on how many other voters' disks.
     pub(super) fn synced(&self, shared: &Shared, reports: &[Report]) -> (u64, u64) {
-        // Beyond its commit index, a Store may have synced the entries of another term.
+        // Beyond its commit index, a node may have synced the entries of another term.
         let has_synced = |it: &RegionReport, index: LogIndex| {
             it.commit_index.min(it.synced_index) >= index.get()
         };
@@ -104,7 +104,7 @@ impl Written {
         (local, others)
     }
 
-    /// Has all Stores sync their logs up to there.
+    /// Asks all nodes to sync their logs up to these positions.
     pub(super) async fn want_synced(&self, shared: &Shared, deadline: Option<Instant>) {
         for (target, index) in self.present(shared) {
             match target {
@@ -131,7 +131,7 @@ impl Written {
     }
 }
 
-/// What the Stores have reported of their replicas of a Region.
+/// The nodes' reports on their replicas of a Region.
 fn replicas<'r>(
     target: &Target,
     reports: &'r [Report],
@@ -145,7 +145,7 @@ fn replicas<'r>(
     })
 }
 
-/// The same of its voters besides its leader.
+/// The reports of a Region's voters besides its leader.
 fn followers<'r>(target: &Target, reports: &'r [Report]) -> impl Iterator<Item = &'r RegionReport> {
     let voters: Vec<_> = match target {
         Target::Replica(region) => {
@@ -164,7 +164,7 @@ fn followers<'r>(target: &Target, reports: &'r [Report]) -> impl Iterator<Item =
     replicas(target, reports).filter_map(move |(store, it)| follows(store).then_some(it))
 }
 
-/// How far all Stores are, if the cluster is sharded.
+/// Asks all nodes for their progress, if the cluster is sharded.
 pub(super) async fn ask_all(shared: &Shared, deadline: Option<Instant>) -> Vec<Report> {
     if !shared.regions.is_sharded() {
         return Vec::new();

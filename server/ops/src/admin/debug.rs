@@ -23,7 +23,7 @@ use super::{populate, settle};
 /// Longest DEBUG SLEEP, so that no number of seconds overflows.
 const MAX_SLEEP_SECONDS: f64 = 86_400.0;
 
-/// The family.
+/// The DEBUG command.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("debug", -2, Group::Server, debug)
     .flags(
         Flags::ADMIN
@@ -103,7 +103,7 @@ async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<bytes::BytesMu
     ok(call)
 }
 
-/// DEBUG SET-ACTIVE-EXPIRE 0|1: whether this Store, while it leads, removes expired keys on its own.
+/// DEBUG SET-ACTIVE-EXPIRE 0|1: whether this node, while it leads, removes expired keys on its own.
 fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<bytes::BytesMut> {
     let enabled = parse_i64(enabled).unwrap_or(0) != 0;
     call.shared
@@ -113,8 +113,8 @@ fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<bytes::B
     ok(call)
 }
 
-/// DEBUG QUICKLIST-PACKED-THRESHOLD size: in Redis, from which size on an element of a list is alone in its node. Here every
-/// element that is larger than a node is, on all replicas alike, so the size is only checked.
+/// DEBUG QUICKLIST-PACKED-THRESHOLD size: in Redis, the size from which a list element gets a list node of its own. Here every element
+/// larger than a list node gets one, on all replicas alike. So the size is only validated.
 fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<bytes::BytesMut> {
     const MOST_BYTES: u64 = (4 << 30) - (1 << 20);
     let size = std::str::from_utf8(size).ok().and_then(memory_bytes);
@@ -126,9 +126,9 @@ fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<bytes::Bytes
     ok(call)
 }
 
-/// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE], DEBUG LOADAOF: writes a checkpoint, and forgets what is in memory; the next reads
-/// come from disk. With NOSAVE there is no checkpoint, and what only memory has stays there: nothing that was acknowledged is
-/// given up. The other two mean nothing, because what is read again is all there is.
+/// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE], DEBUG LOADAOF: writes a checkpoint and drops the data from memory, so the next reads come from
+/// disk. With NOSAVE there is no checkpoint, and data that is only in memory stays there: no acknowledged write is lost. MERGE and NOFLUSH
+/// have no effect, because the reloaded data is all the data.
 async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::BytesMut> {
     let is = |option: &[u8], name: &str| option.eq_ignore_ascii_case(name.as_bytes());
     let known = |option: &&[u8]| {
@@ -153,7 +153,7 @@ async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::Byt
     ok(call)
 }
 
-/// DEBUG DIGEST: of everything in all databases; equal on Stores that are equally far in the log.
+/// DEBUG DIGEST: a digest of all databases; equal on nodes at the same log index.
 async fn digest(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
     let digest = Whole::read(&call.shared, |whole| whole.digest()).await?;
     encode(call, |out| {
@@ -162,7 +162,7 @@ async fn digest(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
     })
 }
 
-/// A subcommand that looks at data.
+/// Finds a subcommand that reads data.
 fn of_data(name: &[u8], argc: usize) -> Option<&'static DataCommand> {
     OF_DATA
         .iter()

@@ -1,4 +1,4 @@
-//! HOTKEYS, with the syntax of Redis 8.6. Without a recording, GET answers from the samples that all Stores always take.
+//! HOTKEYS, with the syntax of Redis 8.6. Without a recording, GET answers from the samples that all nodes always take.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -24,7 +24,7 @@ const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
 const DEFAULT_COUNT: usize = 10;
 
-/// The family.
+/// HOTKEYS and its subcommands.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("hotkeys", -2, Group::Server, |call| {
     subcommand_now(call, help)
 })

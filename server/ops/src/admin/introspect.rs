@@ -13,7 +13,7 @@ use resp::Writer;
 use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
 
-/// The family.
+/// COMMAND and its subcommands.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("command", -1, Group::Server, |call| {
     now(call, |call, args, out| {
         info(&call.shared.registry, args, out)
@@ -36,7 +36,7 @@ const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminComm
     AdminCommand::new(name, arity, Group::Server, handler).flags(ANY_TIME)
 }
 
-/// These commands look at nothing but the registry.
+/// Runs a subcommand that reads only the registry.
 fn answer(
     call: AdminCall,
     write: fn(&Registry, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
@@ -77,7 +77,7 @@ fn count(registry: &Registry, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
     Ok(())
 }
 
-/// COMMAND DOCS [name ...]: names that no command has are passed over.
+/// COMMAND DOCS [name ...]: unknown names are ignored.
 fn command_docs(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let entries: Vec<&Entry> = match args.rest() {
         [] => registry.commands().collect(),

@@ -22,7 +22,7 @@ const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 /// Characters of the longest bar of a graph.
 const BAR_WIDTH: u64 = 50;
 
-/// The family.
+/// LATENCY and its subcommands.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("latency", -2, Group::Server, |call| {
     subcommand_now(call, help)
 })

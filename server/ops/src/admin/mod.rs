@@ -9,7 +9,7 @@
 //! | [`introspect`] | COMMAND |
 //! | [`info`] | INFO |
 //! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.SHARD and the other RAFT.* commands |
-//! | [`replicas`] | the other voters, as INFO, ROLE and WAIT tell of them |
+//! | [`replicas`] | the other voters, as INFO, ROLE and WAIT report them |
 //! | [`replication`], `copies` | ROLE, WAIT; how many voters have what was written |
 //! | [`replicaof`], [`sync`], [`migrate`] | REPLICAOF; REPLCONF, SYNC, PSYNC; MIGRATE |
 //! | [`cluster`] | CLUSTER |
@@ -21,7 +21,7 @@
 //! | `settle` | waiting for memory and disk |
 //! | [`commandlog`], [`latency`], [`hotkeys`], [`memory`] | COMMANDLOG and SLOWLOG, LATENCY, HOTKEYS; MEMORY of the whole process |
 //! | [`metrics`] | the text for Prometheus |
-//! | [`watch`] | what is measured or tidied at intervals |
+//! | [`watch`] | periodic measurements and cleanup |
 
 pub mod acl;
 pub mod answer;
@@ -54,7 +54,7 @@ pub mod watch;
 use commands::spec::Flags;
 use node::services::AdminCommand;
 
-/// Of commands that are answered while data is loaded, and on a node that is behind.
+/// The flags of commands that are answered while data is loaded, and on a node that is behind.
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 
 /// The tables of admin commands.

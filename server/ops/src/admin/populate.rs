@@ -9,7 +9,7 @@ use node::region::segment::Segment;
 use node::services::AdminCall;
 use storage::proto::command::Request;
 
-/// Commands of one batch take about so many bytes.
+/// The approximate size of one batch of commands.
 const BATCH_BYTES: usize = 256 << 10;
 
 const DEFAULT_PREFIX: &[u8] = b"key";

@@ -1,6 +1,6 @@
-//! PUBLISH, SPUBLISH and PUBSUB: they ask all Stores of the cluster.
+//! PUBLISH, SPUBLISH and PUBSUB: they ask all nodes of the cluster.
 //!
-//! With `cluster-enabled`, PUBSUB tells only of this Store, because clients of Redis Cluster add up the answers of the nodes.
+//! With `cluster-enabled`, PUBSUB reports only this node, because Redis Cluster clients add up the replies of the nodes.
 
 use base::notify::pubsub::{Message, Said, Space};
 use bytes::BytesMut;
@@ -16,7 +16,7 @@ use super::answer::{self, encode, subcommand_now};
 
 const OF_PUBSUB: Flags = ANY_TIME.with(Flags::PUBSUB);
 
-/// The family.
+/// PUBLISH, SPUBLISH and PUBSUB.
 pub static COMMANDS: &[AdminCommand] = &[
     row("publish", 3, |call| publish(Space::Channels, call))
         .flags(OF_PUBSUB.with(Flags::FAST))
@@ -47,7 +47,7 @@ const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminComm
 
 /// PUBLISH channel message; SPUBLISH shardchannel message
 ///
-/// Outside of a transaction, those of a pipeline are published together: see `client::publish`.
+/// Outside of a transaction, the messages of a pipeline are published together: see `client::publish`.
 fn publish(space: Space, call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let message = Message {

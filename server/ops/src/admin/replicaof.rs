@@ -1,5 +1,5 @@
-//! REPLICAOF: tells the whole cluster which Redis server to copy, or a sharded one which Redis Cluster. The leaders then connect (`crate::transfer::replicaof`).
-//! RAFT.SWITCH ends the copy without losing a write.
+//! REPLICAOF: sets the Redis server that the whole cluster copies, or the Redis Cluster if it is sharded. The leaders then connect
+//! (`crate::transfer::replicaof`). RAFT.SWITCH ends the copy without losing a write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +24,11 @@ use crate::sharding::balancer;
 use crate::transfer::replicaof::cluster::{self, NoCluster, Survey};
 use crate::transfer::replicaof::switch::{self, Wishes};
 
-/// How long the reply waits for Stores that are behind.
+/// How long the reply waits for nodes that are behind.
 const SPREAD_LIMIT: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Of the step that begins the copy of a Redis Cluster.
+/// The most tries of the shard command that begins the copy of a Redis Cluster.
 const MOST_TRIES: usize = 100;
 
 /// The longest pause of RAFT.SWITCH: without TIMEOUT, and with it.
@@ -40,7 +40,7 @@ const FLAGS: Flags = Flags::ADMIN
     .with(Flags::STALE)
     .with(Flags::NO_ASYNC_LOADING);
 
-/// The family.
+/// REPLICAOF, SLAVEOF and RAFT.SWITCH.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("replicaof", 3, Group::Server, replicaof).flags(FLAGS),
     AdminCommand::new("slaveof", 3, Group::Server, replicaof).flags(FLAGS),
@@ -92,7 +92,7 @@ fn replicaof(call: AdminCall) -> AdminFuture {
                 stopped.port
             );
         }
-        // A Store that stays behind refuses writes until it has caught up.
+        // A node that stays behind refuses writes until it has caught up.
         let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
         encode(&call, |out| {
             match follows && !is_news {
@@ -154,7 +154,7 @@ async fn is_copied(shared: &Shared, masters: &[Master]) -> CommandResult<bool> {
     Ok(true)
 }
 
-/// Gives each master a Region. Answers the number of the copy.
+/// Gives each master a Region. Returns the number of the copy.
 async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<u64> {
     let regions = &shared.regions;
     // It fails only while the balancer changes the map at the same moment.

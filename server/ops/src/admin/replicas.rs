@@ -1,9 +1,9 @@
 //! The other voters as a Redis client sees them: INFO's `connected_slaves`, ROLE's list and WAIT's answer come from here, so
 //! that they agree with one another.
 //!
-//! Every Store serves every client, so every Store reports itself as the master. The replicas are the voters other than the leader. Only
-//! the leader knows each voter's progress. Any other Store knows only that acknowledged writes are on a majority of voters. So its replica
-//! count is the size of a majority minus the leader, and it reports no list.
+//! Every node serves every client, so every node reports itself as the master. The replicas are the voters other than the leader. Only the
+//! leader knows each voter's progress. Any other node knows only that acknowledged writes are on a majority of voters. So its replica count
+//! is the size of a majority minus the leader, and it reports no list.
 
 use node::services::Shared;
 use raftstore::{Role, Status};
@@ -14,18 +14,18 @@ use storage::ids::{LogIndex, StoreId};
 pub struct Replicas {
     /// How many there are for certain.
     pub connected: u64,
-    /// Those that the leader knows to be reachable; empty on another Store.
+    /// The voters that the leader knows to be reachable; empty on another node.
     pub online: Vec<Replica>,
 }
 
 /// One voter that answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its Store.
+    /// Its node id.
     pub store: StoreId,
-    /// For clients.
+    /// Its host for clients.
     pub host: String,
-    /// For clients.
+    /// Its port for clients.
     pub port: u16,
     /// The last log index that it has.
     pub matched: LogIndex,
@@ -68,7 +68,7 @@ impl Replicas {
         }
     }
 
-    /// As INFO and ROLE list them. A client keeps one role for an address, so it gets none that CLUSTER NODES calls a master.
+    /// The replicas for INFO and ROLE. A client keeps one role per address, so nodes that CLUSTER NODES calls masters are left out.
     pub fn listed(shared: &Shared, status: &Status) -> Self {
         let mut replicas = Self::of(status);
         if shared.is_one_of_masters() {
@@ -85,7 +85,7 @@ impl Replicas {
         self.count(|replica| replica.matched >= index)
     }
 
-    /// On how many of their disks it is.
+    /// How many of them have synced the log up to `index`.
     pub fn synced(&self, index: LogIndex, status: &Status) -> u64 {
         if status.role == Role::Leader {
             self.count(|replica| replica.synced >= index)
@@ -101,7 +101,7 @@ impl Replicas {
     }
 }
 
-/// The voters of a majority besides the leader; none while no leader is known.
+/// The voters of a majority besides the leader; 0 while no leader is known.
 fn certain(status: &Status) -> u64 {
     if status.leader.is_some() {
         (status.voters / 2) as u64
@@ -118,7 +118,7 @@ pub(super) mod tests {
     use raftstore::{Member, Members, PeerProgress};
     use storage::ids::PeerId;
 
-    /// Three Stores, the first one leads, the second one answers.
+    /// Three nodes: the first one leads, the second one answers.
     pub(crate) fn three() -> Status {
         let member = |id: u64| Member {
             seat: 0,

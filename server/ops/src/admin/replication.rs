@@ -18,10 +18,10 @@ use super::answer::{encode, now};
 use super::copies::{LOOK_INTERVAL, Written, ask_all, is_left};
 use super::replicas::Replicas;
 
-/// How long ROLE and INFO wait for this Store to catch up.
+/// How long ROLE and INFO wait for this node to catch up.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
 
-/// The family.
+/// ROLE, WAIT and WAITAOF.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("role", 1, Group::Server, |call| {
         with_current_offset(call, role)
@@ -34,7 +34,7 @@ pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("waitaof", 4, Group::Generic, wait_aof).waits_on_purpose(),
 ];
 
-/// Answers when the offset for replicas of Redis covers all acknowledged writes: a move back to Redis relies on it.
+/// Replies once the offset for Redis replicas covers all acknowledged writes: a move back to Redis relies on it.
 pub(super) fn with_current_offset(
     call: AdminCall,
     write: fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
@@ -49,7 +49,7 @@ pub(super) fn with_current_offset(
     })
 }
 
-/// ROLE: this Store serves every client as a master would, unless it copies a Redis server or its clients look for the one master.
+/// ROLE: this node serves every client as a master would, unless it copies a Redis server or its clients look for the one master.
 fn role(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let shared = &call.shared;
     let stream = shared.regions.root().backlog().facts();
@@ -126,9 +126,9 @@ fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut 
 
 /// WAIT numreplicas timeout: how many voters besides the leader hold this connection's writes; durably, with `appendfsync always`.
 ///
-/// What was acknowledged has been applied here or at the leader. On the leader, voters are counted that have the log up to
-/// what is applied now, which includes it. On another Store the answer is what an acknowledgement itself proves: a majority.
-/// If the voters are too few, the replicas of Redis that follow this Store count too. For a sharded cluster, see [`super::copies`].
+/// Acknowledged writes have been applied here or at the leader. The leader counts the voters that have the log up to its applied index,
+/// which includes these writes. Another node returns what an acknowledgement itself proves: a majority. If the voters are too few, the
+/// Redis replicas that follow this node count too. For a sharded cluster, see [`super::copies`].
 fn wait(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let (wanted, timeout) = parse_wait(&call.slices())?;
@@ -163,8 +163,8 @@ fn wait(call: AdminCall) -> AdminFuture {
 
 /// WAITAOF numlocal numreplicas timeout: whether this connection's writes are on the leader's disk, and on how many other voters'.
 ///
-/// Every Store answers for its leader, as it serves clients in its place: the leader from what the voters tell it, another Store
-/// from what the leader tells of a majority. In the weaker modes all of them sync their logs when somebody waits here.
+/// Every node answers for its leader, because it serves clients in the leader's place. The leader uses the voters' reports, another node
+/// the leader's report of a majority. In the weaker fsync modes, all nodes sync their logs when a client waits here.
 fn wait_aof(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let (local, wanted, timeout) = parse_wait_aof(&call.slices())?;
@@ -193,8 +193,8 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// How many replicas of Redis have executed the stream up to `mark`, which is set behind all acknowledged writes at the first call. `None`
-/// without a stream or a leader.
+/// How many Redis replicas have executed the stream up to `mark`. The first call sets `mark` after all acknowledged writes. `None` without
+/// a stream or a leader.
 async fn acknowledging(
     shared: &Shared,
     mark: &mut Option<Mark>,

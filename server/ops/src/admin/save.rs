@@ -30,7 +30,7 @@ use super::answer::{encode, now};
 use super::settle;
 use crate::transfer::dump_file;
 
-/// What is written to the file at once.
+/// The size of one write to the file.
 const BUFFER_BYTES: usize = 256 << 10;
 
 const UNDER_WAY: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
@@ -41,7 +41,7 @@ const SAVING: Flags = Flags::ADMIN
     .with(Flags::NOSCRIPT)
     .with(Flags::NO_ASYNC_LOADING);
 
-/// The family.
+/// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("save", 1, Group::Server, save).flags(SAVING.with(Flags::NO_MULTI)),
     AdminCommand::new("bgsave", -1, Group::Server, bgsave).flags(SAVING),
@@ -108,8 +108,8 @@ fn bgsave(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// BGREWRITEAOF: answers at once. What shortens Redis's append-only file does so to the raft log here: a checkpoint, behind which
-/// the log can be compacted.
+/// BGREWRITEAOF: replies at once. In Redis it shortens the append-only file. Here it makes a checkpoint, after which the raft log can be
+/// compacted.
 fn bgrewriteaof(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let shared = Arc::clone(&call.shared);
@@ -142,7 +142,7 @@ pub(super) fn refuse_if_sharded(is_sharded: bool) -> CommandResult {
     }
 }
 
-/// Before anything is written: whether it may go where it is to go.
+/// Checks that the file may be written to its destination, before anything is written.
 fn place(shared: &Shared) -> CommandResult {
     let place = dump_file::place(&shared.store.config.snapshot(), shared.store.birth);
     let refused = |error| CommandError::reply(format!("ERR cannot save: {error}"));
@@ -157,7 +157,7 @@ pub(super) fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
         .map_err(|error| CommandError::reply(format!("ERR no thread to save with: {error}")))
 }
 
-/// Everything that was acknowledged before, as of one moment.
+/// Prepares a save of one moment that includes all writes acknowledged so far.
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     settle::barrier(shared).await?;
     // Before the checkpoint: what changes during it may be missing from the file.

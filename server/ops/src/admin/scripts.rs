@@ -1,4 +1,4 @@
-//! SCRIPT KILL, FUNCTION KILL and FUNCTION STATS: subcommands that look at the script that runs, and wait for no data.
+//! SCRIPT KILL, FUNCTION KILL and FUNCTION STATS: subcommands about the running script. They wait for no data.
 
 use commands::error::CommandError;
 use commands::spec::{Flags, Group};

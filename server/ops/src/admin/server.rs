@@ -14,7 +14,7 @@ use resp::Writer;
 use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
 
-/// The family.
+/// TIME, SHUTDOWN, LOLWUT, MODULE and PFSELFTEST.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("time", 1, Group::Server, |call| now(call, time))
         .flags(ANY_TIME)

@@ -1,4 +1,4 @@
-//! Waiting for this Store's memory and disk, for commands that read all of it.
+//! Waiting for this node's memory and disk, for commands that read all of it.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use storage::dataset::Dataset;
 use storage::ids::{RegionId, SLOT_COUNT, Slot};
 use tokio::time::{Instant, sleep};
 
-/// Between two looks at whether slots have arrived in their new Region.
+/// Time between two checks whether slots have arrived in their new Region.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Waits until this Store's memory has everything that was acknowledged.
+/// Waits until this node's memory has all acknowledged writes.
 pub(super) async fn barrier(shared: &Shared) -> CommandResult {
     Ok(shared.regions.catch_up().await?)
 }
@@ -71,7 +71,7 @@ impl Whole<'_> {
         }
     }
 
-    /// The same for one Region of this Store.
+    /// Runs `read` on one Region of this node, once it has all acknowledged writes.
     pub(super) async fn read_region<T>(
         shared: &Shared,
         id: i64,
@@ -89,7 +89,7 @@ impl Whole<'_> {
         read(&Whole(vec![&region.memory()]))
     }
 
-    /// The same for the Region of a slot.
+    /// Runs `read` on the Region of a slot, once it has all acknowledged writes.
     pub(super) async fn read_slot<T>(
         shared: &Shared,
         slot: Slot,

@@ -26,7 +26,7 @@ use super::save::{WholeSave, prepare, refuse_if_sharded, spawn};
 use crate::cluster::identity::random_hex;
 use crate::transfer::replicaof::{READS_REDIS_8, own_capability};
 
-/// The family.
+/// REPLCONF, SYNC and PSYNC.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("replconf", -1, Group::Server, |call| now(call, replconf)).flags(
         Flags::ADMIN
@@ -62,7 +62,7 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
             }
             (b"capa", _) if value == READS_REDIS_8.as_bytes() => wishes.dialect = Dialect::Redis,
             (b"capa", _) | (b"rdb-filter-only", b"") => {}
-            // Valkey tells its version, and so does TinyKV. Redis does not.
+            // Valkey sends its version, and so does TinyKV. Redis does not.
             (b"version", _) => wishes.dialect = Dialect::Valkey,
             (b"rdb-only", b"0" | b"1") => wishes.file_only = value == b"1",
             (b"rdb-filter-only", _) if value.eq_ignore_ascii_case(b"functions") => {
@@ -197,7 +197,7 @@ async fn write_file(shared: &Shared, save: WholeSave, client: u64) -> CommandRes
     written.map_err(|error| CommandError::reply(format!("ERR cannot write the file: {error}")))
 }
 
-/// Writes the file, and takes its name away: it is gone when the connection is. Its length in bytes.
+/// Writes the file and unlinks it, so that it is gone when the connection is. Also returns its length in bytes.
 fn nameless(write: &WholeSave, path: &Path) -> Result<(File, u64), String> {
     let opened = write
         .write(path)

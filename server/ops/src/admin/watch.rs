@@ -1,4 +1,4 @@
-//! What is measured or tidied at intervals: the peak of memory, rates, the history, idle clients and freed buffers.
+//! Periodic measurements and cleanup: the peak of memory, rates, the history, idle clients and freed buffers.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use node::services::{Shared, good_replicas};
 
 use super::info::gather::sample_rates;
 
-/// Between two looks at what changes quickly. An idle node looks only at each [`beat::SLOW`].
+/// Time between two checks of values that change quickly. An idle node checks only at each [`beat::SLOW`].
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs for as long as it is polled.

@@ -1,4 +1,4 @@
-//! The subcommands of CLUSTER that look at keys. As in Redis Cluster, a node tells nothing of the slots of other masters.
+//! The subcommands of CLUSTER that read keys. As in Redis Cluster, a node reports nothing about the slots of other masters.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -106,7 +106,7 @@ fn slot_range(args: &mut Args<'_>) -> CommandResult<RangeInclusive<u16>> {
     Ok(first..=last)
 }
 
-/// The number of slots to tell, and whether the emptiest come first.
+/// The number of slots to return, and whether the emptiest come first.
 fn order(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
     if !args.flag("KEY-COUNT") {
         return Err(CommandError::reply(

@@ -1,4 +1,4 @@
-//! Which Store is the master of which slots, as clients of Redis Cluster are told.
+//! Which node is the master of which slots, as reported to Redis Cluster clients.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy)]
 pub(super) enum Master {
     Leader(StoreId),
-    /// There is no leader, but clients refuse a map with a hole. This Store holds their requests, or redirects them if it knows more.
+    /// There is no leader, but clients refuse a map with a hole. This node holds their requests, or redirects them if it knows more.
     Substitute(StoreId),
 }
 
@@ -29,7 +29,7 @@ impl Master {
     async fn of(shared: &Shared, region: &Target, absent: &Absent) -> Self {
         let (store, is_stopped) = (&shared.store, absent.stop(region));
         if !is_stopped {
-            // Not confirmed in time, the answer is what this Store knows.
+            // If the leader is not confirmed in time, use what this node knows.
             let _ = timeout(PATIENCE, shared.regions.confirm_leader(region.id())).await;
             if let Some(leader) = shared.regions.master_of(region) {
                 return Self::Leader(leader);
@@ -38,7 +38,7 @@ impl Master {
         if shared.regions.reaches_root() {
             return Self::Substitute(store.id);
         }
-        // This Store may be cut off. So it sends its clients to the side on which the Region has its majority.
+        // This node may be cut off. So it sends its clients to the side on which the Region has its majority.
         let mut others = voters(region);
         others.retain(|it| *it != store.id);
         if is_stopped {
@@ -53,11 +53,11 @@ impl Master {
 
 /// The cluster at one moment.
 pub(super) struct Layout {
-    /// The Stores, and the Root's leader.
+    /// The nodes, and the Root's leader.
     pub(super) members: Topology,
-    /// Every Store is a master, and a shard of its own. Otherwise the leader is the master of all others.
+    /// Every node is a master, and a shard of its own. Otherwise the leader is the master of all others.
     pub(super) is_sharded: bool,
-    /// Ascending, and as long as possible.
+    /// The slot ranges and their masters, ascending. Adjacent ranges of one master are merged.
     pub(super) ranges: Vec<(RangeInclusive<u16>, StoreId)>,
     /// Slots whose Region has no leader.
     pub(super) failing_slots: u16,
@@ -66,7 +66,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// A single Region's election is waited for, as by a request. One Region of many must not hold up the clients of the others.
+    /// The layout. With one Region it waits for an election, as a request does. One Region of many must not delay the others' clients.
     pub(super) async fn with_leaders(shared: &Shared, is_tls: bool) -> Self {
         let mut layout = match shared.regions.is_sharded() {
             true => Self::of_all_regions(shared).await,
@@ -140,7 +140,7 @@ impl Layout {
                 .find(|member| Some(member.store) == store);
             let master = match (master, member) {
                 (Some(Master::Leader(store)), Some(leader)) => {
-                    // It may still be off the Root's roster.
+                    // The Root may not list it as a live member yet.
                     leader.is_lost = false;
                     store
                 }
@@ -160,7 +160,7 @@ impl Layout {
         self.is_sharded || Some(member.store) == self.members.leader
     }
 
-    /// The Stores that are no masters. They all have the same master.
+    /// The nodes that are not masters. They all have the same master.
     pub(super) fn replicas(&self) -> impl Iterator<Item = &Member> {
         self.members
             .all
@@ -168,8 +168,8 @@ impl Layout {
             .filter(|member| !self.is_master(member))
     }
 
-    /// The Stores that CLUSTER SLOTS lists behind a master. While one has all slots, these are the others, also in a sharded cluster:
-    /// clients forget the Stores that are not listed, and would be lost with that one.
+    /// The nodes that CLUSTER SLOTS lists after a master. While one node has all slots, these are all others, even in a sharded cluster.
+    /// Clients forget unlisted nodes, and would lose the cluster if that one node failed.
     pub(super) fn stand_ins(&self) -> impl Iterator<Item = &Member> {
         let stands_in = |member: &&Member| matches!(self.ranges[..], [(_, only)] if only != member.store && !member.is_lost);
         self.members.all.iter().filter(stands_in)
@@ -182,7 +182,7 @@ impl Layout {
             .map(|(slots, _)| slots)
     }
 
-    /// The Stores of each shard.
+    /// The nodes of each shard.
     pub(super) fn shards(&self) -> Vec<&[Member]> {
         if self.is_sharded {
             self.members.all.chunks(1).collect()

@@ -1,8 +1,8 @@
-//! CLUSTER: the cluster as Redis Cluster would describe it. The leader is a master that serves all slots, and every other Store is its
-//! replica. In a sharded cluster, each Store is the master of the slots that it leads, and there are no replicas. No slot is ever open.
-//! Without sharding, commands that describe the cluster wait for a leader as long as any request does (`election-hold-ms`). So a client that
-//! asks during an election gets the new leader, not a cluster that serves nothing. Commands that change a Redis Cluster do not exist: other
-//! commands change the members, and move slots.
+//! CLUSTER: the cluster as Redis Cluster would describe it. The leader is a master that serves all slots, and every other node is its
+//! replica. In a sharded cluster, each node is the master of the slots that it leads, and there are no replicas. No slot is ever open.
+//! Without sharding, commands that describe the cluster wait for a leader as long as any request does (`election-hold-ms`). So a client
+//! that asks during an election gets the new leader, not a cluster that serves nothing. Commands that change a Redis Cluster do not exist:
+//! other commands change the members, and move slots.
 
 mod describe;
 mod keys;
@@ -24,7 +24,7 @@ use super::answer::{self, encode, subcommand_now};
 const AT_LOADING: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
 
-/// The family.
+/// CLUSTER and its subcommands.
 pub static COMMANDS: &[AdminCommand] =
     &[
         AdminCommand::new("cluster", -2, Group::Cluster, |call| at_once(call, help)).subcommands(
@@ -68,7 +68,7 @@ fn enabled(call: &AdminCall) -> CommandResult {
 
 type Write = fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
-/// What needs no look at the cluster.
+/// Runs a subcommand that does not need the cluster's layout.
 fn at_once(call: AdminCall, write: Write) -> AdminFuture {
     subcommand_now(call, move |call, args, out| {
         enabled(call)?;
@@ -78,7 +78,7 @@ fn at_once(call: AdminCall, write: Write) -> AdminFuture {
 
 type Describe = fn(&AdminCall, &Layout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
-/// What describes the cluster.
+/// Runs a subcommand that describes the cluster's layout.
 fn described(call: AdminCall, write: Describe) -> AdminFuture {
     Box::pin(async move {
         enabled(&call)?;

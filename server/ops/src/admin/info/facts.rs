@@ -1,4 +1,4 @@
-//! What INFO tells, gathered before it is written: plain values, so that the text can be tested without a server.
+//! The values that INFO reports. They are gathered first, as plain values, so that the text can be tested without a server.
 
 use std::sync::Arc;
 
@@ -29,37 +29,37 @@ pub struct Facts {
     pub settings: Arc<Settings>,
     /// The level in force.
     pub level: Level,
-    /// The file that the Store was started with; empty: none.
+    /// The file that the node was started with; empty if there is none.
     pub config_file: String,
-    /// See [`node::services::Shared::commit`].
+    /// The commit of this build: [`node::services::Shared::commit`].
     pub commit: &'static str,
     /// 40 hexadecimal digits, new at every start.
     pub run_id: String,
     /// Unix time, microseconds.
     pub unix_time_us: u64,
-    /// Since the start.
+    /// Time since the start.
     pub uptime_seconds: u64,
     /// Connections.
     pub clients: Clients,
-    /// Of process and machine.
+    /// Memory of the process and of the machine.
     pub memory: Memory,
     /// Bytes that the data set accounts for.
     pub dataset_bytes: u64,
     /// Keys that are in memory.
     pub resident_keys: u64,
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: [u8; 16],
     /// Scripts and functions.
     pub scripts: Kept,
-    /// The states of Lua that run them.
+    /// Memory of the Lua states that run them.
     pub lua_bytes: u64,
-    /// Of the data set, what waits to be written to disk.
+    /// Bytes of the data set that wait to be written to disk.
     pub waiting_bytes: u64,
-    /// The most that was seen of data set and clients together.
+    /// The highest observed memory of the data set and the clients together.
     pub peak_bytes: u64,
-    /// See [`Persistence`].
+    /// The state of checkpoints, RDB files and imports.
     pub persistence: Persistence,
-    /// See [`Counters`].
+    /// The counters since the start or the last CONFIG RESETSTAT.
     pub counters: Counters,
     /// CPU time used.
     pub cpu: CpuTimes,
@@ -67,52 +67,52 @@ pub struct Facts {
     pub raft: Status,
     /// Whether the cluster is sharded.
     pub sharding: Sharding,
-    /// The Regions of the cluster.
+    /// The number of Regions in the cluster.
     pub region_count: usize,
-    /// The seats of each; 0 if every Store has every Region.
+    /// Replicas per Region; 0 if every node has every Region.
     pub shard_replicas: u32,
-    /// Those that this Store has, the Root first.
+    /// The Regions that this node has, the Root first.
     pub regions: Vec<RegionFacts>,
-    /// For how long this Store may answer reads on its own, nanoseconds; `u64::MAX` without an end.
+    /// How long this node may answer reads on its own, in nanoseconds; `u64::MAX` if unlimited.
     pub lease_ns: u64,
-    /// Clients of all Stores that wait for keys here, because this Store leads.
+    /// Clients of all nodes that wait for keys here, because this node leads.
     pub waiting_clients: usize,
-    /// The log says that the data is a cache's.
+    /// The log says that the cluster is a cache.
     pub is_cache: bool,
-    /// The cluster-wide directives in which the Stores differ.
+    /// The cluster-wide directives in which the nodes differ.
     pub differing: Vec<&'static str>,
-    /// The links to the other Stores.
+    /// The links to the other nodes.
     pub links: Vec<LinkStatus>,
-    /// The snapshot that this Store receives.
+    /// The snapshot that this node is receiving.
     pub receiving: Option<SnapshotProgress>,
     /// The other voters.
     pub replicas: Replicas,
     /// The replicas that count for `min-replicas-to-write`; `None` while that is off.
     pub good_replicas: Option<u64>,
-    /// The leader's host and port when this Store calls itself a replica of it.
+    /// The leader's host and port, when this node reports itself as its replica.
     pub master: Option<(String, u16)>,
     /// The Redis server that the cluster copies.
     pub primary: Option<Primary>,
     /// The links, if that is a Redis Cluster.
     pub masters: Vec<(Master, Primary)>,
-    /// Copies of Regions on Stores to which this one has no link.
+    /// Replicas of Regions on nodes to which this node has no link.
     pub missing_copies: usize,
     /// The stream for replicas of Redis.
     pub backlog: Option<BacklogFacts>,
     /// How backups are doing.
     pub backups: BackupFacts,
-    /// This Store.
+    /// This node's id.
     pub store_id: StoreId,
     /// Commands that were called or refused since the last CONFIG RESETSTAT.
     pub commands: Vec<CommandCounters>,
-    /// Error codes and how often each was answered.
+    /// Error codes and how often each was returned.
     pub errors: Vec<(String, u64)>,
     /// Databases that have keys, counted as DBSIZE does.
     pub databases: Vec<Database>,
 }
 
 impl Facts {
-    /// Of all databases.
+    /// The number of keys in all databases.
     pub fn keys(&self) -> u64 {
         self.regions.iter().filter_map(RegionFacts::keys).sum()
     }
@@ -122,7 +122,7 @@ impl Facts {
         std::iter::once(&self.raft).chain(self.regions.iter().skip(1).map(|region| &region.raft))
     }
 
-    /// Of the logs of all Regions.
+    /// The size of the logs of all Regions.
     pub fn log_bytes(&self) -> u64 {
         self.rafts().map(|raft| raft.log_bytes).sum()
     }
@@ -138,7 +138,7 @@ impl Facts {
 pub struct Clients {
     /// Open connections of clients.
     pub connected: u64,
-    /// Channels, patterns and shard channels that clients of this Store have subscribed to.
+    /// Channels, patterns and shard channels that clients of this node have subscribed to.
     pub subscribed: [usize; 3],
     /// Clients that have subscribed to any.
     pub subscribers: usize,
@@ -146,19 +146,19 @@ pub struct Clients {
     pub watching: usize,
     /// The keys that they watch, each counted once.
     pub watched_keys: u64,
-    /// Clients that keep copies, and of what.
+    /// Figures of CLIENT TRACKING: the clients, and what they cache.
     pub tracking: Figures,
-    /// Those whose command waits for others, or for the end of CLIENT PAUSE.
+    /// Clients whose command waits for other clients, or for the end of CLIENT PAUSE.
     pub blocked: u64,
-    /// Of these, those with a timeout.
+    /// Blocked clients with a timeout.
     pub with_timeout: usize,
-    /// Keys that clients of all Stores wait for; known to the leader.
+    /// Keys that clients of all nodes wait for; known to the leader.
     pub awaited_keys: usize,
     /// Memory of all connections.
     pub memory_bytes: u64,
     /// The largest buffer of requests.
     pub largest_input_bytes: u64,
-    /// The most replies that wait for one.
+    /// The most reply bytes that wait for one client.
     pub largest_output_bytes: u64,
 }
 
@@ -198,7 +198,7 @@ pub struct Counters {
     pub client_query_buffer_limit_disconnections: u64,
     pub client_output_buffer_limit_disconnections: u64,
     pub expired_subkeys: u64,
-    /// While data took more than `maxmemory` and keys were to go.
+    /// Time during which data exceeded `maxmemory` and keys had to be evicted.
     pub eviction_exceeded_ms: u64,
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
@@ -220,7 +220,7 @@ pub struct CommandCounters {
     pub name: String,
     /// Executed.
     pub calls: u64,
-    /// Time in it.
+    /// Total execution time.
     pub micros: u64,
     /// Refused before it was executed.
     pub rejected: u64,
@@ -239,6 +239,6 @@ pub struct Database {
     pub keys: u64,
     /// Keys with an expiry.
     pub expires: u64,
-    /// Mean time to live of those.
+    /// Mean time to live of the keys with an expiry.
     pub avg_ttl_ms: u64,
 }

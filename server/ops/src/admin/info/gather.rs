@@ -1,4 +1,4 @@
-//! Reads the running Store into [`Facts`].
+//! Reads the state of the running node into [`Facts`].
 
 use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -135,13 +135,13 @@ fn clients(shared: &Shared, data: &DatasetStats) -> Clients {
     }
 }
 
-/// The most that was used, now included: a peak that was shown once is never less later.
+/// The peak of used memory, including `used`. A peak that was shown once never falls.
 fn peak_bytes(shared: &Shared, used: u64) -> u64 {
     let peak = &shared.store.stats.memory_peak_bytes;
     peak.fetch_max(used, Ordering::Relaxed).max(used)
 }
 
-/// Where the leader is; nowhere if it has just been lost.
+/// The leader's address; empty if the leader has just been lost.
 fn master(shared: &Shared) -> (String, u16) {
     let members = Topology::of(shared);
     members.leader().map_or_else(Default::default, |leader| {
@@ -154,7 +154,7 @@ fn is_loading(raft: &Status) -> bool {
     raft.leader.is_none()
 }
 
-/// Takes the rates per second anew, so that INFO tells those of the last second even if nobody has asked for long.
+/// Samples the rates per second, so that INFO shows the last second's rates even after a long time without INFO.
 pub fn sample_rates(shared: &Shared) {
     shared
         .store
@@ -228,7 +228,7 @@ fn commands(shared: &Shared) -> Vec<CommandCounters> {
         .collect()
 }
 
-/// Of clients and of scripts.
+/// Error counts of clients and of scripts.
 fn errors(shared: &Shared) -> Vec<(String, u64)> {
     let mut errors = shared.store.stats.errors();
     for (code, count) in shared.store.called.errors() {

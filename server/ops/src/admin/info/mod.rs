@@ -19,7 +19,7 @@ use facts::Facts;
 use sections::{SECTIONS, Section};
 use text::Text;
 
-/// The family.
+/// The INFO command.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("info", -1, Group::Server, |call| {
     with_current_offset(call, info)
 })
@@ -43,7 +43,7 @@ pub fn of(shared: &Shared, wanted: &[&str]) -> String {
     render(&gather::facts(shared), wanted)
 }
 
-/// The text of INFO with these arguments; none means the default sections. Names that no section has are passed over.
+/// The text of INFO with these arguments. Without any, it has the default sections. Unknown names are ignored.
 pub fn render(facts: &Facts, wanted: &[&str]) -> String {
     let mut text = Text::default();
     for section in SECTIONS.iter().filter(|section| is_wanted(section, wanted)) {

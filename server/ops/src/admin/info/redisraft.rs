@@ -4,12 +4,12 @@
 use super::facts::Facts;
 use super::text::Text;
 
-/// Writes them.
+/// Writes these fields.
 pub(super) fn fields(facts: &Facts, text: &mut Text) {
     let (raft, own) = (&facts.raft, facts.store_id);
     let members = &raft.members;
     let state = match facts.persistence.is_loading {
-        // It does not know yet to whom it belongs.
+        // The node does not know its cluster's members yet.
         _ if members.list.is_empty() => "joining",
         true => "loading",
         false => "up",

@@ -1,4 +1,4 @@
-//! The Regions of this Store: a row for each, and the sums of their figures.
+//! The Regions of this node: a row for each, and the sums of their figures.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use storage::shard::Shard;
 use super::facts::Facts;
 use super::text::Text;
 
-/// How long a glance waits for a Region's lock.
+/// How long `at_a_glance` waits for a Region's lock.
 const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 
 /// Whether a cluster is sharded.
@@ -26,7 +26,7 @@ pub enum Sharding {
 }
 
 impl Sharding {
-    /// As the Root's state tells it.
+    /// Derives it from the Root's state.
     pub fn of(root: &Shard) -> Self {
         match (root.is_sharded(), root.map().is_balanced) {
             (false, _) => Self::Off,
@@ -45,7 +45,7 @@ impl Sharding {
     }
 }
 
-/// This Store's replica of a Region.
+/// This node's replica of a Region.
 #[derive(Debug)]
 pub struct RegionFacts {
     /// The Region.
@@ -54,7 +54,7 @@ pub struct RegionFacts {
     pub slots: usize,
     /// Its Peer.
     pub raft: Status,
-    /// Its data; `None` if a glance has found it locked.
+    /// Figures of its data; `None` if `at_a_glance` found it locked.
     pub data: Option<DatasetStats>,
     /// A checkpoint is being written.
     pub is_checkpointing: bool,
@@ -81,7 +81,7 @@ impl RegionFacts {
         }
     }
 
-    /// Of all databases.
+    /// The number of keys in all databases.
     pub fn keys(&self) -> Option<u64> {
         self.data.as_ref().map(|data| data.keys.iter().sum())
     }

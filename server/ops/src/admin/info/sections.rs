@@ -177,10 +177,10 @@ fn clients(facts: &Facts, text: &mut Text) {
     text.field("total_blocking_keys", facts.clients.awaited_keys);
 }
 
-/// `used_memory` is what is accounted for: the data set, whose part `maxmemory` limits, and clients' buffers. What waits to be written
-/// to disk is in it, and the limit of a cache does not count it (`mem_not_counted_for_evict`). Caches of the
-/// engines, the log's tail and what the allocator holds back are in `used_memory_rss` only, and so in
-/// `mem_fragmentation_ratio`, which is one to the other as in Redis.
+/// `used_memory` is the accounted memory: the data set, which `maxmemory` limits, and clients' buffers. It includes data that waits to be
+/// written to disk, which a cache's limit does not count (`mem_not_counted_for_evict`). The engines' caches, the log's tail and memory that
+/// the allocator holds back are only in `used_memory_rss`. So they raise `mem_fragmentation_ratio`, which is the ratio of the two, as in
+/// Redis.
 fn memory(facts: &Facts, text: &mut Text) {
     let memory = &facts.memory;
     let (used, peak) = (facts.used_bytes(), facts.peak_bytes);
@@ -301,7 +301,7 @@ fn backups(backups: &BackupFacts, text: &mut Text) {
     }
 }
 
-/// RDB files on their way into the log. The fields of progress are there while one is, like those of Redis's loading.
+/// The fields for imports. The progress fields exist only during an import, like Redis's loading fields.
 fn imports(imports: &ImportsFacts, text: &mut Text) {
     text.field("import_in_progress", u8::from(imports.current.is_some()));
     if let Some(progress) = &imports.current {
@@ -404,7 +404,7 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("objects_dropped", counters.objects_dropped);
 }
 
-/// Offsets are log indexes.
+/// The CPU time of the process. There are no child processes to count.
 fn cpu(facts: &Facts, text: &mut Text) {
     text.field(
         "used_cpu_sys",
@@ -470,7 +470,7 @@ fn errorstats(facts: &Facts, text: &mut Text) {
     }
 }
 
-/// Unless Redis Cluster's dialect is on, any client may use any Store.
+/// Unless Redis Cluster's dialect is on, any client may use any node.
 fn cluster(facts: &Facts, text: &mut Text) {
     text.field("cluster_enabled", u8::from(facts.settings.cluster_enabled));
 }

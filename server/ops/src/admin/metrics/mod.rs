@@ -23,7 +23,7 @@ use super::info::regions::{RegionFacts, Sharding};
 /// Buckets end at these powers of two of microseconds: from 4 µs to 67 s.
 const BUCKET_POWERS: std::ops::RangeInclusive<u32> = 2..=26;
 
-/// The name behind `tinykv_`, the help, and the value. A name that ends with `_total` is a counter.
+/// The name after `tinykv_`, the help, and the value. A name that ends with `_total` is a counter.
 type Plain = (&'static str, &'static str, fn(&Facts) -> u64);
 
 #[rustfmt::skip]
@@ -74,7 +74,7 @@ const PLAIN: &[Plain] = &[
     ("checkpoint_last_timestamp_seconds", "Unix time of the last checkpoint, or else of the start.", |f| f.persistence.last_checkpoint_seconds),
 ];
 
-/// The same with the label `region`.
+/// Name, help and value of a metric with the label `region`.
 type OfRegion = (&'static str, &'static str, fn(&RegionFacts) -> u64);
 
 #[rustfmt::skip]
@@ -98,7 +98,7 @@ pub fn render(shared: &Shared) -> String {
     let (mut facts, mut text) = (gather::facts(shared), Exposition::default());
     let was_removed = shared.regions.was_removed();
     if was_removed {
-        // It hears of nobody any more, and must not raise alerts about them.
+        // A removed node no longer hears from the others, and must not raise alerts about them.
         facts.raft.peers.clear();
         facts.raft.clocks.clear();
         facts.links.clear();

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::text::{Exposition, Kind, label};
 
-/// Every family that is recorded: its type, its name behind `tinykv_`, and its help.
+/// Every family that is recorded: its type, its name after `tinykv_`, and its help.
 ///
 /// The counters of the transport were released without `_total`, and keep their names. The name of a new counter ends with it.
 #[rustfmt::skip]
@@ -49,7 +49,7 @@ impl Recorder {
         }
     }
 
-    /// Writes all families, also those without a series so far. Leaves out the series of Stores that are not among `others`.
+    /// Writes all families, also those without a series so far. Leaves out the series of nodes that are not among `others`.
     pub(super) fn write(&self, others: &[String], text: &mut Exposition) {
         // Copies, so that no thread waits while text is written.
         let mut counters = self.counters.lock().clone();

@@ -13,7 +13,7 @@ use crate::admin::answer::encode;
 use crate::transfer::import::unfinished::Trigger;
 use crate::transfer::import::{self, Order};
 
-/// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: answers when every key of the file is there. Goes on when the client that asked is gone.
+/// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: replies when all keys are imported. Continues if the client disconnects.
 pub(super) fn import(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
@@ -60,8 +60,7 @@ pub(super) fn import(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// The file in the data directory. Only there: whoever may send commands shall not read other files of the machine, nor learn
-/// which there are.
+/// The path of the file, which must be in the data directory. A client must not read other files of the machine, or learn which exist.
 fn path(settings: &Settings, name: &[u8]) -> CommandResult<PathBuf> {
     let name = std::str::from_utf8(name).ok();
     let is_one =

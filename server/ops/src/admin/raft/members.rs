@@ -23,7 +23,7 @@ use super::{Form, hand_over, node_id, outlook, recover, successor, tell};
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
 
-/// How often is looked whether a change of members has come through.
+/// Time between two checks whether a membership change is done.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long RAFT.NODE REMOVE waits for a node to leave all Regions. The removal goes on after that.
@@ -31,9 +31,8 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
 /// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] | REMOVE id [DRYRUN [TEXT]]
 ///
-/// ADD answers the node's id (0 lets the cluster choose one), the cluster's id, and the members: what a joining node needs. The
-/// proof is its own, that it knows the secret. With
-/// DRYRUN, REMOVE tells what that comes to.
+/// ADD returns what a joining node needs: the node's id (0 lets the cluster choose one), the cluster's id, and the members. With PROOF, the
+/// joining node shows that it knows the secret. With DRYRUN, REMOVE only describes its effect.
 pub(super) fn node(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
@@ -68,10 +67,10 @@ pub(super) fn node(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// A node with another secret would be added, and nobody would talk to it.
+/// Without this check, a node with another secret would be added, and no member would talk to it.
 fn check_secret(call: &AdminCall, address: &[u8], proof: &[u8]) -> CommandResult {
     let Some(transport) = call.shared.store.transport() else {
-        // `add` tells that this node has no secret.
+        // `add` reports that this node has no secret.
         return Ok(());
     };
     match (std::str::from_utf8(address), std::str::from_utf8(proof)) {
@@ -99,7 +98,7 @@ fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
         host: host.to_owned(),
         port: port.into(),
         bus_port: bus_port.into(),
-        // It tells that itself, when it is there.
+        // The node announces this itself, once it has joined.
         tls_port: 0,
         announced: None,
     })
@@ -128,8 +127,8 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<bytes::By
     })
 }
 
-/// The first node that is joined may listen everywhere and not know where it is. Whoever asks knows: the address that this
-/// connection was made to.
+/// The first node of a cluster may listen on all interfaces and not know its own address. It then uses the address that the caller
+/// connected to.
 async fn introduce_this_node(call: &AdminCall) -> CommandResult {
     let own = call.shared.store.id;
     let members = call.shared.regions.root().members();
@@ -188,7 +187,7 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesM
         hand_over(&call.shared, to).await?;
     }
     if call.shared.store.config.load().backup.is_on() {
-        // The leader's log may begin just behind the saved one. The node that leaves can close that gap only up to an entry with data.
+        // The leader's log may begin just after the saved one. The node that leaves can close that gap only up to an entry with data.
         // A full disk may refuse it, and the node must leave all the same.
         let _ = call.shared.regions.log(Request::default()).await;
     }
@@ -208,10 +207,10 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesM
     })
 }
 
-/// Has a sharded cluster remove a node, and waits for that: see [`crate::cluster::follow_root`]. False if the Root alone is concerned.
+/// Removes a node from a sharded cluster, and waits for that: see [`crate::cluster::follow_root`]. False if only the Root is concerned.
 async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bool> {
     let (regions, root) = (&shared.regions, shared.regions.root());
-    // This node may not have heard of RAFT.SHARD ON yet. Without a leader, the next step waits for one.
+    // This node may not have heard of RAFT.SHARD ON yet. Without a leader, the code below waits for one.
     let _ = timeout(shared.store.election_hold(), root.barrier()).await;
     if !regions.is_sharded() || root.members().excludes(store) {
         return Ok(false);
@@ -307,7 +306,7 @@ fn address(text: &[u8]) -> CommandResult<String> {
         .ok_or_else(|| CommandError::reply("ERR the address must be host:port"))
 }
 
-/// Asks first, so that a refusal is the answer and nothing has changed.
+/// Asks the other cluster first, so that a refusal becomes the reply and nothing has changed.
 async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult<bytes::BytesMut> {
     if addresses.is_empty() {
         return Err(CommandError::reply("ERR write RAFT.CLUSTER JOIN host:port"));
@@ -329,7 +328,7 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     }
     let settings = Settings {
         join: addresses,
-        // The id is the cluster's to give: this node has one as a cluster of its own.
+        // The other cluster assigns the id. This node's present id is that of a single-node cluster.
         node_id: 0,
         ..call.shared.store.config.snapshot().as_ref().clone()
     };
@@ -368,9 +367,8 @@ fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<bytes::BytesMu
 
 /// RAFT.CLUSTER INIT [cluster-id] | JOIN host:port [host:port ...] | SET … | UNSET … | GET …
 ///
-/// A node that is alone is a cluster from its first start, so INIT has nothing to do there but to tell the cluster's id; another one
-/// cannot be given it. One that is alone and empty may join another: the cluster gives it an id, and it starts again with an
-/// empty directory.
+/// A single node is a cluster from its first start, so INIT only returns the cluster's id, and cannot set another one. An empty single node
+/// may JOIN another cluster: that cluster gives it an id, and it restarts with an empty directory.
 pub(super) fn cluster(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
@@ -399,7 +397,7 @@ pub(super) fn cluster(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// Lets the leader propose a change of members; answers the Store of its first step when it is in force.
+/// Lets the leader propose a membership change. Returns the node of its first step, once the change is in force.
 async fn change_members(shared: &Shared, change: MembershipChange) -> Result<StoreId, Failure> {
     let request = Request {
         membership: Some(Box::new(change)),

@@ -38,7 +38,7 @@ const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 
 const OPERATOR: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI);
 
-/// The family.
+/// The RAFT.* commands.
 pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("raft.cluster", -2, Group::Cluster, members::cluster).flags(OPERATOR),
     AdminCommand::new("raft.node", -3, Group::Cluster, members::node).flags(OPERATOR),
@@ -75,7 +75,7 @@ fn backup(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// RAFT.INFO [TEXT]: INFO's section of this name, without what all its fields begin with, as RedisRaft names them here.
+/// RAFT.INFO [TEXT]: the section `raft` of INFO, without the prefix `raft_`, as in RedisRaft.
 fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let form = Form::asked(args);
     args.finish()?;
@@ -91,14 +91,14 @@ fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
 /// How a reply for people is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// As one text, which a client that speaks RESP3 is told to be one.
+    /// As one text, a verbatim string in RESP3.
     Whole,
     /// As an array of its lines.
     Lines,
 }
 
 impl Form {
-    /// Takes the word at the end.
+    /// Takes the optional last argument TEXT.
     fn asked(args: &mut Args<'_>) -> Self {
         if args.flag("TEXT") {
             Self::Lines
@@ -107,7 +107,7 @@ impl Form {
         }
     }
 
-    /// The same of a command that has something to tell only where it changes nothing.
+    /// Takes TEXT only if `tells` is true: for commands that return a text only in a dry run.
     fn asked_if(tells: bool, args: &mut Args<'_>) -> Self {
         if tells {
             Self::asked(args)
@@ -128,8 +128,8 @@ impl Form {
     }
 }
 
-/// RAFT.TRANSFER_LEADER [node-id] [DRYRUN [TEXT]]: answers when that node leads; without an id any voter that is not behind. With DRYRUN it
-/// tells what that comes to.
+/// RAFT.TRANSFER_LEADER [node-id] [DRYRUN [TEXT]]: replies when that node leads. Without an id, it picks any voter that is not behind. With
+/// DRYRUN it only describes the effect.
 fn transfer_leader(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
@@ -157,7 +157,7 @@ fn transfer_leader(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// Lets a node lead; returns when it does. It is asked again meanwhile: one that has yet to execute a change of members refuses.
+/// Transfers leadership, and returns when `to` leads. It repeats the request: a node with an unexecuted membership change refuses.
 pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
     let mut leaders = shared.regions.root().subscribe_leader();
     let arrived = async {
@@ -199,7 +199,7 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
             "ERR node {store} is no voter of this cluster"
         ))),
         Some(store) => Ok(store),
-        // Another node knows only itself to be near.
+        // A follower does not know the progress of the others, so it chooses itself.
         None if may_follow(&own) => Ok(own),
         None => {
             let on_roster = || status.roster.iter().copied().find(may_follow);
@@ -217,7 +217,7 @@ fn node_id(number: i64) -> CommandResult<StoreId> {
     }
 }
 
-/// RAFT.SNAPSHOT: a checkpoint on this node, behind which its log is compacted.
+/// RAFT.SNAPSHOT: makes a checkpoint on this node, after which its log is compacted.
 fn snapshot(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         settle::checkpoint(&call.shared).await?;

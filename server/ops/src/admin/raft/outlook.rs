@@ -11,12 +11,12 @@ use storage::ids::StoreId;
 
 use crate::admin::info::text::human;
 
-/// Takes the word at the end.
+/// Takes the optional argument DRYRUN.
 pub(super) fn is_asked(args: &mut Args<'_>) -> bool {
     args.flag("DRYRUN")
 }
 
-/// The members that answer: as the leader knows it, or as the links of another Store show it.
+/// The members that answer. The leader knows them from Raft, another node from its links.
 fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
     let active = status.peers.iter().filter(|peer| peer.active);
     let members = status.members.list.iter().map(|member| member.store);
@@ -28,14 +28,14 @@ fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
     }
 }
 
-/// Voters, and whom of them this Store can reach.
+/// The voters, and whether this node can reach each.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Outlook {
     voters: Vec<(StoreId, bool)>,
 }
 
 impl Outlook {
-    /// As of now.
+    /// The current voters.
     pub(super) fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
         let answering = answering(shared, &status);
@@ -86,7 +86,7 @@ impl Outlook {
     }
 }
 
-/// What the removal of a node comes to.
+/// Describes the effect of removing a node.
 pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult<String> {
     let status = shared.regions.root().status();
     let Some(member) = status.members.get(store) else {
@@ -128,9 +128,9 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
 struct Drain {
     regions: usize,
     bytes: u64,
-    /// On the other nodes that answer.
+    /// Free disk space on the other nodes that answer.
     free_bytes: u64,
-    /// One of them without a majority, so that it cannot be copied.
+    /// A Region that has no majority, and so cannot be copied.
     stopped: Option<u64>,
 }
 
@@ -206,7 +206,7 @@ pub(super) async fn check_drain(shared: &Shared, store: StoreId) -> CommandResul
     }
 }
 
-/// Refuses what would stop writes. The leader looks itself, but it is about to hand over for this.
+/// Refuses a removal that would stop writes. The leader checks that too, but here it is about to hand over first.
 pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
     let then = Outlook::of(shared).without(store);
     if then.goes_on() {
@@ -218,7 +218,7 @@ pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
     )))
 }
 
-/// What it comes to that a node takes over.
+/// Describes the effect of transferring leadership to `to`.
 pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> String {
     let now = Outlook::of(shared);
     let answers = now.voters.contains(&(to, true));

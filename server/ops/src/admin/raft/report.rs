@@ -1,11 +1,11 @@
-//! The results of a check: a line for each, then what to do, then the verdict.
+//! The results of a check: a line for each, then advice, then the overall outcome.
 
 use std::fmt;
 
 /// Names in one line of the report. The others are counted.
 const MAX_LISTED: usize = 20;
 
-/// From the gravest on.
+/// The severity of a result, the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Grade {
     /// The copy would stop, or clients would fail or lose data after the switch.
@@ -35,7 +35,7 @@ struct Line {
     advice: String,
 }
 
-/// See the module's page.
+/// The results of one check, in order.
 #[derive(Default)]
 pub(super) struct Report {
     subject: &'static str,
@@ -43,7 +43,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// The reports about several servers, each with its name. What is the same for all stands once.
+    /// Merges the reports about several named servers. A line that all of them have appears once.
     pub(super) fn of_several(reports: &[(String, Self)]) -> Self {
         let mut lines: Vec<Line> = Vec::new();
         for (name, report) in reports {

@@ -1,4 +1,4 @@
-//! Whether a Region with seats has lost its majority, and what is left of it.
+//! Whether a placed Region has lost its majority, and what is left of it.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use storage::proto::shard::Empty;
 use storage::shard::Shard;
 use tokio::time::timeout;
 
-/// For a replica to read the end of its log.
+/// The timeout for a replica to read the end of its log.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A Region without a majority.
 pub(super) struct Loss {
     pub(super) region: RegionId,
-    /// The Stores with seats that do not answer.
+    /// The nodes that have a replica and do not answer.
     pub(super) silent: Vec<u64>,
     /// The replica with the newest log.
     pub(super) best: Option<(StoreId, Remains)>,
 }
 
 impl Loss {
-    /// Asks all seats. The error tells why there is nothing to recover.
+    /// Asks all replicas. The error says why there is nothing to recover.
     pub(super) async fn of(shared: &Shared, region: RegionId) -> Result<Self, String> {
         let root = shared.regions.root().shard();
         let placement = root.map().placement(region).ok_or_else(|| {
@@ -78,7 +78,7 @@ impl Loss {
         })
     }
 
-    /// As the best replica has it.
+    /// The shard state, as the best replica has it.
     pub(super) fn shard(&self) -> Shard {
         let state = self.best.as_ref().and_then(|(_, it)| it.state.clone());
         state.map_or_else(|| Shard::new(self.region), |it| Shard::of(self.region, it))

@@ -1,4 +1,4 @@
-//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If it is only that of one Region, see [`region`].
+//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If only one Region has lost its majority, see [`region`].
 
 mod loss;
 mod region;
@@ -19,10 +19,10 @@ use super::super::answer::encode;
 use super::{Form, tell};
 use crate::cluster::next_start::{self, NextStart};
 
-/// What must be written to go on.
+/// The word that confirms a recovery.
 const WORD: &str = "LOSE-WRITES";
 
-/// RAFT.RECOVER [REGION id] [LOSE-WRITES | TEXT]. Without the word, it tells what would be lost.
+/// RAFT.RECOVER [REGION id] [LOSE-WRITES | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
 pub(super) fn recover(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
@@ -44,7 +44,7 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// With `outlook`, it only tells.
+/// Recovers one Region. With `outlook`, it only describes the effect.
 async fn recover_region(
     call: &AdminCall,
     id: RegionId,
@@ -62,7 +62,7 @@ async fn recover_region(
     })
 }
 
-/// This node starts again as a cluster of its own. With `outlook`, it only tells.
+/// Restarts this node as a single-node cluster. With `outlook`, it only describes the effect.
 async fn go_on_alone(call: &AdminCall, outlook: Option<Form>) -> CommandResult<BytesMut> {
     let status = call.shared.regions.root().status();
     let of_root = Outlook::of(&call.shared, &status)?;
@@ -79,7 +79,7 @@ async fn go_on_alone(call: &AdminCall, outlook: Option<Form>) -> CommandResult<B
     restart(call, &NextStart::Recover)
 }
 
-/// Refuses unless the logs of all Regions fit together. Tells where those besides the Root's end.
+/// Fails unless the logs of all Regions fit together. Returns a text that says where the logs besides the Root's end.
 fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String> {
     let refusal = |why: String| {
         CommandError::reply(format!(
@@ -113,7 +113,7 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
     }
 }
 
-/// Answers OK, and lets the process start again with something to do first.
+/// Replies OK, and restarts the process with the task `next`.
 pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<BytesMut> {
     let settings = call.shared.store.config.load();
     next_start::note(&settings.dir, next).map_err(|error| {
@@ -129,12 +129,12 @@ pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<Bytes
     })
 }
 
-/// What a recovery would come to.
+/// The expected effect of a recovery.
 struct Outlook {
     own: StoreId,
     others: Vec<StoreId>,
     voters: usize,
-    /// Of the voters, this one included if it is one.
+    /// The number of voters that answer, including this node if it votes.
     answering: usize,
 }
 

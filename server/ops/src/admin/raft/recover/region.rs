@@ -1,10 +1,10 @@
-//! RAFT.RECOVER REGION: a Region with seats has lost its majority for good, and an heir gets its slots.
+//! RAFT.RECOVER REGION: a placed Region has lost its majority for good, and a new, recovered Region gets its slots.
 //!
-//! The Store that is asked finds the best replica, and ends the Region's move at the other end. One entry of the Root decides. The Store of
-//! that replica then makes the heir (`transfer::heir`), and the balancer gives it its other seats. If the Store that is asked goes before
-//! that entry, the command can be sent again.
+//! The node that gets the command finds the best replica, and ends the Region's move at the other end. One entry of the Root decides. The
+//! node with that replica then builds the recovered Region (`transfer::heir`), and the balancer adds the other replicas. If the first node
+//! fails before that entry, the command can be sent again.
 //!
-//! If the other end of the move is lost too, it gets an heir in the same entry. Otherwise it could return, and disagree with the decision.
+//! If the other end of the move is lost too, the same entry recovers it. Otherwise it could return, and disagree with the decision.
 
 use std::fmt::Write;
 
@@ -19,7 +19,7 @@ use storage::shard::{Shard, Slots, survivor};
 
 use super::loss::Loss;
 
-/// See the module's page.
+/// The recovery of one lost Region.
 pub(super) struct Rescue<'a> {
     shared: &'a Shared,
     /// The Region that was named, and perhaps the other end of its move.
@@ -52,7 +52,7 @@ impl<'a> Rescue<'a> {
         })
     }
 
-    /// What it would come to.
+    /// Describes the effect of the recovery.
     pub(super) async fn outlook(&self) -> CommandResult<String> {
         let mut text = String::new();
         for Loss {
@@ -89,7 +89,7 @@ impl<'a> Rescue<'a> {
         ))
     }
 
-    /// Does it. Answers what is lost.
+    /// Runs the recovery. Returns a description of what is lost.
     pub(super) async fn carry_out(&self) -> CommandResult<String> {
         let decision = self.end_move().await?;
         let damage = self.damage(decision);
@@ -128,7 +128,7 @@ impl<'a> Rescue<'a> {
         ))
     }
 
-    /// Decides the move, and tells the end that still runs.
+    /// Decides the move, and notifies the end that still runs.
     async fn end_move(&self) -> CommandResult<Option<Decision>> {
         let Some(plan) = &self.plan else {
             return Ok(None);
@@ -159,7 +159,7 @@ impl<'a> Rescue<'a> {
         }))
     }
 
-    /// The state of a Region behind a step. One that is lost takes no step, and is as its best replica has it.
+    /// The state of a Region after a shard command. A lost Region executes none: its state is that of its best replica.
     async fn state_behind(&self, region: u64, step: Action) -> CommandResult<Shard> {
         let region = RegionId(region);
         if let Some(loss) = self.losses.iter().find(|it| it.region == region) {

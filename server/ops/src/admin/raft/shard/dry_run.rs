@@ -20,11 +20,11 @@ use crate::admin::info::text::human;
 use crate::admin::raft::report::{Report, listed};
 use crate::sharding::balancer::MOST_REGIONS;
 
-/// For how long the clients are watched, without SAMPLE and at most.
+/// How long the clients are watched: by default, and at most.
 const DEFAULT_SECONDS: i64 = 3;
 const MAX_SECONDS: i64 = 600;
 
-/// For the answer of a Store, after its survey.
+/// The timeout for a node's response, after its survey.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A sharded cluster refuses these, whatever their arguments are.
@@ -96,15 +96,15 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
     report.to_string()
 }
 
-/// The surveys of all Stores.
+/// The surveys of all nodes.
 #[derive(Default)]
 struct Traffic {
     commands: u64,
     /// Calls by command and program.
     affected: BTreeMap<Effect, BTreeMap<(String, String), u64>>,
-    /// The last survey of each Store.
+    /// The last survey of each node.
     last: BTreeMap<u64, Survey>,
-    /// Stores that have missed a survey.
+    /// Nodes that have missed a survey.
     missing: BTreeSet<u64>,
 }
 

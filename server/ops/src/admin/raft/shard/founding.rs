@@ -1,6 +1,6 @@
-//! `sharding yes`: each founder of a new cluster sends RAFT.SHARD ON, unless somebody has decided before.
+//! `sharding yes`: each initial member of a new cluster sends RAFT.SHARD ON, unless sharding was already turned on or off.
 //!
-//! The wish is only in the founders' memory. If all of them restart before it is in the log, they say so, and RAFT.SHARD ON is needed.
+//! The intent is only in their memory. If all of them restart before it is in the log, they log a warning, and RAFT.SHARD ON is needed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use tokio::time::{Instant, sleep};
 
 use super::{catch_up, turn_on};
 
-/// Between two looks at the level. Clients should hardly see the new cluster unsharded.
+/// Time between two checks of the level. Clients should hardly see the new cluster unsharded.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// After this time, the log tells once what sharding waits for.
+/// After this time, the node logs once what sharding waits for.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Follows the directive. `is_founder` says that this Store has never taken part in a cluster, and does not join one.
+/// Follows the directive. `is_founder` says that this node has never taken part in a cluster, and does not join one.
 pub async fn at_founding(shared: Arc<Shared>, is_founder: bool) {
     if !shared.store.config.load().sharding {
         return;
@@ -42,7 +42,7 @@ async fn shard_new_cluster(shared: &Shared) {
     let root = shared.regions.root();
     let mut tell_at = Some(Instant::now() + PATIENCE);
     while root.shard().map().revision == 0 {
-        // The level comes with the log. So a node that only takes itself for a founder, because it has lost its disk, orders nothing.
+        // The level comes with the log. So a node that has lost its disk, and mistakes itself for an initial member, orders nothing.
         let (why, interval) = if root.level() < SHARDING {
             (
                 "all nodes must run, with a version that can shard".to_owned(),

@@ -30,10 +30,10 @@ use crate::admin::answer::{self, encode};
 
 pub use founding::at_founding;
 
-/// A Store that answers, but takes longer to execute an order, is not waited for.
+/// The longest wait for a node that answers to execute an order.
 const SPREAD_LIMIT: Duration = Duration::from_secs(3);
 
-/// Between two looks at whether all Stores know an order.
+/// Time between two checks whether all nodes know an order.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 const HELP: &[(&str, &str)] = &[
@@ -103,7 +103,7 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
     })
 }
 
-/// Takes the last argument of a subcommand that only tells.
+/// Takes the optional last argument TEXT of a subcommand that changes nothing.
 fn form(args: &mut Args<'_>) -> CommandResult<Form> {
     let form = Form::asked(args);
     args.finish().map(|()| form)
@@ -226,12 +226,12 @@ fn not_sharded() -> CommandError {
     CommandError::reply("ERR sharding is off. RAFT.SHARD ON turns it on")
 }
 
-/// Brings this Store's map up to date. Only the Root needs a leader for that.
+/// Brings this node's map up to date. Only the Root needs a leader for that.
 async fn catch_up(shared: &Shared) -> CommandResult {
     Ok(shared.regions.catch_up_in(shared.regions.root()).await?)
 }
 
-/// Logs an order, and waits until every Store that answers has executed it. So no node's INFO tells the state from before.
+/// Logs an order, and waits until every node that answers has executed it. So no node's INFO shows the earlier state.
 async fn order(shared: &Shared, action: Action) -> CommandResult {
     let outcome = shared.regions.step_surely(FIRST_REGION, action).await?;
     if !outcome.has_counted {

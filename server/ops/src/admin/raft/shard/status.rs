@@ -1,4 +1,4 @@
-//! A sharded cluster as this Store sees it: for RAFT.SHARD STATUS and the status page. It needs no leader, and hardly waits for a lock.
+//! A sharded cluster as this node sees it: for RAFT.SHARD STATUS and the status page. It needs no leader, and hardly waits for a lock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,28 +23,28 @@ use crate::admin::info::regions::{RegionFacts, Sharding};
 use crate::admin::info::text::human;
 use crate::sharding::{balancer, describe};
 
-/// Heavy slots that are named, and as many hot keys.
+/// The most heavy slots that are named, and the most hot keys.
 const MOST_NAMED: usize = 8;
-/// A key is hot if it has this many requests in a second, and one part in `HOT_PARTS` of all.
+/// A key is hot if it has this many requests per second, and 1/`HOT_PARTS` of all requests.
 const HOT_RATE: u64 = 5000;
 const HOT_PARTS: u64 = 20;
 
-/// See the module's page.
+/// The Regions, moves and problems of a sharded cluster.
 pub struct Overview {
     /// The state, in a sentence.
     pub summary: String,
     /// How much of all moves is done; `None` while the cluster is balanced.
     pub percent: Option<u64>,
-    /// The Root first.
+    /// The Regions, the Root first.
     pub regions: Vec<RegionRow>,
-    /// Those under way.
+    /// The moves under way.
     pub moves: Vec<MoveRow>,
     pub(super) pins: BTreeMap<u64, Slots>,
-    /// Stores that are being removed.
+    /// Nodes that are being removed.
     leaving: Vec<u64>,
-    /// The seats that join or leave, each in a sentence.
+    /// The replicas that join or leave, each in a sentence.
     pub reseats: Vec<String>,
-    /// The Regions of each Store. Empty unless Regions have seats.
+    /// The Regions of each node. Empty unless Regions are placed.
     nodes: Vec<String>,
     /// The masters of a Redis Cluster that is copied, each in a sentence.
     links: Vec<String>,
@@ -54,23 +54,23 @@ pub struct Overview {
     pub(super) hindrances: Vec<Finding>,
 }
 
-/// A Region. A figure is `None` while this Store lacks the Region, or finds it locked.
+/// A Region. A figure is `None` while this node lacks the Region, or finds it locked.
 pub struct RegionRow {
     /// Its id.
     pub id: RegionId,
-    /// If one is known.
+    /// Its leader, if known.
     pub leader: Option<StoreId>,
-    /// Those that it owns.
+    /// The slots that it owns.
     pub slots: Slots,
-    /// Of all databases.
+    /// The number of keys in all databases.
     pub keys: Option<u64>,
-    /// The Stores that have it, unless all do.
+    /// The nodes that have it; `None` if all do.
     pub stores: Option<Vec<StoreId>>,
     /// How its copies are doing.
     pub copies: Copies,
-    /// On this Store, or on its leader if it has seats.
+    /// Its memory on this node, or on its leader if it is placed.
     pub memory_bytes: Option<u64>,
-    /// There too, without the log.
+    /// Its disk space on the same node, without the log.
     pub disk_bytes: Option<u64>,
 }
 
@@ -82,12 +82,12 @@ pub struct MoveRow {
     pub slots: Slots,
     /// How many of their keys are copied.
     pub percent: u64,
-    /// All of it, in a sentence.
+    /// The whole move, in a sentence.
     pub text: String,
 }
 
 impl Overview {
-    /// `None` unless the cluster is sharded. The reports tell how far the moves are.
+    /// `None` unless the cluster is sharded. The reports give the progress of the moves.
     pub fn of(shared: &Shared, reports: &Reports) -> Option<Self> {
         let (shard, owners) = (shared.regions.root().shard(), shared.regions.owners());
         let map = shard.map();
@@ -164,7 +164,7 @@ advice: "If that lasts, start a majority of its voters, and check that they reac
     }
 }
 
-/// The rest of the summary if copies are missing. Slots that are at rest must not read as if all were well.
+/// The end of the summary if copies are missing. Balanced slots must not suggest that all is well.
 fn shortfall(regions: &[RegionRow]) -> String {
     let of_data = || {
         let all = regions.iter();
@@ -336,7 +336,7 @@ fn percent(part: u64, whole: u64) -> u64 {
 }
 
 impl RegionRow {
-    /// As its leader has reported it.
+    /// The row of a placed Region, from its leader's report.
     fn of_placed(
         id: RegionId,
         placement: &Placement,
