@@ -147,7 +147,7 @@ pub fn next_step(
         Some(placement) => placement.seat_of(leaving).is_none(),
         None => members_of(id).is_some_and(|members| members.excludes(leaving)),
     };
-    // A node is not told of its own removal from a Region, so only another leader can see it.
+    // A node is not notified of its own removal from a Region, so only another leader can see it.
     next_in_root(
         status,
         leaving,

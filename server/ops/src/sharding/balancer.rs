@@ -31,8 +31,7 @@ pub enum Task {
     Settle,
 }
 
-/// How many Regions the cluster should have: one per master while it copies a Redis Cluster. `configured` is this node's
-/// `regions-per-node`.
+/// The wanted number of Regions: one per master while copying a Redis Cluster. `configured` is this node's `regions-per-node`.
 pub fn wanted_regions(root: &Shard, nodes: usize, configured: u32) -> usize {
     let per_node = if configured > 0 {
         configured

@@ -259,7 +259,7 @@ pub fn founded(
         port: member.port.into(),
         bus_port: member.bus_port.into(),
         tls_port: member.tls_port.into(),
-        // Clients are told what the Root has.
+        // Clients get the addresses from the Root.
         announced: None,
     };
     store::Region {

@@ -1,7 +1,7 @@
 //! Gives room to slots that are much larger or busier than the others. These are pure functions; `survey` measures.
 //!
-//! An ordinary slot weighs 1. The map lists the *heavy* ones, each with its weight and its Region. Ordinary slots fill the Regions up to the
-//! same weight. So a slot that is heavier than a Region's share gets a Region of its own.
+//! An ordinary slot weighs 1. The map lists the *heavy* ones, each with its weight and its Region. Ordinary slots fill the Regions up to
+//! the same weight. So a slot that is heavier than a Region's share gets a Region of its own.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! A data set without a cluster, on which one thread executes entries: those of an append-only file, a backup or a lost Region. Its memory is
+//! A data set without a cluster, on which one thread executes the entries of an append-only file, a backup or a lost Region. Its memory is
 //! bounded; the rest lies in an engine of its own.
 
 use std::path::Path;
@@ -21,13 +21,13 @@ use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, RequestHeader};
 use storage::proto::shard::StepOutcome;
 use storage::proto::shard::step::Action;
 
-/// What the data set keeps in memory at most, besides what waits for the disk. With `maxmemory`, one part in so many of that.
+/// The data set's memory limit, besides changes that wait for the disk. With `maxmemory`, at most that divided by `MEMORY_PARTS`.
 const MEMORY_BYTES: u64 = 256 << 20;
 const MEMORY_PARTS: u64 = 4;
 
 /// Bytes of changes that go to the disk together. What never has to go there is imported sooner.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
-/// With `maxmemory`, one part in so many of that.
+/// With `maxmemory`, a checkpoint takes at most `maxmemory` divided by this.
 const CHECKPOINT_PARTS: u64 = 16;
 
 /// The block cache takes `maxmemory` divided by this, at most.
@@ -36,7 +36,7 @@ const CACHE_PARTS: u64 = 32;
 /// Objects that are dropped at once.
 const DROP_BUDGET: usize = 1 << 10;
 
-/// See the module's page.
+/// A data set with its own engine, outside any cluster.
 pub(crate) struct Offline {
     pub(crate) machine: Machine,
     engine: Arc<dyn Engine>,
@@ -82,7 +82,7 @@ impl Offline {
         })
     }
 
-    /// The same, in which scripts run with the permissions that their users had.
+    /// Makes scripts run with the permissions that their users had.
     pub(crate) fn with_users(
         self,
         settings: &Settings,
@@ -96,7 +96,7 @@ impl Offline {
         })
     }
 
-    /// The same data as of the last checkpoint, with no keys in memory.
+    /// Reopens the data as of the last checkpoint, with no keys in memory.
     pub(crate) fn reopen(self) -> storage::Result<Self> {
         drop(self.machine);
         let dataset = Dataset::open(self.region, Arc::clone(&self.engine), self.options.clone())?;
@@ -106,7 +106,7 @@ impl Offline {
         })
     }
 
-    /// Of the last entry executed.
+    /// The index of the last executed entry.
     pub(crate) fn index(&self) -> LogIndex {
         LogIndex(self.machine.dataset().read().apply_state().applied_index)
     }
@@ -129,7 +129,7 @@ impl Offline {
         Ok(responses)
     }
 
-    /// Executes a step of sharding as the next entry. Answers whether it counts.
+    /// Executes a shard command as the next entry. Returns whether it took effect.
     pub(crate) fn step(&self, action: Action, now_ms: u64) -> anyhow::Result<bool> {
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {

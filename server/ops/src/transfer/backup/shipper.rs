@@ -8,7 +8,7 @@
 //! | the leader does not save | a follower does. The leader may not reach the storage, or its log may begin with a snapshot |
 //! | the leader's log begins after the head | it waits for such a follower. If none helps, it begins a new series |
 //! | the node is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
-//! | nothing is written | the head only tells that time passes, and is written less often |
+//! | nothing is written | the head only records that time passes, and is written less often |
 //! | the node stops | it saves what is left, because it may be the last one |
 //!
 //! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads the logs that it
@@ -265,7 +265,7 @@ impl<'a> Shipper<'a> {
                 );
             }
             let others: u64 = place.head.regions.values().map(|end| end.index).sum();
-            // Followers cannot tell if only logs other than the Root's are lacking. They check once per interval, then wait one more.
+            // If only logs besides the Root's are lacking, followers get no signal. They check each interval, then wait one more.
             let notice = place.last.map_or(Duration::ZERO, |_| 2 * interval(shared));
             if self.stalled_for(place.head.index + others) < HELP_LIMITS.0 + notice
                 && self.role_since.elapsed() < HELP_LIMITS.1
@@ -404,7 +404,7 @@ impl<'a> Shipper<'a> {
         publish(place)
     }
 
-    /// Saves what is left, as the Store stops.
+    /// Saves what is left, when the node stops.
     fn finish(&mut self) -> anyhow::Result<()> {
         let Some(mut place) = Place::find(self.shared, self.repository, self.is_vacant)? else {
             return Ok(());

@@ -28,7 +28,7 @@ use crate::transfer::offline::Offline;
 /// Where the data set lies meanwhile, in the data directory.
 const DIRECTORY: &str = "import-replay";
 
-/// How it is done.
+/// The options of a replay.
 #[derive(Clone)]
 pub(super) struct Options {
     /// The data directory.
@@ -41,7 +41,7 @@ pub(super) struct Options {
     pub(super) now_ms: u64,
 }
 
-/// Executes the files of an append-only file in their order. `progress` is told how many of their bytes are done.
+/// Executes the files of an append-only file in order. Writes the number of executed bytes to `progress`.
 pub(super) fn run(
     files: &[PathBuf],
     circumstances: &Options,
@@ -75,7 +75,7 @@ pub(super) fn forget(dir: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// What has come of the commands so far.
+/// The result of the commands so far.
 pub(super) struct Replay {
     scratch: Scratch,
     skip_unreadable: bool,
@@ -126,7 +126,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Loads the keys with which a file may begin; where the commands begin.
+    /// Loads the keys with which a file may begin. Returns the position of the first command.
     fn keys(&mut self, path: &Path, told: &dyn Fn(u64)) -> anyhow::Result<u64> {
         let mut begin = [0; 1];
         let is_empty = File::open(path)?.read(&mut begin)? == 0;
@@ -160,7 +160,7 @@ impl Replay {
         ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?
     }
 
-    /// Executes commands, and looks at the replies.
+    /// Executes commands, and checks the replies.
     fn execute(&mut self, batch: Gathered) -> anyhow::Result<()> {
         let commands = batch.commands.freeze();
         let replies = self.scratch.execute(batch.db, commands.clone())?;
@@ -172,7 +172,7 @@ impl Replay {
                 continue;
             };
             let (args, text) = (args?, String::from_utf8_lossy(&text));
-            // Redis writes a script down whole, also if it has failed behind its first write.
+            // Redis logs a whole script, even if it failed after its first write.
             if !Call::find(&args).is_some_and(|call| call.runs_script()) {
                 bail!(
                     "the command at byte {at}, {}, fails: {text}. {AS_KEYS}",

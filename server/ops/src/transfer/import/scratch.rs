@@ -16,7 +16,7 @@ use storage::proto::store::JsonModule;
 
 use crate::transfer::offline::Offline;
 
-/// See the module's page.
+/// A private data set in which nothing expires.
 pub(crate) struct Scratch {
     pub(super) data: Offline,
     /// The module whose rules JSON commands follow.
@@ -44,7 +44,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Executes a [batch](machine::batch) of data commands in database `db`. Answers their replies, one behind the other.
+    /// Executes a [batch](machine::batch) of data commands in database `db`. Returns their replies, concatenated.
     pub(crate) fn execute(&self, db: u32, commands: Bytes) -> anyhow::Result<Bytes> {
         let transaction = Transaction {
             holds_expiry: true,

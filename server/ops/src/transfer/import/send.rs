@@ -1,4 +1,4 @@
-//! Brings the commands of a batch into the logs, through elections and moves, and looks at their replies.
+//! Gets the commands of a batch into the logs, despite elections and moves, and checks their replies.
 
 use anyhow::{Context, bail};
 use base::session::Reads;
@@ -13,7 +13,7 @@ use storage::proto::command::Request;
 use super::RETRY_INTERVAL;
 
 const LOST: &str = "the leader was lost, and some keys may or may not be there: begin again, and ask for replacement";
-/// How the replies begin of commands that were not executed, and may be sent again.
+/// The prefixes of errors which mean that a command was not executed, and may be sent again.
 const PASSING: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN The cluster has had no leader"];
 
 /// Ready when all commands are executed. An error if one has failed.
@@ -61,7 +61,7 @@ fn check_failure(failure: &Failure) -> anyhow::Result<()> {
     }
 }
 
-/// Each library by itself, and then commands of one key each: none of them can be executed in part.
+/// Splits a batch into each library by itself, and then single-key commands. None of these can be executed in part.
 fn for_sharding(commands: &[u8]) -> storage::Result<Vec<Bytes>> {
     let (mut segments, mut of_keys) = (Vec::new(), BytesMut::with_capacity(commands.len()));
     for command in batch::iter(commands) {
@@ -95,7 +95,7 @@ pub(super) fn check(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<
     Ok(())
 }
 
-/// The commands that have to be sent again. Those of one key share that fate, so they keep their order. Any other error is one here too.
+/// The commands that must be sent again. Those of one key are refused together, so they keep their order. Fails on any other error.
 fn unexecuted(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<Bytes> {
     let (mut decoder, mut again) = (FrameDecoder::new(), BytesMut::new());
     decoder.push(replies);

@@ -1,7 +1,7 @@
-//! A mark in the data directory while an import is under way: it is there before the first key, and gone when all are. So a part
-//! that an import has left, because it failed or was killed, is never taken for the whole by a later start.
+//! A mark in the data directory while an import is under way. It is set before the first key, and removed after the last. So a later start
+//! never mistakes the data of a failed or killed import for the whole.
 //!
-//! Another mark tells which file was imported whole at a start: `--import` may stay on the command line.
+//! Another mark records which file was imported whole at a start: `--import` may stay on the command line.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -16,10 +16,10 @@ const FILE: &str = "import-unfinished";
 /// The mark of what was imported whole.
 const DONE: &str = "import-done";
 
-/// What is known of a pipe.
+/// The fingerprint of a pipe.
 const UNKNOWN: &str = "unknown";
 
-/// Of a file's end: an RDB file's checksum.
+/// The bytes of a file's end in its fingerprint: an RDB file's checksum.
 const TAIL_BYTES: u64 = 8;
 
 /// Who asked for an import.
@@ -27,7 +27,7 @@ const TAIL_BYTES: u64 = 8;
 pub enum Trigger {
     /// `--import`: nobody is served before it is whole.
     AtStart,
-    /// RAFT.IMPORT, of a Store that serves. Its client is told when it fails.
+    /// RAFT.IMPORT, on a node that serves. Its client gets the error if it fails.
     ByClient,
 }
 
@@ -78,7 +78,7 @@ pub fn is_done(settings: &Settings) -> bool {
     is_same && !settings.import_replace
 }
 
-/// Takes the mark away: everything is there, or somebody knows that it is not, or there is no data any more.
+/// Removes the mark: the import is complete, or its failure is known, or the data is gone.
 pub fn forget(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(FILE)) {
         Ok(()) => File::open(dir)?.sync_all(),
@@ -87,7 +87,7 @@ pub fn forget(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Tells a file from others by its length and its end, whatever its name is now; a directory by all its files. Of a pipe nothing is known.
+/// A file's fingerprint: its length and its end, but not its name. A directory's covers all its files. A pipe's is `UNKNOWN`.
 fn print(file: &Path) -> String {
     let known = || -> io::Result<String> {
         let found = fs::metadata(file)?;
@@ -111,8 +111,7 @@ fn print(file: &Path) -> String {
     known().unwrap_or_else(|_| UNKNOWN.to_owned())
 }
 
-/// Finds out what an earlier process has left. An error, which says how to go on, when this start would serve a part of an import
-/// as if it were the whole.
+/// Finds out what an earlier process has left. Fails with advice if this start would serve a partial import as if it were whole.
 pub fn look(settings: &Settings) -> anyhow::Result<Left> {
     let path = settings.dir.join(FILE);
     let text = match fs::read(&path) {

@@ -1,16 +1,16 @@
 //! Keys of a file that cannot be read: those of modules, and damaged ones.
 //!
-//! They end an import, unless they are to be left out. Before it ends, the rest of the file is looked at, so that people know what they are
-//! about to decide.
+//! They end an import, unless they are to be left out. Before it ends, the rest of the file is scanned, so that the operator knows what
+//! would be left out.
 
 use std::collections::BTreeMap;
 
 use anyhow::bail;
 
-/// Keys that are named in the log; of others it is only told how many there are.
+/// The most keys that are named in the log. Others are only counted.
 const NAMED: u64 = 100;
 
-/// What was met so far.
+/// The unreadable keys found so far.
 pub(super) struct Unreadable {
     leave_out: bool,
     count: u64,
@@ -20,7 +20,7 @@ pub(super) struct Unreadable {
 }
 
 impl Unreadable {
-    /// None yet. `leave_out`: an import goes on without them.
+    /// An empty record. `leave_out`: the import goes on without such keys.
     pub(super) fn new(leave_out: bool) -> Self {
         Self {
             leave_out,
@@ -40,7 +40,7 @@ impl Unreadable {
         self.count > 0 && !self.leave_out
     }
 
-    /// There is a key that holds this.
+    /// Records an unreadable key. `what` describes its value.
     pub(super) fn meet(&mut self, key: &[u8], what: String) {
         if self.leave_out && self.count < NAMED {
             tracing::warn!("import: key \"{}\" is left out: {what}", key.escape_ascii());
@@ -50,7 +50,7 @@ impl Unreadable {
         *self.kinds.entry(what).or_default() += 1;
     }
 
-    /// The file has ended: how many were left out. An error that tells of them if they may not be.
+    /// At the end of the file: returns how many keys were left out. Fails with a summary if leaving them out is not allowed.
     pub(super) fn settle(&self) -> anyhow::Result<u64> {
         let kinds: Vec<String> = self
             .kinds

@@ -126,7 +126,7 @@ impl<'r> Place<'r> {
         Ok(std::mem::replace(&mut self.stored, head) != self.head)
     }
 
-    /// Goes to the end of the log's objects. The head may be behind them, or be lost. False if there are none.
+    /// Goes to the end of the log's objects. The head may lag them, or be lost. False if there are none.
     pub(super) fn read_end(&mut self, shared: &Shared) -> anyhow::Result<bool> {
         let Some((first, index)) = self.series.last_segment()? else {
             return Ok(false);

@@ -86,7 +86,7 @@ trait Storage {
 
 type Page = (Vec<String>, Option<String>);
 
-/// Stores objects by name, with compression, encryption and retries.
+/// A store of named objects, with compression, encryption and retries.
 pub(super) struct Repository {
     storage: Box<dyn Storage>,
     packer: Packer,

@@ -29,7 +29,7 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 
-/// STS refuses a wrong token with these codes. But it also does while it cannot reach the identity provider, or the token's renewal is late.
+/// STS returns these codes for a wrong token, but also while it cannot reach the identity provider or the token's renewal is late.
 const TOKEN_REFUSALS: [&str; 2] = ["ExpiredTokenException", "InvalidIdentityToken"];
 
 /// After this many retries, a token that has never worked counts as wrong.
