@@ -16,7 +16,7 @@ use node::route::sender::{
     self, Action, Destination, Event, ForwardEvent, NodeView, Purpose, Route,
 };
 use parking_lot::Mutex;
-use raftstore::{Error, Proposal};
+use raftstore::{Error, Proposal, Status};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request, RequestHeader};
 use storage::proto::shard::Owner;
@@ -62,6 +62,7 @@ struct View {
     store: StoreId,
     now_ns: u64,
     route: Option<SimRoute>,
+    status: Option<Status>,
 }
 
 impl NodeView for View {
@@ -89,6 +90,10 @@ impl NodeView for View {
 
     fn learn(&self, _: &[Owner]) {
         unreachable!("the only Region has all slots");
+    }
+
+    fn status(&self, _: &SimRoute) -> Option<Status> {
+        self.status.clone()
     }
 
     fn route(&self, _: RegionId) -> Option<SimRoute> {
@@ -183,6 +188,7 @@ impl World {
             store,
             now_ns: node.now(self.time_ns).monotonic_ns,
             route: node.running.as_ref().map(SimRoute::of),
+            status: node.running.as_ref().map(|it| it.peer.status()),
         }
     }
 

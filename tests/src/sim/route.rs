@@ -6,7 +6,7 @@ use std::time::Duration;
 use machine::Outstanding;
 use node::route::Remote;
 use node::route::sender::{RequestSender, Route};
-use raftstore::{Leadership, Status};
+use raftstore::Leadership;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftCmdResponse;
 use transport::ForwardError;
@@ -21,15 +21,15 @@ pub(super) type Sender = RequestSender<'static, SimRoute>;
 
 #[derive(Clone)]
 pub(super) enum SimRoute {
-    /// With its status at the moment of the lookup. A simulated attempt begins in that same moment.
-    Replica(Arc<Status>, Arc<Outstanding>),
+    /// With its leader at the moment of the lookup. A simulated attempt begins in that same moment.
+    Replica(Leadership, Arc<Outstanding>),
     Remote(Arc<Remote>),
 }
 
 impl SimRoute {
     pub(super) fn of(replica: &Running) -> Self {
         let outstanding = Arc::clone(replica.machine.outstanding());
-        Self::Replica(Arc::new(replica.peer.status()), outstanding)
+        Self::Replica(replica.peer.status().leadership(), outstanding)
     }
 }
 
@@ -44,7 +44,7 @@ impl Route for SimRoute {
 
     fn leadership(&self) -> Leadership {
         match self {
-            Self::Replica(status, _) => status.leadership(),
+            Self::Replica(known, _) => *known,
             Self::Remote(remote) => remote.leadership(),
         }
     }
@@ -60,13 +60,6 @@ impl Route for SimRoute {
         match self {
             Self::Replica(..) => None,
             Self::Remote(remote) => Some(remote),
-        }
-    }
-
-    fn status(&self) -> Option<Status> {
-        match self {
-            Self::Replica(status, _) => Some(Status::clone(status)),
-            Self::Remote(_) => None,
         }
     }
 

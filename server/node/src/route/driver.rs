@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
+use futures_util::future::OptionFuture;
 use machine::{Call, batch};
+use raftstore::Status;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::Request;
@@ -61,6 +63,10 @@ impl NodeView for Regions {
         Self::learn(self, owners);
     }
 
+    fn status(&self, route: &Target) -> Option<Status> {
+        route.replica().map(|region| region.status())
+    }
+
     fn route(&self, region: RegionId) -> Option<Target> {
         match region == FIRST_REGION && !self.is_sharded() {
             true => Some(self.to_root.clone()),
@@ -75,7 +81,11 @@ impl Regions {
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, self) {
-                Action::Prepare if !needs_preparing(sender.segment(), reads) => Event::Ready,
+                Action::Prepare
+                    if sender.is_retry() || !needs_preparing(sender.segment(), reads) =>
+                {
+                    Event::Ready
+                }
                 Action::Prepare => Box::pin(self.prepare(sender, reads))
                     .await
                     .unwrap_or_else(|failure| Event::Answer(Err(failure))),
@@ -213,15 +223,20 @@ impl Regions {
         renewal: impl Future<Output = ()>,
     ) -> Answer {
         let (mut answer, mut released, mut renewal) = (pin!(answer), pin!(released), pin!(renewal));
-        let sent = attempt.sent.clone();
+        let (sent, mut question, mut asked) = (attempt.sent.clone(), None, None);
         loop {
             let listen = attempt.listen(self);
-            let has_rare =
-                !listen.answer || listen.replicas.is_some() || listen.dismissal.is_some();
+            // Other events must not cancel a question whose answer is on its way.
+            if std::mem::replace(&mut question, listen.replicas) != question {
+                let ask = |(remote, question)| Box::pin(self.ask_for_verdict(remote, question));
+                asked = sent.route.remote().map(Arc::as_ref).zip(question).map(ask);
+            }
+            let has_rare = !listen.answer || listen.dismissal.is_some();
             let event = tokio::select! {
                 biased;
                 answer = &mut answer, if listen.answer => ForwardEvent::Answer(answer.map_err(Failure::from)),
                 outcome = attempt.next_outcome(), if listen.own_log => ForwardEvent::Outcome(outcome),
+                Some(outcome) = OptionFuture::from(asked.as_mut()) => ForwardEvent::Outcome(outcome),
                 () = sent.route.until_replaced(sent.leader, sent.term), if listen.successor => ForwardEvent::Successor,
                 () = &mut released, if listen.release => ForwardEvent::Released,
                 () = &mut renewal, if listen.renewal => ForwardEvent::Renewal,
@@ -234,13 +249,9 @@ impl Regions {
         }
     }
 
-    /// Waits for the events that the replicas, the leader's queue and the clock bring. Few attempts need them.
+    /// Waits for a barrier, a dismissal or a timeout. Few attempts need them.
     async fn next_rare_event(&self, sent: &Sent<Target>, listen: &Listen) -> ForwardEvent {
         let target = &sent.route;
-        let outcome = async {
-            let outcome = self.ask_for_verdict(target.remote()?, listen.replicas?);
-            Some(ForwardEvent::Outcome(outcome.await))
-        };
         let barrier = async {
             let region = target.replica().filter(|_| listen.barrier)?;
             while region.barrier().await.is_err() {
@@ -257,7 +268,6 @@ impl Regions {
         };
         tokio::select! {
             biased;
-            Some(event) = outcome => event,
             Some(event) = barrier => event,
             Some(event) = dismissed => event,
             () = sleep(listen.timeout.unwrap_or(Duration::MAX)) => ForwardEvent::Timeout,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use machine::Outstanding;
-use raftstore::{Leadership, Status};
+use raftstore::Leadership;
 use storage::ids::{RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 
@@ -132,10 +132,6 @@ impl Route for Target {
             Self::Replica(_) => None,
             Self::Remote(remote) => Some(remote),
         }
-    }
-
-    fn status(&self) -> Option<Status> {
-        self.replica().map(|region| region.status())
     }
 
     fn note_answer(&self, response: &RaftCmdResponse) {

@@ -18,6 +18,7 @@ use node::route::flush::{self, Flush};
 use node::route::sender::{
     Action, Destination, Event, ForwardEvent, Forwarded, Listen, NodeView, Purpose, Route, Sent,
 };
+use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::shard::Owner;
@@ -58,6 +59,11 @@ impl NodeView for Store {
         if self.owners.borrow().lacks(told) {
             Arc::make_mut(&mut self.owners.borrow_mut()).learn(told);
         }
+    }
+
+    fn status(&self, route: &SimRoute) -> Option<Status> {
+        let own = self.look(route.region(), |it| it.peer.status());
+        own.filter(|_| route.remote().is_none())
     }
 
     /// A replica that joins or leaves does not count.

@@ -219,7 +219,11 @@ impl<R: Route> Forwarded<R> {
     }
 
     /// Takes an event. Breaks with the result of the attempt, once it has one.
-    pub fn handle(&mut self, event: ForwardEvent, node: &impl NodeView) -> ControlFlow<Answer> {
+    pub fn handle(
+        &mut self,
+        event: ForwardEvent,
+        node: &impl NodeView<Route = R>,
+    ) -> ControlFlow<Answer> {
         match (event, &mut self.blocked) {
             (ForwardEvent::Answer(Ok(response)), _) => return Break(self.answered(response)),
             (ForwardEvent::Answer(Err(failure)), _) => return self.failed(failure, node),
@@ -287,21 +291,20 @@ impl<R: Route> Forwarded<R> {
     }
 
     /// A write waits on until its replica has applied the entries that it has by now. The write may be a long script, or stand behind one.
-    fn timed_out(&mut self, node: &impl NodeView) -> ControlFlow<Answer> {
+    fn timed_out(&mut self, node: &impl NodeView<Route = R>) -> ControlFlow<Answer> {
         let unanswered = self.unanswered.as_mut().expect("only then is time limited");
         if self.blocked.is_some() {
             unanswered.deadline_ns = None;
             return Break(Err(Failure::Unknown));
         }
-        let route = node.route(self.sent.route.region());
-        if let Some(status) = route.and_then(|it| it.status()) {
+        if let Some(status) = node.status(&self.sent.route) {
             // A leader reports a commit only when it has applied the entry.
             let reachable = match status.leader {
                 Some(_) => status.last_index,
                 None => status.commit_index,
             };
             let awaited = *unanswered.last_index.get_or_insert(status.last_index);
-            if self.sent.route.remote().is_none() && status.applied_index < reachable.min(awaited) {
+            if status.applied_index < reachable.min(awaited) {
                 unanswered.deadline_ns = Some(after(node, APPLY_POLL_INTERVAL));
                 return Continue(());
             }

@@ -160,6 +160,11 @@ impl<'s, R: Route> RequestSender<'s, R> {
         self.route.as_ref().expect("an attempt was prepared")
     }
 
+    /// Whether the present attempt follows one that has failed in the same Region.
+    pub fn is_retry(&self) -> bool {
+        self.leader_retry.failed_since_ns.is_some()
+    }
+
     /// How long a blocked client has waited, and how long it still may.
     pub fn blocked_times(&self, node: &impl NodeView) -> Wait {
         let waited = elapsed(node, self.began_ns);

@@ -31,7 +31,7 @@ pub struct LeaderRetry {
     pub(super) began_ns: u64,
     polls: bool,
     /// The limit counts from the first failure, because sending a large value may take longer than the limit.
-    failed_since_ns: Option<u64>,
+    pub(super) failed_since_ns: Option<u64>,
 }
 
 impl LeaderRetry {

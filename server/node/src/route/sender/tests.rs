@@ -103,6 +103,10 @@ impl NodeView for Node {
         Arc::make_mut(&mut self.owners.borrow_mut()).learn(owners);
     }
 
+    fn status(&self, _: &Replica) -> Option<Status> {
+        None
+    }
+
     fn route(&self, region: RegionId) -> Option<Replica> {
         let known = Leadership {
             leader: self.leader.get(),
@@ -132,10 +136,6 @@ impl Route for Replica {
     }
 
     fn remote(&self) -> Option<&Arc<Remote>> {
-        None
-    }
-
-    fn status(&self) -> Option<Status> {
         None
     }
 

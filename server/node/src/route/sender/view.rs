@@ -38,6 +38,9 @@ pub trait NodeView {
     /// The route to a Region. `None` if the Region has ended, or the node does not know it yet.
     fn route(&self, region: RegionId) -> Option<Self::Route>;
 
+    /// The present status of a route's replica. `None` if the route is remote.
+    fn status(&self, route: &Self::Route) -> Option<Status>;
+
     /// Whether a Region has ended, or has another route than this one by now.
     fn is_outdated(&self, route: &Self::Route) -> bool {
         let now = self.route(route.region());
@@ -61,9 +64,6 @@ pub trait Route: Clone {
 
     /// `None` if the route is a replica.
     fn remote(&self) -> Option<&Arc<Remote>>;
-
-    /// The status of the replica's Peer. `None` if the Region is remote.
-    fn status(&self) -> Option<Status>;
 
     /// Records a response, so that later requests and messages are ordered behind its entry.
     fn note_answer(&self, response: &RaftCmdResponse);

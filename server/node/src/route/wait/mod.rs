@@ -48,9 +48,9 @@ impl Regions {
                     if !std::mem::take(&mut is_first) && released().now_or_never().is_some() {
                         return Ok(None);
                     }
+                    permit.take();
                     if let Target::Remote(_) = sender.route() {
                         let left = sender.blocked_times(self).left;
-                        permit.take();
                         permit = tokio::select! {
                             biased;
                             permit = self.permit() => Some(permit.ok_or(Failure::Refused(Refusal::NoMember))?),
