@@ -14,7 +14,7 @@ use base::os::allocator::Mimalloc;
 use benches::{NOW_MS, VALUE, draws, open};
 use bytes::{Bytes, BytesMut};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use machine::{Machine, batch};
+use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use raftstore::clock::Now;
@@ -70,7 +70,7 @@ impl Keys {
 fn sets(keys: &mut Keys, depth: usize) -> Bytes {
     let mut commands = BytesMut::new();
     for _ in 0..depth {
-        batch::push(&mut commands, &[b"SET", keys.next(), &VALUE]);
+        framing::push(&mut commands, &[b"SET", keys.next(), &VALUE]);
     }
     commands.freeze()
 }
@@ -78,7 +78,7 @@ fn sets(keys: &mut Keys, depth: usize) -> Bytes {
 fn gets(keys: &mut Keys, depth: usize) -> Bytes {
     let mut commands = BytesMut::new();
     for _ in 0..depth {
-        batch::push(&mut commands, &[b"GET", keys.next()]);
+        framing::push(&mut commands, &[b"GET", keys.next()]);
     }
     commands.freeze()
 }
@@ -87,7 +87,7 @@ fn incrs(keys: &mut Keys, depth: usize) -> Bytes {
     let mut commands = BytesMut::new();
     for _ in 0..depth {
         let counter = [&b"counter:"[..], &keys.next()[4..]].concat();
-        batch::push(&mut commands, &[b"INCR", &counter]);
+        framing::push(&mut commands, &[b"INCR", &counter]);
     }
     commands.freeze()
 }
@@ -100,7 +100,7 @@ fn msets(keys: &mut Keys, depth: usize) -> Bytes {
         for name in &names {
             args.extend([&name[..], &VALUE]);
         }
-        batch::push(&mut commands, &args);
+        framing::push(&mut commands, &args);
     }
     commands.freeze()
 }
@@ -176,7 +176,7 @@ impl Replica {
             let all = entry(|| {
                 let mut commands = BytesMut::new();
                 for name in names.by_ref().take(16) {
-                    batch::push(&mut commands, &[b"SET", &name, &VALUE]);
+                    framing::push(&mut commands, &[b"SET", &name, &VALUE]);
                 }
                 commands.freeze()
             });
@@ -300,7 +300,7 @@ impl Node {
         };
         let storage = PeerStorage::open(engines, FIRST_REGION, options).expect("it opens");
         let config = PeerConfig {
-            seat: 0,
+            replica_id: 0,
             region: FIRST_REGION,
             peer: PeerId(1),
             store: StoreId(1),
@@ -324,7 +324,10 @@ impl Node {
             answers: Arc::default(),
         };
         node.run();
-        assert!(node.peer.leads_with_all(), "a single voter leads at once");
+        assert!(
+            node.peer.is_leader_and_applied(),
+            "a single voter leads at once"
+        );
         node
     }
 
@@ -410,7 +413,7 @@ fn region() -> Region {
             version: 1,
         }),
         peers: vec![PeerIdent {
-            seat: 0,
+            replica_id: 0,
             id: 1,
             store_id: 1,
         }],

@@ -110,11 +110,11 @@ impl<'a> Writer<'a> {
     }
 
     /// A bulk string of `len` bytes, which are in several chunks.
-    pub fn bulk_of<'p>(&mut self, len: usize, pieces: impl Iterator<Item = &'p [u8]>) {
+    pub fn bulk_of<'p>(&mut self, len: usize, chunks: impl Iterator<Item = &'p [u8]>) {
         self.reserve(HEADER_LEN + len + 2);
         push_header(self.out, b'$', len);
         let start = self.out.len();
-        pieces.for_each(|piece| self.out.put_slice(piece));
+        chunks.for_each(|chunk| self.out.put_slice(chunk));
         assert_eq!(self.out.len() - start, len, "the length is told first");
         self.out.put_slice(b"\r\n");
     }

@@ -156,9 +156,9 @@ fn nesting_is_bounded() {
 fn a_line_without_end_is_refused() {
     let mut decoder = FrameDecoder::new();
     decoder.push(b"+");
-    let piece = [b'x'; 64 * 1024];
+    let chunk = [b'x'; 64 * 1024];
     let refused_at = (1..1000).find(|_| {
-        decoder.push(&piece);
+        decoder.push(&chunk);
         decoder.next_frame() != Ok(None)
     });
     assert_eq!(refused_at, Some(16));
@@ -166,17 +166,17 @@ fn a_line_without_end_is_refused() {
 
 proptest! {
     #[test]
-    fn pieces_make_no_difference(bytes in reply_like(), piece_len in 1usize..20) {
-        prop_assert_eq!(decode_in_pieces(&bytes, piece_len), decode_in_pieces(&bytes, bytes.len().max(1)));
+    fn chunks_make_no_difference(bytes in reply_like(), chunk_len in 1usize..20) {
+        prop_assert_eq!(decode_in_chunks(&bytes, chunk_len), decode_in_chunks(&bytes, bytes.len().max(1)));
     }
 }
 
 /// The frames, and whether the stream went wrong. The text of an error is compared too.
-fn decode_in_pieces(bytes: &[u8], piece_len: usize) -> (String, Option<FrameError>) {
+fn decode_in_chunks(bytes: &[u8], chunk_len: usize) -> (String, Option<FrameError>) {
     let mut decoder = FrameDecoder::new();
     let mut frames = String::new();
-    for piece in bytes.chunks(piece_len) {
-        decoder.push(piece);
+    for chunk in bytes.chunks(chunk_len) {
+        decoder.push(chunk);
         loop {
             match decoder.next_frame() {
                 Ok(Some(frame)) => frames.push_str(&format!("{frame:?}\n")),

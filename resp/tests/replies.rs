@@ -357,11 +357,11 @@ fn frame() -> impl Strategy<Value = Frame> {
     })
 }
 
-fn decode_all(bytes: &[u8], piece_len: usize) -> Vec<Frame> {
+fn decode_all(bytes: &[u8], chunk_len: usize) -> Vec<Frame> {
     let mut decoder = FrameDecoder::new();
     let mut frames = Vec::new();
-    for piece in bytes.chunks(piece_len) {
-        decoder.push(piece);
+    for chunk in bytes.chunks(chunk_len) {
+        decoder.push(chunk);
         while let Some(frame) = decoder.next_frame().unwrap() {
             frames.push(frame);
         }
@@ -372,9 +372,9 @@ fn decode_all(bytes: &[u8], piece_len: usize) -> Vec<Frame> {
 
 proptest! {
     #[test]
-    fn the_decoder_reads_what_the_writer_wrote(frames in prop::collection::vec(frame(), 1..4), piece_len in 1usize..50) {
+    fn the_decoder_reads_what_the_writer_wrote(frames in prop::collection::vec(frame(), 1..4), chunk_len in 1usize..50) {
         let bytes: Vec<u8> = frames.iter().flat_map(|frame| encoded(Protocol::Resp3, frame)).collect();
-        prop_assert_eq!(&decode_all(&bytes, piece_len), &frames);
+        prop_assert_eq!(&decode_all(&bytes, chunk_len), &frames);
         prop_assert_eq!(&decode_all(&bytes, 1), &frames);
     }
 
@@ -387,10 +387,10 @@ proptest! {
     }
 
     #[test]
-    fn the_decoder_reads_what_redis_protocol_wrote(frame in frame(), piece_len in 1usize..50) {
+    fn the_decoder_reads_what_redis_protocol_wrote(frame in frame(), chunk_len in 1usize..50) {
         let mut bytes = BytesMut::new();
         redis_protocol::resp3::encode::complete::extend_encode(&mut bytes, &peer3(&frame), false).unwrap();
-        let frames = decode_all(&bytes, piece_len);
+        let frames = decode_all(&bytes, chunk_len);
         prop_assert_eq!(frames.len(), 1);
         prop_assert_eq!(peer3(&frames[0]), peer3(&frame));
     }

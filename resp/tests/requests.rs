@@ -8,21 +8,21 @@ type Args = Vec<Vec<u8>>;
 
 /// All requests in `bytes`, and how the stream ended: the error's text, or how many bytes wait for more.
 fn parse_all(limits: &Limits, bytes: &[u8]) -> (Vec<Args>, Result<usize, String>) {
-    parse_in_pieces(limits, bytes, &[bytes.len()])
+    parse_in_chunks(limits, bytes, &[bytes.len()])
 }
 
 /// As a connection does it: bytes are appended piece by piece (the lengths are used in turn), requests are cut off the front.
-fn parse_in_pieces(
+fn parse_in_chunks(
     limits: &Limits,
     bytes: &[u8],
-    pieces: &[usize],
+    chunks: &[usize],
 ) -> (Vec<Args>, Result<usize, String>) {
     let mut parser = RequestParser::new(limits.clone());
     let mut request = Request::new();
     let mut buf: Vec<u8> = Vec::new();
     let mut requests = Vec::new();
     let mut rest = bytes;
-    let mut pieces = pieces.iter().cycle();
+    let mut chunks = chunks.iter().cycle();
     loop {
         loop {
             match parser.parse(&buf, &mut request) {
@@ -42,8 +42,8 @@ fn parse_in_pieces(
         }
         let needed = parser.needed(buf.len());
         assert!(needed >= 1);
-        let (piece, tail) = rest.split_at((*pieces.next().unwrap()).clamp(1, rest.len()));
-        buf.extend_from_slice(piece);
+        let (chunk, tail) = rest.split_at((*chunks.next().unwrap()).clamp(1, rest.len()));
+        buf.extend_from_slice(chunk);
         rest = tail;
     }
 }
@@ -292,13 +292,13 @@ fn the_limit_of_inline_requests_is_not_one_of_headers() {
         max_inline_len: 1,
         ..Limits::default()
     };
-    for piece in [1, 100] {
+    for chunk in [1, 100] {
         assert_eq!(
-            parse_in_pieces(&limits, b"*1\r\n$2\r\nab\r\n", &[piece]),
+            parse_in_chunks(&limits, b"*1\r\n$2\r\nab\r\n", &[chunk]),
             (vec![args(&["ab"])], Ok(0))
         );
         assert_eq!(
-            parse_in_pieces(&limits, b"ab\n", &[piece]).1,
+            parse_in_chunks(&limits, b"ab\n", &[chunk]).1,
             Err("Protocol error: too big inline request".to_owned())
         );
     }
@@ -406,10 +406,10 @@ proptest! {
     #[test]
     fn what_a_client_encodes_is_what_is_parsed(
         requests in prop::collection::vec(prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 1..20), 1..5),
-        pieces in prop::collection::vec(1usize..200, 1..10),
+        chunks in prop::collection::vec(1usize..200, 1..10),
     ) {
         let bytes: Vec<u8> = requests.iter().flat_map(|args| encoded(args)).collect();
-        prop_assert_eq!(parse_in_pieces(&Limits::default(), &bytes, &pieces), (requests, Ok(0)));
+        prop_assert_eq!(parse_in_chunks(&Limits::default(), &bytes, &chunks), (requests, Ok(0)));
     }
 
     #[test]
@@ -422,17 +422,17 @@ proptest! {
     }
 
     #[test]
-    fn pieces_make_no_difference(bytes in protocol_like(), pieces in prop::collection::vec(1usize..20, 1..6)) {
+    fn chunks_make_no_difference(bytes in protocol_like(), chunks in prop::collection::vec(1usize..20, 1..6)) {
         let whole = parse_all(&Limits::default(), &bytes);
-        prop_assert_eq!(&parse_in_pieces(&Limits::default(), &bytes, &pieces), &whole);
-        prop_assert_eq!(&parse_in_pieces(&Limits::default(), &bytes, &[1]), &whole);
+        prop_assert_eq!(&parse_in_chunks(&Limits::default(), &bytes, &chunks), &whole);
+        prop_assert_eq!(&parse_in_chunks(&Limits::default(), &bytes, &[1]), &whole);
     }
 
     #[test]
-    fn pieces_make_no_difference_at_limits(limits in small_limits(), bytes in protocol_like(), pieces in prop::collection::vec(1usize..20, 1..6)) {
+    fn chunks_make_no_difference_at_limits(limits in small_limits(), bytes in protocol_like(), chunks in prop::collection::vec(1usize..20, 1..6)) {
         let whole = parse_all(&limits, &bytes);
-        prop_assert_eq!(&parse_in_pieces(&limits, &bytes, &pieces), &whole);
-        prop_assert_eq!(&parse_in_pieces(&limits, &bytes, &[1]), &whole);
+        prop_assert_eq!(&parse_in_chunks(&limits, &bytes, &chunks), &whole);
+        prop_assert_eq!(&parse_in_chunks(&limits, &bytes, &[1]), &whole);
     }
 
     #[test]

@@ -16,11 +16,11 @@ use base::os::bootstrap::PidFile;
 use base::os::logging;
 use base::os::open_files;
 use base::os::version::TINYKV_VERSION;
-use ops::playground::{self, Request};
-use ops::transfer::backup::Task;
+use ops::playground::{self, PlaygroundArgs};
+use ops::transfer::backup::BackupTask;
 use rustix::fs::{MemfdFlags, memfd_create};
 use server::COMMIT;
-use server::server::End;
+use server::server::ExitReason;
 
 /// Chosen by measurement; see docs/design/memory.md.
 #[global_allocator]
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1).peekable();
     let task = match args
         .next_if_eq("--backup")
-        .map(|_| Task::parse(&mut args))
+        .map(|_| BackupTask::parse(&mut args))
         .transpose()
     {
         Ok(task) => task,
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     let mut args = args.collect();
     let request = match task {
         Some(_) => Ok(None),
-        None => Request::take(&mut args),
+        None => PlaygroundArgs::take(&mut args),
     };
     let request = match request {
         Ok(request) => request,
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn run_task(task: &Task, config: &Config) -> ExitCode {
+fn run_task(task: &BackupTask, config: &Config) -> ExitCode {
     let settings = config.snapshot();
     // Progress goes to the terminal, wherever the server's log is.
     let done = logging::start(&Config::default())
@@ -103,8 +103,8 @@ fn serve(config: Config) -> ExitCode {
         Err(error) => return refuse(&format!("pidfile {}: {error}", settings.pidfile)),
     };
     match server::server::run(config) {
-        Ok(End::Stopped) => ExitCode::SUCCESS,
-        Ok(End::Restart) => refuse(&start_again()),
+        Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
+        Ok(ExitReason::Restart) => refuse(&start_again()),
         Err(error) => {
             tracing::error!("cannot serve: {error:#}");
             refuse(&format!("{error:#}"))

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
-use crate::common::{PATIENCE, free_port, until};
+use crate::common::{TIMEOUT, free_port, until};
 use resp::{Frame, FrameDecoder, encode_command};
 
 fn program() -> Command {
@@ -46,7 +46,7 @@ impl Server {
             TcpStream::connect(("127.0.0.1", self.port)).ok()
         });
         stream
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(TIMEOUT))
             .expect("a time limit");
         Client {
             stream,
@@ -141,7 +141,7 @@ fn help_version_and_refusals() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_told() {
+fn a_port_that_is_taken_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port().to_string();
@@ -223,7 +223,7 @@ fn sigterm_stops_cleanly() {
 }
 
 #[test]
-fn the_first_client_of_a_new_node_is_told_the_newest_version() {
+fn the_first_client_of_a_new_node_sees_the_newest_version() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &[]);
     let info = server.connect().text("INFO");

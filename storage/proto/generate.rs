@@ -29,7 +29,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.users")
         .boxed(".tinykv.command.Request.upload")
         .boxed(".tinykv.command.Request.primary")
-        .boxed(".tinykv.command.Request.step")
+        .boxed(".tinykv.command.Request.shard_command")
         .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
         .boxed(".tinykv.store.StoreAddress.announced")

@@ -25,7 +25,7 @@ pub const LOCAL: u8 = 0x00;
 pub const DATA: u8 = 0x01;
 
 const STORE_IDENT: &[u8] = &[LOCAL, 0x01];
-const FOUNDING_STATE: &[u8] = &[LOCAL, 0x04];
+const BOOTSTRAP_STATE: &[u8] = &[LOCAL, 0x04];
 const REGION: u8 = 0x02;
 const RAFT: u8 = 0x03;
 const LIFE: u8 = 0x05;
@@ -47,8 +47,8 @@ pub fn store_ident() -> Bytes {
 }
 
 /// FoundingState, in the raft engine.
-pub fn founding_state() -> Bytes {
-    Bytes::from_static(FOUNDING_STATE)
+pub fn bootstrap_state() -> Bytes {
+    Bytes::from_static(BOOTSTRAP_STATE)
 }
 
 /// The life cycle record of a Region other than the Root on this node, in the raft engine.
@@ -154,7 +154,7 @@ mod tests {
             log_entry(region, LogIndex(255)),
             log_entry(region, LogIndex(256)),
             log_entry(region, LogIndex(u64::MAX)),
-            founding_state(),
+            bootstrap_state(),
             data_start,
             data_end,
         ];

@@ -56,7 +56,7 @@ pub const PUBLISHING_SCRIPTS: Level = Level(3);
 pub const ELEMENTS_IN_OTHER_SLOTS: Level = Level(3);
 
 /// From here on large strings are kept in chunks.
-pub const STRINGS_IN_PIECES: Level = Level(3);
+pub const CHUNKED_STRINGS: Level = Level(3);
 
 /// From here on RESTORE and FUNCTION RESTORE read payloads of RDB versions 13 and 14, and of Valkey 9.
 pub const NEWER_PAYLOADS: Level = Level(3);
@@ -141,7 +141,7 @@ pub const PLACEMENT: Level = Level(12);
 pub const CLUSTER_COPIES: Level = Level(13);
 
 /// From here on a placed Region may be replaced by a recovered Region.
-pub const HEIRS: Level = Level(13);
+pub const REGION_RECOVERY: Level = Level(13);
 
 /// From here on a voter of the Root may become an observer.
 pub const OBSERVERS: Level = Level(14);

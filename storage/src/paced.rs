@@ -7,10 +7,10 @@ use crate::engine::lsm::writeback::begin_writing;
 
 /// Data goes to the disk in chunks of this size, a few milliseconds of work for a disk. Writing it all at the end would block the disk for
 /// a second or more, for the log too.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The writer waits for the disk after this many bytes. Waiting after each chunk would reach only a third of the disk's speed.
-const SYNC_BYTES: usize = 16 * PIECE_BYTES;
+const SYNC_BYTES: usize = 16 * CHUNK_BYTES;
 
 /// A new file. Call [`PacedFile::finish`] after the last write.
 pub struct PacedFile {
@@ -36,14 +36,14 @@ impl PacedFile {
 impl Write for PacedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
-        let pieces = self.unsynced_bytes / PIECE_BYTES;
+        let chunks = self.unsynced_bytes / CHUNK_BYTES;
         self.unsynced_bytes += written;
         if self.unsynced_bytes >= SYNC_BYTES {
             self.file.sync_data()?;
             self.unsynced_bytes = 0;
-        } else if self.unsynced_bytes / PIECE_BYTES > pieces {
+        } else if self.unsynced_bytes / CHUNK_BYTES > chunks {
             let end = self.file.stream_position()?;
-            let bytes = self.unsynced_bytes - pieces * PIECE_BYTES;
+            let bytes = self.unsynced_bytes - chunks * CHUNK_BYTES;
             // Only a hint: the next sync reports errors.
             let _ = begin_writing(&self.file, end.saturating_sub(bytes as u64), end);
         }
@@ -69,12 +69,12 @@ mod tests {
     fn what_was_written_is_there() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let bytes: Vec<u8> = (0..SYNC_BYTES + PIECE_BYTES + 7)
+        let bytes: Vec<u8> = (0..SYNC_BYTES + CHUNK_BYTES + 7)
             .map(|at| at as u8)
             .collect();
         let mut file = PacedFile::new(File::create(&path).unwrap());
-        for piece in bytes.chunks(1_000_000) {
-            file.write_all(piece).unwrap();
+        for chunk in bytes.chunks(1_000_000) {
+            file.write_all(chunk).unwrap();
             assert!(file.unsynced_bytes < SYNC_BYTES);
         }
         file.finish().unwrap();

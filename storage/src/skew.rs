@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_in_unix_time_comes_back() {
+    fn what_is_reported_in_unix_time_comes_back() {
         let skew = ClockSkew::new(NOW + HOUR, HOUR);
         assert_eq!(skew.unix_now_ms(), NOW);
         assert_eq!(skew.region_ms(NOW), NOW + HOUR);

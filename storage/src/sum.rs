@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The sum of its [`Share`]s. Clones share it.
+/// The sum of its [`SumShare`]s. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Sum(Arc<Counts>);
+pub struct Sum(Arc<SumState>);
 
 #[derive(Debug, Default)]
-struct Counts {
+struct SumState {
     bytes: AtomicU64,
     shares: AtomicU64,
 }
 
 impl Sum {
     /// A further share, of 0 bytes.
-    pub fn share(&self) -> Share {
+    pub fn share(&self) -> SumShare {
         self.0.shares.fetch_add(1, Ordering::Relaxed);
-        Share {
+        SumShare {
             sum: self.clone(),
             bytes: AtomicU64::new(0),
         }
@@ -36,18 +36,18 @@ impl Sum {
 
 /// One owner's part of a [`Sum`]. It leaves the sum when it is dropped. By default it is the only one.
 #[derive(Debug)]
-pub struct Share {
+pub struct SumShare {
     sum: Sum,
     bytes: AtomicU64,
 }
 
-impl Default for Share {
+impl Default for SumShare {
     fn default() -> Self {
         Sum::default().share()
     }
 }
 
-impl Share {
+impl SumShare {
     /// Sets the share's bytes, and returns the previous value.
     pub fn set(&self, bytes: u64) -> u64 {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
@@ -89,7 +89,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for SumShare {
     fn drop(&mut self) {
         self.set(0);
         self.sum.0.shares.fetch_sub(1, Ordering::Relaxed);
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_share_gets_what_others_leave_and_never_starves() {
-        let old = Share::default();
+        let old = SumShare::default();
         old.set(100);
         let new = old.sum().share();
         assert_eq!([old.allowance(100), new.allowance(100)], [100, 50]);

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use base::config::{Config, directives, document, redis_only};
 use node::client;
-use node::services::registry::{Found, Registry};
+use node::services::registry::{Lookup, Registry};
 use ops::admin;
 
 use crate::layout::root;
@@ -192,36 +192,36 @@ fn the_tables_of_commands_are_complete() {
     let registry = registry();
 
     let rows = tables(page, "| group | commands |");
-    let told = rows.iter().flat_map(|row| code(row[1]));
+    let reported = rows.iter().flat_map(|row| code(row[1]));
     let known = registry
         .commands()
         .map(|entry| entry.spec.name.to_uppercase());
-    let count = same(told.map(str::to_owned), known);
+    let count = same(reported.map(str::to_owned), known);
     let sentence = format!("\n{count} commands exist.");
     assert!(page.contains(&sentence), "the page does not say:{sentence}");
 
     let mut container = "";
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for row in tables(page, "| command | subcommands |") {
         // A row without a name goes on with the one above it.
         container = code(row[0]).next().unwrap_or(container);
-        told.extend(code(row[1]).map(|name| format!("{container} {name}")));
+        reported.extend(code(row[1]).map(|name| format!("{container} {name}")));
     }
     let known = registry
         .entries()
         .iter()
         .filter(|entry| entry.spec.name.contains('|') && entry.spec.last_name() != "help");
     same(
-        told,
+        reported,
         known.map(|entry| entry.spec.name.replace('|', " ").to_uppercase()),
     );
 }
 
 /// Fails with the names that only one of the two has, or that the page has twice; answers how many there are.
-fn same(told: impl IntoIterator<Item = String>, known: impl Iterator<Item = String>) -> usize {
+fn same(reported: impl IntoIterator<Item = String>, known: impl Iterator<Item = String>) -> usize {
     let mut known: BTreeSet<_> = known.collect();
     let count = known.len();
-    let unknown: Vec<_> = told
+    let unknown: Vec<_> = reported
         .into_iter()
         .filter(|name| !known.remove(name))
         .collect();
@@ -241,7 +241,7 @@ fn commands_are_named_as_they_are() {
         for text in code(row[1]).filter(is_command) {
             let words: Vec<_> = text.split(' ').map(str::as_bytes).collect();
             assert!(
-                !matches!(registry.find(&words), Found::Command(..)),
+                !matches!(registry.find(&words), Lookup::Command(..)),
                 "{text} exists, and the page says that it does not"
             );
         }

@@ -18,7 +18,7 @@ use super::scan;
 pub type KeyNeeds<'a> = SmallVec<[KeyNeed<'a>; 1]>;
 
 /// Returns the parts that a command needs. `None`: the whole values at its keys.
-pub type PointsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<KeyNeeds<'a>>;
+pub type NeedsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<KeyNeeds<'a>>;
 
 /// A need for the first key. The arguments after the key decide which part.
 pub(super) fn at_key<'a>(

@@ -6,7 +6,7 @@ use storage::level::{Level, WAITS};
 use storage::types::Limits;
 
 use super::cost::Cost;
-use super::needs::{KeyNeeds, PointsFn};
+use super::needs::{KeyNeeds, NeedsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::spread::Spread;
 use super::unchanged::Probe;
@@ -66,9 +66,9 @@ pub struct Traits {
     /// For a write: checks whether it would change anything.
     pub probe: Option<Probe>,
     /// Returns the parts of collections that it needs. `None`: the whole values at its keys.
-    pub selection: Option<PointsFn>,
+    pub selection: Option<NeedsFn>,
     /// It never reads the contents of the values at its keys.
-    pub asks_for_keys: bool,
+    pub ignores_values: bool,
     /// The index (from 0) among its keys of the key that it overwrites, whatever that holds.
     pub overwrites: Option<usize>,
     /// The element that it pops when no argument follows the key.
@@ -130,7 +130,7 @@ impl Traits {
     pub const PLAIN: Self = Self {
         probe: None,
         selection: None,
-        asks_for_keys: false,
+        ignores_values: false,
         overwrites: None,
         takes: None,
         follows_elements: false,
@@ -182,14 +182,14 @@ impl<H: Copy> Command<H> {
     }
 
     /// See [`Traits::selection`].
-    pub const fn selecting(mut self, selection: PointsFn) -> Self {
+    pub const fn selecting(mut self, selection: NeedsFn) -> Self {
         self.traits.selection = Some(selection);
         self
     }
 
-    /// See [`Traits::asks_for_keys`].
-    pub const fn asks_for_keys(mut self) -> Self {
-        self.traits.asks_for_keys = true;
+    /// See [`Traits::ignores_values`].
+    pub const fn ignores_values(mut self) -> Self {
+        self.traits.ignores_values = true;
         self
     }
 
@@ -374,7 +374,7 @@ impl DataCommand {
             Group::String | Group::HyperLogLog | Group::Scripting => false,
             Group::Connection | Group::Cluster | Group::Transactions | Group::PubSub => false,
         };
-        by_group && !self.traits.asks_for_keys
+        by_group && !self.traits.ignores_values
     }
 
     /// Whether `need` is always small enough to read from disk under the lock. A need on a hash is not: if many fields have expired, the

@@ -1,4 +1,4 @@
-//! How many source elements a write visits. A long write is executed speculatively, without the lock: see [`storage::dataset::Rehearsal`].
+//! How many source elements a write visits. A long write is executed speculatively, without the lock: see [`storage::dataset::Speculation`].
 //!
 //! A row names its [`Work`] only if the command does not depend on the entry's time, and changes one key or splits into steps that do.
 //! Reads report their work themselves ([`super::context::ReadContext::defers`]).
@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use resp::Protocol;
 use smallvec::SmallVec;
-use storage::dataset::{Object, Outcome, Source, Target, Txn, View};
+use storage::dataset::{Object, SourceKey, SpeculativeEffect, TargetKey, Txn, View};
 use storage::level::EARLY_DELIVERIES;
 use storage::types::Limits;
 
@@ -63,14 +63,14 @@ pub fn preamble(protocol: Protocol, delivery_ms: Option<u64>) -> [u8; 9] {
 }
 
 /// Takes the speculative result of a write, if there is one.
-pub(super) fn take_offer(
+pub(super) fn take_speculative_result(
     txn: &mut Txn<'_>,
     args: &[&[u8]],
     protocol: Protocol,
     delivers: bool,
-) -> Option<Outcome> {
+) -> Option<SpeculativeEffect> {
     let preamble = preamble(protocol, delivers.then(|| txn.delivery_ms()));
-    txn.take_offer(
+    txn.take_speculative_result(
         |words| matches!(words, [first, rest @ ..] if *first == preamble[..] && rest == args),
     )
 }
@@ -82,7 +82,7 @@ pub fn replay(
     protocol: Protocol,
     delivers: bool,
 ) -> storage::Result<Option<Bytes>> {
-    let outcome = take_offer(txn, args, protocol, delivers);
+    let outcome = take_speculative_result(txn, args, protocol, delivers);
     outcome.map(|outcome| outcome.install(txn)).transpose()
 }
 
@@ -129,7 +129,7 @@ impl DataCommand {
         &self,
         args: &[&'a [u8]],
         limits: &Limits,
-    ) -> SmallVec<[Source<'a>; 1]> {
+    ) -> SmallVec<[SourceKey<'a>; 1]> {
         if !self.may_need_all() {
             return SmallVec::new();
         }
@@ -141,11 +141,11 @@ impl DataCommand {
     }
 
     /// The key that a write with a [`Work`] or a payload changes.
-    pub fn target<'a>(&self, args: &[&'a [u8]]) -> Option<Target<'a>> {
+    pub fn target<'a>(&self, args: &[&'a [u8]]) -> Option<TargetKey<'a>> {
         match self.traits.overwrites {
-            _ if self.traits.payload.is_some() => Some(Target::Overwritten(args.get(1)?)),
-            Some(_) => Some(Target::Overwritten(args.get(self.overwritten(args)?)?)),
-            None => Some(Target::Edited(args.get(self.sources(args).next()?)?)),
+            _ if self.traits.payload.is_some() => Some(TargetKey::Overwritten(args.get(1)?)),
+            Some(_) => Some(TargetKey::Overwritten(args.get(self.overwritten(args)?)?)),
+            None => Some(TargetKey::Edited(args.get(self.sources(args).next()?)?)),
         }
     }
 

@@ -17,14 +17,14 @@ fn main() -> std::io::Result<()> {
         encode_command(command, &mut request);
         server.write_all(&request)?;
         let mut decoder = FrameDecoder::new();
-        let mut piece = [0; 1 << 16];
+        let mut chunk = [0; 1 << 16];
         loop {
             if let Some(frame) = decoder.next_frame().map_err(std::io::Error::other)? {
                 return Ok(frame);
             }
-            let len = server.read(&mut piece)?;
+            let len = server.read(&mut chunk)?;
             assert_ne!(len, 0, "the server closed the connection");
-            decoder.push(&piece[..len]);
+            decoder.push(&chunk[..len]);
         }
     };
     ask(&[b"hello", b"3"])?;

@@ -21,7 +21,7 @@ fn main() {
         keys: &[],
         args: &args,
         seed: 0,
-        steps: 1 << 32,
+        fuel: 1 << 32,
     };
     let mut reply = BytesMut::new();
     let outcome = lua.run(

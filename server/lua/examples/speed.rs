@@ -21,7 +21,7 @@ const RUN: Run<'static> = Run {
     keys: &[b"key"],
     args: &[b"argument"],
     seed: 1,
-    steps: 1 << 40,
+    fuel: 1 << 40,
 };
 
 /// Shows the mean time of many calls.
@@ -97,7 +97,7 @@ fn main() {
         let time = start.elapsed().as_secs_f64();
         println!(
             "{time:6.2} s, {:.1} ns a step: {source}",
-            time * 1e9 / outcome.steps as f64
+            time * 1e9 / outcome.fuel as f64
         );
     }
 }

@@ -109,20 +109,20 @@ impl Stack {
 
     /// Uses fuel for work that Lua doesn't see, and ends the script when none is left.
     #[inline]
-    pub(crate) fn take_steps(self, steps: usize) {
+    pub(crate) fn use_fuel(self, fuel: usize) {
         unsafe {
-            let left = ffi::script_get_steps() - steps as c_long;
-            ffi::script_set_steps(left);
+            let left = ffi::script_get_fuel() - fuel as c_long;
+            ffi::script_set_fuel(left);
             if left < 0 {
                 crate::call::script_used_up(self);
             }
         }
     }
 
-    /// Like [`Stack::take_steps`], for work that takes about as long as copying `bytes`.
+    /// Like [`Stack::use_fuel`], for work that takes about as long as copying `bytes`.
     #[inline]
-    pub(crate) fn take_steps_for_bytes(self, bytes: usize) {
-        self.take_steps(bytes >> 6);
+    pub(crate) fn use_fuel_for_bytes(self, bytes: usize) {
+        self.use_fuel(bytes >> 6);
     }
 
     pub(crate) fn top(self) -> c_int {
@@ -439,8 +439,8 @@ impl Stack {
         unsafe { ffi::luaL_where(self.0, 1) };
         let mut message = crate::buffer::Buffer::new(self);
         message.add(self.text(-2).unwrap_or_default());
-        for piece in text {
-            message.add(piece);
+        for chunk in text {
+            message.add(chunk);
         }
         message.push();
         self.raise()

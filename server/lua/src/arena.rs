@@ -30,7 +30,7 @@ unsafe impl Send for Arena {}
 /// Saved chunks of an arena's content.
 pub(crate) struct Image {
     /// The chunks, with their offsets.
-    pieces: Vec<(usize, Vec<u8>)>,
+    chunks: Vec<(usize, Vec<u8>)>,
     /// Whether the image changes parts of an empty state beyond those that every script changes.
     pub(crate) is_spread: bool,
 }
@@ -111,7 +111,7 @@ impl Arena {
 
     /// Whether the arena holds exactly what it held when `image` was made.
     pub(crate) fn is_at(&self, image: &Image) -> bool {
-        self.content() == image.pieces[0].1
+        self.content() == image.chunks[0].1
     }
 
     /// Forgets the free blocks. Each begins with the offset of the next one, which a script would overwrite.
@@ -126,7 +126,7 @@ impl Arena {
 
     /// Returns the parts of `image` that lie in one of `places`. `image` must cover the whole arena.
     pub(crate) fn parts(&self, image: &Image, places: &[Range<usize>]) -> Image {
-        let whole = &image.pieces[0].1;
+        let whole = &image.chunks[0].1;
         let mut lines: Vec<bool> = vec![false; whole.len().div_ceil(LINE)];
         for place in places {
             let end = place.end.div_ceil(LINE).min(lines.len());
@@ -137,7 +137,7 @@ impl Arena {
 
     /// Returns the lines of the arena that differ from `image`, which must cover the whole arena.
     pub(crate) fn changes(&self, image: &Image) -> Image {
-        let old = &image.pieces[0].1;
+        let old = &image.chunks[0].1;
         Image::of_lines(self.content(), |line, content| {
             old.get(line * LINE..line * LINE + content.len()) != Some(content)
         })
@@ -145,13 +145,13 @@ impl Arena {
 
     /// Copies `image` into the arena.
     pub(crate) fn restore(&mut self, image: &Image) {
-        for (at, piece) in &image.pieces {
+        for (at, chunk) in &image.chunks {
             // SAFETY: images are made from arenas of this size.
             unsafe {
                 std::ptr::copy_nonoverlapping(
-                    piece.as_ptr(),
+                    chunk.as_ptr(),
                     self.0.as_ptr().add(*at),
-                    piece.len(),
+                    chunk.len(),
                 );
             }
         }
@@ -181,31 +181,31 @@ impl Drop for Arena {
 }
 
 impl Image {
-    fn new(pieces: Vec<(usize, Vec<u8>)>) -> Self {
+    fn new(chunks: Vec<(usize, Vec<u8>)>) -> Self {
         Image {
-            pieces,
+            chunks,
             is_spread: false,
         }
     }
 
     /// The lines of `content` that are `chosen` by their number and content.
     fn of_lines(content: &[u8], chosen: impl Fn(usize, &[u8]) -> bool) -> Self {
-        let mut pieces: Vec<(usize, Vec<u8>)> = Vec::new();
+        let mut chunks: Vec<(usize, Vec<u8>)> = Vec::new();
         for (number, line) in content.chunks(LINE).enumerate() {
             if !chosen(number, line) {
                 continue;
             }
-            match pieces.last_mut() {
-                Some((start, piece)) if *start + piece.len() == number * LINE => piece.extend(line),
-                _ => pieces.push((number * LINE, line.to_vec())),
+            match chunks.last_mut() {
+                Some((start, chunk)) if *start + chunk.len() == number * LINE => chunk.extend(line),
+                _ => chunks.push((number * LINE, line.to_vec())),
             }
         }
-        Image::new(pieces)
+        Image::new(chunks)
     }
 
     /// The ranges of the chunks that begin before `end`.
     pub(crate) fn places_before(&self, end: usize) -> impl Iterator<Item = Range<usize>> {
-        let places = self.pieces.iter().map(|(at, piece)| *at..at + piece.len());
+        let places = self.chunks.iter().map(|(at, chunk)| *at..at + chunk.len());
         places
             .filter(move |place| place.start < end)
             .map(move |place| place.start..place.end.min(end))
@@ -217,13 +217,13 @@ impl Image {
             let holds = |(start, part): &(usize, Vec<u8>)| {
                 *start <= place.start && place.end <= start + part.len()
             };
-            parts.pieces.iter().any(holds)
+            parts.chunks.iter().any(holds)
         })
     }
 
     /// In bytes.
     pub(crate) fn size(&self) -> usize {
-        self.pieces.iter().map(|(_, piece)| piece.len()).sum()
+        self.chunks.iter().map(|(_, chunk)| chunk.len()).sum()
     }
 }
 

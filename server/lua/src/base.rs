@@ -99,8 +99,8 @@ extern "C-unwind" fn load_string(lua: Stack) -> c_int {
 
 extern "C-unwind" fn load(lua: Stack) -> c_int {
     /// The stack slot that holds the part of the source being compiled.
-    const PIECE: c_int = 3;
-    unsafe extern "C-unwind" fn next_piece(
+    const CHUNK: c_int = 3;
+    unsafe extern "C-unwind" fn next_chunk(
         lua: Stack,
         _: *mut c_void,
         length: *mut usize,
@@ -110,37 +110,37 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
         }
         lua.push_copy(1);
         lua.run(0, 1);
-        let piece = match lua.kind(-1) {
+        let chunk = match lua.kind(-1) {
             Kind::Nil => None,
             Kind::String | Kind::Number => {
-                lua.replace(PIECE);
-                lua.text(PIECE)
+                lua.replace(CHUNK);
+                lua.text(CHUNK)
             }
             _ => lua.fail(&[b"reader function must return a string"]),
         };
         // SAFETY: the pointer comes from Lua's parser.
-        unsafe { *length = piece.map_or(0, <[u8]>::len) };
-        piece.map_or(std::ptr::null(), |piece| piece.as_ptr().cast())
+        unsafe { *length = chunk.map_or(0, <[u8]>::len) };
+        chunk.map_or(std::ptr::null(), |chunk| chunk.as_ptr().cast())
     }
     let name = match lua.kind(2) {
         Kind::None | Kind::Nil => b"=(load)",
         _ => lua.check_text(2),
     };
     lua.check_function(1);
-    lua.set_top(PIECE);
+    lua.set_top(CHUNK);
     let name = push_chunk_name(lua, name);
     // SAFETY: the reader uses no data.
-    let is_compiled = unsafe { lua.load(next_piece, std::ptr::null_mut(), name) };
+    let is_compiled = unsafe { lua.load(next_chunk, std::ptr::null_mut(), name) };
     compiled(lua, is_compiled)
 }
 
 /// A protected call takes longer than others, above all when there is an error.
-const STEPS_FOR_PROTECTION: usize = 16;
+const FUEL_FOR_PROTECTION: usize = 16;
 
 /// Redis's `pcall`: if the error is a table with a text, the script gets the text.
 extern "C-unwind" fn pcall(lua: Stack) -> c_int {
     lua.check_any(1);
-    lua.take_steps(STEPS_FOR_PROTECTION);
+    lua.use_fuel(FUEL_FOR_PROTECTION);
     let is_ok = lua.run_protected(lua.top() - 1, ALL_RESULTS, 0);
     if !is_ok && lua.kind(-1) == Kind::Table {
         lua.get_field(-1, c"err");
@@ -159,7 +159,7 @@ extern "C-unwind" fn xpcall(lua: Stack) -> c_int {
     lua.check_any(2);
     lua.set_top(2);
     lua.insert(1);
-    lua.take_steps(STEPS_FOR_PROTECTION);
+    lua.use_fuel(FUEL_FOR_PROTECTION);
     let is_ok = lua.run_protected(0, ALL_RESULTS, 1);
     lua.push_boolean(is_ok);
     lua.replace(1);
@@ -230,7 +230,7 @@ extern "C-unwind" fn unpack(lua: Stack) -> c_int {
     if count > 8000 || !lua.has_room(count as c_int) {
         lua.fail(&[b"too many results to unpack"]);
     }
-    lua.take_steps(count as usize);
+    lua.use_fuel(count as usize);
     for index in first..=last {
         lua.raw_get_index(1, index);
     }

@@ -48,7 +48,7 @@ impl Buffer {
     /// Makes room for `more` bytes. Copying the contents costs fuel.
     #[cold]
     fn grow(&mut self, more: usize) {
-        self.lua.take_steps_for_bytes(self.len);
+        self.lua.use_fuel_for_bytes(self.len);
         let capacity = (self.len + more).next_power_of_two();
         let long = self.lua.push_bytes(capacity);
         // SAFETY: both have room for `len` bytes, and the old ones are held until `replace`.
@@ -79,7 +79,7 @@ impl Buffer {
 
     /// Repeats the contents until the buffer has `len` bytes.
     pub(crate) fn repeat(&mut self, len: usize) {
-        self.lua.take_steps_for_bytes(len);
+        self.lua.use_fuel_for_bytes(len);
         self.reserve(len - self.len);
         while self.len < len {
             let more = self.len.min(len - self.len);

@@ -1,7 +1,7 @@
 //! The state of the running script, for the functions that Lua calls.
 
 use crate::api::Stack;
-use crate::ffi::{self, script_get_steps, script_set_steps};
+use crate::ffi::{self, script_get_fuel, script_set_fuel};
 use crate::random::Random;
 use crate::to_reply::Open;
 use crate::{Edition, Host, Stop};
@@ -10,7 +10,7 @@ use resp::Protocol;
 use std::ffi::{c_int, c_long};
 
 /// Each time this much fuel is used, the host is asked whether the script may go on.
-const STEPS_BETWEEN_PAUSES: u64 = 1 << 20;
+const FUEL_BETWEEN_PAUSES: u64 = 1 << 20;
 
 /// One run of a script. It lives outside the protected call, so it can own values that a Lua error would leak.
 pub(crate) struct Call<'a> {
@@ -54,16 +54,16 @@ impl<'a> Call<'a> {
         edition: Edition,
         host: &'a mut dyn Host,
         buffers: &'a mut Buffers,
-        steps: u64,
+        fuel: u64,
         seed: u64,
     ) -> Self {
         if buffers.reply.capacity() > MAX_KEPT {
             buffers.reply = BytesMut::new();
         }
-        let limit = steps.min(i64::MAX as u64);
-        let first = limit.min(STEPS_BETWEEN_PAUSES);
+        let limit = fuel.min(i64::MAX as u64);
+        let first = limit.min(FUEL_BETWEEN_PAUSES);
         // SAFETY: sets a thread-local number.
-        unsafe { script_set_steps(first as c_long) };
+        unsafe { script_set_fuel(first as c_long) };
         Call {
             host,
             edition,
@@ -78,38 +78,38 @@ impl<'a> Call<'a> {
     }
 
     /// The fuel left. Negative if too much was used at once.
-    fn steps_left(&self) -> i64 {
+    fn fuel_left(&self) -> i64 {
         // SAFETY: reads a thread-local number.
-        self.reserve as i64 + unsafe { script_get_steps() } as i64
+        self.reserve as i64 + unsafe { script_get_fuel() } as i64
     }
 
     /// The fuel used since the start.
-    pub(crate) fn steps(&self) -> u64 {
-        (self.limit as i64 - self.steps_left()).clamp(0, self.limit as i64) as u64
+    pub(crate) fn fuel(&self) -> u64 {
+        (self.limit as i64 - self.fuel_left()).clamp(0, self.limit as i64) as u64
     }
 
     /// Ends the script: every further use of fuel is an error.
     pub(crate) fn end(&mut self, why: Ended) {
         self.ended.get_or_insert(why);
-        self.limit = self.steps();
+        self.limit = self.fuel();
         self.reserve = 0;
         // SAFETY: sets a thread-local number.
-        unsafe { script_set_steps(-1) };
+        unsafe { script_set_fuel(-1) };
     }
 
     /// Refills the counter in C, if fuel is left and the host agrees.
     fn go_on(&mut self) {
-        let left = self.steps_left();
+        let left = self.fuel_left();
         if left < 0 {
             return self.end(Ended::UsedUp);
         }
         if self.host.pause() == Err(Stop) {
             return self.end(Ended::Stopped);
         }
-        let next = (left as u64).min(STEPS_BETWEEN_PAUSES);
+        let next = (left as u64).min(FUEL_BETWEEN_PAUSES);
         self.reserve = left as u64 - next;
         // SAFETY: sets a thread-local number.
-        unsafe { script_set_steps(next as c_long) };
+        unsafe { script_set_fuel(next as c_long) };
     }
 }
 

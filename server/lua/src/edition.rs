@@ -30,7 +30,7 @@ impl Edition {
     }
 
     /// The fuel that counts as one second. From the second edition on, using it takes 0.2 to 3 seconds on a small server.
-    pub const fn steps_per_second(self) -> u64 {
+    pub const fn fuel_per_second(self) -> u64 {
         match self {
             Self::First => 200_000_000,
             Self::Second | Self::Third => 100_000_000,
@@ -42,11 +42,11 @@ impl Edition {
 pub(crate) const COUNTED_INSTRUCTIONS: i32 = 256;
 
 /// Instructions per unit of fuel.
-const INSTRUCTIONS_PER_STEP: usize = 4;
+const INSTRUCTIONS_PER_FUEL: usize = 4;
 
 /// Lua's hook.
 pub(crate) extern "C-unwind" fn count_instructions(lua: Stack, _: *mut c_void) {
-    lua.take_steps(COUNTED_INSTRUCTIONS as usize / INSTRUCTIONS_PER_STEP);
+    lua.use_fuel(COUNTED_INSTRUCTIONS as usize / INSTRUCTIONS_PER_FUEL);
 }
 
 impl Stack {
@@ -57,9 +57,9 @@ impl Stack {
 
     /// Uses fuel for work that the first edition does not count.
     #[inline]
-    pub(crate) fn take_steps_since_second(self, steps: usize) {
+    pub(crate) fn use_fuel_since_second(self, fuel: usize) {
         if self.edition() != Edition::First {
-            self.take_steps(steps);
+            self.use_fuel(fuel);
         }
     }
 }

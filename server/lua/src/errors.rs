@@ -125,13 +125,13 @@ pub(crate) fn write(lua: Stack, name: &[u8], reply: &mut resp::Writer<'_>) -> bo
         let text = lua
             .text(error)
             .map_or(&b"execution failure"[..], until_zero);
-        for piece in [
+        for chunk in [
             b"ERR Error running script ",
             name,
             b", ",
             &text[..text.len().min(100)],
         ] {
-            whole.add(piece);
+            whole.add(chunk);
         }
         reply.error_bytes(whole.bytes_mut());
         return false;
@@ -141,7 +141,7 @@ pub(crate) fn write(lua: Stack, name: &[u8], reply: &mut resp::Writer<'_>) -> bo
     lua.raw_get_field(error, b"source");
     lua.raw_get_field(error, b"line");
     if let (Some(source), Some(line)) = (lua.text(-2), lua.text(-1)) {
-        for piece in [
+        for chunk in [
             b" script: ",
             name,
             b", on ",
@@ -150,7 +150,7 @@ pub(crate) fn write(lua: Stack, name: &[u8], reply: &mut resp::Writer<'_>) -> bo
             until_zero(line),
             b".",
         ] {
-            whole.add(piece);
+            whole.add(chunk);
         }
     }
     reply.error_bytes(whole.bytes_mut());

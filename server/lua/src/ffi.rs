@@ -41,8 +41,8 @@ unsafe extern "C-unwind" {
         arena: *mut c_void,
     ) -> *mut State;
     pub(crate) fn lua_cpcall(lua: *mut State, function: Function, data: *mut c_void) -> c_int;
-    pub(crate) fn script_set_steps(steps: c_long);
-    pub(crate) fn script_get_steps() -> c_long;
+    pub(crate) fn script_set_fuel(fuel: c_long);
+    pub(crate) fn script_get_fuel() -> c_long;
     /// Uses fuel for bytes that are written.
     pub(crate) fn script_charge(bytes: usize);
     /// Uses fuel for a block that is allocated.

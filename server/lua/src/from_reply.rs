@@ -19,7 +19,7 @@ use resp::Protocol;
 const MAX_DEPTH: usize = 100;
 
 /// Fuel for an element of a reply: the host has found and written it, and Lua converts it to a value.
-const STEPS_PER_ELEMENT: usize = 20;
+const FUEL_PER_ELEMENT: usize = 20;
 
 /// The bytes of a reply that are not yet read.
 ///
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
             self.malformed();
         }
         if depth > 0 {
-            lua.take_steps_since_second(STEPS_PER_ELEMENT);
+            lua.use_fuel_since_second(FUEL_PER_ELEMENT);
         }
         match self.take(1)[0] {
             b'$' => match self.bulk() {

@@ -81,8 +81,8 @@ pub struct Run<'a> {
     pub args: &'a [&'a [u8]],
     /// The seed of `math.random`.
     pub seed: u64,
-    /// The script ends when it has used this much fuel: see [`Edition::steps_per_second`].
-    pub steps: u64,
+    /// The script ends when it has used this much fuel: see [`Edition::fuel_per_second`].
+    pub fuel: u64,
 }
 
 /// The server, as a script sees it.
@@ -100,7 +100,7 @@ pub trait Host {
     ) -> Result<(), Stop>;
 
     /// The fuel that the last command used, besides that for its reply. Called once after each [`Host::call`].
-    fn steps_of_command(&mut self) -> u64 {
+    fn fuel_of_command(&mut self) -> u64 {
         0
     }
 
@@ -151,7 +151,7 @@ pub struct Outcome {
     /// How it ended.
     pub ending: Ending,
     /// The fuel that the script used.
-    pub steps: u64,
+    pub fuel: u64,
 }
 
 /// How a script ended, and whether there is a reply.

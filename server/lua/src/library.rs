@@ -9,7 +9,7 @@ use crate::call::{Call, Ended};
 use crate::globals::{add_functions, make_strict, protect, settle};
 use crate::images::Images;
 use crate::script::without_shebang;
-use crate::state::{Lua, Mute, STEPS_TO_LOAD};
+use crate::state::{FUEL_TO_LOAD, Lua, Mute};
 use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors, redis};
 use resp::Writer;
 use std::ffi::c_int;
@@ -149,7 +149,7 @@ impl Lua {
         };
         self.clear();
         let mut buffers = std::mem::take(&mut self.buffers);
-        let mut call = Call::new(self.edition, host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(self.edition, host, &mut buffers, FUEL_TO_LOAD, 0);
         call.registered = Some(Vec::new());
         let is_loaded = self.protected(&mut call, load, &mut task);
         let functions = call.registered.take().unwrap_or_default();
@@ -190,7 +190,7 @@ impl Lua {
                 ending: Ending::Failed {
                     is_of_command: false,
                 },
-                steps: 0,
+                fuel: 0,
             };
         };
         assert_eq!(library.edition, self.edition);

@@ -120,10 +120,10 @@ fn gather_arguments(lua: Stack) -> Result<(), Failed> {
 }
 
 /// The least fuel for a command: the server's time for a short one.
-const STEPS_PER_COMMAND: usize = 100;
+const FUEL_PER_COMMAND: usize = 100;
 
 /// Fuel for a log line.
-const STEPS_PER_LOG_LINE: usize = 500;
+const FUEL_PER_LOG_LINE: usize = 500;
 
 /// Executes the command on the stack, and pushes its reply.
 fn execute(lua: Stack) -> Result<(), Failed> {
@@ -139,8 +139,8 @@ fn execute(lua: Stack) -> Result<(), Failed> {
         end_script(lua);
     }
     // The bound keeps the counter from overflowing. It is 40 seconds of work.
-    let steps = call.host.steps_of_command().min(u32::MAX.into()) as usize;
-    lua.take_steps(STEPS_PER_COMMAND + steps + (buffers.reply.len() >> 6));
+    let fuel = call.host.fuel_of_command().min(u32::MAX.into()) as usize;
+    lua.use_fuel(FUEL_PER_COMMAND + fuel + (buffers.reply.len() >> 6));
     lua.set_top(0);
     from_reply::push(lua, &buffers.reply);
     match buffers.reply.first() {
@@ -208,7 +208,7 @@ extern "C-unwind" fn sha1_hex(lua: Stack) -> c_int {
         errors::fail(lua, b"wrong number of arguments");
     }
     let text = lua.text(1).unwrap_or_default();
-    lua.take_steps(text.len() >> 2);
+    lua.use_fuel(text.len() >> 2);
     let mut hex = [0; 40];
     for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
         pair[0] = DIGITS[usize::from(byte >> 4)];
@@ -268,7 +268,7 @@ extern "C-unwind" fn log(lua: Stack) -> c_int {
             line.add(text);
         }
     }
-    lua.take_steps_since_second(STEPS_PER_LOG_LINE + line.bytes_mut().len());
+    lua.use_fuel_since_second(FUEL_PER_LOG_LINE + line.bytes_mut().len());
     lua.call().host.log(level, line.bytes_mut());
     0
 }

@@ -5,7 +5,7 @@ use crate::arena::Image;
 use crate::call::{Call, Ended};
 use crate::globals::{ERROR_HANDLER, SCRIPT, push_list, set_list, settle};
 use crate::images::Images;
-use crate::state::{Lua, Mute, STEPS_TO_LOAD};
+use crate::state::{FUEL_TO_LOAD, Lua, Mute};
 use crate::to_reply::Answer;
 use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors};
 use resp::Writer;
@@ -58,7 +58,7 @@ impl Lua {
         self.clear();
         let mut buffers = std::mem::take(&mut self.buffers);
         let mut host = Mute;
-        let mut call = Call::new(self.edition, &mut host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(self.edition, &mut host, &mut buffers, FUEL_TO_LOAD, 0);
         let is_compiled = self.protected(&mut call, compile, &mut task);
         self.buffers = buffers;
         if !is_compiled {
@@ -112,7 +112,7 @@ impl Lua {
             ending: Ending::Replied,
         };
         let mut buffers = std::mem::take(&mut self.buffers);
-        let mut call = Call::new(self.edition, host, &mut buffers, run.steps, run.seed);
+        let mut call = Call::new(self.edition, host, &mut buffers, run.fuel, run.seed);
         let is_done = self.protected(&mut call, execute, &mut task);
         let mut ending = task.ending;
         if let Some(ended) = call.ended {
@@ -130,10 +130,10 @@ impl Lua {
                 is_of_command: false,
             };
         }
-        let steps = call.steps();
+        let fuel = call.fuel();
         self.buffers = buffers;
         self.arena.trim();
-        Outcome { ending, steps }
+        Outcome { ending, fuel }
     }
 }
 

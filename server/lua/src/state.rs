@@ -11,7 +11,7 @@ use std::ffi::{c_int, c_void};
 use std::ops::Range;
 
 /// The fuel for compiling a script or loading a library. No hand-written one needs as much.
-pub(crate) const STEPS_TO_LOAD: u64 = 1 << 26;
+pub(crate) const FUEL_TO_LOAD: u64 = 1 << 26;
 
 /// A Lua state. One thread uses it at a time. A [`Host`] must not use another state while it is being called.
 ///
@@ -81,7 +81,7 @@ impl Lua {
         };
         let mut buffers = Buffers::default();
         let mut host = Mute;
-        let mut call = Call::new(edition, &mut host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(edition, &mut host, &mut buffers, FUEL_TO_LOAD, 0);
         let mut settings: *const c_void = std::ptr::null();
         // The first call's leftovers become garbage only when it returns.
         let is_open = lua.protected(&mut call, globals::open, &mut settings)

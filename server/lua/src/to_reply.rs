@@ -57,7 +57,7 @@ impl Answer<'_, '_> {
         self.open.clear();
         self.value();
         while let Some(open) = self.open.pop() {
-            lua.take_steps(1);
+            lua.use_fuel(1);
             if self.reply.since(self.start).len() > MAX_BYTES.min(self.max_bytes) {
                 return Err(TooLong);
             }
@@ -114,7 +114,7 @@ impl Answer<'_, '_> {
     }
 
     fn bulk(&mut self, text: &[u8]) {
-        self.lua.take_steps_for_bytes(text.len());
+        self.lua.use_fuel_for_bytes(text.len());
         self.reply.bulk(text);
     }
 
@@ -159,11 +159,11 @@ impl Answer<'_, '_> {
     /// Writes a one-line reply of type `kind`. Line ends in the text become spaces.
     fn line(&mut self, kind: &[u8], text: &[u8]) {
         self.reply.raw(kind);
-        for (index, piece) in text.split(is_line_end).enumerate() {
+        for (index, chunk) in text.split(is_line_end).enumerate() {
             if index > 0 {
                 self.reply.raw(b" ");
             }
-            self.reply.raw(piece);
+            self.reply.raw(chunk);
         }
         self.reply.raw(b"\r\n");
     }
@@ -214,7 +214,7 @@ impl Answer<'_, '_> {
         let lua = self.lua;
         let mut len = 0;
         loop {
-            lua.take_steps(1);
+            lua.use_fuel(1);
             lua.raw_get_index(table, len + 1);
             let is_end = lua.kind(-1) == Kind::Nil;
             lua.pop(1);

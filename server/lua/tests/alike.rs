@@ -14,13 +14,13 @@ struct Seen {
     outcome: Outcome,
 }
 
-fn run(lua: &mut Lua, source: &str, steps: u64) -> Option<Seen> {
+fn run(lua: &mut Lua, source: &str, fuel: u64) -> Option<Seen> {
     let script = lua.compile(source.as_bytes(), "sha").ok()?;
     let run = Run {
         keys: &[b"k1", b"k2"],
         args: &[b"a1", b"a2"],
         seed: 42,
-        steps,
+        fuel,
     };
     let mut reply = BytesMut::new();
     let mut server = Server::default();
@@ -90,7 +90,7 @@ fn a_script_of_one_state_runs_in_others() {
             keys: &[b"key"],
             args: &[],
             seed: 0,
-            steps: 1 << 20,
+            fuel: 1 << 20,
         };
         lua.run(
             &script,
@@ -217,15 +217,15 @@ fn statement() -> impl Strategy<Value = String> {
 }
 
 /// Runs a script in two new states and in one that has run many others, and makes sure that all do the same.
-fn compare(script: &str, earlier: &str, steps: u64) -> Result<(), TestCaseError> {
+fn compare(script: &str, earlier: &str, fuel: u64) -> Result<(), TestCaseError> {
     thread_local! {
         static USED: std::cell::RefCell<Lua> = std::cell::RefCell::new(Lua::new());
     }
-    let first = run(&mut Lua::new(), script, steps);
-    prop_assert_eq!(&first, &run(&mut Lua::new(), script, steps), "{}", script);
+    let first = run(&mut Lua::new(), script, fuel);
+    prop_assert_eq!(&first, &run(&mut Lua::new(), script, fuel), "{}", script);
     let used = USED.with_borrow_mut(|lua| {
-        run(lua, earlier, steps);
-        run(lua, script, steps)
+        run(lua, earlier, fuel);
+        run(lua, script, fuel)
     });
     prop_assert_eq!(&first, &used, "{}", script);
     Ok(())
@@ -239,11 +239,11 @@ proptest! {
         statements in prop::collection::vec(statement(), 1..8),
         earlier in prop::collection::vec(statement(), 1..8),
         result in expression(),
-        steps in 100u64..100_000,
+        fuel in 100u64..100_000,
     ) {
         const NAMES: &str = "local a, b, t = 1, 'x', {}";
         let script = format!("{NAMES} {}\nreturn {result}", statements.join("\n"));
-        compare(&script, &format!("{NAMES} {}", earlier.join("\n")), steps)?;
+        compare(&script, &format!("{NAMES} {}", earlier.join("\n")), fuel)?;
     }
 
     #[test]

@@ -7,7 +7,7 @@ use resp::{Protocol, Writer};
 use std::time::{Duration, Instant};
 
 /// Enough for two pauses.
-const STEPS: u64 = 5 << 19;
+const FUEL: u64 = 5 << 19;
 
 /// In a debug build on a busy machine; a server needs a hundredth of it.
 const LONG: Duration = Duration::from_secs(20);
@@ -19,7 +19,7 @@ fn run(lua: &mut Lua, source: &str, server: &mut Server) -> (Outcome, BytesMut) 
         keys: &[],
         args: &[],
         seed: 0,
-        steps: STEPS,
+        fuel: FUEL,
     };
     let start = Instant::now();
     let outcome = lua.run(
@@ -184,7 +184,7 @@ fn the_host_stops_scripts_that_catch_errors() {
         "while true do end",
     ] {
         let mut server = Server {
-            patience: Some(1),
+            timeout: Some(1),
             ..Server::default()
         };
         let (outcome, reply) = run(&mut lua, source, &mut server);

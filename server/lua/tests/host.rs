@@ -12,12 +12,12 @@ pub(crate) struct Server {
     /// Every command that was called, and every line that was logged.
     pub(crate) seen: Vec<String>,
     /// The number of calls and pauses before it stops the script. `None`: it never does.
-    pub(crate) patience: Option<u32>,
+    pub(crate) timeout: Option<u32>,
 }
 
 impl Server {
     fn wait(&mut self) -> Result<(), Stop> {
-        match &mut self.patience {
+        match &mut self.timeout {
             None => Ok(()),
             Some(0) => Err(Stop),
             Some(left) => {

@@ -15,7 +15,7 @@ fn call(library: &Library, function: &str) -> String {
         keys: &[b"key"],
         args: &[b"arg"],
         seed: 0,
-        steps: 1 << 20,
+        fuel: 1 << 20,
     };
     let mut reply = BytesMut::new();
     // Uses a different state from the one that loaded the library.

@@ -21,7 +21,7 @@ pub(crate) fn reply_to(lua: &mut Lua, script: &str) -> String {
         keys: &cases::KEYS,
         args: &cases::ARGS,
         seed: 0,
-        steps: 1 << 26,
+        fuel: 1 << 26,
     };
     let mut reply = BytesMut::new();
     let mut writer = Writer::new(&mut reply, Protocol::Resp3);

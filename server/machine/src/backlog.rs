@@ -24,24 +24,24 @@ const GETACK: Bytes = Bytes::from_static(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\
 #[derive(Default)]
 pub struct Backlog {
     is_on: AtomicBool,
-    stream: Mutex<Option<Stream>>,
+    stream: Mutex<Option<BacklogStream>>,
     changed: Notify,
 }
 
-struct Stream {
+struct BacklogStream {
     id: String,
     settings: Arc<Settings>,
-    chunks: VecDeque<Chunk>,
+    chunks: VecDeque<BacklogChunk>,
     end: u64,
     /// By the id of their connection.
-    replicas: BTreeMap<u64, Replica>,
+    replicas: BTreeMap<u64, RedisReplica>,
     /// When a replica that can resume was last connected.
     needed: Option<Instant>,
     pinged: Instant,
 }
 
 /// The effects of one entry.
-struct Chunk {
+struct BacklogChunk {
     index: LogIndex,
     offset: u64,
     bytes: Bytes,
@@ -49,7 +49,7 @@ struct Chunk {
 
 /// A connected replica.
 #[derive(Clone, Debug, Default)]
-pub struct Replica {
+pub struct RedisReplica {
     /// The host at which it listens.
     pub host: String,
     /// The port at which it listens; 0 if it has not reported one.
@@ -64,7 +64,7 @@ pub struct Replica {
     over_limit_since: Option<Instant>,
 }
 
-impl Replica {
+impl RedisReplica {
     /// A replica that has just connected.
     pub fn new(host: String, port: u16, can_resume: bool) -> Self {
         Self {
@@ -84,12 +84,12 @@ pub struct BacklogFacts {
     /// The offsets that are kept.
     pub kept: std::ops::Range<u64>,
     /// The connected replicas.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<RedisReplica>,
 }
 
 /// A position in a stream, for replicas to acknowledge.
 #[derive(Debug)]
-pub struct Mark {
+pub struct StreamMark {
     id: String,
     offset: u64,
 }
@@ -122,7 +122,7 @@ impl Backlog {
         self.end_if(|_| true);
     }
 
-    fn end_if(&self, ends: impl FnOnce(&mut Stream) -> bool) {
+    fn end_if(&self, ends: impl FnOnce(&mut BacklogStream) -> bool) {
         let mut stream = self.stream.lock();
         if stream.take_if(ends).is_some() {
             self.is_on.store(false, Ordering::Release);
@@ -153,12 +153,12 @@ impl Backlog {
     pub fn attach(
         self: &Arc<Self>,
         client: u64,
-        replica: Replica,
+        replica: RedisReplica,
         new_id: String,
         settings: Arc<Settings>,
     ) -> BacklogReader {
         let mut stream = self.stream.lock();
-        let stream = stream.get_or_insert_with(|| Stream {
+        let stream = stream.get_or_insert_with(|| BacklogStream {
             id: new_id,
             settings,
             chunks: VecDeque::new(),
@@ -169,14 +169,14 @@ impl Backlog {
         });
         self.is_on.store(true, Ordering::Release);
         let sent = stream.end;
-        self.reader(stream, client, Replica { sent, ..replica })
+        self.reader(stream, client, RedisReplica { sent, ..replica })
     }
 
     /// A reader for a replica that has the stream `id` up to `offset`, if the rest is kept.
     pub fn resume(
         self: &Arc<Self>,
         client: u64,
-        replica: Replica,
+        replica: RedisReplica,
         id: &[u8],
         offset: u64,
     ) -> Option<BacklogReader> {
@@ -187,7 +187,7 @@ impl Backlog {
             self.reader(
                 stream,
                 client,
-                Replica {
+                RedisReplica {
                     sent: offset,
                     ..replica
                 },
@@ -197,9 +197,9 @@ impl Backlog {
 
     fn reader(
         self: &Arc<Self>,
-        stream: &mut Stream,
+        stream: &mut BacklogStream,
         client: u64,
-        replica: Replica,
+        replica: RedisReplica,
     ) -> BacklogReader {
         stream.replicas.insert(client, replica);
         BacklogReader {
@@ -209,7 +209,7 @@ impl Backlog {
     }
 
     /// Marks the end of the stream, and asks the replicas for their offsets. `None` without a stream.
-    pub fn ask_for_acknowledgements(&self) -> Option<Mark> {
+    pub fn ask_for_acknowledgements(&self) -> Option<StreamMark> {
         let mut stream = self.stream.lock();
         let stream = stream.as_mut()?;
         if stream.chunks.back().is_none_or(|last| last.bytes != GETACK) {
@@ -219,11 +219,11 @@ impl Backlog {
         // A replica reports the offset that it had before the GETACK.
         let offset = stream.end - GETACK.len() as u64;
         let id = stream.id.clone();
-        Some(Mark { id, offset })
+        Some(StreamMark { id, offset })
     }
 
     /// How many replicas have executed the stream up to `mark`. `None` if that stream has ended.
-    pub fn count_acknowledgements(&self, mark: &Mark) -> Option<u64> {
+    pub fn count_acknowledgements(&self, mark: &StreamMark) -> Option<u64> {
         let stream = self.stream.lock();
         let stream = stream.as_ref().filter(|stream| stream.id == mark.id)?;
         let offsets = stream.replicas.values().filter_map(|it| it.acknowledged);
@@ -240,7 +240,7 @@ impl Backlog {
     }
 }
 
-impl Stream {
+impl BacklogStream {
     fn start(&self) -> u64 {
         self.chunks.front().map_or(self.end, |chunk| chunk.offset)
     }
@@ -248,7 +248,7 @@ impl Stream {
     fn push(&mut self, index: LogIndex, bytes: Bytes) {
         let offset = self.end;
         self.end += bytes.len() as u64;
-        self.chunks.push_back(Chunk {
+        self.chunks.push_back(BacklogChunk {
             index,
             offset,
             bytes,
@@ -277,7 +277,7 @@ impl Stream {
             let is_late = |since: Instant| since.elapsed().as_secs() >= limit.soft_seconds;
             let is_slow = exceeds(limit.hard_bytes) || replica.over_limit_since.is_some_and(is_late);
             if is_slow {
-                let Replica { host, port, .. } = replica;
+                let RedisReplica { host, port, .. } = replica;
                 tracing::warn!("replica {host}:{port} is {waiting} bytes behind, and is closed: raise client-output-buffer-limit replica");
             }
             !is_slow
@@ -316,7 +316,7 @@ impl BacklogReader {
 
     fn take(&self) -> Option<Bytes> {
         let mut stream = self.backlog.stream.lock();
-        let Stream {
+        let BacklogStream {
             chunks, replicas, ..
         } = stream.as_mut()?;
         let replica = replicas.get_mut(&self.client)?;
@@ -372,9 +372,9 @@ mod tests {
 
     fn with_entries(entries: &[&'static str]) -> (Arc<Backlog>, BacklogReader) {
         let backlog = Arc::<Backlog>::default();
-        let replica = Replica {
+        let replica = RedisReplica {
             can_resume: true,
-            ..Replica::default()
+            ..RedisReplica::default()
         };
         let reader = backlog.attach(1, replica, "id".into(), settings());
         for (index, effects) in (1..).zip(entries) {
@@ -391,7 +391,7 @@ mod tests {
         backlog.append(LogIndex(4), Some("ddd".into()));
         let resumed = |id: &str, offset| {
             backlog
-                .resume(2, Replica::default(), id.as_bytes(), offset)?
+                .resume(2, RedisReplica::default(), id.as_bytes(), offset)?
                 .take()
         };
         assert_eq!(resumed("id", 7), Some("ccddd".into()));

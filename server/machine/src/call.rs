@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use base::acl::databases::DbCount;
-use base::acl::{Directory, Users};
-use base::notify::tracking::Keeper;
+use base::acl::{CommandDirectory, Users};
+use base::notify::tracking::TrackingClient;
 use commands::args::Args;
 use commands::budget;
 use commands::context::{ReadContext, WriteContext};
@@ -16,20 +16,20 @@ use commands::spec::{DataCommand, DataHandler, Flags};
 use commands::table::{Lookup, data_commands};
 use commands::unchanged::{Probe, Unchanged};
 use resp::Writer;
-use storage::dataset::{Event, MISSED, Txn, UnreadKey, View};
+use storage::dataset::{KeyEvent, MISSED, Txn, UnreadKey, View};
 use storage::ids::DbIndex;
 use storage::proto::command::{ExpiredKey, Lack, Request};
 use storage::skew::ClockSkew;
 use storage::types::Limits;
 
-use crate::notices::Notices;
-use crate::notices::overwrites::Overwrites;
-use crate::notices::told::Told;
-use crate::request::batch;
+use crate::events::EventQueue;
+use crate::events::invalidations::Invalidations;
+use crate::events::overwrites::Overwrites;
+use crate::request::framing;
 use crate::script::called::{AllCalled, Called};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
-use crate::script::{self, Patience};
+use crate::script::{self, LongReadPolicy};
 
 /// A data command with its arguments.
 #[derive(Clone, Copy)]
@@ -50,7 +50,7 @@ pub struct ApplyContext<'r> {
     /// Whether replies are needed. If not, work that only builds a reply is skipped.
     pub makes_replies: bool,
     /// This node replies to a client, or may have to. Only then do reads raise events for missed keys.
-    pub tells_misses: bool,
+    pub reports_misses: bool,
     /// The resource that was short, if any. Scripts then do not begin writes that need more of it.
     pub lack: Lack,
     /// The databases that commands may name.
@@ -60,11 +60,11 @@ pub struct ApplyContext<'r> {
     /// Counts the commands that scripts call.
     pub called: &'r AllCalled,
     /// Where scripts publish messages.
-    pub notices: &'r Notices,
+    pub events: &'r EventQueue,
     /// Sends invalidations to tracking clients.
-    pub told: Told<'r>,
+    pub invalidations: Invalidations<'r>,
     /// The users.
-    pub users: &'r Arc<Directory>,
+    pub users: &'r Arc<CommandDirectory>,
     /// The users as of this entry, which are the same on all replicas.
     pub applied_users: &'r ArcSwap<Users>,
     /// The name of the request's user; empty for `default`.
@@ -85,7 +85,7 @@ pub struct ReadEffects {
     /// Expired keys that the reads met, to be removed.
     pub expired: Vec<ExpiredKey>,
     /// Events for keys that were not found, if such events are wanted.
-    pub missed: Vec<Event>,
+    pub missed: Vec<KeyEvent>,
     /// The keys that were used, if they must be reported to the leader.
     pub used: Vec<(DbIndex, Box<[u8]>)>,
     /// The commands that each script has called, to be counted.
@@ -93,7 +93,7 @@ pub struct ReadEffects {
     /// Monitors must see those commands too.
     pub is_monitored: bool,
     /// The tracking client that caches the replies, if any.
-    pub keeper: Keeper,
+    pub keeper: TrackingClient,
     /// The user who runs scripts.
     pub caller: Caller,
     /// The databases that scripts may select.
@@ -143,7 +143,7 @@ impl<'a> Call<'a> {
 
     /// Whether a command of a request passes `test`.
     pub fn any(request: &Request, mut test: impl FnMut(Call<'_>) -> bool) -> bool {
-        batch::iter(&request.commands)
+        framing::iter(&request.commands)
             .flatten()
             .any(|args| Call::find(&args).is_some_and(&mut test))
     }
@@ -214,7 +214,7 @@ impl<'a> Call<'a> {
                 }
                 let (db, missed) = (context.view.db(), context.view.take_missed());
                 let missed = missed.into_iter();
-                effects.missed.extend(missed.map(|key| Event {
+                effects.missed.extend(missed.map(|key| KeyEvent {
                     kind: MISSED,
                     db,
                     key,
@@ -265,7 +265,7 @@ impl<'a> Call<'a> {
         mut view: View<'_>,
         seed: u64,
         skew: ClockSkew,
-        patience: Patience<'_>,
+        long_read_policy: LongReadPolicy<'_>,
         effects: &mut ReadEffects,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
@@ -279,7 +279,7 @@ impl<'a> Call<'a> {
             view,
             seed,
             skew,
-            Some(patience),
+            Some(long_read_policy),
             effects,
             out,
         )
@@ -328,15 +328,15 @@ impl<'a> Call<'a> {
             DataHandler::Read(handler) => {
                 // All replicas draw this seed. Otherwise later writes would draw different numbers.
                 let seed = txn.random();
-                if around.told.keeper.is_any() {
-                    around.told.keeper.has_read(self.keys());
+                if around.invalidations.keeper.is_any() {
+                    around.invalidations.keeper.has_read(self.keys());
                 }
                 if !around.makes_replies {
                     return Ok(());
                 }
                 let view = txn
                     .view()
-                    .noting_missed(around.tells_misses && txn.dataset().records_events());
+                    .noting_missed(around.reports_misses && txn.dataset().records_events());
                 let mut context = ReadContext::new(view, seed, around.skew);
                 context.in_script = around.in_script;
                 answer(out, |out| handler(&context, &mut cursor, out))?;
@@ -351,14 +351,16 @@ impl<'a> Call<'a> {
                         .databases
                         .check(self.command.spec.databases, self.args)?;
                     let (mark, changes) = (out.mark(), txn.changes());
-                    let is_told = around.notices.overwrites_are_wanted();
-                    let overwrites = is_told.then(|| Overwrites::before(self, txn)).transpose()?;
+                    let is_reported = around.events.overwrites_are_wanted();
+                    let overwrites = is_reported
+                        .then(|| Overwrites::before(self, txn))
+                        .transpose()?;
                     if self.command.traits.work.is_none() || !self.replay(txn, out)? {
                         let effects = around.effects.map(|effects| (effects, around.skew));
                         handler(&mut WriteContext { txn, effects }, &mut cursor, out)?;
                     }
                     if let Some(overwrites) = overwrites {
-                        overwrites.tell(txn)?;
+                        overwrites.notify(txn)?;
                     }
                     txn.note_reply(out.since(mark));
                     if let Some(effects) = around.effects {
@@ -373,18 +375,18 @@ impl<'a> Call<'a> {
                     }
                     Ok(())
                 });
-                around.told.tell(txn);
+                around.invalidations.notify(txn);
                 // Track the keys after the command's own change, which invalidates only older copies.
-                if around.told.keeper.is_any() && self.is_tracked() {
-                    around.told.keeper.has_read(self.keys());
+                if around.invalidations.keeper.is_any() && self.is_tracked() {
+                    around.invalidations.keeper.has_read(self.keys());
                 }
                 if around.in_script {
-                    around.notices.gather_so_far(txn);
+                    around.events.gather_so_far(txn);
                 }
                 answered
             }
             DataHandler::Program(program) => answer(out, |out| {
-                around.notices.gather_so_far(txn);
+                around.events.gather_so_far(txn);
                 script::apply(program, self.args, txn, around, out)
             }),
             DataHandler::Either { .. } | DataHandler::Container => {

@@ -8,7 +8,7 @@
 //! | `request` | the kinds of requests, their framing, and how their outcome is recognised in the log |
 //! | `call`, [`transaction`], `script` | one command; MULTI and EXEC; scripts and functions |
 //! | [`waits`] | blocked clients |
-//! | `notices`, [`backlog`] | what an entry sends out: events, messages and invalidations; the stream for Redis replicas |
+//! | `events`, [`backlog`] | what an entry sends out: events, messages and invalidations; the stream for Redis replicas |
 //! | `memory`, [`preparation`] | memory limits and disk reads; speculative execution of long writes |
 //! | `admin` | entries that change how the Region works |
 
@@ -19,8 +19,8 @@ pub mod waits;
 
 mod admin;
 mod call;
+mod events;
 mod memory;
-mod notices;
 mod request;
 mod script;
 
@@ -31,10 +31,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use base::acl::databases::DbCount;
-use base::acl::{Directory, Users};
+use base::acl::{CommandDirectory, Users};
 use base::insight::Insight;
 use base::notify::tracking::Tracking;
-use base::os::bell;
+use base::os::notifier;
 use bytes::{Bytes, BytesMut};
 use commands::effects::Effects;
 use commands::error::CommandResult;
@@ -56,28 +56,30 @@ use storage::types::Limits;
 use tokio::sync::{Notify, watch};
 
 use backlog::Backlog;
-use notices::told::Told;
-use waits::takers::Standby;
+use events::invalidations::Invalidations;
+use waits::blocked_clients::EntryWaiters;
 
 pub use admin::pause::counts_as_write;
 pub use admin::primary::Replicated;
 pub use call::{ApplyContext, Call, Ran, ReadEffects};
+pub use events::history::{
+    EventHistory, HistoryPage, HistoryRecord, RETENTION_LASTS, RetentionOptions,
+};
+pub use events::{EventQueue, RegionEvent, TakenEvents};
 pub use memory::bounds::FULL_BYTES;
 pub use memory::clearing;
 pub use memory::pressure::Pressure;
-pub use notices::history::{History, Reading, Record, WISH_LASTS, Wishes};
-pub use notices::{Notice, Notices, TakenNotices};
-pub use request::batch;
+pub use request::framing;
 pub use request::kept_replies::KeptReplies;
-pub use request::outstanding::{Claim, Outstanding, Verdict};
+pub use request::pending_requests::{Outcome, PendingRequest, PendingRequests};
 pub use request::reach::{CROSS_SLOT, Reach};
 pub use request::unix_time;
-pub use request::{Question, RequestKind};
+pub use request::{QuestionKind, RequestKind};
 pub use script::called::{AllCalled, CommandFigures, error_code};
 pub use script::caller::Caller;
-pub use script::long_run::{LongRead, LongRun, Running};
+pub use script::long_run::{LongRead, LongRun, RunningScript};
 pub use script::runnable::{declares_no_writes, shuns_cluster};
-pub use script::{Patience, most_steps};
+pub use script::{LongReadPolicy, most_fuel};
 pub use waits::Waits;
 
 /// From this many commands on, it pays to prefetch their keys together.
@@ -93,18 +95,18 @@ pub struct Machine {
     /// The highest level seen in force.
     level: Arc<AtomicU32>,
     reserved_bytes: Arc<AtomicUsize>,
-    outstanding: Arc<Outstanding>,
+    pending_requests: Arc<PendingRequests>,
     kept_replies: Arc<KeptReplies>,
     pressure: Arc<Pressure>,
     long_run: Arc<LongRun>,
     called: Arc<AllCalled>,
     waits: Arc<Waits>,
-    notices: Arc<Notices>,
+    events: Arc<EventQueue>,
     pause_hook: Arc<admin::pause::PauseHook>,
     tracking: Arc<Tracking>,
-    users: Arc<Directory>,
+    users: Arc<CommandDirectory>,
     applied_users: Arc<ArcSwap<Users>>,
-    shard: Arc<admin::shard::Published>,
+    shard: Arc<admin::shard::PublishedShard>,
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
@@ -113,16 +115,16 @@ pub struct Machine {
 }
 
 /// How long a writer keeps new readers out while it waits for the lock. Then it checks whether a long script holds the lock.
-const WRITER_PATIENCE: Duration = Duration::from_millis(20);
+const WRITER_TIMEOUT: Duration = Duration::from_millis(20);
 
 impl Machine {
     /// A machine over the Region's memory.
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
         let large_slots = Arc::clone(dataset.read().large_slots());
-        let notices = Arc::new(Notices::of(&dataset.read()));
+        let events = Arc::new(EventQueue::of(&dataset.read()));
         let settings = Arc::new(dataset.read().settings().clone());
-        let shard = Arc::new(admin::shard::Published::of(&dataset.read()));
+        let shard = Arc::new(admin::shard::PublishedShard::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
         kept_replies.begin_behind(&dataset.read());
         Self {
@@ -136,12 +138,12 @@ impl Machine {
             large_slots,
             level: Arc::default(),
             reserved_bytes: Arc::default(),
-            outstanding: Arc::default(),
+            pending_requests: Arc::default(),
             pressure: Arc::default(),
             long_run: Arc::default(),
             called: Arc::default(),
             waits: Arc::default(),
-            notices,
+            events,
             pause_hook: Arc::default(),
             tracking: Arc::default(),
             users: Arc::default(),
@@ -152,15 +154,15 @@ impl Machine {
     }
 
     /// Makes the machine recognise, in the log, the requests that its node has forwarded.
-    pub fn recognising(self, outstanding: Outstanding) -> Self {
+    pub fn recognising(self, pending_requests: PendingRequests) -> Self {
         Self {
-            outstanding: Arc::new(outstanding),
+            pending_requests: Arc::new(pending_requests),
             ..self
         }
     }
 
     /// Makes the machine keep `users` up to date with the Region's memory.
-    pub fn with_users(self, users: Directory) -> storage::Result<Self> {
+    pub fn with_users(self, users: CommandDirectory) -> storage::Result<Self> {
         let machine = Self {
             users: Arc::new(users),
             ..self
@@ -173,17 +175,17 @@ impl Machine {
     pub fn beside(
         &self,
         dataset: Dataset,
-        outstanding: Outstanding,
-        has_seats: bool,
+        pending_requests: PendingRequests,
+        is_placed: bool,
     ) -> storage::Result<Self> {
         let machine = Self {
-            notices: Arc::new(self.notices.beside(&dataset, has_seats)),
-            pressure: Arc::new(self.pressure.beside(has_seats)),
+            events: Arc::new(self.events.beside(&dataset, is_placed)),
+            pressure: Arc::new(self.pressure.beside(is_placed)),
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
             users: Arc::clone(&self.users),
             insight: Arc::clone(&self.insight),
-            ..Self::new(Arc::new(RwLock::new(dataset))).recognising(outstanding)
+            ..Self::new(Arc::new(RwLock::new(dataset))).recognising(pending_requests)
         };
         machine.note_users(&machine.dataset.read())?;
         Ok(machine)
@@ -202,13 +204,13 @@ impl Machine {
 
     /// The users that this node knows.
     #[inline]
-    pub fn users(&self) -> &Arc<Directory> {
+    pub fn users(&self) -> &Arc<CommandDirectory> {
         &self.users
     }
 
     /// The pending requests that this node has forwarded.
-    pub fn outstanding(&self) -> &Arc<Outstanding> {
-        &self.outstanding
+    pub fn pending_requests(&self) -> &Arc<PendingRequests> {
+        &self.pending_requests
     }
 
     /// The responses kept for nodes without a replica.
@@ -230,7 +232,7 @@ impl Machine {
     pub fn change(&self) -> RwLockWriteGuard<'_, Dataset> {
         loop {
             self.long_run.wait();
-            if let Some(dataset) = self.dataset.try_write_for(WRITER_PATIENCE) {
+            if let Some(dataset) = self.dataset.try_write_for(WRITER_TIMEOUT) {
                 return dataset;
             }
         }
@@ -240,18 +242,18 @@ impl Machine {
     pub fn change_unless_busy(&self) -> CommandResult<RwLockWriteGuard<'_, Dataset>> {
         loop {
             self.long_run.check(Duration::ZERO)?;
-            if let Some(dataset) = self.dataset.try_write_for(WRITER_PATIENCE) {
+            if let Some(dataset) = self.dataset.try_write_for(WRITER_TIMEOUT) {
                 return Ok(dataset);
             }
         }
     }
 
-    /// Takes the exclusive lock if readers release it within `patience`. `None` at once while a long script reads.
-    pub fn try_change(&self, patience: Duration) -> Option<RwLockWriteGuard<'_, Dataset>> {
+    /// Takes the exclusive lock if readers release it within `timeout`. `None` at once while a long script reads.
+    pub fn try_change(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, Dataset>> {
         if self.long_run.reads() {
             return None;
         }
-        self.dataset.try_write_for(patience)
+        self.dataset.try_write_for(timeout)
     }
 
     /// The long-running script, if any.
@@ -265,8 +267,8 @@ impl Machine {
     }
 
     /// The events and messages for subscribers.
-    pub fn notices(&self) -> &Notices {
-        &self.notices
+    pub fn events(&self) -> &EventQueue {
+        &self.events
     }
 
     /// The keys that this node's tracking clients cache.
@@ -276,7 +278,7 @@ impl Machine {
 
     /// Whether this node has tracking clients, or subscribers that wait for events or messages.
     pub fn has_listeners(&self) -> bool {
-        self.tracking.is_any() || self.notices.are_awaited()
+        self.tracking.is_any() || self.events.are_awaited()
     }
 
     /// Statistics of the commands that scripts have called.
@@ -343,7 +345,7 @@ impl Machine {
     /// Updates the machine after a snapshot has replaced the Region's memory. Call it under the lock.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
-        self.notices.skip_to(dataset);
+        self.events.skip_to(dataset);
         self.kept_replies.begin_behind(dataset);
         self.backlog.end();
         self.note_shard(dataset);
@@ -390,7 +392,7 @@ impl Machine {
         data: &Bytes,
         answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
     ) -> storage::Result<()> {
-        self.outstanding.enter(term);
+        self.pending_requests.enter(term);
         if data.is_empty() {
             // The entry that opens a term.
             let now_ms = dataset.now_ms();
@@ -413,26 +415,29 @@ impl Machine {
             txn.record_removals();
         }
         remove_keys(&mut txn, &entry)?;
-        self.notices.follow(&header, &entry.requests);
-        let told = Told::of_nobody(&self.tracking, self.notices.history());
-        told.tell(&mut txn);
-        told.announce();
-        let recognised = self.outstanding.recognise(&entry.requests);
+        self.events.follow(&header, &entry.requests);
+        let invalidations = Invalidations::of_nobody(&self.tracking, self.events.history());
+        invalidations.notify(&mut txn);
+        invalidations.announce();
+        let recognised = self.pending_requests.recognise(&entry.requests);
         let is_answered = answer.is_some() || !recognised.is_empty();
-        let keeps_replies = self.notices.history().is_some()
-            && entry.requests.iter().any(|it| with_lane(it).is_some());
+        let keeps_replies = self.events.history().is_some()
+            && entry
+                .requests
+                .iter()
+                .any(|it| with_forward_session(it).is_some());
         Execution {
             machine: self,
             around: ApplyContext {
                 skew: ClockSkew::new(header.now_ms, header.ahead_ms),
                 makes_replies: is_answered || keeps_replies,
-                tells_misses: is_answered,
+                reports_misses: is_answered,
                 lack: Lack::Nothing,
                 databases: DbCount::default(),
                 long_run: &self.long_run,
                 called: &self.called,
-                notices: &self.notices,
-                told,
+                events: &self.events,
+                invalidations,
                 users: &self.users,
                 applied_users: &self.applied_users,
                 user: &[],
@@ -444,19 +449,19 @@ impl Machine {
             txn,
             replies: BytesMut::with_capacity(REPLIES_BYTES),
             still_waits: false,
-            standby: Standby::default(),
+            standby: EntryWaiters::default(),
             pause: None,
             elsewhere: None,
             has_stopped: false,
             executed: 0,
-            answers: Answers {
+            answers: EntryResponses {
                 waiting: Vec::with_capacity(
                     answer
                         .as_ref()
                         .map_or(0, |_| entry.requests.len().min(COMMANDS_PER_ANSWER)),
                 ),
                 answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
-                outstanding: &self.outstanding,
+                pending_requests: &self.pending_requests,
                 recognised,
                 done: 0,
             },
@@ -487,7 +492,7 @@ const MOST_ROOM: usize = 64;
 const COMMANDS_PER_ANSWER: usize = 128;
 
 /// A command of an entry: which request it belongs to, and its arguments.
-type Decoded<'a> = (usize, batch::Arguments<'a>);
+type DecodedCommand<'a> = (usize, framing::Arguments<'a>);
 
 /// The requests of one entry, being executed.
 struct Execution<'d, 'a> {
@@ -499,7 +504,7 @@ struct Execution<'d, 'a> {
     /// The present request has found nothing, and stays blocked.
     still_waits: bool,
     /// The blocked clients that follow the present request in the entry.
-    standby: Standby,
+    standby: EntryWaiters,
     /// Set if the present request has changed the pause, or was held back by it.
     pause: Option<Pause>,
     /// The present request is refused, because of its slots.
@@ -508,23 +513,23 @@ struct Execution<'d, 'a> {
     has_stopped: bool,
     /// Commands executed since responses last left.
     executed: usize,
-    answers: Answers<'a>,
+    answers: EntryResponses<'a>,
 }
 
 /// The responses to the requests of an entry, on their way to the senders.
-struct Answers<'a> {
+struct EntryResponses<'a> {
     answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
-    outstanding: &'a Outstanding,
-    recognised: request::outstanding::Recognised,
+    pending_requests: &'a PendingRequests,
+    recognised: request::pending_requests::Recognised,
     /// Not given to `answer` yet.
     waiting: Vec<RaftCmdResponse>,
     /// The number of requests executed.
     done: usize,
 }
 
-impl Answers<'_> {
+impl EntryResponses<'_> {
     fn push(&mut self, response: RaftCmdResponse) {
-        self.outstanding
+        self.pending_requests
             .deliver(&self.recognised, self.done, &response);
         self.done += 1;
         if self.answer.is_some() {
@@ -534,7 +539,7 @@ impl Answers<'_> {
 
     fn leave(&mut self) {
         if let Some(answer) = &mut self.answer {
-            bell::together(|| self.waiting.drain(..).for_each(answer));
+            notifier::together(|| self.waiting.drain(..).for_each(answer));
         }
     }
 }
@@ -542,15 +547,15 @@ impl Answers<'_> {
 impl Execution<'_, '_> {
     /// Executes all commands in order, a window at a time. The data for a whole window is prefetched into the processor's caches.
     fn run(mut self, requests: &[Request]) -> storage::Result<()> {
-        let mut window: SmallVec<[Decoded<'_>; WARM_KEYS]> = SmallVec::new();
+        let mut window: SmallVec<[DecodedCommand<'_>; WARM_KEYS]> = SmallVec::new();
         let mut current = 0;
-        self.end_step();
+        self.end_atomic_unit();
         for (number, request) in requests.iter().enumerate() {
             let behind = &requests[number + 1..];
-            let has_takers = behind.first().is_some_and(|next| next.waiting.is_some());
+            let has_blocked_clients = behind.first().is_some_and(|next| next.waiting.is_some());
             let (kind, meets_pause) = (RequestKind::of(request), self.meets_pause(request));
             let is_elsewhere = !self.txn.dataset().shard().accepts(request);
-            if has_takers
+            if has_blocked_clients
                 || meets_pause
                 || is_elsewhere
                 || !matches!(kind, RequestKind::Commands | RequestKind::Removal)
@@ -561,7 +566,7 @@ impl Execution<'_, '_> {
                 }
                 current = number;
                 if !matches!(kind, RequestKind::Waiting(_)) {
-                    self.standby = Standby::of(behind, self.txn.level());
+                    self.standby = EntryWaiters::of(behind, self.txn.level());
                 }
                 match kind {
                     RequestKind::Waiting(_) => self.serve(request)?,
@@ -570,16 +575,16 @@ impl Execution<'_, '_> {
                         self.elsewhere = Some(self.txn.dataset().shard().refusal(request))
                     }
                     _ if meets_pause => self.answer_with_pause(None),
-                    RequestKind::Shard(step) => self.shard_step(step)?,
+                    RequestKind::Shard(shard_command) => self.shard_command(shard_command)?,
                     RequestKind::Settings(changes) => self.change_settings(changes),
                     RequestKind::Transaction(transaction) => {
                         self.transaction(request, transaction)?
                     }
                     RequestKind::Users(change) => self.replace_users(change)?,
                     RequestKind::Upload(upload) => self.upload(request, upload)?,
-                    RequestKind::Primary(step) => self.primary_step(request, step)?,
+                    RequestKind::Primary(entry) => self.replication_entry(request, entry)?,
                     RequestKind::Commands | RequestKind::Removal => {
-                        self.commands_beside_takers(request)?
+                        self.commands_beside_blocked_clients(request)?
                     }
                     RequestKind::Membership(_) | RequestKind::Question(_) => {
                         let detail = format!("a request of the kind {kind:?}");
@@ -588,7 +593,7 @@ impl Execution<'_, '_> {
                 }
                 continue;
             }
-            for args in batch::iter(&request.commands) {
+            for args in framing::iter(&request.commands) {
                 window.push((number, args?));
                 if window.len() == WARM_KEYS {
                     self.execute(requests, &mut window, &mut current)?;
@@ -608,7 +613,7 @@ impl Execution<'_, '_> {
 
     fn send_answers(&mut self) {
         // Before the replies leave: a client may write as soon as its deletion is acknowledged, and must find the freed room.
-        self.machine.pressure.look(self.txn.dataset());
+        self.machine.pressure.check(self.txn.dataset());
         if self.machine.is_sharded() {
             // Catalog commands and flushes change the sharding state too.
             self.machine.note_shard(self.txn.dataset());
@@ -619,7 +624,7 @@ impl Execution<'_, '_> {
     fn execute(
         &mut self,
         requests: &[Request],
-        window: &mut SmallVec<[Decoded<'_>; WARM_KEYS]>,
+        window: &mut SmallVec<[DecodedCommand<'_>; WARM_KEYS]>,
         current: &mut usize,
     ) -> storage::Result<()> {
         if window.len() >= WARM_FROM {
@@ -642,7 +647,7 @@ impl Execution<'_, '_> {
                 continue;
             }
             self.command(request, request.db, args)?;
-            self.end_step();
+            self.end_atomic_unit();
             self.serve_readers()?;
         }
         window.clear();
@@ -655,19 +660,19 @@ impl Execution<'_, '_> {
 
     /// Ends an atomic unit: Redis replicas execute all writes since the last call atomically.
     #[inline]
-    fn end_step(&mut self) {
-        self.txn.begin_step();
+    fn end_atomic_unit(&mut self) {
+        self.txn.begin_atomic_unit();
         if let Some(effects) = self.around.effects {
             let mut effects = effects.borrow_mut();
             effects.add_removals(&mut self.txn);
-            effects.end_step();
+            effects.end_atomic_unit();
         }
     }
 
     /// Finishes an executed request, and builds its response if one is needed.
     fn respond(&mut self, request: &Request) {
-        self.end_step();
-        self.around.told.by(request.client).announce();
+        self.end_atomic_unit();
+        self.around.invalidations.by(request.client).announce();
         let is_postponed = std::mem::take(&mut self.has_stopped) && self.replies.is_empty();
         if self.around.makes_replies {
             let replies = self.replies.split().freeze();
@@ -676,12 +681,12 @@ impl Execution<'_, '_> {
                 db: request.db,
                 is_postponed,
                 still_waits: std::mem::take(&mut self.still_waits),
-                notices_index: self.around.notices.newest().get(),
+                events_index: self.around.events.newest().get(),
                 pause: self.pause.take().map(Box::new),
                 elsewhere: self.elsewhere.take(),
                 ..RaftCmdResponse::default()
             };
-            if let Some(origin) = with_lane(request).filter(|_| !response.still_waits) {
+            if let Some(origin) = with_forward_session(request).filter(|_| !response.still_waits) {
                 response.index = self.txn.dataset().apply_state().applied_index;
                 self.machine.kept_replies.keep(origin, &response);
             }
@@ -705,7 +710,7 @@ impl Execution<'_, '_> {
     /// Adds a part to an upload, or executes the command that completes it. Writes no reply if the upload is lost.
     fn upload(&mut self, request: &Request, upload: &Upload) -> storage::Result<()> {
         self.txn.select(database(request.db)?);
-        let args = batch::iter(&request.commands)
+        let args = framing::iter(&request.commands)
             .next()
             .transpose()?
             .unwrap_or_default();
@@ -734,12 +739,16 @@ impl Execution<'_, '_> {
         }
         let held_bytes = self.replies.len();
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
-        let keeper = self.around.told.keeper_of(request);
+        let keeper = self.around.invalidations.keeper_of(request);
         let around = ApplyContext {
             lack: request.lack(),
             databases: DbCount::of(request),
             user: &request.user,
-            told: self.around.told.by(request.client).kept_by(&keeper),
+            invalidations: self
+                .around
+                .invalidations
+                .by(request.client)
+                .kept_by(&keeper),
             ..self.around
         };
         call.apply_bounded((request, held_bytes), &mut self.txn, &around, &mut out)
@@ -748,7 +757,7 @@ impl Execution<'_, '_> {
 
 /// If all these commands pop from one collection in the same way, returns its key and the kind of pop. Their elements are then known before
 /// they are executed.
-fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
+fn taken_by<'a>(window: &[DecodedCommand<'a>]) -> Option<(&'a [u8], Taken)> {
     let (_, first) = window.first()?;
     let [name, key] = first[..] else {
         return None;
@@ -761,8 +770,11 @@ fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
 
 /// The origin of a request from a node that has no replica.
 #[inline]
-fn with_lane(request: &Request) -> Option<&Origin> {
-    request.origin.as_deref().filter(|origin| origin.lane != 0)
+fn with_forward_session(request: &Request) -> Option<&Origin> {
+    request
+        .origin
+        .as_deref()
+        .filter(|origin| origin.forward_session != 0)
 }
 
 /// When the leader began to execute the request speculatively, if the request records that.

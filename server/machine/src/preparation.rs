@@ -12,13 +12,13 @@ use commands::spec::DataHandler;
 use commands::work;
 use prost::Message;
 use resp::{Protocol, Writer};
-use storage::dataset::{Dataset, Offer, Txn, View};
+use storage::dataset::{Dataset, SpeculativeResult, Txn, View};
 use storage::proto::command::{RaftCmdRequest, Request};
 use storage::skew::ClockSkew;
 use storage::types::Limits;
 
 use crate::call::Call;
-use crate::request::batch;
+use crate::request::framing;
 use crate::{Machine, began_ms, database, protocol};
 
 /// Smaller payloads are decoded under the lock, in some milliseconds.
@@ -26,11 +26,11 @@ const LARGE_PAYLOAD_BYTES: usize = 128 << 10;
 
 /// The most results held at once, each as large as a collection. Further long writes run in their entry. The steps of one command are
 /// executed speculatively all or not at all. Payloads have no such limit: the size of the entry bounds them.
-const MOST_REHEARSED: usize = 4;
+const MOST_SPECULATED: usize = 4;
 
 /// Speculative results for the commands of some requests. Dropping them withdraws them, and may take long.
 #[derive(Default)]
-pub struct Prepared(Vec<Arc<Offer>>);
+pub struct Prepared(Vec<Arc<SpeculativeResult>>);
 
 impl Prepared {
     /// Whether all sources are unchanged since the speculative execution.
@@ -82,7 +82,7 @@ impl Machine {
         let dataset = self.dataset.read();
         let view = dataset.view(database(request.db)?, dataset.now_ms());
         let mut sources = Sources::default();
-        for args in batch::iter(&request.commands) {
+        for args in framing::iter(&request.commands) {
             let args = args?;
             let whole = Call::of(&args)?;
             for args in &whole.long_steps(&view) {
@@ -100,19 +100,20 @@ impl Machine {
         (limits, seed): (Limits, u64),
         prepared: &mut Prepared,
     ) -> storage::Result<()> {
-        for args in batch::iter(&request.commands) {
+        for args in framing::iter(&request.commands) {
             let args = args?;
             let call = Call::of(&args)?;
             if call.large_payload().is_some()
-                || prepared.0.len() < MOST_REHEARSED && call.may_be_long_write(self)
+                || prepared.0.len() < MOST_SPECULATED && call.may_be_long_write(self)
             {
                 let steps = {
                     let dataset = self.dataset.read();
                     call.long_steps(&dataset.view(database(request.db)?, dataset.now_ms()))
                 };
                 for args in &steps {
-                    let offer = self.rehearse(Call { args, ..call }, request, limits, seed)?;
-                    prepared.0.extend(offer);
+                    let speculative_result =
+                        self.speculate(Call { args, ..call }, request, limits, seed)?;
+                    prepared.0.extend(speculative_result);
                 }
             }
         }
@@ -134,13 +135,13 @@ impl Machine {
         Ok(prepared)
     }
 
-    fn rehearse(
+    fn speculate(
         &self,
         call: Call<'_>,
         request: &Request,
         limits: Limits,
         seed: u64,
-    ) -> storage::Result<Option<Arc<Offer>>> {
+    ) -> storage::Result<Option<Arc<SpeculativeResult>>> {
         if call.command.traits.delivers && began_ms(request).is_none() {
             return Ok(None);
         }
@@ -152,7 +153,7 @@ impl Machine {
             return Ok(None);
         };
         let sources: Vec<_> = call.sources().collect();
-        let Some(rehearsal) = self.change().rehearsal(db, &sources, target)? else {
+        let Some(speculation) = self.change().speculation(db, &sources, target)? else {
             return Ok(None);
         };
         let protocol = protocol(request.protocol);
@@ -165,7 +166,7 @@ impl Machine {
         };
         let mut words = vec![keep(&preamble)];
         words.extend(call.args.iter().copied().map(keep));
-        rehearsal.run(words, limits, seed, |txn| {
+        speculation.run(words, limits, seed, |txn| {
             txn.set_delivery_ms(began_ms(request));
             let mut reply = BytesMut::new();
             let mut out = Writer::new(&mut reply, protocol);

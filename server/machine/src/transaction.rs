@@ -8,8 +8,8 @@ use resp::Writer;
 use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
 
-use crate::request::batch;
-use crate::{Call, Execution, Notice, protocol, script};
+use crate::request::framing;
+use crate::{Call, Execution, RegionEvent, protocol, script};
 
 /// Whether a request is a transaction that publishes messages. They reach subscribers only through the log.
 #[inline]
@@ -22,9 +22,9 @@ pub fn publishes(request: &Request) -> bool {
 pub fn commands<'a>(
     request: &'a Request,
     transaction: &'a Transaction,
-) -> impl Iterator<Item = storage::Result<(u32, batch::Arguments<'a>)>> {
+) -> impl Iterator<Item = storage::Result<(u32, framing::Arguments<'a>)>> {
     let (mut db, mut selected) = (request.db, transaction.selected.iter().peekable());
-    let commands = batch::iter(&request.commands);
+    let commands = framing::iter(&request.commands);
     (0..).zip(commands).map(move |(at, args)| {
         while let Some(next) = selected.next_if(|next| next.from <= at) {
             db = next.db;
@@ -42,7 +42,7 @@ pub fn run<T>(
     head: impl Fn(&mut T, usize),
     run: impl Fn(&mut T, u32, &[&[u8]]) -> storage::Result<()>,
 ) -> storage::Result<()> {
-    let all = batch::iter(&request.commands).count();
+    let all = framing::iter(&request.commands).count();
     let ends = transaction.next.iter().map(|next| *next as usize);
     let mut ends = ends.chain([all]);
     let (mut at, mut end) = (0, ends.next().unwrap_or(all));
@@ -126,7 +126,7 @@ impl Execution<'_, '_> {
         if messages.is_empty() {
             return;
         }
-        let notice = |message: &Published| Notice::Message {
+        let event = |message: &Published| RegionEvent::Message {
             space: match message.is_sharded {
                 true => Space::ShardChannels,
                 false => Space::Channels,
@@ -134,8 +134,8 @@ impl Execution<'_, '_> {
             channel: message.channel[..].into(),
             text: message.text[..].into(),
         };
-        let notices = self.around.notices;
-        notices.gather_so_far(&mut self.txn);
-        notices.publish(messages.iter().map(notice).collect());
+        let events = self.around.events;
+        events.gather_so_far(&mut self.txn);
+        events.publish(messages.iter().map(event).collect());
     }
 }

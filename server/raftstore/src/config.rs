@@ -35,7 +35,7 @@ const REST_BEATS: usize = 3;
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
     /// This Peer's replica id; 0 unless the Region is placed. See [`storage::shard`].
-    pub seat: u64,
+    pub replica_id: u64,
     /// The Region.
     pub region: RegionId,
     /// This Peer.
@@ -149,7 +149,7 @@ impl PeerConfig {
     }
 
     /// The shortest election timeout, in nanoseconds.
-    pub(crate) fn patience_ns(&self) -> u64 {
+    pub(crate) fn min_timeout_ns(&self) -> u64 {
         self.election_ticks as u64 * self.tick_ms * 1_000_000
     }
 

@@ -1,4 +1,4 @@
-//! Why a request was not executed. Turned into a reply in exactly one place, `region::outcome`.
+//! Why a request was not executed. Turned into a reply in exactly one place, `region::failure`.
 
 use storage::ids::StoreId;
 

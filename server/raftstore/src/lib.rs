@@ -44,7 +44,7 @@
 //! (`drivers::DriverLock`).
 //!
 //! An initial member takes part only when enough others know it ([`Peer::is_admitted`]), and never after it has lost its disk. After a
-//! power cut with `appendfsync everysec`, a Peer may have lost its log's tail. It votes only when it has the tail again (`forgetful`).
+//! power cut with `appendfsync everysec`, a Peer may have lost its log's tail. It votes only when it has the tail again (`lost_tail`).
 //!
 //! # The life of a snapshot
 //!
@@ -52,7 +52,7 @@
 //! checkpoint, and streams it in chunks, apart from Raft's messages. The follower writes it to a file, and only then steps the
 //! `MsgSnapshot`. At the Ready that carries the snapshot, the apply worker drains, `save_ready_state` installs the file under the
 //! `Applying` mark, and the Region's memory is reopened from the kv engine. Until the follower has caught up, all nodes keep the log for it
-//! (`catch_up`), and the leader may throttle writers (`brake`). A transfer survives an election (`transfer`).
+//! (`catch_up`), and the leader may throttle writers (`throttle`). A transfer survives an election (`transfer`).
 
 mod apply;
 mod catch_up;
@@ -67,23 +67,23 @@ mod store;
 mod time;
 
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
-pub use catch_up::{CatchingUp, Stage};
+pub use catch_up::{CatchUpStage, CatchingUp};
 pub use config::{PeerConfig, SharedLimits};
 pub use election::boot;
 pub use election::disk::DiskRoom;
 pub use election::priority::SharedPriority;
 pub use error::{Error, Result};
 pub use logger::region_span;
-pub use membership::founding::first_descriptor;
+pub use membership::bootstrap::first_descriptor;
 pub use membership::{Configuration, Member, Members};
 pub use peer::compact::LogHold;
 pub use peer::cut;
 pub use peer::lease::Lease;
 pub use peer::propose::{Proposal, Upkeep};
 pub use peer::ready::{Outbox, handle_raft_readies};
-pub use peer::{Peer, Step};
+pub use peer::{Peer, StepResult};
 pub use status::{Leadership, PeerProgress, Role, Status};
-pub use store::router::{Gathered, RaftRouter};
+pub use store::router::{GatheredProposals, RaftRouter};
 pub use store::{RegionThreads, StoreOptions, StoreThread, StoreTransport, fatal, refuse_to_serve};
 pub use time::LogicalTime;
 pub use time::clock;

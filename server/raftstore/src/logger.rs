@@ -7,9 +7,9 @@ use tracing::Span;
 
 struct TracingDrain;
 
-struct Fields(String);
+struct LogFields(String);
 
-impl Serializer for Fields {
+impl Serializer for LogFields {
     fn emit_arguments(&mut self, key: slog::Key, value: &Arguments<'_>) -> slog::Result {
         write!(self.0, " {key}={value}").map_err(|_| slog::Error::Other)
     }
@@ -33,7 +33,7 @@ impl Drain for TracingDrain {
         if !enabled {
             return Ok(());
         }
-        let mut fields = Fields(record.msg().to_string());
+        let mut fields = LogFields(record.msg().to_string());
         // Formatting into a String cannot fail, and a log line is no reason to stop.
         let _ = values.serialize(record, &mut fields);
         let _ = record.kv().serialize(record, &mut fields);

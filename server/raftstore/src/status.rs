@@ -105,7 +105,7 @@ pub struct Status {
     /// For how long this node's proposals have waited for their commit so far. Time in which several waited counts once.
     pub writing_ns: u64,
     /// The live members, to which clients may be sent, as last reported by a leader. Empty until then.
-    pub roster: BTreeSet<StoreId>,
+    pub live_members: BTreeSet<StoreId>,
     /// The Region's epoch; 0 on a node that does not know the Region yet.
     pub epoch: RegionEpoch,
     /// Number of voters of the Region.
@@ -166,14 +166,14 @@ impl Status {
     }
 
     /// Builds the request that changes one member. It is valid only for the current members and term.
-    pub fn change_request(&self, action: MemberAction, store: StoreId, seat: u64) -> Request {
+    pub fn change_request(&self, action: MemberAction, store: StoreId, replica_id: u64) -> Request {
         let step = MemberStep {
             action: action.into(),
             store: Some(StoreAddress {
                 store_id: store.get(),
                 ..StoreAddress::default()
             }),
-            seat,
+            replica_id,
         };
         Request {
             membership: Some(Box::new(MembershipChange { steps: vec![step] })),
@@ -227,7 +227,7 @@ impl Peer {
             catching_up: self.catching_up(),
             slowed_to: self.slowed_to(),
             writing_ns: self.writing.total_ns,
-            roster: self.roster.stores().clone(),
+            live_members: self.live_members.stores().clone(),
             epoch: storage.region().epoch.unwrap_or_default(),
             voters: self.voters().len(),
             nodes: self.voters().len() + self.roles.observers.len(),
@@ -241,7 +241,7 @@ impl Peer {
     /// timeout, so every member would seem lost for a moment.
     pub(crate) fn answers(&self, id: u64) -> bool {
         let heard_ns = self.echoes.newest_ns(PeerId(id)).unwrap_or(0);
-        let limit_ns = LOST_AFTER_ELECTIONS * self.config.patience_ns();
+        let limit_ns = LOST_AFTER_ELECTIONS * self.config.min_timeout_ns();
         id == self.config.peer.get()
             || heard_ns.max(self.unasked_until_ns(id)) + limit_ns >= self.last_tick_ns
     }

@@ -5,21 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::acl::DEFAULT_USER;
-use base::config::Followed;
+use base::config::CachedSettings;
 use base::config::settings::Limit;
 use base::notify::pubsub::{Space, is_over};
 use base::os::allocator;
 use base::session::{Client, ReplyMode, Session};
 use bytes::BytesMut;
+use node::client::batch_stats::BatchStats;
 use node::client::closing;
 use node::client::commands::pubsub::leave_moved_channels;
 use node::client::permissions::until_outdated;
 use node::client::pipeline::Pipeline;
 use node::client::read_ahead::{ReadAhead, Socket};
-use node::client::round::{Round, note_received, note_sent};
-use node::client::tally::Tally;
+use node::client::runner::{PipelineRunner, note_received, note_sent};
 use node::services::{Shared, users};
-use node::store::Stop;
+use node::store::StopMode;
 use resp::{Limits, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
@@ -41,12 +41,12 @@ const LINGER_BYTES: usize = 16 << 20;
 pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
     let id = client.client().id;
     let _socket = client.socket();
-    let mut connection = Connection::new(&client, stream);
+    let mut connection = ClientConnection::new(&client, stream);
     let ended = connection.run().await;
     drop(client);
     match ended {
-        Ok(End::ByClient | End::Idle) => {}
-        Ok(End::ByServer) => {
+        Ok(ClosedBy::ByClient | ClosedBy::Idle) => {}
+        Ok(ClosedBy::ByServer) => {
             connection.session.subscriptions.end();
             linger(connection.stream.into_inner()).await;
         }
@@ -55,24 +55,24 @@ pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
 }
 
 /// Who ended a connection.
-enum End {
+enum ClosedBy {
     ByClient,
     /// The server, with nothing left to send or to read.
     Idle,
     ByServer,
 }
 
-struct Connection<S> {
+struct ClientConnection<S> {
     shared: Arc<Shared>,
-    settings: Followed,
+    settings: CachedSettings,
     session: Session,
     stream: ReadAhead<S>,
     pipeline: Pipeline,
     out: BytesMut,
-    tally: Tally,
+    batch_stats: BatchStats,
 }
 
-impl<S: Socket> Connection<S> {
+impl<S: Socket> ClientConnection<S> {
     fn new(client: &Registered, stream: S) -> Self {
         let shared = Arc::clone(client.shared());
         let mut settings = shared.store.config.follow();
@@ -87,11 +87,11 @@ impl<S: Socket> Connection<S> {
             settings,
             pipeline: Pipeline::new(Limits::default()),
             out: BytesMut::new(),
-            tally: Tally::default(),
+            batch_stats: BatchStats::default(),
         }
     }
 
-    async fn run(&mut self) -> io::Result<End> {
+    async fn run(&mut self) -> io::Result<ClosedBy> {
         let client = Arc::clone(&self.session.client);
         let mut masters = self.shared.regions.subscribe();
         loop {
@@ -101,20 +101,20 @@ impl<S: Socket> Connection<S> {
                 biased;
                 received = self.pipeline.receive(&mut self.stream) => received?,
                 gently = client.until_done() => {
-                    return if gently { Ok(End::Idle) } else { Err(killed()) };
+                    return if gently { Ok(ClosedBy::Idle) } else { Err(killed()) };
                 }
                 // Before messages are delivered.
                 () = until_outdated(&self.shared, &self.session) => {
                     users::follow(&self.shared, &mut self.session, false);
                     if self.session.closing {
-                        return Ok(End::ByServer);
+                        return Ok(ClosedBy::ByServer);
                     }
                     continue;
                 }
                 () = client.until_trim() => {
                     self.pipeline.trim_buffers();
                     self.out = BytesMut::new();
-                    self.tally = Tally::default();
+                    self.batch_stats = BatchStats::default();
                     self.note_buffers()?;
                     continue;
                 }
@@ -129,7 +129,7 @@ impl<S: Socket> Connection<S> {
                     leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
                     self.flush().await?;
                     if self.session.closing {
-                        return Ok(End::ByServer);
+                        return Ok(ClosedBy::ByServer);
                     }
                     continue;
                 }
@@ -139,7 +139,7 @@ impl<S: Socket> Connection<S> {
                 }
             };
             if received == 0 {
-                return Ok(End::ByClient);
+                return Ok(ClosedBy::ByClient);
             }
             note_received(&self.shared, &client, received);
             client.note_activity();
@@ -148,12 +148,12 @@ impl<S: Socket> Connection<S> {
                 self.note_buffers()?;
                 self.run_requests(&client).await?;
                 if self.session.closing {
-                    return Ok(End::ByServer);
+                    return Ok(ClosedBy::ByServer);
                 }
                 if let Err(error) = parsed {
                     self.write_protocol_error(&error);
                     self.flush().await?;
-                    return Ok(End::ByServer);
+                    return Ok(ClosedBy::ByServer);
                 }
                 let ran = !self.pipeline.is_empty();
                 let more = self.pipeline.finish();
@@ -163,9 +163,9 @@ impl<S: Socket> Connection<S> {
                     break;
                 }
             }
-            if client.is_finishing() && *self.shared.store.stop.borrow() == Stop::Now {
+            if client.is_finishing() && *self.shared.store.stop.borrow() == StopMode::Now {
                 // A client that never pauses would be cut off in the middle of a write.
-                return Ok(End::ByServer);
+                return Ok(ClosedBy::ByServer);
             }
         }
     }
@@ -198,18 +198,18 @@ impl<S: Socket> Connection<S> {
     async fn run_requests(&mut self, client: &Client) -> io::Result<()> {
         let mut at = 0;
         while at < self.pipeline.len() && !self.session.closing {
-            let mut round = Round::new(
+            let mut runner = PipelineRunner::new(
                 &self.shared,
                 &mut self.session,
                 &self.pipeline,
                 &mut self.out,
-                &mut self.tally,
+                &mut self.batch_stats,
                 &mut self.stream,
             );
             client.note_busy(true);
             at = tokio::select! {
                 biased;
-                at = round.run(at) => at,
+                at = runner.run(at) => at,
                 () = client.until_killed() => return Err(killed()),
             };
             client.note_busy(false);
@@ -348,7 +348,7 @@ impl<S: Socket> Connection<S> {
             self.pipeline.spans_bytes(),
         );
         client.note_output_capacity(self.out.capacity());
-        closing::heed_memory(&self.shared, self.settings.load(), client);
+        closing::enforce_memory_limit(&self.shared, self.settings.load(), client);
         if client.is_killed() {
             return Err(killed());
         }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use machine::{Question, RequestKind};
+use machine::{QuestionKind, RequestKind};
 use node::health::report::{self, Topic};
-use node::region::outcome::to_forward_error;
+use node::region::failure::to_forward_error;
 use node::rpc::marks::{
     GET_REPORT, GET_SETTINGS, GIVE_UP, REPORT_USES, RUNNING_SCRIPT, SYNC_USERS,
 };
 use node::rpc::remote::RegionCall;
-use node::services::{Shared, clients, feeds, loans, pubsub, settings, users};
+use node::services::{Shared, clients, feeds, pubsub, remote_snapshots, settings, users};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use transport::{ForwardError, ForwardReply, ForwardResult};
@@ -30,43 +30,43 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         | RequestKind::Pause(_)
         | RequestKind::Membership(_)
         | RequestKind::Shard(_) => {
-            regions.serve_step(request, reply);
+            regions.serve_admin(request, reply);
         }
         RequestKind::Removal => {
             let reason = "keys are removed by the leader alone".to_owned();
             reply(Err(ForwardError::Refused { reason }));
         }
         RequestKind::Question(question) => match question {
-            Question::PubSub => pubsub::arrived(shared, request, reply),
-            Question::Clients => clients::arrived(shared, request, reply),
-            Question::Cut => regions.serve_step(request, reply),
-            Question::GivesUp => match regions.named_by(&request) {
+            QuestionKind::PubSub => pubsub::arrived(shared, request, reply),
+            QuestionKind::Clients => clients::arrived(shared, request, reply),
+            QuestionKind::Cut => regions.serve_admin(request, reply),
+            QuestionKind::GivesUp => match regions.named_by(&request) {
                 Some(region) => region.dismiss(*request.origin.unwrap_or_default(), reply),
                 None => reply(Ok(GIVE_UP.respond(()))),
             },
-            Question::Users(message) => {
+            QuestionKind::Users(message) => {
                 let (message, region) = (message.clone(), RegionId(request.region));
                 spawn(shared, reply, |shared| async move {
                     let answer = users::answer(&shared, &message, region).await;
                     Ok(SYNC_USERS.respond(answer.map_err(to_forward_error)?))
                 });
             }
-            Question::Settings => spawn(shared, reply, |shared| async move {
+            QuestionKind::Settings => spawn(shared, reply, |shared| async move {
                 Ok(GET_SETTINGS.respond(settings::answer(&shared, &request).await))
             }),
-            Question::Report => spawn(shared, reply, |shared| async move {
+            QuestionKind::Report => spawn(shared, reply, |shared| async move {
                 Ok(GET_REPORT.respond(report::own(Topic::of(&request), &shared).await))
             }),
-            Question::Uses => match regions.named_by(&request) {
+            QuestionKind::Uses => match regions.named_by(&request) {
                 Some(region) => spawn(shared, reply, |_| async move {
                     Ok(REPORT_USES.respond(region.count_uses(request).await))
                 }),
                 None => reply(Ok(Default::default())),
             },
-            Question::Script => spawn(shared, reply, |shared| async move {
+            QuestionKind::Script => spawn(shared, reply, |shared| async move {
                 Ok(RUNNING_SCRIPT.respond(shared.regions.serve_script_question(&request)))
             }),
-            Question::Region => spawn(shared, reply, |shared| about_region(shared, request)),
+            QuestionKind::Region => spawn(shared, reply, |shared| about_region(shared, request)),
         },
     }
 }
@@ -91,7 +91,9 @@ async fn about_region(shared: Arc<Shared>, request: Request) -> ForwardResult {
         RegionCall::Poll(poll, method) => feeds::answer(&shared, region, poll)
             .await
             .map(|news| method.respond(news)),
-        RegionCall::Loan(loan) => loans::answer(&shared, from, region, loan).await,
+        RegionCall::RemoteSnapshotQuery(query) => {
+            remote_snapshots::answer(&shared, from, region, query).await
+        }
         call => shared.regions.answer(from, region, call).await,
     };
     // Whatever has failed, the other node looks for the leader and asks again.

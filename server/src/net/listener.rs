@@ -15,10 +15,10 @@ use base::config::Settings;
 use base::os::logging::Recurring;
 use base::os::{allocator, beat, tls};
 use base::session::clients::{OpenSocket, is_loopback};
-use base::session::{Address, Client};
+use base::session::{Client, ClientAddress};
 use node::region::gather;
 use node::services::Shared;
-use node::store::Stop;
+use node::store::StopMode;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 use super::connection;
-use super::http::{HttpServer, Node};
+use super::http::{HttpContext, HttpServer};
 use super::registered::Registered;
 use super::sentinel::Sentinel;
 
@@ -91,17 +91,19 @@ impl Listeners {
     }
 
     /// Begins to answer at `metrics-port` before clients are served, so that a supervisor does not mistake a long start for a failure.
-    pub fn answer_watchers(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
+    pub fn serve_http(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
         let http = self.http.take();
         http.map_or(Ok(()), |http| {
-            http.serve(&Node::Running(Arc::clone(shared)))
+            http.serve(&HttpContext::Running(Arc::clone(shared)))
         })
     }
 
     /// Answers probes at `metrics-port` until the current runtime ends: the process runs, and is not ready because of `reason`.
     pub fn answer_probes(&self, reason: &watch::Receiver<String>) -> io::Result<()> {
         let http = self.http.as_ref();
-        http.map_or(Ok(()), |http| http.serve(&Node::Starting(reason.clone())))
+        http.map_or(Ok(()), |http| {
+            http.serve(&HttpContext::Starting(reason.clone()))
+        })
     }
 
     /// The TCP addresses.
@@ -195,12 +197,12 @@ fn bind_unix(settings: &Settings) -> anyhow::Result<std::os::unix::net::UnixList
 }
 
 /// A connection on its way to its thread.
-struct Accepted {
+struct AcceptedConnection {
     client: Registered,
-    stream: Stream,
+    stream: AcceptedStream,
 }
 
-enum Stream {
+enum AcceptedStream {
     Tcp(std::net::TcpStream),
     Tls(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream),
@@ -214,16 +216,16 @@ async fn wake_now_and_then() {
 }
 
 /// While this guard lives, client connections are accepted.
-struct Open<'a>(&'a Shared);
+struct AcceptGuard<'a>(&'a Shared);
 
-impl<'a> Open<'a> {
+impl<'a> AcceptGuard<'a> {
     fn new(shared: &'a Shared) -> Self {
         shared.accepts_clients.store(true, Ordering::Relaxed);
         Self(shared)
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for AcceptGuard<'_> {
     fn drop(&mut self) {
         self.0.accepts_clients.store(false, Ordering::Relaxed);
     }
@@ -231,7 +233,7 @@ impl Drop for Open<'_> {
 
 /// The threads that serve connections.
 pub struct IoThreads {
-    senders: Vec<mpsc::Sender<Accepted>>,
+    senders: Vec<mpsc::Sender<AcceptedConnection>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -288,7 +290,7 @@ impl IoThreads {
             let (shared, senders) = (Arc::clone(shared), self.senders.clone());
             accepting.spawn(accept_unix(shared, listener, senders));
         }
-        let _open = Open::new(shared);
+        let _open = AcceptGuard::new(shared);
         while let Some(ended) = accepting.join_next().await {
             ended?;
         }
@@ -308,13 +310,13 @@ impl IoThreads {
 
 /// Runs one I/O thread: serves its connections until the node stops. Each connection then ends once it has answered the requests that it
 /// has received. Connections that remain after a time limit are dropped.
-async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) {
+async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<AcceptedConnection>) {
     let mut stop = shared.store.stop.subscribe();
     let mut connections = JoinSet::new();
     loop {
         let next = tokio::select! {
             next = accepted.recv() => next,
-            _ = stop.wait_for(|stop| *stop == Stop::Now) => None,
+            _ = stop.wait_for(|stop| *stop == StopMode::Now) => None,
         };
         let Some(next) = next else { break };
         if let Err(error) = begin(next, &mut connections) {
@@ -343,14 +345,14 @@ async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) 
     }
 }
 
-fn begin(accepted: Accepted, connections: &mut JoinSet<()>) -> io::Result<()> {
+fn begin(accepted: AcceptedConnection, connections: &mut JoinSet<()>) -> io::Result<()> {
     let client = accepted.client;
     match accepted.stream {
-        Stream::Tcp(stream) => {
+        AcceptedStream::Tcp(stream) => {
             let stream = tcp_stream(&client, stream)?;
             connections.spawn_local(connection::serve(client, stream));
         }
-        Stream::Tls(stream) => {
+        AcceptedStream::Tls(stream) => {
             let stream = tcp_stream(&client, stream)?;
             connections.spawn_local(async move {
                 if let Some(stream) = tls_stream(&client, stream).await {
@@ -358,7 +360,7 @@ fn begin(accepted: Accepted, connections: &mut JoinSet<()>) -> io::Result<()> {
                 }
             });
         }
-        Stream::Unix(stream) => {
+        AcceptedStream::Unix(stream) => {
             let stream = UnixStream::from_std(stream)?;
             connections.spawn_local(connection::serve(client, stream));
         }
@@ -421,16 +423,16 @@ async fn accept_tcp(
     shared: Arc<Shared>,
     listener: TcpListener,
     is_tls: bool,
-    senders: Vec<mpsc::Sender<Accepted>>,
+    senders: Vec<mpsc::Sender<AcceptedConnection>>,
 ) {
     let mut turn = 0;
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
                 // A client that expects TLS cannot read the reason for a refusal.
-                let told = !is_tls;
+                let reported = !is_tls;
                 if let Some((stream, socket)) =
-                    admit(&shared, stream, Some(address.ip()), told).await
+                    admit(&shared, stream, Some(address.ip()), reported).await
                     && let Ok(accepted) = accepted_tcp(&shared, stream, socket, address, is_tls)
                 {
                     hand_over(&senders, &mut turn, accepted).await;
@@ -448,16 +450,16 @@ fn accepted_tcp(
     socket: OpenSocket,
     address: SocketAddr,
     is_tls: bool,
-) -> io::Result<Accepted> {
-    let mut address = Address::of_tcp(&stream, address)?;
+) -> io::Result<AcceptedConnection> {
+    let mut address = ClientAddress::of_tcp(&stream, address)?;
     address.is_tls = is_tls;
     let stream = stream.into_std()?;
-    Ok(Accepted {
+    Ok(AcceptedConnection {
         client: Registered::new(shared, socket, address),
         stream: if is_tls {
-            Stream::Tls(stream)
+            AcceptedStream::Tls(stream)
         } else {
-            Stream::Tcp(stream)
+            AcceptedStream::Tcp(stream)
         },
     })
 }
@@ -465,7 +467,7 @@ fn accepted_tcp(
 async fn accept_unix(
     shared: Arc<Shared>,
     listener: UnixListener,
-    senders: Vec<mpsc::Sender<Accepted>>,
+    senders: Vec<mpsc::Sender<AcceptedConnection>>,
 ) {
     let mut turn = 0;
     loop {
@@ -486,9 +488,9 @@ fn accepted_unix(
     shared: &Arc<Shared>,
     stream: UnixStream,
     socket: OpenSocket,
-) -> io::Result<Accepted> {
+) -> io::Result<AcceptedConnection> {
     let path = shared.store.config.load().unixsocket.clone();
-    let address = Address {
+    let address = ClientAddress {
         remote: format!("{path}:0"),
         local: format!("{path}:0"),
         is_local: true,
@@ -496,14 +498,18 @@ fn accepted_unix(
         is_tls: false,
         file_descriptor: stream.as_raw_fd(),
     };
-    Ok(Accepted {
+    Ok(AcceptedConnection {
         client: Registered::new(shared, socket, address),
-        stream: Stream::Unix(stream.into_std()?),
+        stream: AcceptedStream::Unix(stream.into_std()?),
     })
 }
 
 /// Gives a connection to the next thread.
-async fn hand_over(senders: &[mpsc::Sender<Accepted>], turn: &mut usize, accepted: Accepted) {
+async fn hand_over(
+    senders: &[mpsc::Sender<AcceptedConnection>],
+    turn: &mut usize,
+    accepted: AcceptedConnection,
+) {
     *turn = (*turn + 1) % senders.len();
     accepted
         .client
@@ -515,13 +521,13 @@ async fn hand_over(senders: &[mpsc::Sender<Accepted>], turn: &mut usize, accepte
     }
 }
 
-/// Admits a connection and counts it for `maxclients`, or refuses it. If `told` is true, a refused client is sent the reason. `from` is
+/// Admits a connection and counts it for `maxclients`, or refuses it. If `reported` is true, a refused client is sent the reason. `from` is
 /// `None` for the Unix socket.
 pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     shared: &Shared,
     mut stream: S,
     from: Option<IpAddr>,
-    told: bool,
+    reported: bool,
 ) -> Option<(S, OpenSocket)> {
     let stats = &shared.store.stats;
     stats.connections_received.fetch_add(1, Ordering::Relaxed);
@@ -545,7 +551,7 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     );
     let stats = &shared.store.stats;
     stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
-    if told {
+    if reported {
         // The client may be gone; it is refused either way.
         let _ = stream.write_all(text.as_bytes()).await;
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::session::clients::OpenSocket;
-use base::session::{Address, Client};
+use base::session::{Client, ClientAddress};
 use node::services::Shared;
 
 /// Registered from accepting to closing.
@@ -14,7 +14,7 @@ pub(super) struct Registered {
 }
 
 impl Registered {
-    pub(super) fn new(shared: &Arc<Shared>, socket: OpenSocket, address: Address) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, socket: OpenSocket, address: ClientAddress) -> Self {
         Self {
             socket: Arc::new(socket),
             client: shared.clients.add(address),

@@ -10,7 +10,7 @@ use bytes::{Buf, BytesMut};
 use commands::number::parse_i64;
 use machine::backlog::BacklogReader;
 use node::client::read_ahead::Socket;
-use node::client::round::{note_received, note_sent};
+use node::client::runner::{note_received, note_sent};
 use node::services::Shared;
 use ops::admin::sync;
 use resp::{Limits, Request, RequestParser};
@@ -44,7 +44,7 @@ pub(super) async fn serve(
         let mut buffer = vec![0; BUFFER_BYTES];
         while let read @ 1.. = file.read(&mut buffer)? {
             timeout(
-                patience(shared),
+                replica_timeout(shared),
                 send(shared, client, socket, &buffer[..read]),
             )
             .await??;
@@ -71,7 +71,7 @@ pub(super) async fn serve(
     ended
 }
 
-fn patience(shared: &Shared) -> Duration {
+fn replica_timeout(shared: &Shared) -> Duration {
     Duration::from_secs(shared.store.config.load().replication.timeout_seconds)
 }
 
@@ -100,7 +100,7 @@ async fn listen(
     });
     let (mut buffer, mut request) = (BytesMut::new(), Request::new());
     loop {
-        match timeout(patience(shared), input.read_buf(&mut buffer)).await {
+        match timeout(replica_timeout(shared), input.read_buf(&mut buffer)).await {
             Ok(Ok(0)) => return Ok(()),
             Ok(received) => note_received(shared, client, received?),
             Err(silent) if acknowledges => return Err(silent.into()),

@@ -20,7 +20,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     follow(
         shared,
         &["min-replicas-to-write", "min-replicas-max-lag"],
-        |shared, new| shared.good_replicas.heed(new),
+        |shared, new| shared.good_replicas.apply_settings(new),
     );
     follow(shared, &["snapshot-max-bytes-per-second"], |shared, new| {
         // Without links there is nobody to send to; they begin with the settings of that moment.
@@ -32,11 +32,11 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         shared.store.users.log.set_max_len(new.acllog_max_len)
     });
     follow(shared, &["notify-keyspace-events"], |shared, new| {
-        shared.regions.root().notices().want_events(new.key_events);
+        shared.regions.root().events().want_events(new.key_events);
     });
     let tracking = ["tracking-table-max-keys", "client-output-buffer-limit"];
     follow(shared, &tracking, |shared, new| {
-        shared.store.tracking.heed(new)
+        shared.store.tracking.apply_settings(new)
     });
     follow(shared, &["maxmemory-clients"], |shared, new| {
         if let Some(limit) = new.clients_limit_bytes() {

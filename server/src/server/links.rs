@@ -19,7 +19,7 @@ use storage::proto::store::StoreAddress;
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use transport::{ForwardReply, Sign, Transport, TransportConfig, TransportOptions};
+use transport::{ForwardReply, LinkEvent, Transport, TransportConfig, TransportOptions};
 
 use super::{current_thread_runtime, reload};
 use crate::net::forwarded;
@@ -61,9 +61,9 @@ impl LinkThread {
         shared: &Arc<Shared>,
         router: &RaftRouter,
         identity: &Identity,
-        links: &Arc<Links>,
+        links: &Arc<StoreLinks>,
     ) -> anyhow::Result<()> {
-        let handler = Arc::new(Arrivals {
+        let handler = Arc::new(LinkHandler {
             shared: Arc::clone(shared),
             links: Arc::clone(links),
             is_new_and_alone: identity.is_new_and_alone,
@@ -76,7 +76,7 @@ impl LinkThread {
             .runtime
             .spawn(Transport::start(config, handler))
             .await??;
-        links.standing.get_or_init(|| Standing {
+        links.standing.get_or_init(|| ActiveTransport {
             transport: Arc::clone(&transport),
             configured: settings.cluster_peers.clone(),
             own: settings.advertised(identity.store),
@@ -143,13 +143,13 @@ fn bus_address(address: &StoreAddress) -> String {
 
 /// The store thread's handle to the transport, which starts later. Until then messages are lost, which Raft tolerates.
 #[derive(Default)]
-pub(super) struct Links {
-    standing: std::sync::OnceLock<Standing>,
+pub(super) struct StoreLinks {
+    standing: std::sync::OnceLock<ActiveTransport>,
     /// The routers for incoming messages. A message for a Region that is not here, or not yet, is lost.
     routers: RwLock<BTreeMap<RegionId, RaftRouter>>,
 }
 
-impl Links {
+impl StoreLinks {
     pub(super) fn add(&self, region: RegionId, router: &RaftRouter) {
         self.routers.write().insert(region, router.clone());
     }
@@ -158,19 +158,19 @@ impl Links {
         self.routers.write().remove(&region);
     }
 
-    fn tell(&self, region: RegionId, tell: impl FnOnce(&RaftRouter)) {
+    fn with_router(&self, region: RegionId, call: impl FnOnce(&RaftRouter)) {
         if let Some(router) = self.routers.read().get(&region) {
-            tell(router);
+            call(router);
         }
     }
 
-    fn tell_all(&self, tell: impl FnMut(&RaftRouter)) {
-        self.routers.read().values().for_each(tell);
+    fn with_each_router(&self, call: impl FnMut(&RaftRouter)) {
+        self.routers.read().values().for_each(call);
     }
 }
 
 /// The transport, and what this node's configuration says of addresses.
-struct Standing {
+struct ActiveTransport {
     transport: Arc<Transport>,
     /// The configured addresses of the other nodes.
     configured: Vec<PeerAddress>,
@@ -180,20 +180,20 @@ struct Standing {
 
 /// Whether a message carries its sender's address. A leader's heartbeats do. So do the messages of a node that has found no leader: it may
 /// have moved, so that the others cannot find it.
-fn introduces(message: &RaftMessage) -> bool {
+fn carries_address(message: &RaftMessage) -> bool {
     let asks = message.message.as_ref().is_some_and(|inner| {
         let votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
         votes.contains(&inner.msg_type())
     });
-    asks || message.from_address.is_some() || message.founding.is_some()
+    asks || message.from_address.is_some() || message.bootstrap.is_some()
 }
 
-impl StoreTransport for Links {
+impl StoreTransport for StoreLinks {
     fn send(&self, to: StoreId, mut message: RaftMessage) {
         let Some(links) = self.standing.get() else {
             return;
         };
-        if introduces(&message) && links.own.is_some() {
+        if carries_address(&message) && links.own.is_some() {
             message.from_address.clone_from(&links.own);
         }
         links.transport.send(to, message);
@@ -232,14 +232,14 @@ impl StoreTransport for Links {
 }
 
 /// Passes messages from other nodes on to the store thread.
-struct Arrivals {
+struct LinkHandler {
     shared: Arc<Shared>,
-    links: Arc<Links>,
+    links: Arc<StoreLinks>,
     is_new_and_alone: bool,
     is_vacant: bool,
 }
 
-impl transport::Handler for Arrivals {
+impl transport::Handler for LinkHandler {
     fn raft(&self, message: RaftMessage) {
         let from = message.from_peer.as_ref().map(|peer| peer.store_id);
         if let Some(address) = &message.from_address
@@ -250,24 +250,26 @@ impl transport::Handler for Arrivals {
             transport.introduce(store, &address);
         }
         self.links
-            .tell(RegionId(message.region_id), |router| router.step(message));
+            .with_router(RegionId(message.region_id), |router| router.step(message));
     }
 
     fn large_entry(&self, region: RegionId, entry: LargeEntry) {
-        self.links.tell(region, |router| router.expect_large(entry));
+        self.links
+            .with_router(region, |router| router.expect_large(entry));
     }
 
     fn unreachable(&self, store: StoreId) {
         self.links
-            .tell_all(|router| router.report_unreachable(store));
+            .with_each_router(|router| router.report_unreachable(store));
     }
 
     fn gone(&self, store: StoreId) {
-        self.links.tell_all(|router| router.report_gone(store));
+        self.links
+            .with_each_router(|router| router.report_gone(store));
     }
 
-    fn sign(&self, store: StoreId, sign: Sign) {
-        pubsub::heed(&self.shared, store, sign);
+    fn on_link_event(&self, store: StoreId, link_event: LinkEvent) {
+        pubsub::on_link_event(&self.shared, store, link_event);
     }
 
     fn takes_late(&self, request: &Request) -> bool {
@@ -279,7 +281,7 @@ impl transport::Handler for Arrivals {
             region.send_back(store);
         }
         self.shared.regions.end_watches_of(store);
-        self.shared.loans.end_all_of(store);
+        self.shared.remote_snapshots.end_all_of(store);
     }
 
     fn forwarded(&self, request: Request, reply: ForwardReply) {
@@ -349,6 +351,6 @@ impl transport::Handler for Arrivals {
 
     fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool) {
         self.links
-            .tell(region, |router| router.report_snapshot(to, ok));
+            .with_router(region, |router| router.report_snapshot(to, ok));
     }
 }

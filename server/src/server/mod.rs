@@ -22,23 +22,23 @@ use base::os::logging::list;
 use base::os::tls::{self, Tls};
 use base::os::{open_files, supervisor};
 use futures_util::future::join_all;
-use machine::{Machine, Outstanding};
+use machine::{Machine, PendingRequests};
 use node::client;
 use node::region::{Region, cold_expiry};
 use node::route::Regions;
 use node::services::registry::Registry;
-use node::services::{Shared, cache, notices, settings, users};
+use node::services::{Shared, cache, events, settings, users};
 use node::store::stats::Stats;
-use node::store::{Stop, Store};
+use node::store::{StopMode, Store};
 use ops::cluster::next_start::NextStart;
 use ops::cluster::{announce, follow_root, identity, next_start, rejoin};
 use ops::transfer::import::unfinished::{self, Left, Trigger};
-use ops::transfer::import::{self, Order};
+use ops::transfer::import::{self, ImportRequest};
 use ops::transfer::{backup, dump_file, replicaof};
 use ops::{admin, sharding};
 use parking_lot::RwLock;
 use raftstore::{Role, region_span};
-use storage::dataset::Obsolete;
+use storage::dataset::FlushedRecords;
 use storage::ids::FIRST_REGION;
 use storage::level;
 use tokio::runtime::Runtime;
@@ -48,7 +48,7 @@ use tracing::Instrument;
 use crate::net::{IoThreads, Listeners};
 use links::LinkThread;
 use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
-use regions::Keeper;
+use regions::RegionManager;
 
 /// How long a stopping node waits for its last checkpoint; the log has everything anyway.
 const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ const HAND_OVER: Duration = Duration::from_secs(1);
 
 /// How a node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum ExitReason {
     /// It stopped on request.
     Stopped,
     /// The process is to start again: a command has noted what the next start is to do.
@@ -66,13 +66,13 @@ pub enum End {
 }
 
 /// Serves until a signal or SHUTDOWN.
-pub fn run(config: Config) -> anyhow::Result<End> {
+pub fn run(config: Config) -> anyhow::Result<ExitReason> {
     let config = Arc::new(config);
     let settings = config.snapshot();
     let tls = Arc::new(Tls::open(&settings.tls)?);
     let mut listeners = Listeners::bind(&settings)?;
     let registry = registry(&settings)?;
-    let obsolete = Obsolete::default();
+    let obsolete = FlushedRecords::default();
     let next = next_start::read(&settings.dir)?;
     if next_start::clear(&settings.dir, next.as_ref())? {
         unfinished::forget(&settings.dir)?;
@@ -80,7 +80,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     backup::restore::at_first_start(&settings, &registry, |progress| {
         listeners.answer_probes(&progress)
     })?;
-    let left = unfinished::look(&settings)?;
+    let left = unfinished::check(&settings)?;
     let reserve = open_reserve(&settings)?;
     let insight = Arc::new(Insight::default());
     let kv = open::KvEngines::new(&settings, &reserve, &insight);
@@ -91,7 +91,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
             backup::restore::check_share(&settings)?;
         }
         next_start::note(&settings.dir, &next)?;
-        return Ok(End::Restart);
+        return Ok(ExitReason::Restart);
     }
     let identity = identity::establish(&settings, &tls, &engines)?;
     if settings.import.is_empty() {
@@ -101,14 +101,14 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     }
     let storage = open_storage(FIRST_REGION, &engines, &settings)?;
     let open = open_dataset(FIRST_REGION, &engines, &settings, &obsolete);
-    let outstanding = Outstanding::of(identity.store, identity::random_u64()?);
+    let pending_requests = PendingRequests::of(identity.store, identity::random_u64()?);
     let dataset = first_dataset(&open, &settings, identity.is_vacant)?;
     hooks::set_counting(&settings);
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
-        .recognising(outstanding)
+        .recognising(pending_requests)
         .with_insight(insight)
-        .with_users(acl::Directory::new(settings.users.clone(), commands))?;
+        .with_users(acl::CommandDirectory::new(settings.users.clone(), commands))?;
     let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
     let threads = opener.start_peer(&settings, (storage, 0), &machine, open)?;
     let runtime = current_thread_runtime()?;
@@ -132,7 +132,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         stats: Stats::new(registry.entries().len()),
         pause: Default::default(),
         active_expire: Arc::clone(&opener.active_expire),
-        stop: watch::Sender::new(Stop::No),
+        stop: watch::Sender::new(StopMode::No),
         background: runtime.handle().clone(),
         transport: OnceLock::new(),
         random: identity::random_u64()?.into(),
@@ -150,10 +150,10 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         opener.limits.clone(),
         opener.priority.clone(),
     );
-    let keeper = Keeper::open(&shared, opener, kv, engines)?;
+    let keeper = RegionManager::open(&shared, opener, kv, engines)?;
     hooks::install(&shared, limits, priority);
     settings::adopt(&shared);
-    open_files::heed_maxclients(&config);
+    open_files::enforce_maxclients(&config);
     let io_threads = IoThreads::start(&shared, settings.io_thread_count())?;
     let link_thread = LinkThread::start_for(&settings)?;
     let backups = settings
@@ -164,7 +164,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
         tokio::spawn(keeper.clone().follow_map(Arc::clone(&shared)));
-        listeners.answer_watchers(&shared)?;
+        listeners.serve_http(&shared)?;
         if let Some(thread) = &link_thread {
             thread.connect(&shared, router, &identity, &links).await?;
         }
@@ -215,7 +215,7 @@ fn current_thread_runtime() -> std::io::Result<Runtime> {
 /// Starts the tasks of the main thread that go on while the node stops.
 fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
-    tokio::spawn(notices::serve(Arc::clone(shared)));
+    tokio::spawn(events::serve(Arc::clone(shared)));
     tokio::spawn(settings::follow(Arc::clone(shared)));
     tokio::spawn(settings::compare(Arc::clone(shared)));
     tokio::spawn(supervisor::stay_awake(shared.store.config.snapshot()));
@@ -230,7 +230,7 @@ async fn serve(
     io_threads: &IoThreads,
     listeners: Listeners,
     left: Left,
-) -> anyhow::Result<End> {
+) -> anyhow::Result<ExitReason> {
     if let Left::PartFor(file) = &left {
         tracing::warn!(
             "RAFT.IMPORT of {file} was broken off when this node ended: a part of its keys is there. Send it again, with REPLACE"
@@ -249,12 +249,12 @@ async fn serve(
     // A proposal is handed over by a task of its thread.
     let seeding = tokio::task::LocalSet::new();
     seeding.spawn_local(users::seed(Arc::clone(shared)));
-    seeding.spawn_local(admin::raft::shard::at_founding(
+    seeding.spawn_local(admin::raft::shard::at_bootstrap(
         Arc::clone(shared),
         is_vacant,
     ));
     let how = tokio::select! {
-        accepted = accept => return accepted.map(|()| End::Stopped),
+        accepted = accept => return accepted.map(|()| ExitReason::Stopped),
         failed = seeding.run_until(become_ready(shared, settings, &left, addresses)) => match failed? {},
         never = admin::watch::run(shared) => match never {},
         never = sharding::run(shared) => match never {},
@@ -271,11 +271,11 @@ async fn serve(
             if shared.imports.progress().is_some() {
                 tracing::warn!("the import is not complete");
             }
-            Stop::Checkpoint
+            StopMode::Checkpoint
         }
-        changed = stop.wait_for(|stop| *stop != Stop::No) => changed.map_or(Stop::Now, |stop| *stop),
+        changed = stop.wait_for(|stop| *stop != StopMode::No) => changed.map_or(StopMode::Now, |stop| *stop),
     };
-    if how != Stop::Restart {
+    if how != StopMode::Restart {
         supervisor::stopping(settings);
     }
     let regions = shared.regions.each();
@@ -286,7 +286,7 @@ async fn serve(
             .map(|region| hand_over(shared, region).instrument(region_span(region.id()))),
     )
     .await;
-    if how != Stop::Now {
+    if how != StopMode::Now {
         join_all(
             regions
                 .iter()
@@ -294,11 +294,11 @@ async fn serve(
         )
         .await;
     }
-    shared.store.stop.send_replace(Stop::Now);
-    Ok(if how == Stop::Restart {
-        End::Restart
+    shared.store.stop.send_replace(StopMode::Now);
+    Ok(if how == StopMode::Restart {
+        ExitReason::Restart
     } else {
-        End::Stopped
+        ExitReason::Stopped
     })
 }
 
@@ -329,7 +329,7 @@ async fn become_ready(
     } else {
         let importing = shared.imports.begin(&settings.import);
         let importing = importing.context("an import is under way already")?;
-        let order = Order {
+        let order = ImportRequest {
             file: Path::new(&settings.import),
             replace: settings.import_replace,
             skip_unreadable: settings.import_skip_unreadable,

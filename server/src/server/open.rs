@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use base::config::{AppendFsync, Settings};
-use base::insight::{Event, Insight};
+use base::insight::{Insight, LatencyEvent};
 use base::os::{open_files, privacy};
 use machine::Machine;
 use node::services::cache;
@@ -16,7 +16,7 @@ use raftstore::{
     LogHold, OpenDataset, PeerConfig, RegionThreads, SharedLimits, SharedPriority, StoreOptions,
     StoreThread, boot,
 };
-use storage::dataset::{Dataset, DatasetOptions, Obsolete};
+use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
 use storage::engine::reserve::Reserve;
 use storage::engine::{Durability, Engine, Engines};
@@ -24,7 +24,7 @@ use storage::ids::{FIRST_REGION, PeerId, RegionId, StoreId};
 use storage::level;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 
-use super::links::Links;
+use super::links::StoreLinks;
 
 /// Length of Raft's tick. Heartbeats and election time-outs are multiples of it.
 const TICK_MS: u64 = 10;
@@ -79,7 +79,7 @@ pub(super) struct KvEngines {
 /// Opens the Root's engines.
 pub(super) fn open_engines(
     settings: &Settings,
-    obsolete: &Obsolete,
+    obsolete: &FlushedRecords,
     kv: &KvEngines,
 ) -> anyhow::Result<Engines> {
     let raft = LsmOptions {
@@ -117,7 +117,7 @@ impl KvEngines {
         settings: &Settings,
         region: RegionId,
         planned: usize,
-        obsolete: &Obsolete,
+        obsolete: &FlushedRecords,
     ) -> anyhow::Result<Arc<dyn Engine>> {
         let obsolete = obsolete.clone();
         let regions = planned.max(1 + folders::listed(&settings.dir)?.len());
@@ -135,7 +135,7 @@ impl KvEngines {
             ),
             obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
             reserve: Some(Arc::clone(&self.reserve)),
-            stopwatch: Some(self.insight.stopwatch(Event::Compaction)),
+            stopwatch: Some(self.insight.stopwatch(LatencyEvent::Compaction)),
             ..LsmOptions::kv()
         };
         open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)
@@ -146,7 +146,7 @@ pub(super) fn open_dataset(
     region: RegionId,
     engines: &Engines,
     settings: &Settings,
-    obsolete: &Obsolete,
+    obsolete: &FlushedRecords,
 ) -> OpenDataset {
     let options = DatasetOptions {
         maxmemory_bytes: settings.maxmemory_bytes,
@@ -188,7 +188,7 @@ pub(super) fn first_dataset(
 pub(super) struct Opener {
     pub(super) store: StoreId,
     pub(super) thread: StoreThread,
-    pub(super) links: Arc<Links>,
+    pub(super) links: Arc<StoreLinks>,
     pub(super) active_expire: Arc<AtomicBool>,
     pub(super) limits: SharedLimits,
     pub(super) priority: SharedPriority,
@@ -223,7 +223,7 @@ impl Opener {
         raft: &Arc<dyn Engine>,
         reserve: Arc<Reserve>,
     ) -> std::io::Result<Self> {
-        let (links, tick) = (Arc::<Links>::default(), Duration::from_millis(TICK_MS));
+        let (links, tick) = (Arc::<StoreLinks>::default(), Duration::from_millis(TICK_MS));
         let sync_interval =
             (settings.appendfsync == AppendFsync::EverySecond).then(|| Duration::from_secs(1));
         Ok(Self {
@@ -243,11 +243,11 @@ impl Opener {
         })
     }
 
-    /// Starts a Region's Peer, with `seat` as its replica id. Messages from other nodes reach it from now on.
+    /// Starts a Region's Peer, with `replica_id` as its replica id. Messages from other nodes reach it from now on.
     pub(super) fn start_peer(
         &self,
         settings: &Settings,
-        (storage, seat): (PeerStorage, u64),
+        (storage, replica_id): (PeerStorage, u64),
         machine: &Machine,
         open: OpenDataset,
     ) -> anyhow::Result<RegionThreads> {
@@ -255,7 +255,7 @@ impl Opener {
         let ticks = |ms: u64| (ms / TICK_MS).max(1) as usize;
         let config = PeerConfig {
             region,
-            seat,
+            replica_id,
             peer: PeerId(self.store.get()),
             store: self.store,
             tick_ms: TICK_MS,

@@ -8,19 +8,19 @@ use std::time::Duration;
 use anyhow::Context;
 use base::os::allocator;
 use base::os::logging::Recurring;
-use machine::Outstanding;
+use machine::PendingRequests;
 use node::region::Region;
 use node::services::Shared;
 use ops::cluster::{folders, identity};
-use ops::transfer::heir;
+use ops::transfer::recovered_region;
 use parking_lot::Mutex;
 use raftstore::{RegionThreads, region_span};
-use storage::dataset::Obsolete;
+use storage::dataset::FlushedRecords;
 use storage::engine::{Engine, Engines};
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::peer_storage::life::{self, Life, Record};
+use storage::peer_storage::life::{self, Life, LifeRecord};
 use storage::peer_storage::{bootstrap, vacant};
-use storage::proto::shard::{Legacy, Map};
+use storage::proto::shard::{Map, RecoverySource};
 use storage::proto::store as pb;
 use storage::snapshot;
 
@@ -33,21 +33,21 @@ static FAILED: Recurring = Recurring::new();
 
 /// Manages this node's Regions other than the Root. Clones share the state, which is empty once the node has stopped.
 #[derive(Clone)]
-pub(super) struct Keeper(Arc<Mutex<Option<Kept>>>);
+pub(super) struct RegionManager(Arc<Mutex<Option<ManagedRegions>>>);
 
-struct Kept {
+struct ManagedRegions {
     shared: Arc<Shared>,
     opener: Opener,
     kv: KvEngines,
     raft: Arc<dyn Engine>,
     /// The life record of each Region, as on disk.
-    lives: BTreeMap<RegionId, Record>,
+    lives: BTreeMap<RegionId, LifeRecord>,
     running: BTreeMap<RegionId, RegionThreads>,
     /// The open kv engines. An ended Region's engine stays until its last user has dropped it.
     engines: BTreeMap<RegionId, Arc<dyn Engine>>,
 }
 
-impl Keeper {
+impl RegionManager {
     /// Opens the Regions that the data directory has besides the Root, whose engines are `root`.
     pub(super) fn open(
         shared: &Arc<Shared>,
@@ -55,7 +55,7 @@ impl Keeper {
         kv: KvEngines,
         root: Engines,
     ) -> anyhow::Result<Self> {
-        let mut kept = Kept {
+        let mut kept = ManagedRegions {
             shared: Arc::clone(shared),
             opener,
             kv,
@@ -79,13 +79,13 @@ impl Keeper {
             );
         }
         // Until it is admitted, the node may be given other initial members, and none of its Peers takes part.
-        let is_admitted = !vacant::is_new_founder(&root)?;
+        let is_admitted = !vacant::is_new_initial_member(&root)?;
         for id in listed {
             let record = kept.lives.get(&id);
-            let seat = record.map_or(0, |it| it.seat);
+            let replica_id = record.map_or(0, |it| it.replica_id);
             let opened = match record.map(|it| it.life) {
                 Some(Life::Begun | Life::Ended) => continue,
-                Some(Life::Made) if is_admitted => kept.start(id, seat, None),
+                Some(Life::Made) if is_admitted => kept.start(id, replica_id, None),
                 // It comes from a backup.
                 Some(Life::Made) | None => {
                     let first = restored_descriptor(shared, &root, id)?;
@@ -93,7 +93,7 @@ impl Keeper {
                         .peers
                         .iter()
                         .find(|it| it.store_id == shared.store.id.get());
-                    kept.start(id, own.map_or(0, |peer| peer.seat), Some(first))
+                    kept.start(id, own.map_or(0, |peer| peer.replica_id), Some(first))
                 }
             };
             opened.with_context(|| format!("cannot open Region {id}"))?;
@@ -108,8 +108,13 @@ impl Keeper {
         loop {
             let shard = Arc::clone(&changes.borrow_and_update());
             let map = shard.map();
-            let seats: usize = map.placements.values().map(|it| it.seats.len()).sum();
-            let regions = (map.last_region, map.regions.len(), map.last_seat, seats);
+            let replicas: usize = map.placements.values().map(|it| it.replicas.len()).sum();
+            let regions = (
+                map.last_region,
+                map.regions.len(),
+                map.last_replica_id,
+                replicas,
+            );
             if regions == followed {
                 if changes.changed().await.is_err() {
                     return;
@@ -118,7 +123,7 @@ impl Keeper {
             }
             let keeper = self.clone();
             let adjusted = tokio::task::spawn_blocking(move || {
-                keeper.0.lock().as_mut().is_none_or(Kept::adjust)
+                keeper.0.lock().as_mut().is_none_or(ManagedRegions::adjust)
             });
             match adjusted.await {
                 Ok(true) => followed = regions,
@@ -136,23 +141,23 @@ impl Keeper {
     }
 }
 
-impl Kept {
+impl ManagedRegions {
     /// Creates and ends Regions as the map asks. Returns false if work is left.
     fn adjust(&mut self) -> bool {
         let (shard, mut is_done) = (self.shared.regions.root().shard(), true);
         let map = shard.map();
         let mut over = self.lives.clone();
-        over.retain(|id, record| map.is_over(*id, record.seat));
+        over.retain(|id, record| map.is_over(*id, record.replica_id));
         for listed in &map.regions {
             // The lost Region ends only after the recovered Region is created.
-            if let Some(legacy) = self.due_legacy(map, listed) {
-                over.remove(&RegionId(legacy.region));
+            if let Some(recovery_source) = self.due_recovery_source(map, listed) {
+                over.remove(&RegionId(recovery_source.region));
                 is_done = false;
             }
         }
         // Keep the Regions that could not be deleted completely.
         over.retain(|id, record| {
-            !self.end(*id, record.seat).unwrap_or_else(|error| {
+            !self.end(*id, record.replica_id).unwrap_or_else(|error| {
                 FAILED.warn(
                     "cannot delete a Region, and tries again. Check the disk",
                     format!("Region {id}: {error:#}"),
@@ -162,9 +167,10 @@ impl Kept {
         });
         for listed in &map.regions {
             let id = RegionId(listed.id);
-            if let Some(seat) = map.seat_id(id, self.shared.store.id)
+            if let Some(replica_id) = map.replica_id(id, self.shared.store.id)
                 && !over.contains_key(&id)
-                && let Err(error) = self.make(listed, seat, self.due_legacy(map, listed))
+                && let Err(error) =
+                    self.make(listed, replica_id, self.due_recovery_source(map, listed))
             {
                 FAILED.warn(
                     "cannot make a Region, and tries again. Check the disk",
@@ -177,44 +183,51 @@ impl Kept {
     }
 
     /// The recovery source of a Region that this node has yet to bootstrap.
-    fn due_legacy<'m>(&self, map: &'m Map, listed: &pb::Region) -> Option<&'m Legacy> {
-        let (id, founder) = (RegionId(listed.id), listed.peers.first()?);
-        let is_due = map.seat_id(id, self.shared.store.id) == Some(founder.seat)
-            && life::is_due(self.lives.get(&id).copied(), founder.seat);
-        map.placement(id)?.legacy.as_ref().filter(|_| is_due)
+    fn due_recovery_source<'m>(
+        &self,
+        map: &'m Map,
+        listed: &pb::Region,
+    ) -> Option<&'m RecoverySource> {
+        let (id, initial_member) = (RegionId(listed.id), listed.peers.first()?);
+        let is_due = map.replica_id(id, self.shared.store.id) == Some(initial_member.replica_id)
+            && life::is_due(self.lives.get(&id).copied(), initial_member.replica_id);
+        map.placement(id)?
+            .recovery_source
+            .as_ref()
+            .filter(|_| is_due)
     }
 
     fn make(
         &mut self,
         listed: &pb::Region,
-        seat: u64,
-        legacy: Option<&Legacy>,
+        replica_id: u64,
+        recovery_source: Option<&RecoverySource>,
     ) -> anyhow::Result<()> {
         let id = RegionId(listed.id);
         match self.lives.get(&id).copied() {
-            Some(Record {
+            Some(LifeRecord {
                 life: Life::Made,
-                seat,
+                replica_id,
             }) if !self.running.contains_key(&id) => {
-                return self.start(id, seat, None);
+                return self.start(id, replica_id, None);
             }
-            record if !life::is_due(record, seat) => return Ok(()),
+            record if !life::is_due(record, replica_id) => return Ok(()),
             _ => {}
         }
         self.lives
-            .insert(id, life::begin(self.raft.as_ref(), id, seat)?);
+            .insert(id, life::begin(self.raft.as_ref(), id, replica_id)?);
         folders::remove(&self.shared.store.config.load().dir, id)?;
-        if let Some(legacy) = legacy {
-            self.inherit(id, legacy)?;
+        if let Some(recovery_source) = recovery_source {
+            self.inherit(id, recovery_source)?;
         }
         let members = self.shared.regions.root().members();
         self.start(
             id,
-            seat,
+            replica_id,
             Some(raftstore::first_descriptor(
                 listed,
                 self.shared.store.id,
-                seat,
+                replica_id,
                 &members,
             )),
         )?;
@@ -223,11 +236,14 @@ impl Kept {
     }
 
     /// Fills the folder of a recovered Region.
-    fn inherit(&mut self, id: RegionId, legacy: &Legacy) -> anyhow::Result<()> {
+    fn inherit(&mut self, id: RegionId, recovery_source: &RecoverySource) -> anyhow::Result<()> {
         let _named = region_span(id).entered();
-        let (lost, settings) = (RegionId(legacy.region), self.shared.store.config.snapshot());
+        let (lost, settings) = (
+            RegionId(recovery_source.region),
+            self.shared.store.config.snapshot(),
+        );
         let mut replica = None;
-        if legacy.seat > 0 {
+        if recovery_source.replica_id > 0 {
             if self.running.contains_key(&lost) {
                 tracing::info!("copying what is left of Region {lost}");
             }
@@ -237,21 +253,26 @@ impl Kept {
                 kv: Arc::clone(kv),
                 raft: Arc::clone(&self.raft),
             };
-            replica = Some(heir::Replica {
+            replica = Some(recovered_region::SurvivingReplica {
                 last_index: open_storage(lost, &engines, &settings)?.last_index(),
                 engines,
             });
         }
         folders::make(&settings.dir, id)?;
-        let kv = self.kv.open(&settings, id, 0, &Obsolete::default())?;
-        heir::make(&self.shared, (id, legacy), replica, &kv)
+        let kv = self.kv.open(&settings, id, 0, &FlushedRecords::default())?;
+        recovered_region::make(&self.shared, (id, recovery_source), replica, &kv)
     }
 
     /// Opens a Region, and lets it serve. With `first`, its Peer is new and begins with that descriptor.
-    fn start(&mut self, id: RegionId, seat: u64, first: Option<pb::Region>) -> anyhow::Result<()> {
+    fn start(
+        &mut self,
+        id: RegionId,
+        replica_id: u64,
+        first: Option<pb::Region>,
+    ) -> anyhow::Result<()> {
         let _named = region_span(id).entered();
         let (store, regions) = (&self.shared.store, &self.shared.regions);
-        let (settings, obsolete) = (store.config.snapshot(), Obsolete::default());
+        let (settings, obsolete) = (store.config.snapshot(), FlushedRecords::default());
         folders::make(&settings.dir, id)?;
         let root = regions.root().shard();
         let copies = match root.map().replicas {
@@ -265,19 +286,20 @@ impl Kept {
             raft: Arc::clone(&self.raft),
         };
         if let Some(first) = first {
-            self.lives.insert(id, life::make(&engines, &first, seat)?);
+            self.lives
+                .insert(id, life::make(&engines, &first, replica_id)?);
         }
         let storage = open_storage(id, &engines, &settings)?;
         let open = open_dataset(id, &engines, &settings, &obsolete);
-        let outstanding = Outstanding::of(store.id, identity::random_u64()?);
+        let pending_requests = PendingRequests::of(store.id, identity::random_u64()?);
         let machine = regions.root().machine().beside(
             first_dataset(&open, &settings, false)?,
-            outstanding,
-            seat > 0,
+            pending_requests,
+            replica_id > 0,
         )?;
         let threads = self
             .opener
-            .start_peer(&settings, (storage, seat), &machine, open)?;
+            .start_peer(&settings, (storage, replica_id), &machine, open)?;
         self.engines.insert(id, Arc::clone(&engines.kv));
         regions.add(Region::start(
             store,
@@ -308,11 +330,11 @@ impl Kept {
     }
 
     /// Ends this node's replica of a Region, and deletes its remains. Returns false while its engine is in use.
-    fn end(&mut self, id: RegionId, seat: u64) -> anyhow::Result<bool> {
+    fn end(&mut self, id: RegionId, replica_id: u64) -> anyhow::Result<bool> {
         self.halt(id);
         if self.lives.get(&id).is_none_or(|it| it.life != Life::Ended) {
             self.lives
-                .insert(id, life::end(self.raft.as_ref(), id, seat)?);
+                .insert(id, life::end(self.raft.as_ref(), id, replica_id)?);
         }
         if self
             .engines

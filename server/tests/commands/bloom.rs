@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use machine::{Call, Machine, batch};
+use machine::{Call, Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::Frame;
@@ -106,7 +106,7 @@ fn replies_at(level: Level, args: &[&[u8]]) -> storage::Result<String> {
     let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), DatasetOptions::default())?;
     let machine = Machine::new(Arc::new(RwLock::new(dataset)));
     let mut commands = BytesMut::new();
-    batch::push(&mut commands, args);
+    framing::push(&mut commands, args);
     let entry = RaftCmdRequest {
         raise_level: level.0,
         requests: vec![Request {

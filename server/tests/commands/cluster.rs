@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
 use commands::spec::DataCommand;
-use machine::{Call, Machine, Ran, ReadEffects, batch, protocol};
+use machine::{Call, Machine, Ran, ReadEffects, framing, protocol};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
-use storage::dataset::{Dataset, DatasetOptions, Event};
+use storage::dataset::{Dataset, DatasetOptions, KeyEvent};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
@@ -122,7 +122,7 @@ impl Cluster {
             out.freeze()
         } else {
             let mut commands = BytesMut::new();
-            batch::push(&mut commands, args);
+            framing::push(&mut commands, args);
             let request = Request {
                 db: self.db,
                 protocol: self.protocol,
@@ -209,7 +209,7 @@ impl Cluster {
     }
 
     /// What happened to keys since the last call.
-    pub(crate) fn take_events(&mut self) -> Vec<Event> {
+    pub(crate) fn take_events(&mut self) -> Vec<KeyEvent> {
         self.follower.dataset.write().take_events()
     }
 }

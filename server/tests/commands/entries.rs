@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use machine::{Machine, batch};
+use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use storage::dataset::{Dataset, DatasetOptions};
@@ -21,7 +21,7 @@ fn machine() -> Machine {
 fn request(db: u32, commands: &[&[&[u8]]]) -> Request {
     let mut bytes = BytesMut::new();
     for command in commands {
-        batch::push(&mut bytes, command);
+        framing::push(&mut bytes, command);
     }
     Request {
         db,

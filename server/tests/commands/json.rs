@@ -19,8 +19,8 @@ fn documents_wait_for_their_level() {
 fn a_script_pays_for_its_paths() {
     let replica = Replica::at(MODULES);
     replica.apply(&["JSON.SET", "k", "$", &("[".repeat(60) + &"]".repeat(60))]);
-    assert!(replica.steps("JSON.ARRLEN k $[0]") < 1_000);
-    assert!(replica.steps("JSON.ARRLEN k $..*..*") > 50_000);
+    assert!(replica.fuel("JSON.ARRLEN k $[0]") < 1_000);
+    assert!(replica.fuel("JSON.ARRLEN k $..*..*") > 50_000);
 }
 
 /// The reply to a command in a script, and the document afterwards.
@@ -80,8 +80,8 @@ fn a_further_argument_is_an_error() {
 fn a_script_pays_for_the_states_of_a_pattern() {
     let replica = Replica::at(EXACT_JSON);
     replica.apply(&["JSON.SET", "k", "$", &format!("[\"{}\"]", "a".repeat(500))]);
-    assert!(replica.steps("JSON.TYPE k $[?(@=~'.{0,3}b')]") < 20_000);
-    assert!(replica.steps("JSON.TYPE k $[?(@=~'.{0,300}b')]") > 300_000);
+    assert!(replica.fuel("JSON.TYPE k $[?(@=~'.{0,3}b')]") < 20_000);
+    assert!(replica.fuel("JSON.TYPE k $[?(@=~'.{0,300}b')]") > 300_000);
 }
 
 #[test]

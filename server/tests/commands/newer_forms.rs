@@ -1,6 +1,6 @@
 //! The commands and options of Redis 8 and Valkey 9 on strings, hashes, bitmaps, sorted sets and places wait for their level.
 
-use node::region::segment::needs_level;
+use node::region::batch::needs_level;
 use storage::level::{Level, REDIS_8, SAFEGUARDS};
 
 use super::script_work::Replica;

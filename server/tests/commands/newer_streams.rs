@@ -2,7 +2,7 @@
 
 use commands::table::data_commands;
 use commands::waiting::Want;
-use node::region::segment::needs_level;
+use node::region::batch::needs_level;
 use storage::level::{Level, REDIS_8, SAFEGUARDS};
 
 use super::script_work::Replica;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use machine::{Machine, batch};
+use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder};
@@ -40,7 +40,7 @@ impl Replica {
     pub(super) fn apply(&self, words: &[&str]) -> String {
         let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &args);
+        framing::push(&mut commands, &args);
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 limits: Some(self.limits.into()),
@@ -76,7 +76,7 @@ impl Replica {
     }
 
     /// The steps that a script takes for a command.
-    pub(super) fn steps(&self, command: &str) -> u64 {
+    pub(super) fn fuel(&self, command: &str) -> u64 {
         const TIMED: &str = "local before = os.clock() redis.call(unpack(ARGV)) return (os.clock() - before) * 1e8 + 0.5";
         let words: Vec<&str> = ["EVAL", TIMED, "0"]
             .into_iter()
@@ -176,7 +176,7 @@ const QUICK: &[&str] = &[
 ];
 
 /// More than any of [`QUICK`] takes, and fewer than any of [`SLOW`].
-const STEPS_BETWEEN: u64 = 2000;
+const FUEL_BETWEEN: u64 = 2000;
 
 #[test]
 fn commands_cost_their_work_whatever_is_in_memory() {
@@ -184,16 +184,16 @@ fn commands_cost_their_work_whatever_is_in_memory() {
     assert_eq!([warm.eval(FILL), cold.eval(FILL)], ["nil"; 2]);
     for command in QUICK.iter().chain(SLOW) {
         cold.drop_all_from_memory();
-        let (reads, steps) = (cold.engine.reads(), warm.steps(command));
-        assert_eq!(cold.steps(command), steps, "{command}");
+        let (reads, fuel) = (cold.engine.reads(), warm.fuel(command));
+        assert_eq!(cold.fuel(command), fuel, "{command}");
         assert!(
             cold.engine.reads() > reads || *command == "flushdb",
             "{command}"
         );
         assert_eq!(
-            steps > STEPS_BETWEEN,
+            fuel > FUEL_BETWEEN,
             SLOW.contains(command),
-            "{command}: {steps}"
+            "{command}: {fuel}"
         );
     }
 }

@@ -79,7 +79,7 @@ fn events_and_messages_of_one_client_keep_their_order() {
 
 /// `A` does not include them.
 #[test]
-fn new_and_missed_keys_are_told_of_on_request() {
+fn new_and_missed_keys_are_reported_on_request() {
     let node = Node::start(&["--notify-keyspace-events", "Enm"]);
     let (mut client, mut subscriber) = (node.connect(), node.connect());
     subscriber.send(b"PSUBSCRIBE *\r\n");
@@ -132,7 +132,7 @@ fn assert_messages(classes: &str, cases: &[(&str, &str)]) {
 
 /// The events and their order are those of Redis 8.8.
 #[test]
-fn overwritten_keys_and_changed_types_are_told_on_request() {
+fn overwritten_keys_and_changed_types_are_reported_on_request() {
     assert_messages(
         "AEnoc",
         &[

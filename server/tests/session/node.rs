@@ -11,13 +11,13 @@ use bytes::BytesMut;
 use resp::{Frame, FrameDecoder, encode_command};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, free_port, until};
+use crate::common::{TIMEOUT, free_port, until};
 
 /// A running server. Dropped, it stops, and its directory is removed.
 pub(crate) struct Node {
     pub(crate) port: u16,
     password: String,
-    thread: Option<JoinHandle<anyhow::Result<server::server::End>>>,
+    thread: Option<JoinHandle<anyhow::Result<server::server::ExitReason>>>,
     data: PathBuf,
     _directory: Option<TempDir>,
 }
@@ -109,7 +109,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(stream: TcpStream) -> Self {
         stream
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(TIMEOUT))
             .expect("a time limit");
         stream.set_nodelay(true).expect("no delay");
         Self {

@@ -69,12 +69,12 @@ fn messages_reach_channels_patterns_and_shard_channels() {
     let fields = ["flags", "sub", "psub", "ssub"].map(|name| field(&line, name));
     assert_eq!(fields, ["P", "2", "1", "1"]);
     let stats = publisher.text("INFO stats");
-    for told in [
+    for reported in [
         "pubsub_channels:2\r\n",
         "pubsub_patterns:1\r\n",
         "pubsubshard_channels:1\r\n",
     ] {
-        assert!(stats.contains(told), "{told}");
+        assert!(stats.contains(reported), "{reported}");
     }
 
     say(&mut subscriber, "UNSUBSCRIBE");

@@ -370,14 +370,14 @@ fn evalsha_finds_a_script_with_slow_commands() {
 }
 
 #[test]
-fn scripts_tell_the_version_and_know_valkeys_name() {
+fn scripts_report_the_version_and_know_valkeys_name() {
     let node = Node::start(&[]);
     let mut client = node.connect();
-    let told = eval(&mut client, "return server.REDIS_VERSION", &[], &[]);
+    let reported = eval(&mut client, "return server.REDIS_VERSION", &[], &[]);
     let info = client.text("INFO server");
     assert!(
-        info.contains(&format!("redis_version:{told}\r")),
-        "{told}: {info}"
+        info.contains(&format!("redis_version:{reported}\r")),
+        "{reported}: {info}"
     );
     let library = "#!lua name=shop\nserver.register_function('add', function(keys) return server.call('incr', keys[1]) end)";
     assert_eq!(call(&mut client, &["FUNCTION", "LOAD", library]), "shop");

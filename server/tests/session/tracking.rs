@@ -51,7 +51,7 @@ fn reads_are_remembered_wherever_they_run() {
 }
 
 #[test]
-fn whatever_changes_a_key_is_told() {
+fn whatever_changes_a_key_is_reported() {
     let node = Node::start(&[]);
     let mut writer = node.connect();
     let mut client = tracking(&node, "");
@@ -89,7 +89,7 @@ fn whatever_changes_a_key_is_told() {
 }
 
 #[test]
-fn a_key_that_expires_is_told_when_it_is_removed() {
+fn a_key_that_expires_is_reported_when_it_is_removed() {
     let node = Node::start(&[]);
     let (mut writer, mut client) = (node.connect(), tracking(&node, ""));
     writer.text("SET k 1 PX 700");
@@ -103,7 +103,7 @@ fn a_key_that_expires_is_told_when_it_is_removed() {
 fn copies_are_chosen_command_by_command() {
     let node = Node::start(&[]);
     let mut writer = node.connect();
-    for (options, choice, told) in [
+    for (options, choice, reported) in [
         ("OPTIN", "YES", ["invalidate b"].as_slice()),
         ("OPTOUT", "NO", &["invalidate a", "invalidate c"]),
     ] {
@@ -119,13 +119,13 @@ fn copies_are_chosen_command_by_command() {
             for key in ["a", "b", "c"] {
                 writer.text(&format!("SET {key} 1"));
             }
-            assert_eq!(heard(&mut client), told, "{options} {transaction:?}");
+            assert_eq!(heard(&mut client), reported, "{options} {transaction:?}");
         }
     }
 }
 
 #[test]
-fn client_list_and_info_tell_who_tracks() {
+fn client_list_and_info_report_who_tracks() {
     let node = Node::start(&[]);
     let mut other = node.connect();
     let id = other.text("CLIENT ID");
@@ -138,8 +138,8 @@ fn client_list_and_info_tell_who_tracks() {
     let line = client.text("CLIENT INFO");
     assert_eq!([field(&line, "flags"), field(&line, "redir")], ["tB", &id]);
     let info = client.text("INFO");
-    for told in ["tracking_clients:1\r\n", "tracking_total_prefixes:1\r\n"] {
-        assert!(info.contains(told), "{told}");
+    for reported in ["tracking_clients:1\r\n", "tracking_total_prefixes:1\r\n"] {
+        assert!(info.contains(reported), "{reported}");
     }
     client.text("SET ab 1");
     let message = show(&other.next().expect("a message"));

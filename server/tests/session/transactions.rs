@@ -248,8 +248,8 @@ fn pipelines_of_transactions() {
         let text = format!("MULTI\r\nINCR n\r\nSET k {number}\r\nGET k\r\nEXEC\r\nGET n\r\n");
         sent.extend(text.bytes());
     }
-    for piece in sent.chunks(997) {
-        client.send(piece);
+    for chunk in sent.chunks(997) {
+        client.send(chunk);
     }
     for number in 0..100 {
         let expected = [

@@ -149,7 +149,7 @@ impl Node {
 /// A raft message that carries a number and a payload.
 pub(crate) fn message(from: StoreId, to: StoreId, number: u64, payload: &[u8]) -> RaftMessage {
     let peer = |store: StoreId| Peer {
-        seat: 0,
+        replica_id: 0,
         id: store.get(),
         store_id: store.get(),
     };

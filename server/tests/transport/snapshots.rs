@@ -156,11 +156,11 @@ async fn raft_messages_pass_a_snapshot_that_is_under_way() {
 }
 
 /// Two Stores with a proxy before the second, and a snapshot of `bytes` of which the proxy lets only the first 2 MB through.
-async fn stuck(bytes: usize, patience: Duration) -> (Node, Node, Proxy) {
+async fn stuck(bytes: usize, timeout: Duration) -> (Node, Node, Proxy) {
     let mut ports = Ports::bind(2).await;
     let proxy = Proxy::to(&ports.addresses[1]).await;
     ports.addresses[1] = proxy.address.clone();
-    let set = |config: &mut TransportConfig| config.options.snapshot_patience = patience;
+    let set = |config: &mut TransportConfig| config.options.snapshot_timeout = timeout;
     let (one, two) = (ports.start(0, set).await, ports.start(1, set).await);
     let rule = Rule {
         stall_at: Some(2_000_000),
@@ -233,7 +233,7 @@ async fn a_transfer_that_is_stopped_leaves_nothing() {
     for removes in [false, true] {
         let (one, two) = pair(|config| {
             config.options.snapshot_bytes_per_second = Some(100_000);
-            config.options.snapshot_patience = LONG;
+            config.options.snapshot_timeout = LONG;
         })
         .await;
         send(&one, &two, &source(20_000_000));

@@ -29,9 +29,9 @@ const PROCESS_MARK: [u8; 8] = *b"process:";
 
 /// Identifies one run of a node: a number that the node draws at startup, and sends in every nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Process(u64);
+pub struct ProcessId(u64);
 
-impl Process {
+impl ProcessId {
     /// Draws the number for a node that starts now.
     pub fn draw() -> Result<Self, getrandom::Error> {
         let mut number = [0; 8];
@@ -58,17 +58,17 @@ impl Process {
 }
 
 /// HMAC-SHA256's output.
-pub(crate) type Proof = [u8; 32];
+pub(crate) type AuthProof = [u8; 32];
 
 /// What a connection is for. Each connection has one purpose, so that bulk data never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Purpose {
+pub(crate) enum LinkPurpose {
     Raft,
     Forward,
     Snapshot,
 }
 
-impl Purpose {
+impl LinkPurpose {
     const fn byte(self) -> u8 {
         match self {
             Self::Raft => 1,
@@ -100,7 +100,7 @@ impl Purpose {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) version: u16,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: LinkPurpose,
     pub(crate) cluster_id: [u8; 16],
     /// The dialer.
     pub(crate) from: StoreId,
@@ -123,18 +123,18 @@ impl Hello {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, Refusal> {
+    pub(crate) fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, AuthRefusal> {
         let mut rest = &bytes[..];
         let mut magic = [0; 6];
         rest.copy_to_slice(&mut magic);
         if &magic != MAGIC {
-            return Err(Refusal::Malformed);
+            return Err(AuthRefusal::Malformed);
         }
         let version = rest.get_u16_le();
         if version != PROTOCOL_VERSION {
-            return Err(Refusal::Version);
+            return Err(AuthRefusal::Version);
         }
-        let purpose = Purpose::from_byte(rest.get_u8()).ok_or(Refusal::Version)?;
+        let purpose = LinkPurpose::from_byte(rest.get_u8()).ok_or(AuthRefusal::Version)?;
         let mut cluster_id = [0; 16];
         rest.copy_to_slice(&mut cluster_id);
         let from = StoreId(rest.get_u64_le());
@@ -154,7 +154,7 @@ impl Hello {
 
 /// Which side proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum AuthRole {
     Dialer,
     Acceptor,
     /// An acceptor that refuses the dialer because another process with the dialer's id is alive.
@@ -163,15 +163,15 @@ pub(crate) enum Role {
 
 fn mac(
     secret: &[u8],
-    role: Role,
+    role: AuthRole,
     hello: &[u8; HELLO_BYTES],
     acceptor_nonce: &Nonce,
 ) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(match role {
-        Role::Dialer => DIALER_LABEL,
-        Role::Acceptor => ACCEPTOR_LABEL,
-        Role::Witness => WITNESS_LABEL,
+        AuthRole::Dialer => DIALER_LABEL,
+        AuthRole::Acceptor => ACCEPTOR_LABEL,
+        AuthRole::Witness => WITNESS_LABEL,
     });
     mac.update(hello);
     mac.update(acceptor_nonce);
@@ -181,10 +181,10 @@ fn mac(
 /// Proof that `role` knows the secret.
 pub(crate) fn prove(
     secret: &[u8],
-    role: Role,
+    role: AuthRole,
     hello: &[u8; HELLO_BYTES],
     acceptor_nonce: &Nonce,
-) -> Proof {
+) -> AuthProof {
     mac(secret, role, hello, acceptor_nonce)
         .finalize()
         .into_bytes()
@@ -194,10 +194,10 @@ pub(crate) fn prove(
 /// Whether `proof` is `role`'s. Compares in constant time.
 pub(crate) fn verify(
     secret: &[u8],
-    role: Role,
+    role: AuthRole,
     hello: &[u8; HELLO_BYTES],
     acceptor_nonce: &Nonce,
-    proof: &Proof,
+    proof: &AuthProof,
 ) -> bool {
     mac(secret, role, hello, acceptor_nonce)
         .verify_slice(proof)
@@ -206,7 +206,7 @@ pub(crate) fn verify(
 
 /// Why an acceptor turns a connection away. The byte goes first in a Refused frame, the text after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum AuthRefusal {
     Malformed,
     Version,
     ClusterId,
@@ -217,11 +217,11 @@ pub(crate) enum Refusal {
     Plain,
 }
 
-/// The code of the refusal that is sent to a node's second process. It is followed by a proof of [`Role::Witness`] and the address of the
+/// The code of the refusal that is sent to a node's second process. It is followed by a proof of [`AuthRole::Witness`] and the address of the
 /// first process. The refusal is signed, because it makes the receiver exit.
 pub(crate) const TWIN_CODE: u8 = 9;
 
-impl Refusal {
+impl AuthRefusal {
     pub(crate) const fn code(self) -> u8 {
         match self {
             Self::Malformed => 1,
@@ -269,13 +269,15 @@ impl Refusal {
 mod tests {
     use storage::ids::StoreId;
 
-    use super::{Hello, PROTOCOL_VERSION, Process, Purpose, Refusal, Role, prove, verify};
-    use crate::frame::Kind;
+    use super::{
+        AuthRefusal, AuthRole, Hello, LinkPurpose, PROTOCOL_VERSION, ProcessId, prove, verify,
+    };
+    use crate::frame::FrameKind;
 
     fn hello() -> Hello {
         Hello {
             version: PROTOCOL_VERSION,
-            purpose: Purpose::Raft,
+            purpose: LinkPurpose::Raft,
             cluster_id: [9; 16],
             from: StoreId(1),
             to: StoreId(2),
@@ -285,7 +287,11 @@ mod tests {
 
     #[test]
     fn a_hello_comes_back_as_it_was() {
-        for purpose in [Purpose::Raft, Purpose::Forward, Purpose::Snapshot] {
+        for purpose in [
+            LinkPurpose::Raft,
+            LinkPurpose::Forward,
+            LinkPurpose::Snapshot,
+        ] {
             let hello = Hello { purpose, ..hello() };
             assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
         }
@@ -293,54 +299,57 @@ mod tests {
             version: PROTOCOL_VERSION + 1,
             ..hello()
         };
-        assert_eq!(Hello::decode(&other.encode()), Err(Refusal::Version));
+        assert_eq!(Hello::decode(&other.encode()), Err(AuthRefusal::Version));
     }
 
     #[test]
     fn a_nonce_tells_its_process_and_is_new_each_time() {
-        let process = Process::draw().expect("randomness");
+        let process = ProcessId::draw().expect("randomness");
         let nonces = [0; 2].map(|_| process.nonce().expect("randomness"));
         assert_ne!(nonces[0], nonces[1]);
-        assert_eq!(nonces.map(|nonce| Process::of(&nonce)), [Some(process); 2]);
-        assert_eq!(Process::of(&[7; 32]), None, "of an earlier release");
+        assert_eq!(
+            nonces.map(|nonce| ProcessId::of(&nonce)),
+            [Some(process); 2]
+        );
+        assert_eq!(ProcessId::of(&[7; 32]), None, "of an earlier release");
     }
 
     /// Each case changes one thing that the proof must bind.
     #[test]
     fn a_proof_is_good_for_one_handshake_only() {
         let (secret, nonce) = (b"secret".as_slice(), [3; 32]);
-        let proof = prove(secret, Role::Dialer, &hello().encode(), &nonce);
+        let proof = prove(secret, AuthRole::Dialer, &hello().encode(), &nonce);
         assert!(verify(
             secret,
-            Role::Dialer,
+            AuthRole::Dialer,
             &hello().encode(),
             &nonce,
             &proof
         ));
         assert!(!verify(
             b"Secret",
-            Role::Dialer,
+            AuthRole::Dialer,
             &hello().encode(),
             &nonce,
             &proof
         ));
         assert!(!verify(
             secret,
-            Role::Acceptor,
+            AuthRole::Acceptor,
             &hello().encode(),
             &nonce,
             &proof
         ));
         assert!(!verify(
             secret,
-            Role::Dialer,
+            AuthRole::Dialer,
             &hello().encode(),
             &[4; 32],
             &proof
         ));
         let others = [
             Hello {
-                purpose: Purpose::Forward,
+                purpose: LinkPurpose::Forward,
                 ..hello()
             },
             Hello {
@@ -367,7 +376,7 @@ mod tests {
         ];
         for other in others {
             assert!(
-                !verify(secret, Role::Dialer, &other.encode(), &nonce, &proof),
+                !verify(secret, AuthRole::Dialer, &other.encode(), &nonce, &proof),
                 "{other:?}"
             );
         }
@@ -376,17 +385,17 @@ mod tests {
     #[test]
     fn every_advice_fits_its_frame() {
         let all = [
-            Refusal::Malformed,
-            Refusal::Version,
-            Refusal::ClusterId,
-            Refusal::UnknownStore,
-            Refusal::OwnId,
-            Refusal::WrongStore,
-            Refusal::Secret,
+            AuthRefusal::Malformed,
+            AuthRefusal::Version,
+            AuthRefusal::ClusterId,
+            AuthRefusal::UnknownStore,
+            AuthRefusal::OwnId,
+            AuthRefusal::WrongStore,
+            AuthRefusal::Secret,
         ];
         for refusal in all {
             assert!(
-                refusal.advice().len() < Kind::Refused.max_bytes(),
+                refusal.advice().len() < FrameKind::Refused.max_bytes(),
                 "{refusal:?}"
             );
         }

@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWrite as _, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
-use crate::auth::{Process, Purpose, Role};
+use crate::auth::{AuthRole, LinkPurpose, ProcessId};
 use crate::counters::ByteCounters;
-use crate::frame::{Frame, FrameError, FrameReader, Kind};
-use crate::outbox::Outbox;
+use crate::frame::{Frame, FrameError, FrameKind, FrameReader};
+use crate::outbox::SendBuffer;
 use crate::pulse::Pulse;
 use crate::socket::LinkSocket;
 
@@ -47,7 +47,7 @@ pub(crate) enum LinkError {
 
 /// What [`Connection::step`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum IoEvent {
     /// Bytes were read, so there may be frames.
     Read,
     /// Bytes were written.
@@ -66,13 +66,13 @@ pub(crate) struct Liveness {
 }
 
 /// The number of bytes that one socket operation wrote or read.
-enum Moved {
+enum SocketProgress {
     Written(usize),
     Read(usize),
 }
 
 /// The socket and its read buffer.
-struct Wire {
+struct BufferedSocket {
     socket: LinkSocket,
     reader: FrameReader,
     /// TLS may hold back some of what was written.
@@ -81,14 +81,14 @@ struct Wire {
     read_first: bool,
 }
 
-impl Wire {
+impl BufferedSocket {
     /// Writes what is in `out`, or reads. Each future is polled once and dropped, which loses nothing.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        out: &mut Outbox,
+        out: &mut SendBuffer,
         may_read: bool,
-    ) -> Poll<io::Result<Moved>> {
+    ) -> Poll<io::Result<SocketProgress>> {
         if may_read && self.read_first {
             let read = self.poll_read(cx);
             if read.is_ready() {
@@ -99,7 +99,7 @@ impl Wire {
             let written = pin!(self.socket.write_buf(out)).poll(cx);
             if written.is_ready() {
                 (self.unflushed, self.read_first) = (true, true);
-                return written.map_ok(Moved::Written);
+                return written.map_ok(SocketProgress::Written);
             }
         } else if self.unflushed {
             match Pin::new(&mut self.socket).poll_flush(cx) {
@@ -114,21 +114,21 @@ impl Wire {
         Poll::Pending
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Moved>> {
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<SocketProgress>> {
         let read = pin!(self.socket.read_buf(self.reader.space())).poll(cx);
         if read.is_ready() {
             self.read_first = false;
         }
-        read.map_ok(Moved::Read)
+        read.map_ok(SocketProgress::Read)
     }
 }
 
 /// An authenticated connection.
 pub(crate) struct Connection {
     pub(crate) peer: StoreId,
-    pub(crate) out: Outbox,
-    wire: Wire,
-    role: Role,
+    pub(crate) out: SendBuffer,
+    wire: BufferedSocket,
+    role: AuthRole,
     liveness: Liveness,
     tick: Interval,
     last_tick: Instant,
@@ -153,8 +153,8 @@ impl Connection {
     pub(crate) fn new(
         socket: LinkSocket,
         peer: StoreId,
-        role: Role,
-        purpose: Purpose,
+        role: AuthRole,
+        purpose: LinkPurpose,
         liveness: Liveness,
     ) -> Self {
         let now = Instant::now();
@@ -165,8 +165,8 @@ impl Connection {
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self {
             peer,
-            out: Outbox::default(),
-            wire: Wire {
+            out: SendBuffer::default(),
+            wire: BufferedSocket {
                 socket,
                 reader: FrameReader::default(),
                 unflushed: false,
@@ -185,7 +185,7 @@ impl Connection {
     }
 
     /// Makes the connection report to `pulse` which process it reaches, and whether that process answers.
-    pub(crate) fn felt_by(mut self, pulse: Arc<Pulse>, process: Option<Process>) -> Self {
+    pub(crate) fn with_pulse(mut self, pulse: Arc<Pulse>, process: Option<ProcessId>) -> Self {
         pulse.begins(process);
         self.pulse = Some(pulse);
         self
@@ -193,7 +193,11 @@ impl Connection {
 
     /// Waits for one event and handles it: writes from `out`, reads if `may_read`, or returns because of `wake` or the timer. Safe to
     /// cancel.
-    pub(crate) async fn step(&mut self, wake: &Notify, may_read: bool) -> Result<Step, LinkError> {
+    pub(crate) async fn step(
+        &mut self,
+        wake: &Notify,
+        may_read: bool,
+    ) -> Result<IoEvent, LinkError> {
         let Self {
             out,
             wire,
@@ -203,27 +207,27 @@ impl Connection {
         } = self;
         tokio::select! {
             moved = poll_fn(|cx| wire.poll(cx, out, may_read)) => match moved? {
-                Moved::Written(0) => Err(io::Error::from(io::ErrorKind::WriteZero).into()),
-                Moved::Read(0) => Err(LinkError::Closed),
-                Moved::Written(count) => {
+                SocketProgress::Written(0) => Err(io::Error::from(io::ErrorKind::WriteZero).into()),
+                SocketProgress::Read(0) => Err(LinkError::Closed),
+                SocketProgress::Written(count) => {
                     bytes.sent.increment(count as u64);
                     // Progress on a backlog is a sign of life, because the ping waits behind it. A socket that takes everything at once
                     // proves nothing: it would do so for a dead peer too.
                     if out.has_remaining() {
                         self.last_alive = Instant::now();
                     }
-                    Ok(Step::Wrote)
+                    Ok(IoEvent::Wrote)
                 }
-                Moved::Read(count) => {
+                SocketProgress::Read(count) => {
                     bytes.received.increment(count as u64);
                     let now = Instant::now();
                     self.last_silence = self.silence_until(now).or(self.last_silence);
                     (self.last_alive, self.last_read) = (now, now);
-                    Ok(Step::Read)
+                    Ok(IoEvent::Read)
                 }
             },
-            () = wake.notified() => Ok(Step::Woken),
-            _ = tick.tick() => self.on_tick(may_read).map(|()| Step::Tick),
+            () = wake.notified() => Ok(IoEvent::Woken),
+            _ = tick.tick() => self.on_tick(may_read).map(|()| IoEvent::Tick),
         }
     }
 
@@ -273,25 +277,27 @@ impl Connection {
             return Err(LinkError::Silent(self.liveness.silence_limit));
         }
         match self.role {
-            Role::Dialer => {
-                self.out.push_with(Kind::Ping, Bytes::new(), |_| ());
+            AuthRole::Dialer => {
+                self.out.push_with(FrameKind::Ping, Bytes::new(), |_| ());
                 if let Some(pulse) = &self.pulse {
                     pulse.asked();
                 }
             }
             // The dialer's pings are not being read, so send a pong unasked.
-            Role::Acceptor if !may_read => self.out.push_with(Kind::Pong, Bytes::new(), |_| ()),
-            Role::Acceptor | Role::Witness => {}
+            AuthRole::Acceptor if !may_read => {
+                self.out.push_with(FrameKind::Pong, Bytes::new(), |_| ())
+            }
+            AuthRole::Acceptor | AuthRole::Witness => {}
         }
         Ok(())
     }
 
     /// The next whole frame of what has been read. Pings and pongs are answered here and not returned.
-    pub(crate) fn next(&mut self, accepts: &[Kind]) -> Result<Option<Frame>, LinkError> {
+    pub(crate) fn next(&mut self, accepts: &[FrameKind]) -> Result<Option<Frame>, LinkError> {
         while let Some(frame) = self.wire.reader.next(accepts)? {
             match frame.kind {
-                Kind::Ping => self.out.push_with(Kind::Pong, Bytes::new(), |_| ()),
-                Kind::Pong => {
+                FrameKind::Ping => self.out.push_with(FrameKind::Pong, Bytes::new(), |_| ()),
+                FrameKind::Pong => {
                     if let Some(pulse) = &self.pulse {
                         pulse.answered();
                     }

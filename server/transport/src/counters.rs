@@ -4,7 +4,7 @@
 use metrics::{Counter, counter};
 use storage::ids::StoreId;
 
-use crate::auth::Purpose;
+use crate::auth::LinkPurpose;
 
 /// Bytes sent and received on the connections of one purpose.
 pub(crate) struct ByteCounters {
@@ -13,7 +13,7 @@ pub(crate) struct ByteCounters {
 }
 
 impl ByteCounters {
-    pub(crate) fn new(purpose: Purpose) -> Self {
+    pub(crate) fn new(purpose: LinkPurpose) -> Self {
         Self {
             sent: counter!("tinykv_transport_sent_bytes", "purpose" => purpose.name()),
             received: counter!("tinykv_transport_received_bytes", "purpose" => purpose.name()),
@@ -42,7 +42,7 @@ pub(crate) fn forwarded(store: StoreId) -> Counter {
 }
 
 /// Links opened to one node.
-pub(crate) fn connects(store: StoreId, purpose: Purpose) -> Counter {
+pub(crate) fn connects(store: StoreId, purpose: LinkPurpose) -> Counter {
     counter!("tinykv_transport_connects", "store" => store.to_string(), "purpose" => purpose.name())
 }
 

@@ -10,22 +10,22 @@ use storage::ids::StoreId;
 use tokio::time::Duration;
 use tracing::info;
 
-use crate::auth::Process;
+use crate::auth::ProcessId;
 use crate::forward::ForwardLink;
-use crate::link::{self, Context, Remote};
+use crate::link::{self, RemoteNode, TransportContext};
 use crate::raft_link::RaftLink;
 
 /// The links from this node to one other node.
 #[derive(Clone)]
 pub(crate) struct PeerLinks {
-    pub(crate) remote: Arc<Remote>,
+    pub(crate) remote: Arc<RemoteNode>,
     pub(crate) raft: Arc<RaftLink>,
     pub(crate) forward: Arc<ForwardLink>,
 }
 
 /// The links, by node.
 #[derive(Default)]
-pub(crate) struct Directory {
+pub(crate) struct LinkDirectory {
     /// Ascending by node id. There are few, so they are searched linearly.
     links: ArcSwap<Vec<PeerLinks>>,
     /// Held while the links change.
@@ -38,7 +38,7 @@ pub(crate) struct Directory {
     left: AtomicBool,
 }
 
-impl Directory {
+impl LinkDirectory {
     /// The links to a node.
     pub(crate) fn get(&self, store: StoreId) -> Option<PeerLinks> {
         let links = self.links.load();
@@ -63,18 +63,18 @@ impl Directory {
     pub(crate) async fn twin_of(
         &self,
         store: StoreId,
-        process: Process,
+        process: ProcessId,
         limit: Duration,
     ) -> Option<String> {
         let remote = self.get(store)?.remote;
         if !remote.pulse.outlives(process, limit).await {
             return None;
         }
-        if remote.is_found_as_told() {
+        if remote.is_at_configured_address() {
             return Some(remote.address());
         }
         // That process is at an address that only it has announced. The process at the address that the members know has priority.
-        remote.look_again();
+        remote.recheck();
         None
     }
 
@@ -87,7 +87,7 @@ impl Directory {
     }
 
     /// Ends all links, because this node was removed.
-    pub(crate) fn leave(context: &Arc<Context>) {
+    pub(crate) fn leave(context: &Arc<TransportContext>) {
         context.directory.left.store(true, Ordering::Relaxed);
         Self::set(context, &[], StoreId(0));
         context.directory.note_expulsion(true);
@@ -100,7 +100,11 @@ impl Directory {
     }
 
     /// Sets the other nodes. Links to new nodes begin, and links to unlisted nodes end.
-    pub(crate) fn set(context: &Arc<Context>, peers: &[(StoreId, String)], next_store: StoreId) {
+    pub(crate) fn set(
+        context: &Arc<TransportContext>,
+        peers: &[(StoreId, String)],
+        next_store: StoreId,
+    ) {
         let directory = &context.directory;
         let changing = directory.changing.lock();
         let known = directory.all();
@@ -133,7 +137,7 @@ impl Directory {
     }
 
     /// Records the address that a node has announced. The node may be unknown so far, or have moved.
-    pub(crate) fn introduce(context: &Arc<Context>, store: StoreId, address: &str) {
+    pub(crate) fn introduce(context: &Arc<TransportContext>, store: StoreId, address: &str) {
         let directory = &context.directory;
         if store == context.identity.store_id || !directory.admits(store) {
             return;
@@ -166,9 +170,9 @@ fn addresses_by_store(peers: &[(StoreId, String)]) -> BTreeMap<StoreId, Vec<Stri
 }
 
 impl PeerLinks {
-    fn start(context: &Arc<Context>, store: StoreId, addresses: Vec<String>) -> Self {
+    fn start(context: &Arc<TransportContext>, store: StoreId, addresses: Vec<String>) -> Self {
         let options = &context.options;
-        let remote = Arc::new(Remote::new(store, addresses));
+        let remote = Arc::new(RemoteNode::new(store, addresses));
         let raft = Arc::new(RaftLink::new(
             store,
             options.raft_queue_messages,

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use base::os::bell;
-use base::os::mailbox::{Expected, Letter, Mailbox};
+use base::os::mailbox::{Mailbox, ReplyReceiver, ReplySender};
+use base::os::notifier;
 use bytes::Buf;
 use metrics::Counter;
 use parking_lot::Mutex;
@@ -20,12 +20,12 @@ use thiserror::Error;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Duration, Instant};
 
-use crate::auth::Purpose;
-use crate::connection::{Connection, LinkError, Step};
+use crate::auth::LinkPurpose;
+use crate::connection::{Connection, IoEvent, LinkError};
 use crate::counters;
 use crate::forward_wire::{push_request, request_bytes, take_response};
-use crate::frame::Kind;
-use crate::link::{Context, Driver};
+use crate::frame::FrameKind;
+use crate::link::{LinkDriver, TransportContext};
 
 /// More requests are encoded while fewer bytes than this are unwritten. A request that is not encoded yet can still be cancelled.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -77,23 +77,23 @@ pub(crate) struct ForwardLimits {
 /// The asking side of one link.
 pub(crate) struct ForwardLink {
     limits: ForwardLimits,
-    queue: Mutex<Queue>,
+    queue: Mutex<ForwardQueue>,
     wake: Arc<Notify>,
     is_silent: AtomicBool,
     forwarded: Counter,
 }
 
-struct Queue {
-    requests: VecDeque<Queued>,
+struct ForwardQueue {
+    requests: VecDeque<QueuedRequest>,
     bytes: usize,
-    phase: Phase,
+    phase: ForwardPhase,
 }
 
 /// Whether queueing makes sense.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ForwardPhase {
     /// The first attempt is under way, or the link is up.
-    Hopeful,
+    Accepting,
     /// The last attempt failed or the link broke: requests are refused at once, so that their callers can look for
     /// another leader.
     Down,
@@ -106,7 +106,7 @@ thread_local! {
 /// The channel on which an answer reaches the caller.
 enum Reply {
     Channel(oneshot::Sender<ForwardResult>),
-    Letter(Letter<ForwardResult>),
+    Letter(ReplySender<ForwardResult>),
 }
 
 impl Reply {
@@ -114,7 +114,7 @@ impl Reply {
         match self {
             // A caller that has gone away needs no answer.
             Self::Channel(channel) => drop(channel.send(result)),
-            Self::Letter(letter) => letter.send(result),
+            Self::Letter(reply_sender) => reply_sender.send(result),
         }
     }
 
@@ -122,12 +122,12 @@ impl Reply {
     fn is_closed(&self) -> bool {
         match self {
             Self::Channel(channel) => channel.is_closed(),
-            Self::Letter(letter) => letter.is_abandoned(),
+            Self::Letter(reply_sender) => reply_sender.is_abandoned(),
         }
     }
 }
 
-struct Queued {
+struct QueuedRequest {
     request: Request,
     reply: Reply,
     deadline: Instant,
@@ -155,12 +155,12 @@ struct Flights {
 impl Flights {
     fn fail(&mut self, written: u64) {
         for (_, flight) in self.by_id.drain() {
-            let verdict = if flight.end > written {
+            let outcome = if flight.end > written {
                 ForwardError::NotSent
             } else {
                 ForwardError::Unknown
             };
-            flight.reply.send(Err(verdict));
+            flight.reply.send(Err(outcome));
         }
     }
 
@@ -181,10 +181,10 @@ impl Flights {
 
 impl ForwardLink {
     pub(crate) fn new(store: StoreId, limits: ForwardLimits) -> Self {
-        let queue = Queue {
+        let queue = ForwardQueue {
             requests: VecDeque::new(),
             bytes: 0,
-            phase: Phase::Hopeful,
+            phase: ForwardPhase::Accepting,
         };
         Self {
             limits,
@@ -211,14 +211,14 @@ impl ForwardLink {
     }
 
     /// [`Self::forward`] on an I/O thread. Requests of one event-loop turn share a packet, and the answers in a packet share a wake-up.
-    pub(crate) fn forward_gathered(&self, request: Request) -> Expected<ForwardResult> {
+    pub(crate) fn forward_gathered(&self, request: Request) -> ReplyReceiver<ForwardResult> {
         let is_alone = ANSWERS.with(|answers| answers.is_idle());
-        let (letter, answer) = ANSWERS.with(Mailbox::expect);
-        self.enqueue(request, Reply::Letter(letter), false);
+        let (reply_sender, answer) = ANSWERS.with(Mailbox::expect);
+        self.enqueue(request, Reply::Letter(reply_sender), false);
         match is_alone {
             // A single client has no other requests to share a packet with.
             true => self.wake.notify_one(),
-            false => bell::ring_after_this_lap(&self.wake),
+            false => notifier::notify_after_this_turn(&self.wake),
         }
         answer
     }
@@ -233,7 +233,7 @@ impl ForwardLink {
     /// Queues a request, or fails it at once.
     fn enqueue(&self, request: Request, reply: Reply, waits: bool) {
         let bytes = request_bytes(&request);
-        if bytes > Kind::ForwardRequest.max_bytes() {
+        if bytes > FrameKind::ForwardRequest.max_bytes() {
             let reason = format!("a request of {bytes} bytes is too large to forward");
             return reply.send(Err(ForwardError::Refused { reason }));
         }
@@ -242,12 +242,12 @@ impl ForwardLink {
         let alone = queue.requests.is_empty();
         let fits = queue.requests.len() < self.limits.queued
             && queue.bytes + bytes <= self.limits.queued_bytes;
-        if queue.phase == Phase::Down || !(alone || fits) {
+        if queue.phase == ForwardPhase::Down || !(alone || fits) {
             drop(queue);
             return reply.send(Err(ForwardError::NotSent));
         }
         queue.bytes += bytes;
-        queue.requests.push_back(Queued {
+        queue.requests.push_back(QueuedRequest {
             request,
             reply,
             deadline,
@@ -305,18 +305,18 @@ impl ForwardLink {
         loop {
             self.fill(flights, connection);
             match connection.step(&self.wake, true).await? {
-                Step::Read => {
+                IoEvent::Read => {
                     self.is_silent.store(false, Ordering::Relaxed);
-                    bell::together(|| receive(flights, connection))?;
+                    notifier::together(|| receive(flights, connection))?;
                 }
-                Step::Tick => {
+                IoEvent::Tick => {
                     self.is_silent
                         .store(connection.misses_pong(), Ordering::Relaxed);
                     let now = Instant::now();
                     flights.expire(now);
                     self.expire_queued(now);
                 }
-                Step::Wrote | Step::Woken => {}
+                IoEvent::Wrote | IoEvent::Woken => {}
             }
         }
     }
@@ -324,7 +324,7 @@ impl ForwardLink {
     fn set_down(&self) {
         let requests = {
             let mut queue = self.queue.lock();
-            queue.phase = Phase::Down;
+            queue.phase = ForwardPhase::Down;
             queue.bytes = 0;
             std::mem::take(&mut queue.requests)
         };
@@ -336,7 +336,7 @@ impl ForwardLink {
 
 /// Passes on all answers that have been read.
 fn receive(flights: &mut Flights, connection: &mut Connection) -> Result<(), LinkError> {
-    while let Some(frame) = connection.next(&[Kind::ForwardResponse, Kind::Pong])? {
+    while let Some(frame) = connection.next(&[FrameKind::ForwardResponse, FrameKind::Pong])? {
         let (id, result) = take_response(frame.payload)?;
         // An answer with an unknown id came after its deadline.
         if let Some(flight) = flights.by_id.remove(&id) {
@@ -346,11 +346,11 @@ fn receive(flights: &mut Flights, connection: &mut Connection) -> Result<(), Lin
     Ok(())
 }
 
-impl Driver for ForwardLink {
-    const PURPOSE: Purpose = Purpose::Forward;
+impl LinkDriver for ForwardLink {
+    const PURPOSE: LinkPurpose = LinkPurpose::Forward;
 
-    async fn drive(&self, context: &Context, connection: &mut Connection) -> LinkError {
-        self.queue.lock().phase = Phase::Hopeful;
+    async fn drive(&self, context: &TransportContext, connection: &mut Connection) -> LinkError {
+        self.queue.lock().phase = ForwardPhase::Accepting;
         let mut flights = Flights::default();
         let end = tokio::select! {
             end = self.run(&mut flights, connection) => end,
@@ -361,7 +361,7 @@ impl Driver for ForwardLink {
         end.expect_err("a link runs until an error")
     }
 
-    fn down(&self, _context: &Context) {
+    fn down(&self, _context: &TransportContext) {
         self.set_down();
     }
 

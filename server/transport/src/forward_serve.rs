@@ -4,38 +4,38 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use base::os::bell;
+use base::os::notifier;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::connection::{Connection, LinkError, Step};
+use crate::connection::{Connection, IoEvent, LinkError};
 use crate::forward::{ForwardError, ForwardResult};
 use crate::forward_wire::{push_response, response_bytes, take_request};
-use crate::frame::Kind;
-use crate::link::{Context, FINISH_LIMIT};
+use crate::frame::FrameKind;
+use crate::link::{FINISH_LIMIT, TransportContext};
 
 /// More answers are encoded while fewer bytes than this are unwritten.
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// Answers that wait for one connection.
 #[derive(Default)]
-struct Answers {
-    queue: Mutex<Queue>,
+struct ResponseQueue {
+    queue: Mutex<ResponseQueueState>,
     wake: Arc<Notify>,
     /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they do not count towards the limit of open requests.
     blocked: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Queue {
+struct ResponseQueueState {
     answers: VecDeque<(u64, ForwardResult)>,
     bytes: usize,
     /// The connection has ended; answers go nowhere.
     closed: bool,
 }
 
-impl Answers {
+impl ResponseQueue {
     fn push(&self, id: u64, result: ForwardResult) {
         let was_empty = {
             let mut queue = self.queue.lock();
@@ -48,7 +48,7 @@ impl Answers {
             was_empty
         };
         if was_empty {
-            bell::ring(&self.wake);
+            notifier::notify(&self.wake);
         }
     }
 
@@ -61,9 +61,9 @@ impl Answers {
 }
 
 /// The connection's end of the answer queue. Once it is dropped, answers are discarded.
-struct Receiver(Arc<Answers>);
+struct ResponseReceiver(Arc<ResponseQueue>);
 
-impl Drop for Receiver {
+impl Drop for ResponseReceiver {
     fn drop(&mut self) {
         let mut queue = self.0.queue.lock();
         queue.closed = true;
@@ -78,7 +78,7 @@ fn answer_bytes(result: &ForwardResult) -> usize {
 /// Answers exactly once: if it is dropped without an answer, the outcome is unknown.
 struct Promise {
     id: u64,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseQueue>,
     is_blocked: bool,
     kept: bool,
 }
@@ -102,9 +102,9 @@ impl Drop for Promise {
 }
 
 /// Serves one connection until it ends.
-pub(crate) async fn serve(context: &Context, connection: &mut Connection) -> LinkError {
-    let answers = Arc::new(Answers::default());
-    let _receiver = Receiver(Arc::clone(&answers));
+pub(crate) async fn serve(context: &TransportContext, connection: &mut Connection) -> LinkError {
+    let answers = Arc::new(ResponseQueue::default());
+    let _receiver = ResponseReceiver(Arc::clone(&answers));
     let mut open = 0;
     let end = tokio::select! {
         end = run(context, connection, &answers, &mut open) => end,
@@ -118,9 +118,9 @@ pub(crate) async fn serve(context: &Context, connection: &mut Connection) -> Lin
 }
 
 async fn run(
-    context: &Context,
+    context: &TransportContext,
     connection: &mut Connection,
-    answers: &Arc<Answers>,
+    answers: &Arc<ResponseQueue>,
     open: &mut usize,
 ) -> Result<(), LinkError> {
     let limits = context.options.forward_limits();
@@ -130,24 +130,24 @@ async fn run(
         let waiting_bytes = connection.out.remaining() + answers.queue.lock().bytes;
         let may_read = waiting_bytes <= limits.queued_bytes;
         let step = connection.step(&answers.wake, may_read).await?;
-        if step == Step::Tick && connection.is_quiet() {
+        if step == IoEvent::Tick && connection.is_quiet() {
             context.handler.out_of_reach(connection.peer);
         }
-        if step == Step::Read {
-            bell::together(|| accept_all(context, connection, answers, open))?;
+        if step == IoEvent::Read {
+            notifier::together(|| accept_all(context, connection, answers, open))?;
         }
     }
 }
 
 fn accept_all(
-    context: &Context,
+    context: &TransportContext,
     connection: &mut Connection,
-    answers: &Arc<Answers>,
+    answers: &Arc<ResponseQueue>,
     open: &mut usize,
 ) -> Result<(), LinkError> {
     // The peer keeps to the same limit. A peer that exceeds twice the limit gets `Busy`.
     let most = context.options.forward_limits().in_flight * 2;
-    while let Some(frame) = connection.next(&[Kind::ForwardRequest, Kind::Ping])? {
+    while let Some(frame) = connection.next(&[FrameKind::ForwardRequest, FrameKind::Ping])? {
         let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;
         *open += 1;
         if has_room {
@@ -161,8 +161,8 @@ fn accept_all(
 }
 
 fn accept(
-    context: &Context,
-    answers: &Arc<Answers>,
+    context: &TransportContext,
+    answers: &Arc<ResponseQueue>,
     payload: Bytes,
     is_late: bool,
 ) -> Result<(), LinkError> {
@@ -191,7 +191,12 @@ fn accept(
     Ok(())
 }
 
-fn fill(answers: &Answers, connection: &mut Connection, open: &mut usize, up_to_bytes: usize) {
+fn fill(
+    answers: &ResponseQueue,
+    connection: &mut Connection,
+    open: &mut usize,
+    up_to_bytes: usize,
+) {
     while connection.out.remaining() < up_to_bytes
         && let Some((id, result)) = answers.pop()
     {

@@ -8,8 +8,8 @@ use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 
 use crate::forward::{ForwardError, ForwardResult};
-use crate::frame::{FrameError, Kind};
-use crate::outbox::Outbox;
+use crate::frame::{FrameError, FrameKind};
+use crate::outbox::SendBuffer;
 
 /// The field numbers of the large fields, from command.proto. The tests compare them with prost's own encoding.
 const REQUEST_COMMANDS: u32 = 3;
@@ -35,10 +35,10 @@ pub(crate) fn request_bytes(request: &Request) -> usize {
 }
 
 /// Appends a request's frame.
-pub(crate) fn push_request(out: &mut Outbox, id: u64, mut request: Request) {
+pub(crate) fn push_request(out: &mut SendBuffer, id: u64, mut request: Request) {
     let commands = std::mem::take(&mut request.commands);
     let length = commands.len();
-    out.push_with(Kind::ForwardRequest, commands, |head| {
+    out.push_with(FrameKind::ForwardRequest, commands, |head| {
         head.put_u64_le(id);
         request.encode(head).expect("a BytesMut has no end");
         put_bulk_key(head, REQUEST_COMMANDS, length);
@@ -58,14 +58,14 @@ fn put_bulk_key(head: &mut BytesMut, field: u32, length: usize) {
 pub(crate) fn take_request(mut payload: Bytes) -> Result<(u64, Option<Request>), FrameError> {
     let id = payload
         .try_get_u64_le()
-        .map_err(|_| FrameError::Payload(Kind::ForwardRequest))?;
+        .map_err(|_| FrameError::Payload(FrameKind::ForwardRequest))?;
     Ok((id, Request::decode(payload).ok()))
 }
 
 /// Appends an answer's frame. An answer too large for a frame becomes [`ForwardError::Unknown`]: it has been executed.
-pub(crate) fn push_response(out: &mut Outbox, id: u64, result: ForwardResult) {
+pub(crate) fn push_response(out: &mut SendBuffer, id: u64, result: ForwardResult) {
     let result = match result {
-        Ok(response) if response_bytes(&response) > Kind::ForwardResponse.max_bytes() => {
+        Ok(response) if response_bytes(&response) > FrameKind::ForwardResponse.max_bytes() => {
             Err(ForwardError::Unknown)
         }
         other => other,
@@ -76,7 +76,7 @@ pub(crate) fn push_response(out: &mut Outbox, id: u64, result: ForwardResult) {
     };
     let replies = std::mem::take(&mut response.replies);
     let length = replies.len();
-    out.push_with(Kind::ForwardResponse, replies, |head| {
+    out.push_with(FrameKind::ForwardResponse, replies, |head| {
         head.put_u64_le(id);
         head.put_u8(OK);
         response.encode(head).expect("a BytesMut has no end");
@@ -94,8 +94,8 @@ pub(crate) fn response_bytes(response: &RaftCmdResponse) -> usize {
             .map_or(0, |header| header.error.len())
 }
 
-fn push_error(out: &mut Outbox, id: u64, error: &ForwardError) {
-    out.push_with(Kind::ForwardResponse, Bytes::new(), |head| {
+fn push_error(out: &mut SendBuffer, id: u64, error: &ForwardError) {
+    out.push_with(FrameKind::ForwardResponse, Bytes::new(), |head| {
         head.put_u64_le(id);
         match error {
             ForwardError::NotLeader { leader } => {
@@ -118,7 +118,7 @@ fn push_error(out: &mut Outbox, id: u64, error: &ForwardError) {
 
 /// Splits an answer's payload.
 pub(crate) fn take_response(mut payload: Bytes) -> Result<(u64, ForwardResult), FrameError> {
-    let broken = || FrameError::Payload(Kind::ForwardResponse);
+    let broken = || FrameError::Payload(FrameKind::ForwardResponse);
     let id = payload.try_get_u64_le().map_err(|_| broken())?;
     let result = match payload.try_get_u8().map_err(|_| broken())? {
         OK => Ok(RaftCmdResponse::decode(payload).map_err(|_| broken())?),
@@ -148,14 +148,14 @@ mod tests {
 
     use super::{push_request, push_response, take_request, take_response};
     use crate::forward::{ForwardError, ForwardResult};
-    use crate::frame::{FrameReader, Kind};
-    use crate::outbox::Outbox;
+    use crate::frame::{FrameKind, FrameReader};
+    use crate::outbox::SendBuffer;
 
-    fn payload(mut out: Outbox) -> Bytes {
+    fn payload(mut out: SendBuffer) -> Bytes {
         let mut reader = FrameReader::default();
         let stream = out.copy_to_bytes(out.remaining());
         reader.space().extend_from_slice(&stream);
-        let accepts = [Kind::ForwardRequest, Kind::ForwardResponse];
+        let accepts = [FrameKind::ForwardRequest, FrameKind::ForwardResponse];
         reader
             .next(&accepts)
             .expect("a good frame")
@@ -172,7 +172,7 @@ mod tests {
                 commands: vec![b'c'; length].into(),
                 ..Request::default()
             };
-            let mut out = Outbox::default();
+            let mut out = SendBuffer::default();
             push_request(&mut out, 7, request.clone());
             let payload = payload(out);
             let (id, decoded) = take_request(payload.clone()).expect("an id");
@@ -202,7 +202,7 @@ mod tests {
             times: Some(Default::default()),
             at_once: true,
             is_postponed: true,
-            notices_index: 11,
+            events_index: 11,
             pause: Some(Default::default()),
         };
         let refused = |reason: &str| ForwardError::Refused {
@@ -238,7 +238,7 @@ mod tests {
             ),
         ];
         for (sent, expected) in cases {
-            let mut out = Outbox::default();
+            let mut out = SendBuffer::default();
             push_response(&mut out, 8, sent);
             assert_eq!(take_response(payload(out)), Ok((8, expected)));
         }

@@ -26,7 +26,7 @@ const KEEP_BYTES: usize = 1024 * 1024;
 /// protocol is recognised by its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Kind {
+pub(crate) enum FrameKind {
     /// Dialer: its id, the acceptor's id, the purpose and a nonce.
     Hello = 0xA1,
     /// Acceptor: its nonce.
@@ -57,7 +57,7 @@ pub(crate) enum Kind {
     SnapshotResume = 0xE4,
 }
 
-impl Kind {
+impl FrameKind {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             0xA1 => Self::Hello,
@@ -95,7 +95,7 @@ impl Kind {
 /// A frame that has arrived whole and whose checksum is right.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    pub(crate) kind: Kind,
+    pub(crate) kind: FrameKind,
     /// A slice of the read buffer, not a copy.
     pub(crate) payload: Bytes,
 }
@@ -106,32 +106,35 @@ pub(crate) enum FrameError {
     #[error("unknown frame kind {0:#04x}")]
     UnknownKind(u8),
     #[error("unexpected {0:?} frame")]
-    Unexpected(Kind),
+    Unexpected(FrameKind),
     #[error("{kind:?} frame of {length} bytes, at most {max} allowed")]
     TooLong {
-        kind: Kind,
+        kind: FrameKind,
         length: usize,
         max: usize,
     },
     #[error("{0:?} frame with a wrong checksum: bytes were damaged on the way")]
-    Checksum(Kind),
+    Checksum(FrameKind),
     #[error("{0:?} frame whose payload does not decode")]
-    Payload(Kind),
+    Payload(FrameKind),
 }
 
 /// A header that has passed the limits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Header {
-    pub(crate) kind: Kind,
+pub(crate) struct FrameHeader {
+    pub(crate) kind: FrameKind,
     pub(crate) length: usize,
     crc32: u32,
 }
 
-impl Header {
+impl FrameHeader {
     /// Checks that the kind is in `accepts` and the length within its limit, before anything is allocated for the payload.
-    pub(crate) fn parse(bytes: &[u8; HEADER_BYTES], accepts: &[Kind]) -> Result<Self, FrameError> {
+    pub(crate) fn parse(
+        bytes: &[u8; HEADER_BYTES],
+        accepts: &[FrameKind],
+    ) -> Result<Self, FrameError> {
         let [kind, l0, l1, l2, l3, c0, c1, c2, c3] = *bytes;
-        let kind = Kind::from_byte(kind).ok_or(FrameError::UnknownKind(kind))?;
+        let kind = FrameKind::from_byte(kind).ok_or(FrameError::UnknownKind(kind))?;
         if !accepts.contains(&kind) {
             return Err(FrameError::Unexpected(kind));
         }
@@ -159,7 +162,7 @@ impl Header {
 }
 
 /// The header of a frame whose payload is `parts`, one after the other.
-pub(crate) fn header(kind: Kind, parts: &[&[u8]]) -> [u8; HEADER_BYTES] {
+pub(crate) fn header(kind: FrameKind, parts: &[&[u8]]) -> [u8; HEADER_BYTES] {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     assert!(
         length <= kind.max_bytes(),
@@ -174,7 +177,7 @@ pub(crate) fn header(kind: Kind, parts: &[&[u8]]) -> [u8; HEADER_BYTES] {
     header
 }
 
-fn checksum(kind: Kind, length: u32, parts: &[&[u8]]) -> u32 {
+fn checksum(kind: FrameKind, length: u32, parts: &[&[u8]]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&[kind as u8]);
     crc.update(&length.to_le_bytes());
@@ -209,12 +212,12 @@ impl FrameReader {
     }
 
     /// The next whole frame, or `None` until more has been read.
-    pub(crate) fn next(&mut self, accepts: &[Kind]) -> Result<Option<Frame>, FrameError> {
+    pub(crate) fn next(&mut self, accepts: &[FrameKind]) -> Result<Option<Frame>, FrameError> {
         let Some(first) = self.buffer.first_chunk::<HEADER_BYTES>() else {
             self.missing = 0;
             return Ok(None);
         };
-        let header = Header::parse(first, accepts)?;
+        let header = FrameHeader::parse(first, accepts)?;
         let whole = HEADER_BYTES + header.length;
         self.missing = whole.saturating_sub(self.buffer.len());
         if self.missing > 0 {
@@ -241,11 +244,11 @@ impl FrameReader {
 
 #[cfg(test)]
 mod tests {
-    use super::{Frame, FrameError, FrameReader, HEADER_BYTES, KEEP_BYTES, Kind, header};
+    use super::{Frame, FrameError, FrameKind, FrameReader, HEADER_BYTES, KEEP_BYTES, header};
 
-    const ANY: &[Kind] = &[Kind::Raft, Kind::Ping, Kind::ForwardRequest];
+    const ANY: &[FrameKind] = &[FrameKind::Raft, FrameKind::Ping, FrameKind::ForwardRequest];
 
-    fn frame(kind: Kind, payload: &[u8]) -> Vec<u8> {
+    fn frame(kind: FrameKind, payload: &[u8]) -> Vec<u8> {
         [&header(kind, &[payload])[..], payload].concat()
     }
 
@@ -257,9 +260,9 @@ mod tests {
     fn frames_are_found_wherever_the_stream_is_split() {
         let long = vec![7; 3000];
         let parts = [
-            frame(Kind::Raft, b"first"),
-            frame(Kind::Ping, b""),
-            frame(Kind::ForwardRequest, &long),
+            frame(FrameKind::Raft, b"first"),
+            frame(FrameKind::Ping, b""),
+            frame(FrameKind::ForwardRequest, &long),
         ];
         let stream = parts.concat();
         for step in [1, 2, 8, 9, 10, 1000, stream.len()] {
@@ -270,10 +273,10 @@ mod tests {
                 frames.extend(read_all(&mut reader));
             }
             let seen: Vec<_> = frames.iter().map(|f| (f.kind, &f.payload[..])).collect();
-            let expected: [(Kind, &[u8]); 3] = [
-                (Kind::Raft, b"first"),
-                (Kind::Ping, b""),
-                (Kind::ForwardRequest, &long),
+            let expected: [(FrameKind, &[u8]); 3] = [
+                (FrameKind::Raft, b"first"),
+                (FrameKind::Ping, b""),
+                (FrameKind::ForwardRequest, &long),
             ];
             assert_eq!(seen, expected, "split every {step} bytes");
         }
@@ -281,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_length_beyond_the_kinds_limit_is_refused_by_the_header_alone() {
-        let mut head = header(Kind::Raft, &[]);
+        let mut head = header(FrameKind::Raft, &[]);
         head[1..5].copy_from_slice(&u32::MAX.to_le_bytes());
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(&head);
@@ -290,7 +293,7 @@ mod tests {
             matches!(
                 error,
                 FrameError::TooLong {
-                    kind: Kind::Raft,
+                    kind: FrameKind::Raft,
                     ..
                 }
             ),
@@ -300,8 +303,8 @@ mod tests {
 
     #[test]
     fn the_buffer_grows_with_what_has_arrived_not_with_what_is_announced() {
-        let mut head = header(Kind::Raft, &[]);
-        head[1..5].copy_from_slice(&(Kind::Raft.max_bytes() as u32).to_le_bytes());
+        let mut head = header(FrameKind::Raft, &[]);
+        head[1..5].copy_from_slice(&(FrameKind::Raft.max_bytes() as u32).to_le_bytes());
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(&head);
         let mut arrived = HEADER_BYTES;
@@ -325,12 +328,12 @@ mod tests {
 
     #[test]
     fn a_long_frame_leaves_no_room_behind() {
-        let long = frame(Kind::Raft, &vec![7; 3 * KEEP_BYTES / 2]);
+        let long = frame(FrameKind::Raft, &vec![7; 3 * KEEP_BYTES / 2]);
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(&long);
         reader
             .space()
-            .extend_from_slice(&frame(Kind::Raft, b"next"));
+            .extend_from_slice(&frame(FrameKind::Raft, b"next"));
         let frames = read_all(&mut reader);
         assert_eq!(&frames[1].payload[..], b"next");
         assert!(reader.capacity() < KEEP_BYTES, "{}", reader.capacity());
@@ -338,7 +341,7 @@ mod tests {
 
     #[test]
     fn damage_anywhere_is_noticed() {
-        let good = frame(Kind::Raft, b"payload");
+        let good = frame(FrameKind::Raft, b"payload");
         for position in 0..good.len() {
             let mut bad = good.clone();
             bad[position] ^= 0x10;
@@ -353,11 +356,13 @@ mod tests {
     #[test]
     fn a_kind_that_may_not_come_now_is_refused() {
         let mut reader = FrameReader::default();
-        reader.space().extend_from_slice(&frame(Kind::Raft, b"x"));
+        reader
+            .space()
+            .extend_from_slice(&frame(FrameKind::Raft, b"x"));
         let error = reader
-            .next(&[Kind::Pong])
+            .next(&[FrameKind::Pong])
             .expect_err("not in this direction");
-        assert_eq!(error, FrameError::Unexpected(Kind::Raft));
+        assert_eq!(error, FrameError::Unexpected(FrameKind::Raft));
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(b"*1\r\n$4\r\nPING\r\n");
         assert_eq!(

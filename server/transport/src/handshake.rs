@@ -11,11 +11,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Duration, timeout};
 
 use crate::auth::{
-    self, HELLO_BYTES, Hello, Nonce, PROTOCOL_VERSION, Process, Proof, Purpose, Refusal, Role,
-    TWIN_CODE,
+    self, AuthProof, AuthRefusal, AuthRole, HELLO_BYTES, Hello, LinkPurpose, Nonce,
+    PROTOCOL_VERSION, ProcessId, TWIN_CODE,
 };
-use crate::directory::Directory;
-use crate::frame::{FrameError, HEADER_BYTES, Header, Kind, header};
+use crate::directory::LinkDirectory;
+use crate::frame::{FrameError, FrameHeader, FrameKind, HEADER_BYTES, header};
 use crate::secrets::Secrets;
 
 /// How long a refused connection stays open so that the reason arrives, and how many of its bytes are discarded meanwhile. Closing with
@@ -28,19 +28,19 @@ const FOREIGN_REPLY: &[u8] =
     b"-ERR this port is for TinyKV peers only, clients use the node's own port\r\n";
 
 /// A stream over which a handshake can run.
-pub(crate) trait Wire: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait HandshakeIo: AsyncRead + AsyncWrite + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Wire for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin> HandshakeIo for S {}
 
 /// This node's identity in handshakes.
-pub(crate) struct Identity {
+pub(crate) struct LinkIdentity {
     pub(crate) store_id: StoreId,
     pub(crate) cluster_id: [u8; 16],
     pub(crate) secrets: Secrets,
-    pub(crate) process: Process,
+    pub(crate) process: ProcessId,
 }
 
-impl Identity {
+impl LinkIdentity {
     fn nonce(&self) -> io::Result<Nonce> {
         let nonce = self.process.nonce();
         nonce.map_err(|error| io::Error::other(error.to_string()))
@@ -48,11 +48,11 @@ impl Identity {
 }
 
 /// The node that has dialed, and the purpose of its connection.
-pub(crate) struct Caller {
+pub(crate) struct Dialer {
     pub(crate) store: StoreId,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: LinkPurpose,
     /// `None` if the caller does not identify its process.
-    pub(crate) process: Option<Process>,
+    pub(crate) process: Option<ProcessId>,
 }
 
 /// Why a handshake ended without a link.
@@ -65,7 +65,7 @@ pub(crate) enum HandshakeError {
     /// The other side turned this node away.
     #[error("refused: {reason}")]
     RefusedByPeer {
-        /// The code of its [`Refusal`].
+        /// The code of its [`AuthRefusal`].
         code: u8,
         /// Its advice.
         reason: String,
@@ -75,9 +75,9 @@ pub(crate) enum HandshakeError {
     Tls(io::Error),
     /// This side turned the other one away.
     #[error("{}", .0.advice())]
-    Refused(Refusal),
+    Refused(AuthRefusal),
     /// A node of another cluster, which knows the secret, mistakes this node for a member of that cluster.
-    #[error("{}", Refusal::ClusterId.advice())]
+    #[error("{}", AuthRefusal::ClusterId.advice())]
     Mistaken {
         /// The dialer.
         by: StoreId,
@@ -98,8 +98,8 @@ pub(crate) enum HandshakeError {
     /// This dialer was refused because another process with its id is alive.
     #[error("refused: another process of this node lives at {address}")]
     TwinLives {
-        /// The acceptor's proof, as [`Role::Witness`].
-        proof: Proof,
+        /// The acceptor's proof, as [`AuthRole::Witness`].
+        proof: AuthProof,
         /// The address of the other process.
         address: String,
     },
@@ -130,7 +130,7 @@ impl HandshakeError {
     /// Whether the two sides used different secrets. Another secret may work.
     pub(crate) fn is_for_secret(&self) -> bool {
         match self {
-            Self::RefusedByPeer { code, .. } => *code == Refusal::Secret.code(),
+            Self::RefusedByPeer { code, .. } => *code == AuthRefusal::Secret.code(),
             Self::FalseAcceptor => true,
             _ => false,
         }
@@ -138,16 +138,20 @@ impl HandshakeError {
 
     /// Whether the other side requires TLS.
     pub(crate) fn is_for_tls(&self) -> bool {
-        matches!(self, Self::RefusedByPeer { code, .. } if *code == Refusal::Plain.code())
+        matches!(self, Self::RefusedByPeer { code, .. } if *code == AuthRefusal::Plain.code())
     }
 
     /// Whether the other side refused this node as a non-member.
     pub(crate) fn is_expulsion(&self) -> bool {
-        matches!(self, Self::RefusedByPeer { code, .. } if *code == Refusal::UnknownStore.code())
+        matches!(self, Self::RefusedByPeer { code, .. } if *code == AuthRefusal::UnknownStore.code())
     }
 }
 
-async fn write_frame<S: Wire>(stream: &mut S, kind: Kind, payload: &[u8]) -> io::Result<()> {
+async fn write_frame<S: HandshakeIo>(
+    stream: &mut S,
+    kind: FrameKind,
+    payload: &[u8],
+) -> io::Result<()> {
     let mut bytes = [0; HEADER_BYTES + 256];
     let whole = HEADER_BYTES + payload.len();
     bytes[..HEADER_BYTES].copy_from_slice(&header(kind, &[payload]));
@@ -158,15 +162,15 @@ async fn write_frame<S: Wire>(stream: &mut S, kind: Kind, payload: &[u8]) -> io:
 }
 
 /// Reads a frame of exactly `N` bytes, or the refusal that may come in its place.
-async fn read_frame<S: Wire, const N: usize>(
+async fn read_frame<S: HandshakeIo, const N: usize>(
     stream: &mut S,
-    kind: Kind,
+    kind: FrameKind,
 ) -> Result<[u8; N], HandshakeError> {
     let mut head = [0; HEADER_BYTES];
     stream.read_exact(&mut head).await?;
-    let head = Header::parse(&head, &[kind, Kind::Refused])?;
-    if head.kind == Kind::Refused {
-        let mut text = [0; Kind::Refused.max_bytes()];
+    let head = FrameHeader::parse(&head, &[kind, FrameKind::Refused])?;
+    if head.kind == FrameKind::Refused {
+        let mut text = [0; FrameKind::Refused.max_bytes()];
         let text = &mut text[..head.length];
         stream.read_exact(text).await?;
         head.verify(text)?;
@@ -193,26 +197,26 @@ async fn read_frame<S: Wire, const N: usize>(
 
 /// The dialer's side. `Ok` means that the acceptor is `to`, knows `secret`, and has accepted this node. It holds the acceptor's process, if
 /// the acceptor identifies it.
-pub(crate) async fn dial<S: Wire>(
+pub(crate) async fn dial<S: HandshakeIo>(
     stream: &mut S,
-    identity: &Identity,
+    identity: &LinkIdentity,
     secret: &[u8],
     to: StoreId,
-    purpose: Purpose,
+    purpose: LinkPurpose,
     limit: Duration,
-) -> Result<Option<Process>, HandshakeError> {
+) -> Result<Option<ProcessId>, HandshakeError> {
     timeout(limit, dial_unbounded(stream, identity, secret, to, purpose))
         .await
         .unwrap_or(Err(HandshakeError::TimedOut))
 }
 
-async fn dial_unbounded<S: Wire>(
+async fn dial_unbounded<S: HandshakeIo>(
     stream: &mut S,
-    identity: &Identity,
+    identity: &LinkIdentity,
     secret: &[u8],
     to: StoreId,
-    purpose: Purpose,
-) -> Result<Option<Process>, HandshakeError> {
+    purpose: LinkPurpose,
+) -> Result<Option<ProcessId>, HandshakeError> {
     let hello = Hello {
         version: PROTOCOL_VERSION,
         purpose,
@@ -222,14 +226,15 @@ async fn dial_unbounded<S: Wire>(
         nonce: identity.nonce()?,
     }
     .encode();
-    write_frame(stream, Kind::Hello, &hello).await?;
-    let acceptor_nonce: Nonce = read_frame(stream, Kind::Challenge).await?;
-    let proof = auth::prove(secret, Role::Dialer, &hello, &acceptor_nonce);
-    write_frame(stream, Kind::Proof, &proof).await?;
-    let proves = |role, proof: &Proof| auth::verify(secret, role, &hello, &acceptor_nonce, proof);
-    match read_frame(stream, Kind::Welcome).await {
-        Ok(welcome) if proves(Role::Acceptor, &welcome) => Ok(Process::of(&acceptor_nonce)),
-        Err(HandshakeError::TwinLives { proof, .. }) if !proves(Role::Witness, &proof) => {
+    write_frame(stream, FrameKind::Hello, &hello).await?;
+    let acceptor_nonce: Nonce = read_frame(stream, FrameKind::Challenge).await?;
+    let proof = auth::prove(secret, AuthRole::Dialer, &hello, &acceptor_nonce);
+    write_frame(stream, FrameKind::Proof, &proof).await?;
+    let proves =
+        |role, proof: &AuthProof| auth::verify(secret, role, &hello, &acceptor_nonce, proof);
+    match read_frame(stream, FrameKind::Welcome).await {
+        Ok(welcome) if proves(AuthRole::Acceptor, &welcome) => Ok(ProcessId::of(&acceptor_nonce)),
+        Err(HandshakeError::TwinLives { proof, .. }) if !proves(AuthRole::Witness, &proof) => {
             Err(HandshakeError::FalseAcceptor)
         }
         Ok(_) => Err(HandshakeError::FalseAcceptor),
@@ -238,13 +243,13 @@ async fn dial_unbounded<S: Wire>(
 }
 
 /// The acceptor's side. Returns the caller and its purpose. A refused caller has been sent the reason when this returns.
-pub(crate) async fn accept<S: Wire>(
+pub(crate) async fn accept<S: HandshakeIo>(
     stream: &mut S,
-    identity: &Identity,
-    directory: &Directory,
+    identity: &LinkIdentity,
+    directory: &LinkDirectory,
     may_be_plain: bool,
     limit: Duration,
-) -> Result<Caller, HandshakeError> {
+) -> Result<Dialer, HandshakeError> {
     let result = timeout(
         limit,
         accept_unbounded(stream, identity, directory, may_be_plain, limit / 2),
@@ -258,40 +263,40 @@ pub(crate) async fn accept<S: Wire>(
         HandshakeError::Foreign(_) => linger(stream, FOREIGN_REPLY).await,
         HandshakeError::Refused(refusal) => linger(stream, &refused_frame(*refusal)).await,
         HandshakeError::Mistaken { .. } => {
-            linger(stream, &refused_frame(Refusal::ClusterId)).await;
+            linger(stream, &refused_frame(AuthRefusal::ClusterId)).await;
         }
         // The refusal is already sent.
         HandshakeError::Twin { .. } => linger(stream, &[]).await,
-        HandshakeError::Frame(_) => linger(stream, &refused_frame(Refusal::Malformed)).await,
+        HandshakeError::Frame(_) => linger(stream, &refused_frame(AuthRefusal::Malformed)).await,
         _ => {}
     }
     Err(error)
 }
 
-async fn accept_unbounded<S: Wire>(
+async fn accept_unbounded<S: HandshakeIo>(
     stream: &mut S,
-    identity: &Identity,
-    directory: &Directory,
+    identity: &LinkIdentity,
+    directory: &LinkDirectory,
     may_be_plain: bool,
     sign_of_life: Duration,
-) -> Result<Caller, HandshakeError> {
+) -> Result<Dialer, HandshakeError> {
     let bytes = read_hello(stream).await?;
     let hello = Hello::decode(&bytes).map_err(HandshakeError::Refused)?;
     if !may_be_plain {
-        return Err(HandshakeError::Refused(Refusal::Plain));
+        return Err(HandshakeError::Refused(AuthRefusal::Plain));
     }
     let is_mistaken = hello.cluster_id != identity.cluster_id;
     if !is_mistaken {
         check(&hello, identity, directory).map_err(HandshakeError::Refused)?;
     }
     let acceptor_nonce = identity.nonce()?;
-    write_frame(stream, Kind::Challenge, &acceptor_nonce).await?;
-    let proof = read_frame(stream, Kind::Proof).await?;
+    write_frame(stream, FrameKind::Challenge, &acceptor_nonce).await?;
+    let proof = read_frame(stream, FrameKind::Proof).await?;
     let secrets = identity.secrets.all();
     let proved =
-        |secret: &&Vec<u8>| auth::verify(secret, Role::Dialer, &bytes, &acceptor_nonce, &proof);
+        |secret: &&Vec<u8>| auth::verify(secret, AuthRole::Dialer, &bytes, &acceptor_nonce, &proof);
     let secret = secrets.iter().find(proved);
-    let secret = secret.ok_or(HandshakeError::Refused(Refusal::Secret))?;
+    let secret = secret.ok_or(HandshakeError::Refused(AuthRefusal::Secret))?;
     if is_mistaken {
         return Err(HandshakeError::Mistaken {
             by: hello.from,
@@ -299,17 +304,17 @@ async fn accept_unbounded<S: Wire>(
         });
     }
     let store = hello.from;
-    let process = Process::of(&hello.nonce);
+    let process = ProcessId::of(&hello.nonce);
     if let Some(process) = process
         && let Some(address) = directory.twin_of(store, process, sign_of_life).await
     {
-        let proof = auth::prove(secret, Role::Witness, &bytes, &acceptor_nonce);
-        write_frame(stream, Kind::Refused, &twin_payload(&proof, &address)).await?;
+        let proof = auth::prove(secret, AuthRole::Witness, &bytes, &acceptor_nonce);
+        write_frame(stream, FrameKind::Refused, &twin_payload(&proof, &address)).await?;
         return Err(HandshakeError::Twin { store, address });
     }
-    let welcome = auth::prove(secret, Role::Acceptor, &bytes, &acceptor_nonce);
-    write_frame(stream, Kind::Welcome, &welcome).await?;
-    Ok(Caller {
+    let welcome = auth::prove(secret, AuthRole::Acceptor, &bytes, &acceptor_nonce);
+    write_frame(stream, FrameKind::Welcome, &welcome).await?;
+    Ok(Dialer {
         store,
         purpose: hello.purpose,
         process,
@@ -317,21 +322,25 @@ async fn accept_unbounded<S: Wire>(
 }
 
 /// The checks before the proof, for a node of this cluster. Their refusals reveal no secret, and save operators a long search.
-fn check(hello: &Hello, identity: &Identity, directory: &Directory) -> Result<(), Refusal> {
+fn check(
+    hello: &Hello,
+    identity: &LinkIdentity,
+    directory: &LinkDirectory,
+) -> Result<(), AuthRefusal> {
     if hello.from == identity.store_id {
-        return Err(Refusal::OwnId);
+        return Err(AuthRefusal::OwnId);
     }
     if hello.to != identity.store_id {
-        return Err(Refusal::WrongStore);
+        return Err(AuthRefusal::WrongStore);
     }
     if !directory.admits(hello.from) {
-        return Err(Refusal::UnknownStore);
+        return Err(AuthRefusal::UnknownStore);
     }
     Ok(())
 }
 
 /// Reads the hello. The first read may take as much as the whole frame: the dialer sends nothing more before the challenge.
-async fn read_hello<S: Wire>(stream: &mut S) -> Result<[u8; HELLO_BYTES], HandshakeError> {
+async fn read_hello<S: HandshakeIo>(stream: &mut S) -> Result<[u8; HELLO_BYTES], HandshakeError> {
     const WHOLE: usize = HEADER_BYTES + HELLO_BYTES;
     let mut frame = [0; WHOLE];
     let mut filled = 0;
@@ -341,18 +350,18 @@ async fn read_hello<S: Wire>(stream: &mut S) -> Result<[u8; HELLO_BYTES], Handsh
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         filled += count;
-        if frame[0] != Kind::Hello as u8 {
+        if frame[0] != FrameKind::Hello as u8 {
             return Err(HandshakeError::Foreign(looks_like(&frame[..filled])));
         }
         if let Some(head) = frame[..filled].first_chunk::<HEADER_BYTES>()
-            && Header::parse(head, &[Kind::Hello])?.length != HELLO_BYTES
+            && FrameHeader::parse(head, &[FrameKind::Hello])?.length != HELLO_BYTES
         {
-            return Err(FrameError::Payload(Kind::Hello).into());
+            return Err(FrameError::Payload(FrameKind::Hello).into());
         }
     }
     let (head, payload) = frame.split_at(HEADER_BYTES);
     let head = head.first_chunk().expect("split at its length");
-    Header::parse(head, &[Kind::Hello])?.verify(payload)?;
+    FrameHeader::parse(head, &[FrameKind::Hello])?.verify(payload)?;
     Ok(*payload.first_chunk().expect("split at its length"))
 }
 
@@ -380,19 +389,19 @@ fn looks_like(bytes: &[u8]) -> &'static str {
 }
 
 /// The payload of the refusal to a second process. The address is truncated if it does not fit.
-fn twin_payload(proof: &Proof, address: &str) -> Vec<u8> {
+fn twin_payload(proof: &AuthProof, address: &str) -> Vec<u8> {
     let mut payload = [&[TWIN_CODE], &proof[..], address.as_bytes()].concat();
-    payload.truncate(Kind::Refused.max_bytes());
+    payload.truncate(FrameKind::Refused.max_bytes());
     payload
 }
 
-fn refused_frame(refusal: Refusal) -> Vec<u8> {
+fn refused_frame(refusal: AuthRefusal) -> Vec<u8> {
     let payload = [&[refusal.code()], refusal.advice().as_bytes()].concat();
-    [&header(Kind::Refused, &[&payload])[..], &payload].concat()
+    [&header(FrameKind::Refused, &[&payload])[..], &payload].concat()
 }
 
 /// Sends a last message, and waits within limits until the peer hangs up.
-async fn linger<S: Wire>(stream: &mut S, last_word: &[u8]) {
+async fn linger<S: HandshakeIo>(stream: &mut S, last_word: &[u8]) {
     let talk = async {
         stream.write_all(last_word).await?;
         stream.shutdown().await?;

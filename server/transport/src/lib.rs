@@ -115,16 +115,16 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-pub use auth::Process;
+pub use auth::ProcessId;
 pub use forward::{ForwardError, ForwardResult};
 pub use options::{StartError, TransportConfig, TransportOptions};
 pub use progress::SnapshotProgress;
 
-use directory::{Directory, PeerLinks};
-use handshake::Identity;
-use link::{Context, Driver, Tasks};
+use directory::{LinkDirectory, PeerLinks};
+use handshake::LinkIdentity;
+use link::{LinkDriver, Tasks, TransportContext};
 use secrets::Secrets;
-use snapshot_pace::Pace;
+use snapshot_pace::SnapshotPace;
 use snapshot_receive::Incoming;
 
 /// Answers a forwarded request, from any thread. Dropped without being called, it answers [`ForwardError::Unknown`].
@@ -132,9 +132,9 @@ pub type ForwardReply = Box<dyn FnOnce(ForwardResult) + Send>;
 
 /// A link event, which shows whether a peer's requests can arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum LinkEvent {
     /// The link on which the peer forwards requests is up. An old version does not identify its process.
-    Met(Option<Process>),
+    Met(Option<ProcessId>),
     /// That link has ended, and the peer has not opened another.
     Parted {
         /// How long the link had been silent, at its end or shortly before. Zero if no pings were missing.
@@ -159,7 +159,7 @@ pub trait Handler: Send + Sync + 'static {
     /// The host of `store` refuses connections. Its process is gone, or seems to be.
     fn gone(&self, store: StoreId);
     /// A link event for a peer.
-    fn sign(&self, _store: StoreId, _sign: Sign) {}
+    fn on_link_event(&self, _store: StoreId, _link_event: LinkEvent) {}
     /// Answers to the requests that a peer has forwarded so far may never reach it: its link has ended, or is silent.
     fn out_of_reach(&self, _store: StoreId) {}
     /// Whether a request may still run after a possible delay of a second or more. If not, the peer gets `Busy`.
@@ -205,7 +205,7 @@ pub struct LinkStatus {
 
 /// All links of one node. Dropping it ends them at once; [`Transport::shutdown`] first sends the queued messages.
 pub struct Transport {
-    context: Arc<Context>,
+    context: Arc<TransportContext>,
     local_address: Option<SocketAddr>,
 }
 
@@ -243,24 +243,24 @@ impl Transport {
     ) -> Result<Arc<Self>, StartError> {
         config.check()?;
         let options = config.options;
-        let context = Arc::new(Context {
-            identity: Identity {
+        let context = Arc::new(TransportContext {
+            identity: LinkIdentity {
                 store_id: config.store_id,
                 cluster_id: config.cluster_id,
                 secrets: Secrets::new(config.secrets),
-                process: Process::draw()?,
+                process: ProcessId::draw()?,
             },
             handler,
             snapshot_dir: config.snapshot_dir,
             tls: config.tls,
             shutdown: watch::Sender::new(false),
             tasks: Tasks::new(),
-            pace: Pace::new(options.snapshot_bytes_per_second),
-            directory: Directory::default(),
+            pace: SnapshotPace::new(options.snapshot_bytes_per_second),
+            directory: LinkDirectory::default(),
             receiving: Incoming::default(),
             options,
         });
-        Directory::set(&context, &config.peers, config.next_store);
+        LinkDirectory::set(&context, &config.peers, config.next_store);
         let mut local_address = None;
         if let Some(listener) = listener {
             local_address = listener.local_addr().ok();
@@ -282,13 +282,13 @@ impl Transport {
     /// include this node. Links to new nodes begin, and links to unlisted nodes end. A node with an id from `next_store` on may connect
     /// although it is unknown, because this node may be behind.
     pub fn set_peers(&self, peers: &[(StoreId, String)], next_store: StoreId) {
-        Directory::set(&self.context, peers, next_store);
+        LinkDirectory::set(&self.context, peers, next_store);
     }
 
     /// Records the address that a node has announced. While the node is unreachable, that address is tried first, until
     /// [`Transport::set_peers`] is called with other addresses.
     pub fn introduce(&self, store: StoreId, address: &str) {
-        Directory::introduce(&self.context, store, address);
+        LinkDirectory::introduce(&self.context, store, address);
     }
 
     /// Sets the rate limit for all snapshots of this node together, like [`TransportOptions::snapshot_bytes_per_second`].
@@ -394,7 +394,7 @@ impl Transport {
 
     /// Says goodbye to all peers, after this node was removed.
     pub fn leave(&self) {
-        Directory::leave(&self.context);
+        LinkDirectory::leave(&self.context);
     }
 
     /// The links' state, ascending by node id.

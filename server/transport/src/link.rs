@@ -15,17 +15,17 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Duration, Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::auth::{Purpose, Role};
+use crate::auth::{AuthRole, LinkPurpose};
 use crate::connection::{Connection, LinkError, Liveness};
 use crate::counters;
-use crate::directory::Directory;
-use crate::handshake::{self, HandshakeError, Identity};
+use crate::directory::LinkDirectory;
+use crate::handshake::{self, HandshakeError, LinkIdentity};
 use crate::pulse::Pulse;
-use crate::snapshot_pace::Pace;
+use crate::snapshot_pace::SnapshotPace;
 use crate::snapshot_receive::Incoming;
-use crate::snapshot_send::Outgoing;
+use crate::snapshot_send::SnapshotSends;
 use crate::socket::LinkSocket;
-use crate::{Handler, Sign, TransportOptions};
+use crate::{Handler, LinkEvent, TransportOptions};
 
 /// An outage is logged when it begins and when it has a new cause, and then only this often.
 const REPEAT_LOG_AFTER: Duration = Duration::from_secs(60);
@@ -40,8 +40,8 @@ pub(crate) const FINISH_LIMIT: Duration = Duration::from_millis(200);
 const MAX_ADDRESSES: usize = 4;
 
 /// What all tasks of one transport share.
-pub(crate) struct Context {
-    pub(crate) identity: Identity,
+pub(crate) struct TransportContext {
+    pub(crate) identity: LinkIdentity,
     pub(crate) options: TransportOptions,
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) snapshot_dir: std::path::PathBuf,
@@ -50,14 +50,14 @@ pub(crate) struct Context {
     pub(crate) shutdown: watch::Sender<bool>,
     pub(crate) tasks: Tasks,
     /// Shared by all snapshots that leave this node.
-    pub(crate) pace: Pace,
+    pub(crate) pace: SnapshotPace,
     /// The other nodes.
-    pub(crate) directory: Directory,
+    pub(crate) directory: LinkDirectory,
     /// The snapshots that this node is receiving.
     pub(crate) receiving: Incoming,
 }
 
-impl Context {
+impl TransportContext {
     /// Ends when the transport shuts down.
     pub(crate) async fn closing(&self) {
         // An error would mean that the sender is gone, but it lives in self.
@@ -139,7 +139,7 @@ impl Dials {
 
 /// Another node, and the state that the links to it share.
 #[derive(Debug)]
-pub(crate) struct Remote {
+pub(crate) struct RemoteNode {
     pub(crate) store: StoreId,
     addresses: Mutex<Addresses>,
     /// Becomes true once, when the node is no member any more.
@@ -155,7 +155,7 @@ pub(crate) struct Remote {
     /// How often it has refused one of this node's secrets. It may know another one.
     refused_secrets: AtomicUsize,
     /// The snapshots that are being sent to it.
-    pub(crate) snapshot: Outgoing,
+    pub(crate) snapshot: SnapshotSends,
     /// Which of its processes answers on the raft link.
     pub(crate) pulse: Arc<Pulse>,
     /// Makes the raft link reconnect, starting at the first address.
@@ -170,7 +170,7 @@ struct Addresses {
     list: Vec<String>,
     current: usize,
     /// How many of the first addresses came from the configuration or the cluster. The node itself announced the others.
-    told: usize,
+    configured: usize,
 }
 
 impl Addresses {
@@ -182,7 +182,7 @@ impl Addresses {
     fn set(&mut self, list: &[String]) {
         let current = list.iter().position(|address| address == self.current());
         self.list = list.to_vec();
-        self.told = list.len();
+        self.configured = list.len();
         self.current = current.unwrap_or(0);
     }
 
@@ -191,7 +191,7 @@ impl Addresses {
         let known = self.list.iter().position(|known| known == address);
         self.current = known.unwrap_or_else(|| {
             self.list.truncate(MAX_ADDRESSES - 1);
-            self.told = self.told.min(self.list.len());
+            self.configured = self.configured.min(self.list.len());
             self.list.push(address.to_owned());
             self.list.len() - 1
         });
@@ -205,12 +205,12 @@ impl Addresses {
     }
 }
 
-impl Remote {
+impl RemoteNode {
     pub(crate) fn new(store: StoreId, addresses: Vec<String>) -> Self {
         Self {
             store,
             addresses: Mutex::new(Addresses {
-                told: addresses.len(),
+                configured: addresses.len(),
                 list: addresses,
                 current: 0,
             }),
@@ -220,20 +220,20 @@ impl Remote {
             appeared: Notify::new(),
             wants_tls: AtomicBool::new(false),
             refused_secrets: AtomicUsize::new(0),
-            snapshot: Outgoing::default(),
+            snapshot: SnapshotSends::default(),
             pulse: Arc::default(),
             doubted: Notify::new(),
         }
     }
 
     /// Whether the current address came from the configuration or the cluster.
-    pub(crate) fn is_found_as_told(&self) -> bool {
+    pub(crate) fn is_at_configured_address(&self) -> bool {
         let addresses = self.addresses.lock();
-        addresses.current < addresses.told
+        addresses.current < addresses.configured
     }
 
     /// Drops the raft link, and starts again at the first address.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn recheck(&self) {
         self.addresses.lock().current = 0;
         self.doubted.notify_waiters();
     }
@@ -302,9 +302,9 @@ impl DialError {
 
 /// Connects and authenticates. After a failure the next attempt is made at the node's next address.
 pub(crate) async fn dial(
-    context: &Context,
-    remote: &Remote,
-    purpose: Purpose,
+    context: &TransportContext,
+    remote: &RemoteNode,
+    purpose: LinkPurpose,
 ) -> Result<Connection, DialError> {
     let address = remote.address();
     let dialed = dial_at(context, remote, &address, purpose).await;
@@ -315,10 +315,10 @@ pub(crate) async fn dial(
 }
 
 async fn dial_at(
-    context: &Context,
-    remote: &Remote,
+    context: &TransportContext,
+    remote: &RemoteNode,
     address: &str,
-    purpose: Purpose,
+    purpose: LinkPurpose,
 ) -> Result<Connection, DialError> {
     let limit = context.options.connect_timeout;
     let stream = timeout(limit, connect(address))
@@ -355,20 +355,20 @@ async fn dial_at(
     let connection = Connection::new(
         socket,
         remote.store,
-        Role::Dialer,
+        AuthRole::Dialer,
         purpose,
         context.liveness(),
     );
     Ok(match purpose {
-        Purpose::Raft => connection.felt_by(Arc::clone(&remote.pulse), process),
-        Purpose::Forward | Purpose::Snapshot => connection,
+        LinkPurpose::Raft => connection.with_pulse(Arc::clone(&remote.pulse), process),
+        LinkPurpose::Forward | LinkPurpose::Snapshot => connection,
     })
 }
 
 /// Begins TLS where this node or the other one wants it.
 async fn secure(
-    context: &Context,
-    remote: &Remote,
+    context: &TransportContext,
+    remote: &RemoteNode,
     address: &str,
     stream: TcpStream,
 ) -> Result<LinkSocket, DialError> {
@@ -398,34 +398,38 @@ async fn connect(address: &str) -> Result<TcpStream, DialError> {
 }
 
 /// The behaviour of one kind of link, while it is up and while it is down.
-pub(crate) trait Driver: Send + Sync {
-    const PURPOSE: Purpose;
+pub(crate) trait LinkDriver: Send + Sync {
+    const PURPOSE: LinkPurpose;
 
     /// Uses the connection until it ends.
     fn drive(
         &self,
-        context: &Context,
+        context: &TransportContext,
         connection: &mut Connection,
     ) -> impl Future<Output = LinkError> + Send;
 
     /// The connection has ended, or an attempt has failed: nothing can be sent until the next one succeeds.
-    fn down(&self, context: &Context);
+    fn down(&self, context: &TransportContext);
 
     /// The transport shuts down; the link ends.
     fn closed(&self);
 }
 
 /// Keeps one link up until shutdown.
-pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, driver: Arc<D>) {
+pub(crate) async fn keep<D: LinkDriver>(
+    context: Arc<TransportContext>,
+    remote: Arc<RemoteNode>,
+    driver: Arc<D>,
+) {
     let mut backoff = Backoff::new(&context.options);
     let mut outage = Outage::default();
-    let tell = |sign| {
-        if D::PURPOSE == Purpose::Raft {
-            context.handler.sign(remote.store, sign);
+    let notify = |link_event| {
+        if D::PURPOSE == LinkPurpose::Raft {
+            context.handler.on_link_event(remote.store, link_event);
         }
     };
     while !context.is_closing() && !remote.is_removed() {
-        tell(Sign::Dialed);
+        notify(LinkEvent::Dialed);
         let attempt = tokio::select! {
             attempt = dial(&context, &remote, D::PURPOSE) => attempt,
             () = context.closing() => break,
@@ -434,7 +438,7 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
         match attempt {
             Ok(mut connection) => {
                 context.directory.note_expulsion(false);
-                if D::PURPOSE == Purpose::Raft {
+                if D::PURPOSE == LinkPurpose::Raft {
                     remote.dials.lock().note_ok();
                 }
                 outage.end::<D>(&remote);
@@ -442,7 +446,7 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
                 let error = tokio::select! {
                     error = driver.drive(&context, &mut connection) => error,
                     () = remote.removed() => break,
-                    () = remote.doubted.notified(), if D::PURPOSE == Purpose::Raft => LinkError::Doubted,
+                    () = remote.doubted.notified(), if D::PURPOSE == LinkPurpose::Raft => LinkError::Doubted,
                 };
                 drop(connection);
                 if context.is_closing() {
@@ -455,7 +459,7 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
                 }
             }
             Err(error) => {
-                if D::PURPOSE == Purpose::Raft {
+                if D::PURPOSE == LinkPurpose::Raft {
                     remote.dials.lock().errors += 1;
                 }
                 outage.begin::<D>(&remote, &error.to_string());
@@ -474,9 +478,9 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
                         context.handler.twin(remote.store, address);
                     }
                 }
-                if D::PURPOSE == Purpose::Raft && error.is_refused_connection() {
+                if D::PURPOSE == LinkPurpose::Raft && error.is_refused_connection() {
                     context.handler.gone(remote.store);
-                    tell(Sign::Refused);
+                    notify(LinkEvent::Refused);
                 }
             }
         }
@@ -489,7 +493,7 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
         }
     }
     if remote.is_removed() {
-        tell(Sign::Removed);
+        notify(LinkEvent::Removed);
     }
     remote.connected.store(false, Ordering::Relaxed);
     driver.closed();
@@ -553,16 +557,16 @@ struct Outage {
 #[derive(Debug)]
 struct Lasting {
     since: Instant,
-    told_at: Instant,
+    reported_at: Instant,
     attempts: u64,
     /// The causes logged so far. Several addresses may fail in turn, each in its own way.
     causes: Vec<String>,
 }
 
 impl Outage {
-    fn begin<D: Driver>(&mut self, remote: &Remote, cause: &str) {
+    fn begin<D: LinkDriver>(&mut self, remote: &RemoteNode, cause: &str) {
         let (store, address) = (remote.store, remote.address());
-        if D::PURPOSE != Purpose::Raft {
+        if D::PURPOSE != LinkPurpose::Raft {
             debug!(
                 "no {} link to node {store} at {address}: {cause}",
                 D::PURPOSE.name()
@@ -573,7 +577,7 @@ impl Outage {
         let now = Instant::now();
         let lasting = self.current.get_or_insert_with(|| Lasting {
             since: now,
-            told_at: now,
+            reported_at: now,
             attempts: 0,
             causes: Vec::new(),
         });
@@ -581,19 +585,19 @@ impl Outage {
         if lasting.causes.len() < MAX_CAUSES && !lasting.causes.iter().any(|known| known == cause) {
             lasting.causes.push(cause.to_owned());
             warn!("cannot reach node {store} at {address}: {cause}; trying again");
-            lasting.told_at = now;
-        } else if now - lasting.told_at >= REPEAT_LOG_AFTER {
+            lasting.reported_at = now;
+        } else if now - lasting.reported_at >= REPEAT_LOG_AFTER {
             let seconds = (now - lasting.since).as_secs();
             warn!(
                 "cannot reach node {store} at {address} for {seconds} s, {} attempts: {cause}",
                 lasting.attempts
             );
-            lasting.told_at = now;
+            lasting.reported_at = now;
         }
     }
 
-    fn end<D: Driver>(&mut self, remote: &Remote) {
-        if D::PURPOSE == Purpose::Raft {
+    fn end<D: LinkDriver>(&mut self, remote: &RemoteNode) {
+        if D::PURPOSE == LinkPurpose::Raft {
             remote.connected.store(true, Ordering::Relaxed);
             info!("connected to node {} at {}", remote.store, remote.address());
             self.current = None;

@@ -16,12 +16,12 @@ use tokio::task::AbortHandle;
 use tokio::time::{Duration, sleep, timeout};
 use tracing::{debug, warn};
 
-use crate::auth::{Purpose, Role};
+use crate::auth::{AuthRole, LinkPurpose};
 use crate::connection::{Connection, LinkError};
-use crate::handshake::{self, Caller, HandshakeError};
-use crate::link::{Context, FINISH_LIMIT};
+use crate::handshake::{self, Dialer, HandshakeError};
+use crate::link::{FINISH_LIMIT, TransportContext};
 use crate::socket::LinkSocket;
-use crate::{Sign, counters, forward_serve, raft_link, snapshot_receive};
+use crate::{LinkEvent, counters, forward_serve, raft_link, snapshot_receive};
 
 /// The pause after `accept` fails, for example without file descriptors. Otherwise the failure would repeat at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -31,11 +31,11 @@ static REFUSED: Recurring = Recurring::new();
 
 /// The listener's shared state.
 struct Gate {
-    context: Arc<Context>,
+    context: Arc<TransportContext>,
     /// Connections that have not proved anything yet, oldest first.
     strangers: Mutex<Strangers>,
     /// The current connection of each peer and purpose.
-    standing: Mutex<HashMap<(StoreId, Purpose), Arc<Notify>>>,
+    standing: Mutex<HashMap<(StoreId, LinkPurpose), Arc<Notify>>>,
     refused: Counter,
 }
 
@@ -46,7 +46,7 @@ struct Strangers {
 }
 
 /// Accepts until shutdown.
-pub(crate) async fn run(context: Arc<Context>, listener: TcpListener) {
+pub(crate) async fn run(context: Arc<TransportContext>, listener: TcpListener) {
     let gate = Arc::new(Gate {
         context: Arc::clone(&context),
         strangers: Mutex::default(),
@@ -119,8 +119,13 @@ impl Gate {
                 if let Err(error) = stream.set_nodelay() {
                     debug!("cannot set TCP_NODELAY: {error}");
                 }
-                let mut connection =
-                    Connection::new(stream, peer, Role::Acceptor, purpose, context.liveness());
+                let mut connection = Connection::new(
+                    stream,
+                    peer,
+                    AuthRole::Acceptor,
+                    purpose,
+                    context.liveness(),
+                );
                 self.serve_peer(&caller, &mut connection).await;
             }
             Err(HandshakeError::Left) => {
@@ -141,7 +146,7 @@ impl Gate {
     }
 
     /// Runs the TLS handshake if the other side begins one, and then the peer handshake.
-    async fn greet(&self, stream: TcpStream) -> Result<(LinkSocket, Caller), HandshakeError> {
+    async fn greet(&self, stream: TcpStream) -> Result<(LinkSocket, Dialer), HandshakeError> {
         let context = &self.context;
         if context.directory.has_left() {
             return Err(HandshakeError::Left);
@@ -157,11 +162,11 @@ impl Gate {
     }
 
     /// Serves an authenticated connection. It replaces the peer's older connection, which the peer has given up.
-    async fn serve_peer(&self, caller: &Caller, connection: &mut Connection) {
+    async fn serve_peer(&self, caller: &Dialer, connection: &mut Connection) {
         let (peer, purpose) = (caller.store, caller.purpose);
         let replaced = Arc::new(Notify::new());
         // Each Region has its own connection for a snapshot: `snapshot_receive` knows which one is replaced.
-        if purpose != Purpose::Snapshot
+        if purpose != LinkPurpose::Snapshot
             && let Some(older) = self
                 .standing
                 .lock()
@@ -169,11 +174,13 @@ impl Gate {
         {
             older.notify_one();
         }
-        if purpose == Purpose::Forward {
-            self.context.handler.sign(peer, Sign::Met(caller.process));
+        if purpose == LinkPurpose::Forward {
+            self.context
+                .handler
+                .on_link_event(peer, LinkEvent::Met(caller.process));
         }
         let remote = self.context.directory.get(peer).map(|links| links.remote);
-        if purpose == Purpose::Raft
+        if purpose == LinkPurpose::Raft
             && let Some(remote) = &remote
         {
             remote.appeared.notify_waiters();
@@ -183,7 +190,7 @@ impl Gate {
                 Some(remote) => remote.removed().await,
                 None => std::future::pending().await,
             }
-            if purpose == Purpose::Forward {
+            if purpose == LinkPurpose::Forward {
                 // Entries before the removal may still be executed, and their answers should reach the peer.
                 tokio::time::sleep(FINISH_LIMIT).await;
             }
@@ -201,13 +208,15 @@ impl Gate {
             standing.remove(&(peer, purpose));
         }
         drop(standing);
-        if purpose == Purpose::Forward {
+        if purpose == LinkPurpose::Forward {
             self.context.handler.out_of_reach(peer);
         }
         let on_purpose = matches!(end, LinkError::Removed | LinkError::Shutdown);
-        if purpose == Purpose::Forward && is_last && !on_purpose {
+        if purpose == LinkPurpose::Forward && is_last && !on_purpose {
             let silent_for = connection.recent_silence();
-            self.context.handler.sign(peer, Sign::Parted { silent_for });
+            self.context
+                .handler
+                .on_link_event(peer, LinkEvent::Parted { silent_for });
         }
         match end {
             // The peer broke the protocol, which deserves a warning.
@@ -219,11 +228,11 @@ impl Gate {
         }
     }
 
-    async fn serve_purpose(&self, purpose: Purpose, connection: &mut Connection) -> LinkError {
+    async fn serve_purpose(&self, purpose: LinkPurpose, connection: &mut Connection) -> LinkError {
         match purpose {
-            Purpose::Raft => raft_link::serve(&self.context, connection).await,
-            Purpose::Forward => forward_serve::serve(&self.context, connection).await,
-            Purpose::Snapshot => snapshot_receive::serve(&self.context, connection).await,
+            LinkPurpose::Raft => raft_link::serve(&self.context, connection).await,
+            LinkPurpose::Forward => forward_serve::serve(&self.context, connection).await,
+            LinkPurpose::Snapshot => snapshot_receive::serve(&self.context, connection).await,
         }
     }
 }

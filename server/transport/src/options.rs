@@ -85,7 +85,7 @@ pub struct TransportOptions {
     /// The rate limit for all snapshots that this node sends. 0 means no limit, and `None` adapts to the clients' load.
     pub snapshot_bytes_per_second: Option<u64>,
     /// How long both sides of a snapshot wait for a broken link to come back. After that, the transfer fails.
-    pub snapshot_patience: Duration,
+    pub snapshot_timeout: Duration,
     /// The most accepted connections that are not authenticated yet. Above it, the oldest is closed.
     pub unauthenticated_connections: usize,
 }
@@ -106,7 +106,7 @@ impl Default for TransportOptions {
             forward_in_flight: 16 * 1024,
             forward_timeout: Duration::from_secs(10),
             snapshot_bytes_per_second: None,
-            snapshot_patience: Duration::from_secs(60),
+            snapshot_timeout: Duration::from_secs(60),
             unauthenticated_connections: 64,
         }
     }

@@ -7,7 +7,7 @@ use bytes::buf::UninitSlice;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
-use crate::frame::{HEADER_BYTES, Kind, header};
+use crate::frame::{FrameKind, HEADER_BYTES, header};
 
 /// From this size on a payload is kept as its own segment: a system call with more segments costs less than the copy.
 const OWN_SEGMENT_BYTES: usize = 8 * 1024;
@@ -17,7 +17,7 @@ const KEEP_BYTES: usize = 1024 * 1024;
 
 /// Encoded frames in the order of the wire. [`Buf`] is the writing side.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox {
+pub(crate) struct SendBuffer {
     /// The bytes before `tail`. No segment is empty.
     segments: VecDeque<Bytes>,
     tail: BytesMut,
@@ -25,9 +25,9 @@ pub(crate) struct Outbox {
     pushed: u64,
 }
 
-impl Outbox {
+impl SendBuffer {
     /// Appends a frame with a prost message as its payload. The message's large fields are not copied.
-    pub(crate) fn push_message(&mut self, kind: Kind, message: &impl Message) {
+    pub(crate) fn push_message(&mut self, kind: FrameKind, message: &impl Message) {
         if message.encoded_len() < OWN_SEGMENT_BYTES {
             return self.push_copy(kind, message);
         }
@@ -44,7 +44,7 @@ impl Outbox {
     }
 
     /// Appends a frame with a prost message as its payload, copied into one buffer.
-    pub(crate) fn push_copy(&mut self, kind: Kind, message: &impl Message) {
+    pub(crate) fn push_copy(&mut self, kind: FrameKind, message: &impl Message) {
         self.push_with(kind, Bytes::new(), |out| message.encode_raw(out));
     }
 
@@ -58,7 +58,12 @@ impl Outbox {
     }
 
     /// Appends a frame whose payload is the output of `head`, followed by `body`. A large body is not copied.
-    pub(crate) fn push_with(&mut self, kind: Kind, body: Bytes, head: impl FnOnce(&mut BytesMut)) {
+    pub(crate) fn push_with(
+        &mut self,
+        kind: FrameKind,
+        body: Bytes,
+        head: impl FnOnce(&mut BytesMut),
+    ) {
         let start = self.tail.len();
         self.tail.put_bytes(0, HEADER_BYTES);
         head(&mut self.tail);
@@ -88,7 +93,7 @@ impl Outbox {
     }
 }
 
-impl Buf for Outbox {
+impl Buf for SendBuffer {
     fn remaining(&self) -> usize {
         self.remaining
     }
@@ -188,20 +193,22 @@ mod tests {
     use prost::Message as _;
     use storage::proto::raft::{self, Entry};
 
-    use super::{OWN_SEGMENT_BYTES, Outbox};
-    use crate::frame::{FrameReader, Kind};
+    use super::{OWN_SEGMENT_BYTES, SendBuffer};
+    use crate::frame::{FrameKind, FrameReader};
 
-    fn filled() -> (Outbox, Vec<Vec<u8>>) {
-        let mut out = Outbox::default();
+    fn filled() -> (SendBuffer, Vec<Vec<u8>>) {
+        let mut out = SendBuffer::default();
         let mut expected = Vec::new();
         for (number, body_bytes) in [3, OWN_SEGMENT_BYTES, 0, 2 * OWN_SEGMENT_BYTES, 5]
             .into_iter()
             .enumerate()
         {
             let body = vec![number as u8; body_bytes];
-            out.push_with(Kind::ForwardRequest, Bytes::from(body.clone()), |head| {
-                head.put_u64_le(9)
-            });
+            out.push_with(
+                FrameKind::ForwardRequest,
+                Bytes::from(body.clone()),
+                |head| head.put_u64_le(9),
+            );
             expected.push([&9u64.to_le_bytes()[..], &body].concat());
         }
         (out, expected)
@@ -210,9 +217,13 @@ mod tests {
     fn payloads(stream: &[u8]) -> Vec<Vec<u8>> {
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(stream);
-        std::iter::from_fn(|| reader.next(&[Kind::ForwardRequest]).expect("good frames"))
-            .map(|frame| frame.payload.to_vec())
-            .collect()
+        std::iter::from_fn(|| {
+            reader
+                .next(&[FrameKind::ForwardRequest])
+                .expect("good frames")
+        })
+        .map(|frame| frame.payload.to_vec())
+        .collect()
     }
 
     #[test]
@@ -247,8 +258,8 @@ mod tests {
     #[test]
     fn a_large_body_is_not_copied() {
         let body = Bytes::from(vec![1; OWN_SEGMENT_BYTES]);
-        let mut out = Outbox::default();
-        out.push_with(Kind::ForwardRequest, body.clone(), |head| {
+        let mut out = SendBuffer::default();
+        out.push_with(FrameKind::ForwardRequest, body.clone(), |head| {
             head.put_u64_le(1)
         });
         out.advance(out.chunk().len());
@@ -273,9 +284,9 @@ mod tests {
                 commit: 8,
                 ..raft::Message::default()
             };
-            let mut out = Outbox::default();
-            out.push_message(Kind::Raft, &message);
-            out.push_message(Kind::Raft, &message);
+            let mut out = SendBuffer::default();
+            out.push_message(FrameKind::Raft, &message);
+            out.push_message(FrameKind::Raft, &message);
             let large = sizes.iter().filter(|&&size| size >= OWN_SEGMENT_BYTES);
             let kept = message.entries.iter().filter(|entry| {
                 let same = |segment: &&Bytes| segment.as_ptr() == entry.data.as_ptr();
@@ -287,7 +298,7 @@ mod tests {
             let mut reader = FrameReader::default();
             reader.space().extend_from_slice(&stream);
             for _ in 0..2 {
-                let frame = reader.next(&[Kind::Raft]).expect("a good frame");
+                let frame = reader.next(&[FrameKind::Raft]).expect("a good frame");
                 let payload = frame.expect("a whole one").payload;
                 assert_eq!(raft::Message::decode(payload).as_ref(), Ok(&message));
             }

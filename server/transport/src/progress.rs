@@ -54,7 +54,7 @@ impl fmt::Display for SnapshotProgress {
 
 /// Measures one transfer.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub(crate) struct ProgressMeter {
     percent: u8,
     bytes: u64,
     /// The total size, as estimated when the last percent was reached.
@@ -64,7 +64,7 @@ pub(crate) struct Meter {
     periods: [(Instant, u64); 2],
 }
 
-impl Meter {
+impl ProgressMeter {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self {

@@ -10,7 +10,7 @@
 use tokio::sync::watch;
 use tokio::time::{Duration, timeout};
 
-use crate::auth::Process;
+use crate::auth::ProcessId;
 
 /// Pings and pongs of the raft link to one node.
 #[derive(Debug, Default)]
@@ -21,13 +21,13 @@ pub(crate) struct Pulse {
 #[derive(Clone, Copy, Debug, Default)]
 struct Beats {
     /// `None`: there is no connection, or its process is not known.
-    process: Option<Process>,
+    process: Option<ProcessId>,
     asked: u64,
     answered: u64,
 }
 
 impl Pulse {
-    pub(crate) fn begins(&self, process: Option<Process>) {
+    pub(crate) fn begins(&self, process: Option<ProcessId>) {
         self.beats.send_replace(Beats {
             process,
             ..Beats::default()
@@ -49,7 +49,7 @@ impl Pulse {
     }
 
     /// Whether a process other than `newcomer` answers a ping that is sent from now on, within `limit`.
-    pub(crate) async fn outlives(&self, newcomer: Process, limit: Duration) -> bool {
+    pub(crate) async fn outlives(&self, newcomer: ProcessId, limit: Duration) -> bool {
         let mut beats = self.beats.subscribe();
         let now = *beats.borrow_and_update();
         let Some(older) = now.process.filter(|older| *older != newcomer) else {
@@ -71,7 +71,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_an_answer_to_a_later_ping_is_a_sign_of_life() {
-        let [older, newer] = [0; 2].map(|_| Process::draw().expect("randomness"));
+        let [older, newer] = [0; 2].map(|_| ProcessId::draw().expect("randomness"));
         let pulse = Pulse::default();
         assert!(!pulse.outlives(newer, LIMIT).await, "there is no other");
         pulse.begins(Some(older));

@@ -12,11 +12,11 @@ use storage::proto::raft::EntryType;
 use tokio::sync::Notify;
 use tracing::{error, warn};
 
-use crate::auth::Purpose;
-use crate::connection::{Connection, LinkError, Step};
+use crate::auth::LinkPurpose;
+use crate::connection::{Connection, IoEvent, LinkError};
 use crate::counters::MessageCounters;
-use crate::frame::{FrameError, Kind};
-use crate::link::{Context, Driver, FINISH_LIMIT};
+use crate::frame::{FrameError, FrameKind};
+use crate::link::{FINISH_LIMIT, LinkDriver, TransportContext};
 use crate::shortcut::Shortcut;
 
 /// A larger message is left to the link's task, which sends it while the store thread writes the log.
@@ -34,13 +34,13 @@ pub(crate) struct RaftLink {
     store: StoreId,
     max_messages: usize,
     max_bytes: usize,
-    queue: Mutex<Queue>,
+    queue: Mutex<RaftQueue>,
     wake: Notify,
     counters: MessageCounters,
 }
 
 #[derive(Default)]
-struct Queue {
+struct RaftQueue {
     messages: VecDeque<RaftMessage>,
     bytes: usize,
     /// A message was dropped because the queue was full, and that is not reported yet.
@@ -73,7 +73,7 @@ impl RaftLink {
     /// Sends or queues a message, without blocking. If the queue is full, the message is dropped, and the link's task notifies Raft.
     pub(crate) fn push(&self, message: RaftMessage) {
         let bytes = size_bytes(&message);
-        if bytes > Kind::Raft.max_bytes() {
+        if bytes > FrameKind::Raft.max_bytes() {
             error!(
                 "a raft message of {bytes} bytes to node {} exceeds the frame limit and is dropped",
                 self.store
@@ -126,7 +126,7 @@ impl RaftLink {
     /// Encodes messages into `connection`, up to the size of one write.
     fn fill(
         &self,
-        context: &Context,
+        context: &TransportContext,
         taken: &mut VecDeque<RaftMessage>,
         connection: &mut Connection,
     ) {
@@ -144,17 +144,17 @@ impl RaftLink {
         while connection.out.remaining() < BATCH_BYTES
             && let Some(message) = taken.pop_front()
         {
-            connection.out.push_message(Kind::Raft, &message);
+            connection.out.push_message(FrameKind::Raft, &message);
             count += 1;
         }
         self.counters.sent.increment(count);
     }
 }
 
-impl Driver for RaftLink {
-    const PURPOSE: Purpose = Purpose::Raft;
+impl LinkDriver for RaftLink {
+    const PURPOSE: LinkPurpose = LinkPurpose::Raft;
 
-    async fn drive(&self, context: &Context, connection: &mut Connection) -> LinkError {
+    async fn drive(&self, context: &TransportContext, connection: &mut Connection) -> LinkError {
         self.queue.lock().shortcut = connection.plain_socket().map(Shortcut::new);
         let _guard = ShortcutGuard(self);
         let mut taken = VecDeque::new();
@@ -167,8 +167,8 @@ impl Driver for RaftLink {
                     // A step that adds a ping does not write it yet.
                     shortcut.open();
                 }
-                if connection.step(&self.wake, true).await? == Step::Read {
-                    connection.next(&[Kind::Pong])?;
+                if connection.step(&self.wake, true).await? == IoEvent::Read {
+                    connection.next(&[FrameKind::Pong])?;
                 }
             }
         };
@@ -184,7 +184,7 @@ impl Driver for RaftLink {
         end.expect_err("a link runs until an error")
     }
 
-    fn down(&self, context: &Context) {
+    fn down(&self, context: &TransportContext) {
         let dropped = {
             let mut queue = self.queue.lock();
             queue.bytes = 0;
@@ -221,17 +221,17 @@ fn size_bytes(message: &RaftMessage) -> usize {
 }
 
 /// The receiving side: hands every message to the handler, in order.
-pub(crate) async fn serve(context: &Context, connection: &mut Connection) -> LinkError {
+pub(crate) async fn serve(context: &TransportContext, connection: &mut Connection) -> LinkError {
     let nobody = Notify::new();
     let run = async {
         loop {
-            if connection.step(&nobody, true).await? != Step::Read {
+            if connection.step(&nobody, true).await? != IoEvent::Read {
                 continue;
             }
-            while let Some(frame) = connection.next(&[Kind::Raft, Kind::Ping])? {
+            while let Some(frame) = connection.next(&[FrameKind::Raft, FrameKind::Ping])? {
                 let payload = frame.payload;
                 let mut message = RaftMessage::decode(payload.clone())
-                    .map_err(|_| FrameError::Payload(Kind::Raft))?;
+                    .map_err(|_| FrameError::Payload(FrameKind::Raft))?;
                 if payload.len() >= LARGE_ENTRY_BYTES
                     && let Some(entry) = take_large(payload, &mut message)
                 {
@@ -280,7 +280,7 @@ fn take_large(payload: Bytes, message: &mut RaftMessage) -> Option<LargeEntry> {
     None
 }
 
-fn receive(context: &Context, peer: StoreId, message: RaftMessage) {
+fn receive(context: &TransportContext, peer: StoreId, message: RaftMessage) {
     if is_between(&message, peer, context.identity.store_id) {
         context.handler.raft(message);
     } else {
@@ -318,7 +318,7 @@ mod tests {
         });
         // The message's other fields leave enough room for the log's head.
         let peer = Some(Peer {
-            seat: 0,
+            replica_id: 0,
             id: 1,
             store_id: 1,
         });

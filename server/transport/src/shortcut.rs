@@ -9,16 +9,16 @@ use std::net::TcpStream;
 use bytes::{Buf, Bytes};
 use storage::proto::command::RaftMessage;
 
-use crate::auth::Purpose;
+use crate::auth::LinkPurpose;
 use crate::counters::ByteCounters;
-use crate::frame::Kind;
-use crate::outbox::Outbox;
+use crate::frame::FrameKind;
+use crate::outbox::SendBuffer;
 
 /// A second handle of a link's socket.
 pub(crate) struct Shortcut {
     socket: TcpStream,
     /// Empty, or the rest of one frame.
-    unwritten: Outbox,
+    unwritten: SendBuffer,
     bytes: ByteCounters,
     is_open: bool,
 }
@@ -28,8 +28,8 @@ impl Shortcut {
     pub(crate) fn new(socket: TcpStream) -> Self {
         Self {
             socket,
-            unwritten: Outbox::default(),
-            bytes: ByteCounters::new(Purpose::Raft),
+            unwritten: SendBuffer::default(),
+            bytes: ByteCounters::new(LinkPurpose::Raft),
             is_open: false,
         }
     }
@@ -53,7 +53,7 @@ impl Shortcut {
     /// Writes a message. Returns false if a part is left for the link's task.
     pub(crate) fn write(&mut self, message: &RaftMessage) -> bool {
         assert!(self.is_open, "two writers would mix their frames");
-        self.unwritten.push_copy(Kind::Raft, message);
+        self.unwritten.push_copy(FrameKind::Raft, message);
         let written = self.socket.write(self.unwritten.chunk()).unwrap_or(0);
         self.unwritten.advance(written);
         self.bytes.sent.increment(written as u64);

@@ -19,33 +19,33 @@ const LOADED_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 const LEAST_LOAD: f64 = 0.01;
 
 /// The time between two measurements of the load.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Turns that were missed can be made up for this long. A timer is late by a millisecond, which is several chunks.
 const SLACK: Duration = Duration::from_millis(4);
 
 /// The rate limiter that all outgoing snapshots share. It gives each chunk a *turn*: the time at which it may be sent.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct SnapshotPace {
     /// CPU time that snapshots have taken.
     own_cpu_ns: AtomicU64,
     /// Half of the cores, at least one.
     cores: f64,
-    state: Mutex<State>,
+    state: Mutex<PaceState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct PaceState {
     /// Bytes per second as the operator has set them; 0 means no limit.
     limit: Option<u64>,
     next: Instant,
     load: f64,
-    look: Option<Look>,
+    check: Option<LoadSample>,
 }
 
 /// Running totals at one moment.
 #[derive(Clone, Copy, Debug)]
-struct Look {
+struct LoadSample {
     at: Instant,
     cpu_ns: u64,
     writing_ns: u64,
@@ -55,18 +55,18 @@ fn cpu_ns(clock: ClockId) -> u64 {
     Duration::try_from(clock_gettime(clock)).map_or(0, |time| time.as_nanos() as u64)
 }
 
-impl Pace {
+impl SnapshotPace {
     /// `limit` is in bytes per second. 0 means no limit, and `None` follows the load.
     pub(crate) fn new(limit: Option<u64>) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         Self {
             own_cpu_ns: AtomicU64::new(0),
             cores: (cores / 2).max(1) as f64,
-            state: Mutex::new(State {
+            state: Mutex::new(PaceState {
                 limit,
                 next: Instant::now(),
                 load: 1.0,
-                look: None,
+                check: None,
             }),
         }
     }
@@ -97,7 +97,10 @@ impl Pace {
             Some(0) => return now,
             Some(limit) => limit as f64,
             None => {
-                if state.look.is_none_or(|last| now - last.at >= LOOK_INTERVAL) {
+                if state
+                    .check
+                    .is_none_or(|last| now - last.at >= POLL_INTERVAL)
+                {
                     self.measure(&mut state, now, writing_ns());
                 }
                 LOADED_BYTES_PER_SECOND / state.load.powi(2)
@@ -108,18 +111,18 @@ impl Pace {
         turn
     }
 
-    fn measure(&self, state: &mut State, at: Instant, writing_ns: u64) {
+    fn measure(&self, state: &mut PaceState, at: Instant, writing_ns: u64) {
         let own_ns = self.own_cpu_ns.load(Ordering::Relaxed);
-        let look = Look {
+        let check = LoadSample {
             at,
             cpu_ns: cpu_ns(ClockId::ProcessCPUTime).saturating_sub(own_ns),
             writing_ns,
         };
-        let Some(last) = state.look.replace(look) else {
+        let Some(last) = state.check.replace(check) else {
             return;
         };
-        let cpu_ns = look.cpu_ns.saturating_sub(last.cpu_ns) as f64 / self.cores;
-        let writing_ns = look.writing_ns.saturating_sub(last.writing_ns) as f64;
+        let cpu_ns = check.cpu_ns.saturating_sub(last.cpu_ns) as f64 / self.cores;
+        let writing_ns = check.writing_ns.saturating_sub(last.writing_ns) as f64;
         let load = cpu_ns.max(writing_ns) / (at - last.at).as_nanos() as f64;
         // Average with the old load, so that a pause between two bursts of writes is not taken for idleness.
         state.load = f64::midpoint(state.load, load).clamp(LEAST_LOAD, 1.0);
@@ -128,12 +131,12 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use super::{LOOK_INTERVAL, Pace, SLACK};
+    use super::{POLL_INTERVAL, SLACK, SnapshotPace};
     use tokio::time::{Duration, Instant};
 
     #[test]
     fn a_set_rate_gives_turns_and_saves_none_up() {
-        let pace = Pace::new(Some(1000));
+        let pace = SnapshotPace::new(Some(1000));
         let turn = |bytes, now| pace.reserve(bytes, now, || 0) + SLACK;
         let start = Instant::now() + Duration::from_secs(1);
         assert_eq!(turn(500, start), start);
@@ -150,9 +153,9 @@ mod tests {
     #[test]
     fn without_one_the_rate_follows_the_writes() {
         // The periods are long, so that the CPU time of other tests is negligible.
-        let period = LOOK_INTERVAL * 10_000;
+        let period = POLL_INTERVAL * 10_000;
         for (writing_percent, megabytes_per_second) in [(100, 16.0), (50, 64.0), (10, 1600.0)] {
-            let (pace, start) = (Pace::new(None), Instant::now());
+            let (pace, start) = (SnapshotPace::new(None), Instant::now());
             let mut took = Duration::ZERO;
             for round in 1..20 {
                 let now = start + period * round;

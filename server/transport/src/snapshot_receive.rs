@@ -4,7 +4,7 @@
 //!
 //! | event | the part that has arrived |
 //! |---|---|
-//! | the link breaks | is kept for `snapshot_patience`, and the sender resumes after it. A sender of an older version cannot resume |
+//! | the link breaks | is kept for `snapshot_timeout`, and the sender resumes after it. A sender of an older version cannot resume |
 //! | the sender stops the transfer, or a chunk is wrong | is removed |
 //! | another transfer begins | is removed, unless the new transfer is of an earlier term: then the new one is refused |
 //! | this node stops or crashes | is removed, at the latest by the next start |
@@ -25,10 +25,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::connection::{Connection, LinkError, Step};
-use crate::frame::{FrameError, Kind};
-use crate::link::{Context, FINISH_LIMIT};
-use crate::progress::{Meter, SnapshotProgress, of_region};
+use crate::connection::{Connection, IoEvent, LinkError};
+use crate::frame::{FrameError, FrameKind};
+use crate::link::{FINISH_LIMIT, TransportContext};
+use crate::progress::{ProgressMeter, SnapshotProgress, of_region};
 use crate::raft_link::is_between;
 
 /// The most chunks queued between socket and file: enough to keep reading while the file is synced. When the queue is full, reading stops,
@@ -40,18 +40,18 @@ const TEXT_MAX_BYTES: usize = 200;
 
 /// The snapshots that are on their way to this node.
 #[derive(Default)]
-pub(crate) struct Incoming(Mutex<BTreeMap<RegionId, Slot>>);
+pub(crate) struct Incoming(Mutex<BTreeMap<RegionId, TransferSlot>>);
 
 #[derive(Default)]
-struct Slot {
-    transfer: Option<Transfer>,
+struct TransferSlot {
+    transfer: Option<IncomingTransfer>,
     /// Counts the connections that have held a transfer.
     connections: u64,
     /// The transfer that was completed last. Its sender may have missed the acknowledgement.
     completed: u64,
 }
 
-struct Transfer {
+struct IncomingTransfer {
     /// The transfer's id; 0 if the sender cannot resume after a break.
     id: u64,
     message: RaftMessage,
@@ -60,16 +60,16 @@ struct Transfer {
     is_linked: bool,
     next_sequence: u64,
     file: FileWorker,
-    meter: Meter,
+    meter: ProgressMeter,
 }
 
 impl Incoming {
-    fn slot(&self, region: RegionId) -> MappedMutexGuard<'_, Slot> {
+    fn slot(&self, region: RegionId) -> MappedMutexGuard<'_, TransferSlot> {
         MutexGuard::map(self.0.lock(), |slots| slots.entry(region).or_default())
     }
 
     pub(crate) fn progress(&self) -> Option<SnapshotProgress> {
-        let of = |slot: &Slot| Some(slot.transfer.as_ref()?.meter.progress());
+        let of = |slot: &TransferSlot| Some(slot.transfer.as_ref()?.meter.progress());
         self.0
             .lock()
             .values()
@@ -98,16 +98,16 @@ impl Incoming {
 }
 
 /// A connection's ownership of the transfer, until a newer connection takes over. Dropping it removes the partial snapshot.
-struct Hold {
+struct TransferGuard {
     region: RegionId,
-    context: Arc<Context>,
+    context: Arc<TransportContext>,
     connection: u64,
 }
 
-impl Hold {
+impl TransferGuard {
     /// Begins the transfer that `message` announces, or takes it over. `None` if it is complete already.
     fn take(
-        context: &Arc<Context>,
+        context: &Arc<TransportContext>,
         mut message: RaftMessage,
         connection: &mut Connection,
     ) -> Result<Option<Self>, LinkError> {
@@ -134,14 +134,14 @@ impl Hold {
             Some(transfer) if term(&transfer.message) > term(&message) => return Err(displaced()),
             other => {
                 info!("receiving a snapshot{of} from node {peer}");
-                other.insert(Transfer {
+                other.insert(IncomingTransfer {
                     id,
                     file: FileWorker::start(&context.snapshot_dir, &message)?,
                     message,
                     connection: 0,
                     is_linked: true,
                     next_sequence: 0,
-                    meter: Meter::new(),
+                    meter: ProgressMeter::new(),
                 })
             }
         };
@@ -151,7 +151,7 @@ impl Hold {
             let first = |head: &mut bytes::BytesMut| head.put_u64_le(transfer.next_sequence);
             connection
                 .out
-                .push_with(Kind::SnapshotResume, Bytes::new(), first);
+                .push_with(FrameKind::SnapshotResume, Bytes::new(), first);
         }
         Ok(Some(Self {
             region,
@@ -160,13 +160,13 @@ impl Hold {
         }))
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Transfer) -> T) -> Result<T, LinkError> {
+    fn with<T>(&self, work: impl FnOnce(&mut IncomingTransfer) -> T) -> Result<T, LinkError> {
         let mut slot = self.context.receiving.slot(self.region);
         let held = slot.transfer.as_mut().filter(|it| self.holds(it));
         held.map(work).ok_or_else(displaced)
     }
 
-    fn holds(&self, transfer: &Transfer) -> bool {
+    fn holds(&self, transfer: &IncomingTransfer) -> bool {
         transfer.connection == self.connection
     }
 
@@ -197,18 +197,18 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for TransferGuard {
     fn drop(&mut self) {
         let mut slot = self.context.receiving.slot(self.region);
         slot.transfer.take_if(|it| self.holds(it));
     }
 }
 
-/// Keeps a `Hold` for `snapshot_patience` after its connection has ended. That may happen at any moment: the link may break, or the
+/// Keeps a `TransferGuard` for `snapshot_timeout` after its connection has ended. That may happen at any moment: the link may break, or the
 /// listener may drop the connection.
-struct Patient(Option<Hold>);
+struct ResumableTransfer(Option<TransferGuard>);
 
-impl Drop for Patient {
+impl Drop for ResumableTransfer {
     fn drop(&mut self) {
         let Some(hold) = self.0.take() else {
             return;
@@ -221,7 +221,7 @@ impl Drop for Patient {
             let context = Arc::clone(&hold.context);
             context.tasks.spawn(async move {
                 tokio::select! {
-                    () = sleep(hold.context.options.snapshot_patience) => {}
+                    () = sleep(hold.context.options.snapshot_timeout) => {}
                     () = hold.context.closing() => {}
                 }
                 drop(hold);
@@ -230,18 +230,22 @@ impl Drop for Patient {
     }
 }
 
-impl Transfer {
+impl IncomingTransfer {
     /// Passes on what the connection has read. Returns the file once it is whole.
     fn advance(
         &mut self,
         connection: &mut Connection,
     ) -> Result<Option<ReceivedSnapshot>, LinkError> {
-        const EXPECTED: &[Kind] = &[Kind::SnapshotChunk, Kind::SnapshotEnd, Kind::Ping];
+        const EXPECTED: &[FrameKind] = &[
+            FrameKind::SnapshotChunk,
+            FrameKind::SnapshotEnd,
+            FrameKind::Ping,
+        ];
         while self.file.offer_waiting()
             && let Some(frame) = connection.next(EXPECTED)?
         {
             let (peer, region) = (connection.peer, RegionId(self.message.region_id));
-            if frame.kind == Kind::SnapshotEnd {
+            if frame.kind == FrameKind::SnapshotEnd {
                 let why = read_end(&frame.payload).err().unwrap_or_default();
                 info!(
                     "node {peer} has stopped its snapshot{}: {why}",
@@ -280,7 +284,10 @@ fn is_break(error: &LinkError) -> bool {
 }
 
 /// Receives one snapshot, and reports success or failure to the sender.
-pub(crate) async fn serve(context: &Arc<Context>, connection: &mut Connection) -> LinkError {
+pub(crate) async fn serve(
+    context: &Arc<TransportContext>,
+    connection: &mut Connection,
+) -> LinkError {
     let result = tokio::select! {
         result = receive(context, connection) => result,
         () = context.closing() => Err(LinkError::Shutdown),
@@ -294,9 +301,12 @@ pub(crate) async fn serve(context: &Arc<Context>, connection: &mut Connection) -
     result.err().unwrap_or(LinkError::Closed)
 }
 
-async fn receive(context: &Arc<Context>, connection: &mut Connection) -> Result<(), LinkError> {
+async fn receive(
+    context: &Arc<TransportContext>,
+    connection: &mut Connection,
+) -> Result<(), LinkError> {
     let message = begin(context, connection).await?;
-    let mut patient = Patient(Hold::take(context, message, connection)?);
+    let mut patient = ResumableTransfer(TransferGuard::take(context, message, connection)?);
     let Some(hold) = &patient.0 else {
         return Ok(());
     };
@@ -312,7 +322,7 @@ pub(crate) fn push_end(connection: &mut Connection, result: Result<(), &str>) {
     let text = result.err().unwrap_or_default().as_bytes();
     connection
         .out
-        .push_with(Kind::SnapshotEnd, Bytes::new(), |head| {
+        .push_with(FrameKind::SnapshotEnd, Bytes::new(), |head| {
             head.put_u8(u8::from(result.is_ok()));
             head.put_slice(&text[..text.len().min(TEXT_MAX_BYTES)]);
         });
@@ -338,15 +348,18 @@ fn metadata(message: &RaftMessage) -> Option<&SnapshotMetadata> {
 }
 
 /// Waits for the frame that says which snapshot this is.
-async fn begin(context: &Context, connection: &mut Connection) -> Result<RaftMessage, LinkError> {
+async fn begin(
+    context: &TransportContext,
+    connection: &mut Connection,
+) -> Result<RaftMessage, LinkError> {
     let nobody = Notify::new();
     loop {
-        if connection.step(&nobody, true).await? != Step::Read {
+        if connection.step(&nobody, true).await? != IoEvent::Read {
             continue;
         }
-        if let Some(frame) = connection.next(&[Kind::SnapshotBegin, Kind::Ping])? {
+        if let Some(frame) = connection.next(&[FrameKind::SnapshotBegin, FrameKind::Ping])? {
             let message = RaftMessage::decode(frame.payload)
-                .map_err(|_| FrameError::Payload(Kind::SnapshotBegin))?;
+                .map_err(|_| FrameError::Payload(FrameKind::SnapshotBegin))?;
             if !is_between(&message, connection.peer, context.identity.store_id) {
                 return Err(LinkError::Snapshot(
                     "it is not from the sender to this node".to_owned(),
@@ -360,7 +373,7 @@ async fn begin(context: &Context, connection: &mut Connection) -> Result<RaftMes
 fn chunk(mut payload: Bytes) -> Result<SnapshotChunk, FrameError> {
     const FIXED_BYTES: usize = 8 + 4 + 1;
     if payload.len() < FIXED_BYTES {
-        return Err(FrameError::Payload(Kind::SnapshotChunk));
+        return Err(FrameError::Payload(FrameKind::SnapshotChunk));
     }
     let sequence = payload.get_u64_le();
     let crc32 = payload.get_u32_le();
@@ -398,14 +411,14 @@ impl FileWorker {
         );
         let dir = dir.to_owned();
         let (chunks, taken) = mpsc::channel(WAITING_CHUNKS);
-        let (tell, outcome) = oneshot::channel();
+        let (sender, outcome) = oneshot::channel();
         let wake = Arc::new(Notify::new());
         let worker_wake = Arc::clone(&wake);
         tokio::task::spawn_blocking(move || {
             let result = SnapshotReceiver::create(&dir, region, index, term)
                 .and_then(|receiver| write(receiver, taken, &worker_wake));
             // If the transfer was dropped meanwhile, the sender gets no acknowledgement and sends again.
-            let _ = tell.send(result);
+            let _ = sender.send(result);
             worker_wake.notify_one();
         });
         Ok(Self {

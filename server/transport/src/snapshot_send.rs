@@ -19,11 +19,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-use crate::auth::Purpose;
-use crate::connection::{Connection, LinkError, Step};
-use crate::frame::{FrameError, Kind};
-use crate::link::{Context, DialError, FINISH_LIMIT, Remote, dial};
-use crate::progress::{Meter, SnapshotProgress, of_region};
+use crate::auth::LinkPurpose;
+use crate::connection::{Connection, IoEvent, LinkError};
+use crate::frame::{FrameError, FrameKind};
+use crate::link::{DialError, FINISH_LIMIT, RemoteNode, TransportContext, dial};
+use crate::progress::{ProgressMeter, SnapshotProgress, of_region};
 use crate::snapshot_receive::{push_end, read_end};
 
 /// Chunks read ahead of the socket.
@@ -36,15 +36,19 @@ const BACKLOG_BYTES: usize = 256 * 1024;
 const REDIALS: u32 = 4;
 
 /// The frames that a receiver may send.
-const ANSWERS: &[Kind] = &[Kind::SnapshotResume, Kind::SnapshotEnd, Kind::Pong];
+const ANSWERS: &[FrameKind] = &[
+    FrameKind::SnapshotResume,
+    FrameKind::SnapshotEnd,
+    FrameKind::Pong,
+];
 
 type Chunks = mpsc::Receiver<Result<SnapshotChunk, storage::Error>>;
 
 /// The snapshots that are under way to one node, each with the signal that stops it.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing(Mutex<BTreeMap<RegionId, (Meter, Arc<Notify>)>>);
+pub(crate) struct SnapshotSends(Mutex<BTreeMap<RegionId, (ProgressMeter, Arc<Notify>)>>);
 
-impl Outgoing {
+impl SnapshotSends {
     pub(crate) fn progress(&self) -> Option<SnapshotProgress> {
         self.0
             .lock()
@@ -63,7 +67,7 @@ impl Outgoing {
     fn begin(&self, region: RegionId) -> Option<Arc<Notify>> {
         let mut underway = self.0.lock();
         let stop = (!underway.contains_key(&region)).then(Arc::<Notify>::default)?;
-        underway.insert(region, (Meter::new(), Arc::clone(&stop)));
+        underway.insert(region, (ProgressMeter::new(), Arc::clone(&stop)));
         Some(stop)
     }
 
@@ -101,8 +105,8 @@ enum SendError {
 /// Begins to send a snapshot, and reports its end to the handler. If a snapshot of the same Region is already under way to that node, no
 /// second one begins, and the end of the first counts for both.
 pub(crate) fn start(
-    context: &Arc<Context>,
-    remote: Arc<Remote>,
+    context: &Arc<TransportContext>,
+    remote: Arc<RemoteNode>,
     mut message: RaftMessage,
     source: SnapshotSource,
 ) {
@@ -111,7 +115,7 @@ pub(crate) fn start(
     };
     // Two views at one index may differ in dead records, so the index cannot identify the stream. With 0, the transfer cannot resume.
     message.snapshot_transfer = getrandom::u64().unwrap_or(0);
-    let transfer = Transfer {
+    let transfer = OutgoingTransfer {
         context: Arc::clone(context),
         remote,
         message,
@@ -124,9 +128,9 @@ pub(crate) fn start(
 }
 
 /// One snapshot, over as many connections as it takes.
-struct Transfer {
-    context: Arc<Context>,
-    remote: Arc<Remote>,
+struct OutgoingTransfer {
+    context: Arc<TransportContext>,
+    remote: Arc<RemoteNode>,
     message: RaftMessage,
     /// Locked by the thread that reads it.
     source: Arc<Mutex<SnapshotSource>>,
@@ -137,7 +141,7 @@ struct Transfer {
     broken_since: Option<Instant>,
 }
 
-impl Transfer {
+impl OutgoingTransfer {
     async fn run(mut self, stop: Arc<Notify>) {
         let (context, remote) = (Arc::clone(&self.context), Arc::clone(&self.remote));
         let (store, index) = (remote.store, self.source.lock().index());
@@ -176,7 +180,7 @@ impl Transfer {
 
     async fn send(&mut self) -> Result<(), SendError> {
         let length = self.message.encoded_len();
-        if length > Kind::SnapshotBegin.max_bytes() {
+        if length > FrameKind::SnapshotBegin.max_bytes() {
             return Err(SendError::TooLarge(length));
         }
         loop {
@@ -196,7 +200,7 @@ impl Transfer {
                 info!("the snapshot{of} to node {store} waits for its link: {error}");
                 Instant::now()
             });
-            if since.elapsed() >= self.context.options.snapshot_patience {
+            if since.elapsed() >= self.context.options.snapshot_timeout {
                 return Err(error);
             }
             sleep(self.context.options.backoff_longest / REDIALS).await;
@@ -206,11 +210,11 @@ impl Transfer {
     /// Streams over one connection.
     async fn attempt(&mut self) -> Result<(), SendError> {
         let (context, remote) = (Arc::clone(&self.context), Arc::clone(&self.remote));
-        let dialed = dial(&context, &remote, Purpose::Snapshot).await?;
+        let dialed = dial(&context, &remote, LinkPurpose::Snapshot).await?;
         let connection = self.connection.insert(dialed);
         connection
             .out
-            .push_message(Kind::SnapshotBegin, &self.message);
+            .push_message(FrameKind::SnapshotBegin, &self.message);
         let wake = Arc::new(Notify::new());
         let read_from = |first| read_ahead(&context, &self.source, first, &wake);
         // The first connection does not wait for an answer, which an older receiver never gives.
@@ -225,10 +229,10 @@ impl Transfer {
                 step = connection.step(&wake, true) => step?,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => continue,
             };
-            while step == Step::Read
+            while step == IoEvent::Read
                 && let Some(mut frame) = connection.next(ANSWERS)?
             {
-                if frame.kind == Kind::SnapshotEnd {
+                if frame.kind == FrameKind::SnapshotEnd {
                     return read_end(&frame.payload).map_err(SendError::Refused);
                 }
                 let first = frame.payload.try_get_u64_le();
@@ -244,8 +248,8 @@ impl Transfer {
 
 /// Hands chunks to the connection while it has room and their turn has come. Returns when the next waiting chunk is due.
 fn push_due(
-    context: &Context,
-    remote: &Remote,
+    context: &TransportContext,
+    remote: &RemoteNode,
     region: RegionId,
     connection: &mut Connection,
     chunks: &mut Chunks,
@@ -278,7 +282,7 @@ fn push_due(
 fn push_chunk(connection: &mut Connection, chunk: SnapshotChunk) {
     connection
         .out
-        .push_with(Kind::SnapshotChunk, chunk.bytes, |head| {
+        .push_with(FrameKind::SnapshotChunk, chunk.bytes, |head| {
             head.put_u64_le(chunk.sequence);
             head.put_u32_le(chunk.crc32);
             head.put_u8(last_or_percent(chunk.last, chunk.percent));
@@ -292,7 +296,7 @@ fn last_or_percent(last: bool, percent: u8) -> u8 {
 
 /// Reads the chunks from `first` on, on a thread that may block. It ends when the receiver is dropped.
 fn read_ahead(
-    context: &Arc<Context>,
+    context: &Arc<TransportContext>,
     source: &Arc<Mutex<SnapshotSource>>,
     first: u64,
     wake: &Arc<Notify>,

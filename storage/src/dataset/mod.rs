@@ -29,7 +29,7 @@
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
-//! | `unlocked` | commands without the lock: `excerpt` (read snapshots), `rehearsal` (speculative writes), `offers` (their results) |
+//! | `unlocked` | commands without the lock: `read_snapshot` (read snapshots), `speculation` (speculative writes), `speculative_results` (their results) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
@@ -57,7 +57,7 @@ use checkpoint::{cleanup, uploads};
 use cold::loading;
 use format::{record, system};
 use memory::{database, evict, expiry, headroom};
-use unlocked::offers;
+use unlocked::speculative_results;
 use watch::pins;
 
 pub use catalog::programs::{Digest, Program, Programs};
@@ -65,10 +65,10 @@ pub use catalog::settings::CACHE_SETTING;
 pub use catalog::users::StoredUsers;
 pub use check::Checked;
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
-pub use checkpoint::{Checkpoint, CheckpointDone, Obsolete};
+pub use checkpoint::{Checkpoint, CheckpointDone, FlushedRecords};
 pub use cold::early_reads::EarlyReads;
 pub use cold::fetching::{Fetch, Fetched, UnreadKey};
-pub use cold::loading::{Admission, Changes, Load, LoadId, Loaded};
+pub use cold::loading::{Admission, ChangedElements, CollectionLoad, LoadId, Loaded};
 pub use cold::looking_ahead::ColdKeys;
 pub use cold::part::{
     ElementNames, KeyNeed, LongSelection, RankSelection, RankSpan, Search, Searched, Selection,
@@ -84,11 +84,11 @@ pub use object::Object;
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
 pub use stats::DatasetStats;
-pub use txn::{Event, Expiry, MISSED, Removal, Source, Txn};
-pub use unlocked::excerpt::Excerpt;
+pub use txn::{Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
 pub use unlocked::large_slots::LargeSlots;
-pub use unlocked::offers::{Offer, Outcome};
-pub use unlocked::rehearsal::{Rehearsal, Target};
+pub use unlocked::read_snapshot::ReadSnapshot;
+pub use unlocked::speculation::{Speculation, TargetKey};
+pub use unlocked::speculative_results::{SpeculativeEffect, SpeculativeResult};
 pub use view::{ScannedKey, View};
 pub use warm::{Ahead, Taken};
 pub use watch::changed::Changed;
@@ -116,7 +116,7 @@ pub struct DatasetOptions {
     pub eviction: EvictionPolicy,
     /// A large collection with fewer elements is read whole under the lock. Reading more would keep other clients waiting too long.
     pub preload_from_elements: u64,
-    /// A command with more [work](Object::work) runs on an [`Excerpt`].
+    /// A command with more [work](Object::work) runs on an [`ReadSnapshot`].
     pub longest_work: u64,
     /// Seeds the hash of keys. The same on all replicas, for the life of the Region.
     pub hash_seed: [u8; 16],
@@ -138,16 +138,16 @@ pub struct Dataset {
     replies_max_bytes: usize,
     /// The share of `maxmemory` that the data may take: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
-    memory: headroom::Memory,
+    memory: headroom::MemoryShare,
     /// This field and the next are copied from [`DatasetOptions`].
     preload_from_elements: u64,
     longest_work: u64,
     /// The slots with a large value: one of at least `preload_from_elements` of work.
     large_slots: Arc<LargeSlots>,
     /// Each read snapshot holds a clone.
-    excerpts: Arc<()>,
+    read_snapshots: Arc<()>,
     eviction: evict::Eviction,
-    loads: loading::Loads,
+    loads: loading::PendingLoads,
     /// The physical database of each logical one.
     mapping: [record::PhysicalDb; ALL_DB_COUNT as usize],
     /// By physical number.
@@ -160,7 +160,7 @@ pub struct Dataset {
     /// The Region, if it was changed since the last freeze.
     configured: Option<Region>,
     frozen: Option<Arc<checkpoint::Frozen>>,
-    obsolete: Obsolete,
+    obsolete: FlushedRecords,
     promotions: cold::Promotions,
     warm_up: cold::WarmUp,
     hand: cold::Hand,
@@ -168,7 +168,7 @@ pub struct Dataset {
     cleaning: cleanup::Cleaning,
     /// A buffer that edits of flat collections reuse.
     scratch: Vec<u8>,
-    events: Option<Vec<Event>>,
+    events: Option<Vec<KeyEvent>>,
     /// Whether events of hashes name their fields.
     records_fields: bool,
     changes: Option<Vec<Changed>>,
@@ -185,9 +185,9 @@ pub struct Dataset {
     shard: Arc<Shard>,
     moving: sharded::Moving,
     uploads: uploads::Uploads,
-    offers: Arc<offers::Offers>,
+    speculative_results: Arc<speculative_results::SpeculativeResults>,
     watchers: Arc<watch::Watchers>,
-    counters: stats::Counters,
+    counters: stats::DatasetCounters,
 }
 
 impl Dataset {
@@ -242,13 +242,13 @@ impl Dataset {
             command_max_bytes: usize::MAX,
             replies_max_bytes: usize::MAX,
             data_budget_bytes: u64::MAX,
-            memory: headroom::Memory::default(),
+            memory: headroom::MemoryShare::default(),
             preload_from_elements: 0,
             longest_work: u64::MAX,
             large_slots: Arc::default(),
-            excerpts: Arc::default(),
+            read_snapshots: Arc::default(),
             eviction: evict::Eviction::default(),
-            loads: loading::Loads::default(),
+            loads: loading::PendingLoads::default(),
             mapping: std::array::from_fn(|number| record::PhysicalDb(number as u8)),
             databases: Default::default(),
             checkpoint_index: LogIndex(applied.applied_index),
@@ -256,7 +256,7 @@ impl Dataset {
             checked: None,
             configured: None,
             frozen: None,
-            obsolete: Obsolete::default(),
+            obsolete: FlushedRecords::default(),
             promotions: cold::Promotions::default(),
             warm_up: cold::WarmUp::default(),
             hand: cold::Hand::default(),
@@ -278,9 +278,9 @@ impl Dataset {
             shard: Arc::new(Shard::new(region)),
             moving: sharded::Moving::default(),
             uploads: uploads::Uploads::new(),
-            offers: Arc::default(),
+            speculative_results: Arc::default(),
             watchers: Arc::default(),
-            counters: stats::Counters::default(),
+            counters: stats::DatasetCounters::default(),
         };
         system::load(&mut dataset)?;
         let flushed_at = dataset
@@ -310,7 +310,7 @@ impl Dataset {
         self.applied.conf_state = Some(conf_state);
         self.configured = Some(region);
         if self.shard.map().is_placed() {
-            Arc::make_mut(&mut self.shard).disturb(now_ms);
+            Arc::make_mut(&mut self.shard).mark_unbalanced(now_ms);
         }
     }
 
@@ -414,7 +414,7 @@ impl Dataset {
     }
 
     /// The events since the last call, in order.
-    pub fn take_events(&mut self) -> Vec<Event> {
+    pub fn take_events(&mut self) -> Vec<KeyEvent> {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 

@@ -7,19 +7,19 @@ use super::format::record::{Stored, elements_of};
 use super::memory::collection::{IsCollected, LargeValue};
 use super::memory::entry::Entry;
 use crate::types::codec::Dialect;
-use crate::types::table::Order;
+use crate::types::table::TableOrder;
 use crate::types::{self, Collection, DigestFn, Encoding, Kind, ValueDigest, collected};
 
 /// A key's value: borrowed from memory, or just read from the disk.
 pub struct Object<'a> {
-    source: Source<'a>,
+    source: ObjectSource<'a>,
     now_ms: u64,
-    order: Order,
+    order: TableOrder,
 }
 
-enum Source<'a> {
+enum ObjectSource<'a> {
     Memory(&'a Entry),
-    Disk(Held<'a>),
+    Disk(ValueOwner<'a>),
 }
 
 /// A value read from the disk. The elements of a large collection are present only if the reader asked for them.
@@ -29,12 +29,12 @@ pub(crate) struct ReadValue {
 }
 
 /// The owner of a value read from the disk: the object itself, or the reader that fetched it.
-enum Held<'a> {
+enum ValueOwner<'a> {
     Own(Box<ReadValue>),
     Fetched(&'a ReadValue),
 }
 
-impl Deref for Held<'_> {
+impl Deref for ValueOwner<'_> {
     type Target = ReadValue;
 
     fn deref(&self) -> &ReadValue {
@@ -47,47 +47,47 @@ impl Deref for Held<'_> {
 
 impl<'a> Object<'a> {
     #[inline]
-    fn new(source: Source<'a>, now_ms: u64) -> Self {
+    fn new(source: ObjectSource<'a>, now_ms: u64) -> Self {
         Self {
             source,
             now_ms,
-            order: Order::Any,
+            order: TableOrder::Any,
         }
     }
 
     #[inline]
     pub(super) fn memory(entry: &'a Entry, now_ms: u64) -> Self {
-        Self::new(Source::Memory(entry), now_ms)
+        Self::new(ObjectSource::Memory(entry), now_ms)
     }
 
     pub(super) fn disk(stored: Stored, object: Option<LargeValue>, now_ms: u64) -> Self {
         let found = Box::new(ReadValue { stored, object });
-        Self::new(Source::Disk(Held::Own(found)), now_ms)
+        Self::new(ObjectSource::Disk(ValueOwner::Own(found)), now_ms)
     }
 
     pub(super) fn fetched(found: &'a ReadValue, now_ms: u64) -> Self {
-        Self::new(Source::Disk(Held::Fetched(found)), now_ms)
+        Self::new(ObjectSource::Disk(ValueOwner::Fetched(found)), now_ms)
     }
 
     /// Sets the order in which the elements are returned.
     #[inline]
-    pub(super) fn in_order(self, order: Order) -> Self {
+    pub(super) fn in_order(self, order: TableOrder) -> Self {
         Self { order, ..self }
     }
 
     /// The type.
     pub fn kind(&self) -> Kind {
         match &self.source {
-            Source::Memory(entry) => entry.kind(),
-            Source::Disk(found) => found.stored.kind,
+            ObjectSource::Memory(entry) => entry.kind(),
+            ObjectSource::Disk(found) => found.stored.kind,
         }
     }
 
     /// The representation.
     pub fn encoding(&self) -> Encoding {
         match &self.source {
-            Source::Memory(entry) => entry.encoding(),
-            Source::Disk(found) => found.stored.encoding,
+            ObjectSource::Memory(entry) => entry.encoding(),
+            ObjectSource::Disk(found) => found.stored.encoding,
         }
     }
 
@@ -95,8 +95,8 @@ impl<'a> Object<'a> {
     #[inline]
     pub fn expire_at_ms(&self) -> Option<u64> {
         match &self.source {
-            Source::Memory(entry) => entry.expire_at_ms(),
-            Source::Disk(found) => found.stored.expire_at_ms,
+            ObjectSource::Memory(entry) => entry.expire_at_ms(),
+            ObjectSource::Disk(found) => found.stored.expire_at_ms,
         }
     }
 
@@ -111,8 +111,8 @@ impl<'a> Object<'a> {
     #[inline]
     pub(super) fn payload(&self) -> &[u8] {
         match &self.source {
-            Source::Memory(entry) => entry.bytes(),
-            Source::Disk(found) => &found.stored.payload,
+            ObjectSource::Memory(entry) => entry.bytes(),
+            ObjectSource::Disk(found) => &found.stored.payload,
         }
     }
 
@@ -120,9 +120,13 @@ impl<'a> Object<'a> {
     /// counts one element per 128 bytes. `None` for a flat value.
     pub fn large_len(&self) -> Option<usize> {
         match &self.source {
-            Source::Memory(entry) => entry.collected().map(|(_, object)| object.recorded_len()),
-            Source::Disk(found) if found.stored.encoding.is_flat() => None,
-            Source::Disk(found) => usize::try_from(elements_of(found.stored.meta().ok()?)).ok(),
+            ObjectSource::Memory(entry) => {
+                entry.collected().map(|(_, object)| object.recorded_len())
+            }
+            ObjectSource::Disk(found) if found.stored.encoding.is_flat() => None,
+            ObjectSource::Disk(found) => {
+                usize::try_from(elements_of(found.stored.meta().ok()?)).ok()
+            }
         }
     }
 
@@ -137,8 +141,8 @@ impl<'a> Object<'a> {
     /// The large collection, if the value is one and its elements were read.
     pub(super) fn collected(&self) -> Option<&LargeValue> {
         match &self.source {
-            Source::Memory(entry) => entry.collected().map(|(_, object)| object),
-            Source::Disk(found) => found.object.as_ref(),
+            ObjectSource::Memory(entry) => entry.collected().map(|(_, object)| object),
+            ObjectSource::Disk(found) => found.object.as_ref(),
         }
     }
 
@@ -147,10 +151,10 @@ impl<'a> Object<'a> {
     #[inline]
     pub fn work(&self, elements: usize) -> u64 {
         match &self.source {
-            Source::Memory(entry) => entry
+            ObjectSource::Memory(entry) => entry
                 .collected()
                 .map_or(0, |(_, object)| object.work(elements)),
-            Source::Disk(_) => 0,
+            ObjectSource::Disk(_) => 0,
         }
     }
 
@@ -179,11 +183,11 @@ impl<'a> Object<'a> {
     #[inline]
     pub(super) fn field_expiries_ms(&self) -> (Option<u64>, Option<u64>) {
         match &self.source {
-            Source::Memory(entry) => entry.expiring_hash().map_or((None, None), |hash| {
+            ObjectSource::Memory(entry) => entry.expiring_hash().map_or((None, None), |hash| {
                 let next = hash.next_expiry_ms();
                 (next, next.and_then(|_| hash.last_expiry_ms()))
             }),
-            Source::Disk(found) => found.stored.field_expiries_ms(),
+            ObjectSource::Disk(found) => found.stored.field_expiries_ms(),
         }
     }
 
@@ -196,8 +200,8 @@ impl<'a> Object<'a> {
     /// Milliseconds since the last use; 0 for an object just read from the disk.
     pub fn idle_ms(&self) -> u64 {
         match &self.source {
-            Source::Memory(entry) => entry.access().idle_ms(self.now_ms),
-            Source::Disk(_) => 0,
+            ObjectSource::Memory(entry) => entry.access().idle_ms(self.now_ms),
+            ObjectSource::Disk(_) => 0,
         }
     }
 
@@ -205,8 +209,8 @@ impl<'a> Object<'a> {
     /// disk.
     pub fn freq(&self) -> u8 {
         match &self.source {
-            Source::Memory(entry) => entry.access().frequency(self.now_ms),
-            Source::Disk(_) => 0,
+            ObjectSource::Memory(entry) => entry.access().frequency(self.now_ms),
+            ObjectSource::Disk(_) => 0,
         }
     }
 
@@ -214,8 +218,8 @@ impl<'a> Object<'a> {
     /// it would take.
     pub fn memory_bytes(&self) -> usize {
         let allocated = match &self.source {
-            Source::Memory(entry) => entry.allocated_bytes(),
-            Source::Disk(found) => {
+            ObjectSource::Memory(entry) => entry.allocated_bytes(),
+            ObjectSource::Disk(found) => {
                 let elements = found.object.as_ref().map_or(0, LargeValue::memory_bytes);
                 found.stored.payload.len() + size_of::<Stored>() + elements
             }
@@ -226,14 +230,14 @@ impl<'a> Object<'a> {
     /// Notes a use.
     #[inline]
     pub(super) fn touch(&self, random: u64) {
-        if let Source::Memory(entry) = &self.source {
+        if let ObjectSource::Memory(entry) = &self.source {
             entry.access().touch(self.now_ms, random);
         }
     }
 
     /// Sets the idle time or the frequency of an object in memory, for [`super::Txn::pretend_use`].
     pub(super) fn pretend_use(&self, idle_ms: Option<u64>, frequency: Option<u8>) {
-        if let Source::Memory(entry) = &self.source {
+        if let ObjectSource::Memory(entry) = &self.source {
             entry.access().pretend(self.now_ms, idle_ms, frequency);
         }
     }

@@ -10,7 +10,7 @@ const DBS: usize = DB_COUNT as usize;
 
 /// Counts since the start; readers add to the first two.
 #[derive(Default)]
-pub(super) struct Counters {
+pub(super) struct DatasetCounters {
     hits: AtomicU64,
     misses: AtomicU64,
     pub(super) expired_keys: u64,
@@ -24,7 +24,7 @@ pub(super) struct Counters {
     pub(super) quiet_changes: u64,
 }
 
-impl Counters {
+impl DatasetCounters {
     pub(super) fn add_lookups(&self, hits: u64, misses: u64) {
         if hits > 0 {
             self.hits.fetch_add(hits, Ordering::Relaxed);
@@ -159,9 +159,9 @@ impl Dataset {
     /// Sets hits, misses, expired keys, loads and drops back to 0 (CONFIG RESETSTAT).
     pub fn reset_stats(&mut self) {
         self.programs.evicted = 0;
-        self.counters = Counters {
+        self.counters = DatasetCounters {
             changes: self.counters.changes,
-            ..Counters::default()
+            ..DatasetCounters::default()
         };
     }
 

@@ -19,10 +19,10 @@ mod upload;
 
 use std::sync::Arc;
 
-pub use self::too_large::Source;
+pub use self::too_large::SourceKey;
 use super::Dataset;
 use super::catalog::programs::{Digest, Program};
-use super::checkpoint::uploads::Upload;
+use super::checkpoint::uploads::PendingUpload;
 use super::cold::part::Focus;
 use super::format::position::Position;
 use super::format::record::{PhysicalDb, RecordKey, elements_of};
@@ -40,7 +40,7 @@ use crate::proto::command::WatchedKey;
 use crate::proto::store::JsonModule;
 use crate::random;
 use crate::types::stream::Trimmed;
-use crate::types::table::Order;
+use crate::types::table::TableOrder;
 use crate::types::{Kind, Limits};
 
 /// What happens to a key's expiry when its value is set.
@@ -59,7 +59,7 @@ pub const MISSED: &str = "keymiss";
 
 /// Something that happened to a key, for keyspace notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub struct KeyEvent {
     /// The event's name, as in Redis: `set`, `del`, `expired`, …
     pub kind: &'static str,
     /// The logical database.
@@ -123,7 +123,7 @@ pub struct Txn<'a> {
     focus: Vec<Focus>,
     cached_part: Option<parts::CachedPart>,
     /// The upload that supplies the next string value: see [`Self::use_upload`].
-    upload: Option<Upload>,
+    upload: Option<PendingUpload>,
 }
 
 impl Drop for Txn<'_> {
@@ -316,10 +316,10 @@ impl<'a> Txn<'a> {
 
     /// An entry's reads may decide its writes and replies, so all replicas must see elements in the same order.
     #[inline]
-    fn order(&self) -> Order {
+    fn order(&self) -> TableOrder {
         match self.level() >= level::COMMON_ORDER {
-            true => Order::Common,
-            false => Order::Any,
+            true => TableOrder::Common,
+            false => TableOrder::Any,
         }
     }
 
@@ -368,7 +368,7 @@ impl<'a> Txn<'a> {
     }
 
     /// Takes the events since the last call, like [`Dataset::take_events`].
-    pub fn take_events(&mut self) -> Vec<Event> {
+    pub fn take_events(&mut self) -> Vec<KeyEvent> {
         self.dataset.take_events()
     }
 
@@ -415,7 +415,7 @@ impl<'a> Txn<'a> {
     }
 
     /// The recorded events. `None` unless [`Dataset::record_events`] is on.
-    pub fn events(&mut self) -> Option<&mut Vec<Event>> {
+    pub fn events(&mut self) -> Option<&mut Vec<KeyEvent>> {
         self.dataset.events.as_mut()
     }
 
@@ -609,7 +609,7 @@ impl<'a> Txn<'a> {
             && !db.is_staging()
         {
             let (key, fields) = (key.into(), Vec::new());
-            events.push(Event {
+            events.push(KeyEvent {
                 kind,
                 db,
                 key,

@@ -21,7 +21,7 @@ use crate::ids::{DbIndex, SLOT_COUNT, Slot};
 use crate::proto::command::ExpiredKey;
 use crate::random;
 use crate::types::Kind;
-use crate::types::table::Order;
+use crate::types::table::TableOrder;
 
 /// Keys that a window of the hash space holds on average, when a random key is drawn from it.
 const WINDOW_KEYS: u64 = 8;
@@ -43,7 +43,7 @@ pub struct View<'a> {
     physical: PhysicalDb,
     now_ms: u64,
     touches: bool,
-    order: Order,
+    order: TableOrder,
     /// The `command-max-memory` of the entry for which the view reads.
     entry_max_bytes: Option<NonZeroUsize>,
     hits: Cell<u64>,
@@ -92,7 +92,7 @@ impl<'a> View<'a> {
             physical: dataset.physical(db),
             now_ms,
             touches: true,
-            order: Order::Any,
+            order: TableOrder::Any,
             entry_max_bytes: None,
             hits: Cell::new(0),
             misses: Cell::new(0),
@@ -186,7 +186,7 @@ impl<'a> View<'a> {
     }
 
     /// The order in which the elements of large collections come.
-    pub fn order(&self) -> Order {
+    pub fn order(&self) -> TableOrder {
         self.order
     }
 
@@ -208,7 +208,7 @@ impl<'a> View<'a> {
     }
 
     /// Sets the element order and the memory limit of an entry.
-    pub(super) fn in_entry(mut self, order: Order, max_bytes: usize) -> Self {
+    pub(super) fn in_entry(mut self, order: TableOrder, max_bytes: usize) -> Self {
         self.entry_max_bytes = NonZeroUsize::new(max_bytes);
         self.order = order;
         self

@@ -1,6 +1,6 @@
 //! Prefetches the memory of several keys, and of elements of large collections, at once.
 //!
-//! A lookup waits for memory several times in a row: slot, segment, hashes, place, entry ([`Step`]). From a hundred thousand keys on, these
+//! A lookup waits for memory several times in a row: slot, segment, hashes, place, entry ([`LookupStage`]). From a hundred thousand keys on, these
 //! waits are nearly all its time. The waits of different keys are independent. So prefetching the slots of all keys of a pipelined batch,
 //! then their segments, and so on, overlaps the waits. Elements of large collections are prefetched likewise.
 
@@ -13,7 +13,7 @@ use super::memory::database::Database;
 use super::memory::entry::Entry;
 use crate::prefetch::{self, WARM_KEYS};
 use crate::random;
-use crate::types::table::{Keyed, Step};
+use crate::types::table::{Keyed, LookupStage};
 use crate::types::{KeyHasher, Kind, Layout, Set, SortedSet};
 
 /// The key of a command that is about to run, and the arguments after the key.
@@ -70,7 +70,7 @@ impl Database {
             .iter()
             .map(|&(position, args)| self.slot(position.slot).map(|slot| (slot, position, args)));
         at.extend(slots.flatten());
-        for step in Step::TO_HASHES {
+        for step in LookupStage::TO_HASHES {
             at.iter()
                 .for_each(|&(slot, position, _)| slot.prefetch(step, position.hash));
         }
@@ -163,7 +163,10 @@ impl Database {
         for element in elements {
             element.object.prefetch_object();
         }
-        for step in Step::TO_HASHES.into_iter().chain(Step::TO_ENTRY) {
+        for step in LookupStage::TO_HASHES
+            .into_iter()
+            .chain(LookupStage::TO_ENTRY)
+        {
             for element in elements {
                 element.object.prefetch(step, element.hash);
             }
@@ -189,6 +192,6 @@ fn element_of<'k>(object: &LargeValue, args: &'k [&'k [u8]]) -> Option<&'k [u8]>
         // The member follows its score.
         Layout::Members if object.kind() == Kind::ZSet => args.last().copied(),
         Layout::Members => args.first().copied(),
-        Layout::Nodes | Layout::Pieces | Layout::Blocks => None,
+        Layout::Nodes | Layout::Chunks | Layout::Blocks => None,
     }
 }

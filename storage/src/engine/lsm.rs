@@ -56,7 +56,7 @@ use fjall::{
 };
 use parking_lot::RwLock;
 
-use super::reserve::{Claim, Reserve};
+use super::reserve::{Reserve, SpacePriority};
 use super::{
     Durability, Engine, FallibleRecords, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reader, Scan, WriteBatch,
 };
@@ -64,12 +64,12 @@ use crate::error::ADVICE;
 use crate::{Error, Result};
 
 use compact::Compactor;
-use failure::Failure;
-use keeper::Keeper;
+use failure::EngineFailure;
+use keeper::FileKeeper;
 use obsolete::Obsolete;
 pub use obsolete::ObsoleteFilter;
 use presync::Presync;
-use space::{LOOK_BYTES, Space};
+use space::{CHECK_BYTES, DiskSpace};
 use trim::Trimmer;
 use writeback::Writeback;
 use zeros::Zeros;
@@ -203,17 +203,17 @@ pub struct LsmEngine {
     zeros: Option<Arc<Zeros>>,
     /// Present if writes are not synced one by one.
     presync: Option<Presync>,
-    keeper: Arc<Keeper>,
+    keeper: Arc<FileKeeper>,
     /// Held while a snapshot is being opened.
     opening: Arc<RwLock<()>>,
-    space: Space,
-    failure: Failure,
+    space: DiskSpace,
+    failure: EngineFailure,
 }
 
 impl LsmEngine {
     /// Opens the database in `dir`, creating it if needed, and recovers what was written.
     pub fn open(dir: &Path, options: LsmOptions) -> Result<Self> {
-        let space = Space::new(options.reserve.clone());
+        let space = DiskSpace::new(options.reserve.clone());
         let obsolete = Arc::new(Obsolete::new(options.obsolete.clone(), space.clone()));
         creation::clear_unfinished(dir)?;
         repair::check_journals(dir, options.unsynced_tail)?;
@@ -231,11 +231,11 @@ impl LsmEngine {
             false => None,
         };
         let presync = options.unsynced_tail.then(|| Presync::new(dir));
-        let keeper = Arc::new(Keeper::start(dir, options.open_tables / KEPT_PART)?);
+        let keeper = Arc::new(FileKeeper::start(dir, options.open_tables / KEPT_PART)?);
         let (mut trimmer, mut compactor) = (None, None);
         if options.ingests {
             space.want(keyspace.disk_space());
-            compactor = Some(Compactor::start(compact::Worker {
+            compactor = Some(Compactor::start(compact::CompactionWorker {
                 database: database.clone(),
                 keyspace: keyspace.clone(),
                 opening: Arc::clone(&opening),
@@ -246,7 +246,7 @@ impl LsmEngine {
                 state: Arc::default(),
             })?);
         } else {
-            trimmer = Some(Trimmer::start(trim::Worker {
+            trimmer = Some(Trimmer::start(trim::TrimWorker {
                 database: database.clone(),
                 keyspace: keyspace.clone(),
                 opening: Arc::clone(&opening),
@@ -268,7 +268,7 @@ impl LsmEngine {
             keeper,
             opening,
             space,
-            failure: Failure::default(),
+            failure: EngineFailure::default(),
         })
     }
 
@@ -325,8 +325,8 @@ impl LsmEngine {
             check_lengths(&key, value.as_ref())?;
             writeback.wrote(bytes);
             unclaimed_bytes += bytes as u64;
-            if unclaimed_bytes >= LOOK_BYTES {
-                self.space.claim(Claim::Checkpoint, LOOK_BYTES)?;
+            if unclaimed_bytes >= CHECK_BYTES {
+                self.space.claim(SpacePriority::Checkpoint, CHECK_BYTES)?;
                 unclaimed_bytes = 0;
             }
             match value {
@@ -383,7 +383,7 @@ impl Engine for LsmEngine {
             return self.ingest(&mut records.into_iter());
         }
         let bytes = batch.size_bytes() as u64;
-        if self.space.is_to_ask(bytes) {
+        if self.space.needs_check(bytes) {
             self.space.keep_for_flush(&self.keyspace);
         }
         self.space.for_log(bytes)?;
@@ -406,7 +406,7 @@ impl Engine for LsmEngine {
 
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         self.failure.check()?;
-        self.check_room(LOOK_BYTES)?;
+        self.check_room(CHECK_BYTES)?;
         self.ingest_all(records).map_err(|error| match error {
             // Nothing has changed: it may be tried again.
             Error::Full if self.compactor.is_some() => Error::Full,
@@ -429,7 +429,7 @@ impl Engine for LsmEngine {
     }
 
     fn check_room(&self, bytes: u64) -> Result<()> {
-        self.space.claim(Claim::Checkpoint, bytes)
+        self.space.claim(SpacePriority::Checkpoint, bytes)
     }
 
     fn forget(&self, start: &[u8], end: &[u8]) {

@@ -15,23 +15,23 @@ use parking_lot::Mutex;
 use super::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use crate::{Error, Result};
 
-type Map = BTreeMap<Bytes, Bytes>;
+type KeyValueMap = BTreeMap<Bytes, Bytes>;
 type Ops = Vec<(Bytes, Option<Bytes>)>;
 
 /// An ordered map that behaves as a disk would. Shared as `Arc<MemoryEngine>`.
 #[derive(Default)]
 pub struct MemoryEngine {
-    inner: Mutex<Inner>,
+    inner: Mutex<MemoryEngineState>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct MemoryEngineState {
     /// What readers see. Views share it; the first write after a view was taken copies it.
-    visible: Arc<Map>,
-    durable: Map,
+    visible: Arc<KeyValueMap>,
+    durable: KeyValueMap,
     unsynced: Vec<Ops>,
     faults: Faults,
-    counts: Counts,
+    counts: EngineCounts,
     reads: u64,
 }
 
@@ -46,7 +46,7 @@ struct Faults {
 
 /// Counts the engine's operations, for tests such as "one fsync per Ready".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct EngineCounts {
     /// Batches and ingestions that succeeded.
     pub writes: u64,
     /// Writes that were durable when they returned, and explicit syncs.
@@ -104,7 +104,7 @@ impl MemoryEngine {
     }
 
     /// How many writes and syncs succeeded.
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> EngineCounts {
         self.inner.lock().counts
     }
 
@@ -114,25 +114,25 @@ impl MemoryEngine {
     }
 
     /// Counts a read.
-    fn read(&self) -> Arc<Map> {
+    fn read(&self) -> Arc<KeyValueMap> {
         let mut inner = self.inner.lock();
         inner.reads += 1;
         Arc::clone(&inner.visible)
     }
 
-    fn holding(map: Map) -> Arc<Self> {
+    fn holding(map: KeyValueMap) -> Arc<Self> {
         let visible = Arc::new(map.clone());
         Arc::new(Self {
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(MemoryEngineState {
                 visible,
                 durable: map,
-                ..Inner::default()
+                ..MemoryEngineState::default()
             }),
         })
     }
 }
 
-impl Inner {
+impl MemoryEngineState {
     /// The checks before a write; counts down to an injected failure.
     fn admit(&mut self) -> Result<()> {
         if let Some(reason) = &self.faults.dead {
@@ -257,7 +257,7 @@ impl Engine for MemoryEngine {
 }
 
 struct MemoryView {
-    map: Arc<Map>,
+    map: Arc<KeyValueMap>,
 }
 
 impl Reader for MemoryView {
@@ -276,13 +276,13 @@ impl Reader for MemoryView {
 
 /// Walks a shared map by looking up each key's successor, so that it borrows nothing.
 struct MapScan {
-    map: Arc<Map>,
+    map: Arc<KeyValueMap>,
     next: Bound<Bytes>,
     end: Bytes,
 }
 
 impl MapScan {
-    fn new(map: Arc<Map>, start: &[u8], end: &[u8]) -> Self {
+    fn new(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Self {
         Self {
             map,
             next: Bound::Included(Bytes::copy_from_slice(start)),
@@ -309,13 +309,13 @@ impl Iterator for MapScan {
 
 /// Like [`MapScan`], but descending.
 struct MapScanBack {
-    map: Arc<Map>,
+    map: Arc<KeyValueMap>,
     start: Bytes,
     next: Bound<Bytes>,
 }
 
 impl MapScanBack {
-    fn new(map: Arc<Map>, start: &[u8], end: &[u8]) -> Self {
+    fn new(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Self {
         let next = match end {
             [] => Bound::Unbounded,
             end => Bound::Excluded(Bytes::copy_from_slice(end)),
@@ -342,7 +342,7 @@ impl Iterator for MapScanBack {
     }
 }
 
-fn apply(map: &mut Map, ops: Ops) {
+fn apply(map: &mut KeyValueMap, ops: Ops) {
     for (key, value) in ops {
         match value {
             Some(value) => map.insert(key, value),
@@ -451,7 +451,7 @@ mod tests {
         put(&engine, "a", Durability::Synced).unwrap();
         assert_eq!(
             engine.counts(),
-            Counts {
+            EngineCounts {
                 writes: 1,
                 syncs: 1
             }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::sum::{Share, Sum};
+use crate::sum::{Sum, SumShare};
 use crate::{Error, Result};
 
 const FILE: &str = "reserve";
@@ -42,7 +42,7 @@ const CHECKPOINT_PARTS: u64 = 4;
 
 /// The kinds of work that claim space, most urgent first. Each leaves some space to the more urgent ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub enum SpacePriority {
     /// The log. Nothing goes on without it.
     Log,
     /// A checkpoint, which makes the log shorter.
@@ -62,7 +62,7 @@ pub struct Reserve {
     held_bytes: AtomicU64,
     /// The free space besides the reserve, at the last check.
     free_bytes: AtomicU64,
-    looks: AtomicU64,
+    checks: AtomicU64,
     /// The bytes that the next checkpoints will write.
     owed: Sum,
     /// The bytes that a flush may write at any moment. See [`Self::flushing`].
@@ -95,7 +95,7 @@ impl Reserve {
             file: Mutex::new(file),
             held_bytes: AtomicU64::new(held_bytes),
             free_bytes: AtomicU64::new(0),
-            looks: AtomicU64::new(0),
+            checks: AtomicU64::new(0),
             owed: Sum::default(),
             flushing_bytes: AtomicU64::new(0),
         };
@@ -114,8 +114,8 @@ impl Reserve {
 
     /// Makes sure that `bytes` can be written now, and releases as much of the reserve as that takes. Fails with [`Error::Full`] if even
     /// the whole reserve is too small, or if the claim would take space that is kept for other work.
-    pub fn claim(&self, claim: Claim, bytes: u64) -> Result<()> {
-        let free = self.look()?;
+    pub fn claim(&self, claim: SpacePriority, bytes: u64) -> Result<()> {
+        let free = self.check()?;
         let flushing = self.flushing_bytes.load(Ordering::Relaxed);
         let left = bytes.saturating_add(flushing + self.kept_from(claim));
         if free.saturating_add(self.held_bytes()) < left {
@@ -132,12 +132,12 @@ impl Reserve {
         self.file.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn kept_from(&self, claim: Claim) -> u64 {
+    fn kept_from(&self, claim: SpacePriority) -> u64 {
         let for_log = self.least_bytes / LOG_PARTS;
         match claim {
-            Claim::Log => SLACK_BYTES,
-            Claim::Checkpoint => SLACK_BYTES + for_log,
-            Claim::Compaction => {
+            SpacePriority::Log => SLACK_BYTES,
+            SpacePriority::Checkpoint => SLACK_BYTES + for_log,
+            SpacePriority::Compaction => {
                 let for_checkpoints = self.least_bytes / CHECKPOINT_PARTS;
                 (SLACK_BYTES + for_log + for_checkpoints).saturating_add(self.owed_bytes())
             }
@@ -155,7 +155,7 @@ impl Reserve {
         // Some file systems hand out freed blocks only when this is committed.
         file.sync_all()?;
         self.held_bytes.store(left, Ordering::Relaxed);
-        self.look()?;
+        self.check()?;
         tracing::info!(
             left_bytes = left,
             "the disk is nearly full: giving up space that was kept for deletions, checkpoints and compactions"
@@ -164,7 +164,7 @@ impl Reserve {
     }
 
     /// A share through which an engine reports how much it has to compact. The reserve grows to the sum of the shares, if it can.
-    pub fn want(&self) -> Share {
+    pub fn want(&self) -> SumShare {
         self.wanted.share()
     }
 
@@ -193,7 +193,7 @@ impl Reserve {
     /// Enlarges the reserve if there is spare free space. It grows in chunks, so a concurrent claim waits for only one chunk.
     pub fn restore(&self) -> Result<()> {
         loop {
-            let free = self.look()?;
+            let free = self.check()?;
             let file = self.file();
             let held = self.held_bytes();
             let more = self.growth_bytes(free).min(GROWTH_BYTES);
@@ -212,30 +212,30 @@ impl Reserve {
     }
 
     /// Asks the file system how much is free besides the reserve.
-    pub fn look(&self) -> io::Result<u64> {
+    pub fn check(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.dir)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         self.free_bytes.store(free, Ordering::Relaxed);
-        self.looks.fetch_add(1, Ordering::Relaxed);
+        self.checks.fetch_add(1, Ordering::Relaxed);
         Ok(free)
     }
 
     /// Counts the checks of the free space. A caller can watch this number to notice changes.
-    pub fn looks(&self) -> u64 {
-        self.looks.load(Ordering::Relaxed)
+    pub fn checks(&self) -> u64 {
+        self.checks.load(Ordering::Relaxed)
     }
 
     /// A Region's share of what the next checkpoints will write, for [`Self::owe`].
-    pub fn debt(&self) -> Share {
+    pub fn debt(&self) -> SumShare {
         self.owed.share()
     }
 
     /// Reports how many bytes the next checkpoints of one Region will write.
-    pub fn owe(&self, debt: &Share, bytes: u64) {
+    pub fn owe(&self, debt: &SumShare, bytes: u64) {
         let before = debt.set(bytes);
         if before / STEP_BYTES != bytes / STEP_BYTES {
             // The headroom has changed.
-            self.looks.fetch_add(1, Ordering::Relaxed);
+            self.checks.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -261,7 +261,7 @@ impl Reserve {
     }
 
     /// Whether a compaction that may write `bytes` should wait: ordinary writes are allowed now, but would be refused because of it.
-    pub fn would_miss(&self, bytes: u64) -> bool {
+    pub fn should_delay_compaction(&self, bytes: u64) -> bool {
         let headroom = self.headroom_bytes();
         headroom > 0 && headroom < bytes
     }
@@ -321,15 +321,15 @@ fn write_blocks(file: &File, start: u64, bytes: u64) -> io::Result<()> {
     let mut at = start;
     while at < start + bytes {
         let left = (start + bytes - at).min(STEP_BYTES) as usize;
-        let mut piece = Vec::with_capacity(left + size_of::<u64>());
-        while piece.len() < left {
+        let mut chunk = Vec::with_capacity(left + size_of::<u64>());
+        while chunk.len() < left {
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;
-            piece.extend_from_slice(&state.to_le_bytes());
+            chunk.extend_from_slice(&state.to_le_bytes());
         }
-        piece.truncate(left);
-        file.write_all_at(&piece, at)?;
+        chunk.truncate(left);
+        file.write_all_at(&chunk, at)?;
         at += left as u64;
     }
     file.sync_all()
@@ -351,7 +351,7 @@ mod tests {
         let reserve = Reserve::with_size(dir.path(), 8 * MB).unwrap();
         assert!(reserve.is_whole() && reserve.headroom_bytes() > 0);
         assert!(blocks(&dir) >= 8 * MB);
-        reserve.claim(Claim::Log, MB).unwrap();
+        reserve.claim(SpacePriority::Log, MB).unwrap();
         assert!(reserve.is_whole(), "there is free space");
         reserve.give_up(MB + 1).unwrap();
         assert_eq!(reserve.held_bytes(), 6 * MB);
@@ -404,18 +404,21 @@ mod tests {
     fn what_nobody_has_is_refused_and_others_keep_their_part() {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::with_size(dir.path(), 8 * MB).unwrap();
-        let all = reserve.look().unwrap() + reserve.held_bytes();
+        let all = reserve.check().unwrap() + reserve.held_bytes();
         // Others use the same disk meanwhile: far enough from each bound.
-        assert!(matches!(reserve.claim(Claim::Log, all), Err(Error::Full)));
+        assert!(matches!(
+            reserve.claim(SpacePriority::Log, all),
+            Err(Error::Full)
+        ));
         assert!(reserve.is_whole(), "nothing is given up for nothing");
         let debt = reserve.debt();
         reserve.owe(&debt, all);
         reserve.owe(&reserve.debt(), 0);
         assert!(matches!(
-            reserve.claim(Claim::Compaction, 0),
+            reserve.claim(SpacePriority::Compaction, 0),
             Err(Error::Full)
         ));
         assert_eq!(reserve.headroom_bytes(), 0);
-        reserve.claim(Claim::Checkpoint, MB).unwrap();
+        reserve.claim(SpacePriority::Checkpoint, MB).unwrap();
     }
 }

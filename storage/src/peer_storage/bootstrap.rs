@@ -11,7 +11,7 @@ use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::raft::ConfState;
 use crate::proto::store::{
-    FoundingState, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
+    BootstrapState, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
 };
 use crate::{Error, Result, keys};
 
@@ -47,8 +47,8 @@ impl PeerStorage {
         {
             same_ident(&started, &ident)?;
         }
-        let founding = FoundingState::first(&ident, region);
-        Self::write_first(engines, &ident, region, &founding)
+        let bootstrap = BootstrapState::first(&ident, region);
+        Self::write_first(engines, &ident, region, &bootstrap)
     }
 
     /// Writes the first records, overwriting any that exist.
@@ -56,11 +56,11 @@ impl PeerStorage {
         engines: &Engines,
         ident: &StoreIdent,
         region: &Region,
-        founding: &FoundingState,
+        bootstrap: &BootstrapState,
     ) -> Result<()> {
         let (mut raft, mut kv) = first_states(engines, region)?;
         raft.put(keys::store_ident(), ident.encode_to_vec());
-        raft.put(keys::founding_state(), founding.encode_to_vec());
+        raft.put(keys::bootstrap_state(), bootstrap.encode_to_vec());
         engines.raft.write(raft, Durability::Synced)?;
         // The kv engine comes last: a node is bootstrapped when its ident is there.
         kv.put(keys::store_ident(), ident.encode_to_vec());

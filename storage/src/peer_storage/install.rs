@@ -156,7 +156,7 @@ impl Installation<'_> {
             view.scan(&system.0, &system.1)
                 .chain(view.scan(&data.0, &data.1)),
         );
-        let mut replacement = Replacement {
+        let mut replacement = SnapshotMerge {
             head: Some((
                 keys::apply_state(self.region_id),
                 self.file.apply_state().encode_to_vec().into(),
@@ -192,7 +192,7 @@ fn union([system, old]: Ranges, [_, new]: Ranges) -> Ranges {
 }
 
 /// Merges the old keys and the new records, both ascending: a new record replaces, an old key without one is deleted.
-struct Replacement<'a> {
+struct SnapshotMerge<'a> {
     head: Option<(Bytes, Bytes)>,
     old: Peekable<Scan<'a>>,
     new: SnapshotRecords,
@@ -200,7 +200,7 @@ struct Replacement<'a> {
     next: Option<Option<(Bytes, Bytes)>>,
 }
 
-impl Replacement<'_> {
+impl SnapshotMerge<'_> {
     fn step(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>> {
         if let Some((key, value)) = self.head.take() {
             return Ok(Some((key, Some(value))));

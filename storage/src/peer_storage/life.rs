@@ -35,79 +35,79 @@ pub enum Life {
 
 /// The life cycle record of a node's newest Peer of a Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct LifeRecord {
     /// The Peer's stage.
     pub life: Life,
     /// The Peer's replica id; 0 unless the Region is placed.
-    pub seat: u64,
+    pub replica_id: u64,
 }
 
-impl Record {
+impl LifeRecord {
     /// One byte, then the replica id unless that is 0.
     fn encode(self) -> Vec<u8> {
-        let seat = (self.seat > 0).then_some(self.seat.to_be_bytes());
+        let replica_id = (self.replica_id > 0).then_some(self.replica_id.to_be_bytes());
         std::iter::once(self.life as u8)
-            .chain(seat.into_iter().flatten())
+            .chain(replica_id.into_iter().flatten())
             .collect()
     }
 
     fn decode(value: &[u8]) -> Option<Self> {
-        let (code, seat) = value.split_first()?;
+        let (code, replica_id) = value.split_first()?;
         let lives = [Life::Begun, Life::Made, Life::Ended];
         Some(Self {
             life: lives.into_iter().find(|life| *life as u8 == *code)?,
-            seat: match seat {
+            replica_id: match replica_id {
                 [] => 0,
-                seat => u64::from_be_bytes(seat.try_into().ok()?),
+                replica_id => u64::from_be_bytes(replica_id.try_into().ok()?),
             },
         })
     }
 }
 
 /// Whether the Peer with this replica id must still be created, given the node's record of its Region.
-pub fn is_due(record: Option<Record>, seat: u64) -> bool {
+pub fn is_due(record: Option<LifeRecord>, replica_id: u64) -> bool {
     record.is_none_or(|it| match it.life {
-        Life::Begun => it.seat <= seat,
+        Life::Begun => it.replica_id <= replica_id,
         Life::Made => false,
-        Life::Ended => it.seat < seat,
+        Life::Ended => it.replica_id < replica_id,
     })
 }
 
 /// The records of all Regions.
-pub fn read(raft: &dyn Engine) -> Result<BTreeMap<RegionId, Record>> {
+pub fn read(raft: &dyn Engine) -> Result<BTreeMap<RegionId, LifeRecord>> {
     let [start, end] = [0, u64::MAX].map(|id| keys::region_life(RegionId(id)));
     let records = raft.scan(&start, &end).map(|pair| {
         let (key, value) = pair?;
         let id = key.last_chunk().map(|id| RegionId(u64::from_be_bytes(*id)));
-        id.zip(Record::decode(&value))
+        id.zip(LifeRecord::decode(&value))
             .ok_or_else(|| Error::corrupt("Region", "its record has an unknown form"))
     });
     records.collect()
 }
 
 /// Call it before the Region's kv engine is created.
-pub fn begin(raft: &dyn Engine, id: RegionId, seat: u64) -> Result<Record> {
-    note(raft, id, Life::Begun, seat, WriteBatch::new())
+pub fn begin(raft: &dyn Engine, id: RegionId, replica_id: u64) -> Result<LifeRecord> {
+    note(raft, id, Life::Begun, replica_id, WriteBatch::new())
 }
 
 /// Writes the first records of a Peer, as [`super::PeerStorage::bootstrap`] does for the Root. Restored data stays.
-pub fn make(engines: &Engines, region: &Region, seat: u64) -> Result<Record> {
+pub fn make(engines: &Engines, region: &Region, replica_id: u64) -> Result<LifeRecord> {
     let (raft, kv) = first_states(engines, region)?;
     engines.kv.write(kv, Durability::Synced)?;
     note(
         engines.raft.as_ref(),
         RegionId(region.id),
         Life::Made,
-        seat,
+        replica_id,
         raft,
     )
 }
 
 /// Call it when the Peer has stopped, and before any of its data is deleted.
-pub fn end(raft: &dyn Engine, id: RegionId, seat: u64) -> Result<Record> {
+pub fn end(raft: &dyn Engine, id: RegionId, replica_id: u64) -> Result<LifeRecord> {
     let mut batch = WriteBatch::new();
     batch.delete(keys::raft_state(id));
-    note(raft, id, Life::Ended, seat, batch)
+    note(raft, id, Life::Ended, replica_id, batch)
 }
 
 /// Deletes what is left of an ended Region's log.
@@ -133,10 +133,10 @@ fn note(
     raft: &dyn Engine,
     id: RegionId,
     life: Life,
-    seat: u64,
+    replica_id: u64,
     mut batch: WriteBatch,
-) -> Result<Record> {
-    let record = Record { life, seat };
+) -> Result<LifeRecord> {
+    let record = LifeRecord { life, replica_id };
     batch.put(keys::region_life(id), record.encode());
     raft.write(batch, Durability::Synced)?;
     Ok(record)

@@ -8,7 +8,7 @@
 //! - That entries may be missing (`forgotten_term`), but none of a later term. The mark stays until the caller knows that the log is
 //!   complete.
 //!
-//! The module `forgetful` of the server's `raftstore` explains the effect on votes.
+//! The module `lost_tail` of the server's `raftstore` explains the effect on votes.
 
 use crate::Result;
 use crate::engine::{Durability, WriteBatch};
@@ -51,7 +51,7 @@ impl Marks {
     }
 
     /// Whether a power cut may have lost entries of the log with these marks.
-    pub(super) fn tell_of_a_loss(self, boot: Boot) -> bool {
+    pub(super) fn indicate_a_loss(self, boot: Boot) -> bool {
         self.unsynced_boot != 0 && !boot.wrote(self.unsynced_boot)
     }
 
@@ -62,7 +62,7 @@ impl Marks {
                 Durability::Synced => 0,
                 Durability::Buffered => boot.0,
             },
-            forgotten_term: match self.tell_of_a_loss(boot) {
+            forgotten_term: match self.indicate_a_loss(boot) {
                 true => term.get(),
                 false => self.forgotten_term,
             },
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn an_unknown_boot_is_never_the_same() {
         let marked = Marks::default().reopened(Boot::UNKNOWN, Durability::Buffered, Term(1));
-        assert!(marked.tell_of_a_loss(Boot::UNKNOWN));
-        assert!(marked.tell_of_a_loss(Boot::new(0)));
+        assert!(marked.indicate_a_loss(Boot::UNKNOWN));
+        assert!(marked.indicate_a_loss(Boot::new(0)));
     }
 }

@@ -5,7 +5,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | [`bootstrap`] | the first records of a new node; which node owns a directory |
-//! | `founding` | an initial member's durable record of the other initial members |
+//! | `bootstrap` | an initial member's durable record of the other initial members |
 //! | [`life`] | creates and deletes the Regions other than the Root |
 //! | [`vacant`] | whether a node holds anything yet, and bootstrapping it again |
 //! | [`open`] | reads and checks everything at start, finishes an interrupted installation |
@@ -28,10 +28,10 @@
 
 pub mod append;
 pub mod bootstrap;
+mod bootstrap_state;
 mod cache;
 pub mod compact;
 mod entry;
-mod founding;
 pub mod install;
 pub mod invariants;
 mod large;
@@ -54,9 +54,9 @@ use raft::eraftpb::{ConfState, HardState};
 use crate::engine::{Durability, Engines};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::keys;
-use crate::proto::store::{FoundingState, RaftLocalState, Region};
+use crate::proto::store::{BootstrapState, RaftLocalState, Region};
 use crate::snapshot::ReceivedSnapshot;
-use crate::sum::Share;
+use crate::sum::SumShare;
 use cache::LogCache;
 use invariants::Positions;
 use marks::{Boot, Marks};
@@ -64,7 +64,7 @@ use sizes::LogSizes;
 use snapshot::SnapshotSlot;
 
 pub use large::{LARGE_ENTRY_BYTES, LargeEntry};
-pub use ready::{LogWrite, SYNCED_CONTEXT, Saved, Staged};
+pub use ready::{LogWrite, SYNCED_CONTEXT, SavedReady, Staged};
 pub use snapshot::SnapshotTask;
 
 /// How a [`PeerStorage`] behaves.
@@ -91,7 +91,7 @@ pub struct PeerStorage {
     options: PeerStorageOptions,
     region_id: RegionId,
     region: Region,
-    founding: FoundingState,
+    bootstrap: BootstrapState,
     conf_state: ConfState,
     /// The entry that changed the configuration last, if it was handed over since the start.
     configured_index: LogIndex,
@@ -109,7 +109,7 @@ pub struct PeerStorage {
     stored_last_index: LogIndex,
     cache: LogCache,
     /// This log's share of the limits for all logs of the node.
-    share: Share,
+    share: SumShare,
     sizes: LogSizes,
     snapshots: Mutex<SnapshotSlot>,
     received: Option<ReceivedSnapshot>,
@@ -119,7 +119,7 @@ pub struct PeerStorage {
 
 impl PeerStorage {
     /// Makes this log divide node-wide limits with the logs that have the other shares.
-    pub fn share_limits(&mut self, share: Share) {
+    pub fn share_limits(&mut self, share: SumShare) {
         self.share = share;
     }
 

@@ -38,7 +38,7 @@ impl PeerStorage {
         let mut state = local_state(&engines, region_id)?;
         let found = Marks::of(&state);
         if state.last_index < apply_state.applied_index {
-            if options.durability == Durability::Synced && !found.tell_of_a_loss(options.boot) {
+            if options.durability == Durability::Synced && !found.indicate_a_loss(options.boot) {
                 return Err(lost_entries(&state, checkpoint.0));
             }
             state = restart_log(&engines, region_id, &state, checkpoint)?;
@@ -52,7 +52,7 @@ impl PeerStorage {
             conf_state: ConfState::from(apply_state.conf_state.unwrap_or_default()),
             configured_index: LogIndex(0),
             region_id,
-            founding: super::founding::read(&engines, &region)?,
+            bootstrap: super::bootstrap_state::read(&engines, &region)?,
             engines,
             options,
             region,

@@ -41,7 +41,7 @@ impl PeerStorage {
         if low >= high {
             return Ok(entries);
         }
-        let mut budget = Budget {
+        let mut budget = ReadBudget {
             left: max_bytes,
             first: true,
         };
@@ -97,12 +97,12 @@ impl PeerStorage {
 }
 
 /// Bytes that may still be returned; the first entry always may.
-struct Budget {
+struct ReadBudget {
     left: u64,
     first: bool,
 }
 
-impl Budget {
+impl ReadBudget {
     fn take(&mut self, entry: &Entry) -> bool {
         let bytes = entry_approximate_size(entry) as u64;
         if !self.first && bytes > self.left {

@@ -10,7 +10,7 @@ use crate::{Result, keys};
 
 /// What [`PeerStorage::save_ready_state`] did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Saved {
+pub struct SavedReady {
     /// A snapshot at this index was installed: the Region's memory must be opened again from the kv engine.
     pub snapshot: Option<LogIndex>,
     /// Everything saved so far is on the disk; otherwise it is with the operating system.
@@ -64,8 +64,8 @@ impl PeerStorage {
     ///
     /// # Panics
     /// When the invariants do not hold.
-    pub fn save_ready_state(&mut self, ready: &mut Ready) -> Result<Saved> {
-        let mut saved = Saved::default();
+    pub fn save_ready_state(&mut self, ready: &mut Ready) -> Result<SavedReady> {
+        let mut saved = SavedReady::default();
         if !ready.snapshot().is_empty() {
             saved.snapshot = Some(self.install_snapshot(ready)?);
             saved.synced = true;

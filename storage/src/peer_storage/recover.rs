@@ -10,7 +10,7 @@ use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, StoreId};
 use crate::proto::raft::ConfState;
 use crate::proto::store::{
-    FoundingState, Peer, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
+    BootstrapState, Peer, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
 };
 use crate::{Error, Result, keys};
 
@@ -32,15 +32,15 @@ pub fn recover(
     };
     let (mut raft, mut kv) = left_alone(engines, region_id, options, StoreId(ident.store_id))?;
     raft.put(keys::store_ident(), ident.encode_to_vec());
-    let founding = FoundingState::first(&ident, &Region::default());
-    raft.put(keys::founding_state(), founding.encode_to_vec());
+    let bootstrap = BootstrapState::first(&ident, &Region::default());
+    raft.put(keys::bootstrap_state(), bootstrap.encode_to_vec());
     engines.raft.write(raft, Durability::Synced)?;
     kv.put(keys::store_ident(), ident.encode_to_vec());
     engines.kv.write(kv, Durability::Synced)
 }
 
 /// Like [`recover`], for a Region other than the Root. Such a Region has no cluster id.
-pub fn recover_beside(
+pub fn recover_non_root(
     engines: &Engines,
     region_id: RegionId,
     options: PeerStorageOptions,
@@ -90,7 +90,7 @@ fn left_alone(
         .fold(region.next_store_id, u64::max);
     let own = region.peers.iter().find(|peer| peer.store_id == store);
     region.peers = vec![Peer {
-        seat: own.map_or(0, |peer| peer.seat),
+        replica_id: own.map_or(0, |peer| peer.replica_id),
         id: store,
         store_id: store,
     }];
@@ -134,19 +134,19 @@ pub fn copy_checkpoint(
     }))
 }
 
-/// Reassigns the checkpoint in a kv engine to the recovered Region `heir`. [`super::life::make`] then treats it as restored data.
-pub fn rename(kv: &dyn Engine, region: RegionId, heir: RegionId) -> Result<()> {
+/// Reassigns the checkpoint in a kv engine to the recovered Region `recovered`. [`super::life::make`] then treats it as restored data.
+pub fn rename(kv: &dyn Engine, region: RegionId, recovered: RegionId) -> Result<()> {
     let mut batch = WriteBatch::new();
     let (start, end) = keys::system_records(region);
     for pair in kv.scan(&start, &end) {
         let (key, value) = pair?;
         let name = key.get(start.len()..).unwrap_or_default();
-        batch.put(keys::system_record(heir, name), value);
+        batch.put(keys::system_record(recovered, name), value);
         batch.delete(key);
     }
     let applied = kv.get(&keys::apply_state(region))?;
     let applied = applied.ok_or_else(|| Error::corrupt("RaftApplyState", "it is missing"))?;
-    batch.put(keys::apply_state(heir), applied);
+    batch.put(keys::apply_state(recovered), applied);
     batch.delete(keys::apply_state(region));
     batch.delete(keys::region_state(region));
     let records: BTreeMap<_, _> = batch.into_ops().into_iter().collect();

@@ -12,7 +12,7 @@ const SPACING_PARTS: u64 = 1024;
 
 /// The end of an entry, as the total bytes appended up to there.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct SizeMark {
     index: LogIndex,
     offset: u64,
 }
@@ -20,16 +20,16 @@ struct Mark {
 /// The offsets of some entries. The entries between two marks are assumed to have equal sizes.
 #[derive(Debug)]
 pub(super) struct LogSizes {
-    start: Mark,
+    start: SizeMark,
     /// Ascending, between `start` and `end`.
-    marks: VecDeque<Mark>,
-    end: Mark,
+    marks: VecDeque<SizeMark>,
+    end: SizeMark,
 }
 
 impl LogSizes {
     /// Counts the entries after `index`.
     pub(super) fn after(index: LogIndex) -> Self {
-        let start = Mark { index, offset: 0 };
+        let start = SizeMark { index, offset: 0 };
         Self {
             start,
             marks: VecDeque::new(),
@@ -45,7 +45,7 @@ impl LogSizes {
         while self.marks.back().is_some_and(|mark| mark.index >= first) {
             self.marks.pop_back();
         }
-        self.end = Mark {
+        self.end = SizeMark {
             index: LogIndex(first.get().saturating_sub(1)),
             offset: (self.end.offset.saturating_sub(bytes)).max(self.newest().offset),
         };
@@ -57,7 +57,7 @@ impl LogSizes {
         if self.end.offset + bytes - self.newest().offset >= spacing {
             self.marks.push_back(self.end);
         }
-        self.end = Mark {
+        self.end = SizeMark {
             index: last,
             offset: self.end.offset + bytes,
         };
@@ -65,7 +65,7 @@ impl LogSizes {
 
     /// The entries up to `index` are gone.
     pub(super) fn compact(&mut self, index: LogIndex) {
-        self.start = Mark {
+        self.start = SizeMark {
             index: index.max(self.start.index),
             offset: self.offset(index),
         };
@@ -95,7 +95,7 @@ impl LogSizes {
         low.offset + u64::try_from(bytes).unwrap_or(0)
     }
 
-    fn newest(&self) -> Mark {
+    fn newest(&self) -> SizeMark {
         self.marks.back().copied().unwrap_or(self.start)
     }
 }

@@ -4,11 +4,11 @@ use prost::Message;
 use raft::eraftpb::EntryType;
 
 use super::bootstrap::{STORE_FORMAT, region};
-use super::{PeerStorage, entry, founding};
+use super::{PeerStorage, bootstrap_state, entry};
 use crate::engine::Engines;
 use crate::ids::{LogIndex, RegionId, SLOT_COUNT};
 use crate::proto::command::RaftCmdRequest;
-use crate::proto::store::{FoundingState, Region, StoreBirth, StoreIdent};
+use crate::proto::store::{BootstrapState, Region, StoreBirth, StoreIdent};
 use crate::{Result, keys};
 
 /// What a node holds.
@@ -17,7 +17,7 @@ pub enum Holding {
     /// The node is one of several initial members, and has never taken part: it has neither voted nor acknowledged anything.
     Nothing {
         /// It has learned that others have bootstrapped the cluster without it.
-        founded: bool,
+        bootstrapped: bool,
     },
     /// It was always alone, and no command has ever written anything.
     NothingAlone,
@@ -28,15 +28,15 @@ pub enum Holding {
 }
 
 /// Whether this node is one of several initial members and has never taken part.
-pub fn is_new_founder(engines: &Engines) -> Result<bool> {
-    Ok(founding::persisted(engines)?.is_some_and(|state| !state.admitted))
+pub fn is_new_initial_member(engines: &Engines) -> Result<bool> {
+    Ok(bootstrap_state::persisted(engines)?.is_some_and(|state| !state.admitted))
 }
 
 /// Finds out what a bootstrapped node holds. If the node is alone, this reads the log.
 pub fn holding(engines: &Engines, id: RegionId) -> Result<Holding> {
-    if let Some(state) = founding::persisted(engines)?.filter(|state| !state.admitted) {
+    if let Some(state) = bootstrap_state::persisted(engines)?.filter(|state| !state.admitted) {
         return Ok(Holding::Nothing {
-            founded: state.founded,
+            bootstrapped: state.bootstrapped,
         });
     }
     let region = region(engines, id)?;
@@ -84,13 +84,15 @@ pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Res
         store_id: ident.store_id,
         birth: ident.birth,
     };
-    let known = founding::persisted(engines)?.unwrap_or_default().births;
+    let known = bootstrap_state::persisted(engines)?
+        .unwrap_or_default()
+        .births;
     // The first birth is the node's own, perhaps under another id.
     let others = known.into_iter().skip(1);
     let others = others.filter(|birth| birth.store_id != own.store_id);
-    let founding = FoundingState {
+    let bootstrap = BootstrapState {
         births: std::iter::once(own).chain(others).collect(),
-        ..FoundingState::default()
+        ..BootstrapState::default()
     };
-    PeerStorage::write_first(engines, &ident, region, &founding)
+    PeerStorage::write_first(engines, &ident, region, &bootstrap)
 }

@@ -17,19 +17,19 @@ pub struct Manifest {
     /// the full one first; a later record of a key wins
     #[prost(message, repeated, tag = "2")]
     pub layers: ::prost::alloc::vec::Vec<Layer>,
-    /// of all records that come of the layers
+    /// of all records that result from merging the layers
     #[prost(fixed64, tag = "3")]
     pub digest: u64,
-    /// at about that time, for people; of all Regions
+    /// in all Regions at about that time; only for display
     #[prost(uint64, tag = "4")]
     pub keys: u64,
-    /// but the Root, each with header, layers and digest
+    /// all Regions except the Root, each with header, layers and digest
     #[prost(message, repeated, tag = "5")]
     pub regions: ::prost::alloc::vec::Vec<Manifest>,
-    /// with several Regions: its moment, which lies behind all checkpoints
+    /// with several Regions: the backup's moment, which is after all checkpoints
     #[prost(message, optional, tag = "6")]
     pub cut: ::core::option::Option<Cut>,
-    /// a Region with a greater id was made later, and comes of its log alone
+    /// a Region with a greater id was created later, and is restored from its log alone
     #[prost(uint64, tag = "7")]
     pub last_region: u64,
 }
@@ -38,7 +38,7 @@ pub struct Manifest {
 pub struct Head {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// of that entry: it tells this history from another one with the same indexes
+    /// of that entry: distinguishes this history from another one with the same indexes
     #[prost(fixed64, tag = "2")]
     pub entry_hash: u64,
     /// every write that was acknowledged until this Unix time is saved
@@ -47,14 +47,14 @@ pub struct Head {
     /// Unix time of the newest backup that the writer knew; 0: look in the folder
     #[prost(uint64, tag = "4")]
     pub backup_ms: u64,
-    /// the same for the other Regions. Absent: nothing of its log is saved
+    /// the saved ends of the other Regions. Absent: nothing of that Region's log is saved
     #[prost(btree_map = "uint64, message", tag = "5")]
     pub regions: ::prost::alloc::collections::BTreeMap<u64, SavedEnd>,
-    /// the newest one whose entries are all saved
+    /// the newest cut whose entries are all saved
     #[prost(message, optional, tag = "6")]
     pub cut: ::core::option::Option<Cut>,
 }
-/// The last saved entry of a Region. The hash is 0 if the series begins behind that entry.
+/// The last saved entry of a Region. The hash is 0 if the series begins after that entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedEnd {
     #[prost(uint64, tag = "1")]
@@ -62,7 +62,7 @@ pub struct SavedEnd {
     #[prost(fixed64, tag = "2")]
     pub entry_hash: u64,
 }
-/// One moment of a cluster that is sharded, or was: see raftstore::cut.
+/// A consistent cut: one moment of a cluster that is or was sharded. See raftstore::cut.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Cut {
     #[prost(uint64, tag = "1")]
@@ -73,17 +73,17 @@ pub struct Cut {
     /// of that map
     #[prost(uint64, tag = "3")]
     pub last_region: u64,
-    /// a cut of this time was saved before, so its loss shows
+    /// the time of an earlier saved cut, so that its loss is detected
     #[prost(uint64, tag = "4")]
     pub previous_ms: u64,
 }
-/// What a cluster knows of the series below its backup-url: see ops::transfer::backup::lineage. Names are ascending.
+/// The series below the backup-url that a cluster knows: see ops::transfer::backup::lineage. Names are ascending.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lineage {
-    /// it has written them
+    /// written by this cluster
     #[prost(string, repeated, tag = "1")]
     pub own: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// they were there when it began empty
+    /// already there when this cluster started empty
     #[prost(string, repeated, tag = "2")]
     pub found: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -93,9 +93,9 @@ pub struct EntryStamp {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::command::RequestHeader>,
 }
-/// A place in the records of a backup.
+/// A position in the records of a backup.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Position {
+pub struct BackupPosition {
     /// of the last record before it
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
@@ -106,7 +106,7 @@ pub struct Position {
     #[prost(uint32, repeated, tag = "3")]
     pub parts: ::prost::alloc::vec::Vec<u32>,
 }
-/// How far a restore has come.
+/// The progress of a restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bookmark {
     /// the URL and the time that were asked for
@@ -118,7 +118,7 @@ pub struct Bookmark {
     pub backup: ::prost::alloc::string::String,
     /// the engine has the records before it
     #[prost(message, optional, tag = "4")]
-    pub position: ::core::option::Option<Position>,
+    pub position: ::core::option::Option<BackupPosition>,
     /// the engine has all records, and perhaps some of the log
     #[prost(bool, tag = "5")]
     pub is_read: bool,

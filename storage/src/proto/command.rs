@@ -18,26 +18,26 @@ pub struct RequestHeader {
     pub seed: u64,
     /// absent: the defaults
     #[prost(message, optional, tag = "7")]
-    pub limits: ::core::option::Option<Limits>,
-    /// by how much now_ms is ahead of Unix time: replies tell it, and nothing else
+    pub limits: ::core::option::Option<EntryLimits>,
+    /// how far now_ms is ahead of Unix time; used only in replies
     #[prost(uint64, tag = "10")]
     pub ahead_ms: u64,
-    /// so scripts may not write what only one replica knows
+    /// if true, scripts may not write data that only one replica knows
     #[prost(bool, tag = "11")]
     pub has_other_members: bool,
     /// the leader's command-max-memory. 0: no limit
     #[prost(uint64, tag = "12")]
     pub command_max_bytes: u64,
-    /// of the collections that one command may need as a whole. 0: no limit
+    /// limits the collections that one command must load whole. 0: no limit
     #[prost(uint64, tag = "13")]
     pub load_max_bytes: u64,
-    /// the same for streams
+    /// like load_max_bytes, for streams
     #[prost(uint64, tag = "14")]
     pub stream_load_max_bytes: u64,
 }
-/// When flat collections become large, and when scripts are ended: the leader's directives of these names. See types::Limits.
+/// When flat collections become large, and when scripts are stopped: the leader's directives of these names. See types::Limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Limits {
+pub struct EntryLimits {
     #[prost(uint64, tag = "1")]
     pub hash_max_listpack_entries: u64,
     #[prost(uint64, tag = "2")]
@@ -75,118 +75,120 @@ pub struct Request {
     /// 2 or 3
     #[prost(uint32, tag = "2")]
     pub protocol: u32,
-    /// framing: machine::batch
+    /// framing: machine::framing
     #[prost(bytes = "bytes", tag = "3")]
     pub commands: ::prost::bytes::Bytes,
-    /// CLIENT NO-TOUCH: its commands are no uses of keys
+    /// CLIENT NO-TOUCH: its commands do not count as key accesses
     #[prost(bool, tag = "4")]
     pub no_touch: bool,
-    /// that reads met: removed as delete_expired's are
+    /// expired keys that reads found; removed like those in delete_expired
     #[prost(message, repeated, tag = "5")]
     pub expired: ::prost::alloc::vec::Vec<ExpiredKey>,
     /// chosen by the leader, when memory is full
     #[prost(message, repeated, tag = "6")]
     pub evicted: ::prost::alloc::vec::Vec<EvictedKey>,
-    /// then nothing else is in it, and it becomes an entry of its own
+    /// if set, the request has nothing else, and becomes an entry of its own
     #[prost(message, optional, boxed, tag = "7")]
     pub membership: ::core::option::Option<::prost::alloc::boxed::Box<MembershipChange>>,
-    /// its commands may take much longer than they are long
+    /// its commands may take much longer than their size suggests
     #[prost(bool, tag = "9")]
     pub takes_long: bool,
     /// when forwarded: Region, epoch and term as the sender knew them; not in the log
     #[prost(message, optional, boxed, tag = "8")]
     pub made_for: ::core::option::Option<::prost::alloc::boxed::Box<RequestHeader>>,
-    /// of one that another Store has forwarded: it recognises it in the log
+    /// of a forwarded request: lets the sender recognise it in the log
     #[prost(message, optional, boxed, tag = "15")]
     pub origin: ::core::option::Option<::prost::alloc::boxed::Box<Origin>>,
-    /// which must be in force: see storage::level
+    /// the level that must be in force: see storage::level
     #[prost(uint32, tag = "16")]
     pub needs_level: u32,
-    /// then all commands are executed as one step, or none
+    /// if set, all commands are executed atomically, or not at all
     #[prost(message, optional, boxed, tag = "17")]
     pub transaction: ::core::option::Option<::prost::alloc::boxed::Box<Transaction>>,
-    /// what the leader had none of: scripts may not begin to write what needs more
+    /// the resource that the leader lacked: scripts may not begin writes that need it
     #[prost(enumeration = "Lack", tag = "18")]
     pub lack: i32,
-    /// its only command is about the script that runs: never in the log
+    /// its only command concerns the running script; never in the log
     #[prost(bool, tag = "19")]
     pub about_scripts: bool,
-    /// for its only command, which is not executed until it finds something
+    /// its only command blocks, and is not executed until it finds something
     #[prost(message, optional, tag = "20")]
     pub waiting: ::core::option::Option<Waiting>,
-    /// who waits under this origin does so no more: never in the log
+    /// the blocked client with this origin stops waiting; never in the log
     #[prost(bool, tag = "21")]
     pub gives_up: bool,
-    /// it holds messages for subscribers, or questions about them: never in the log
+    /// it holds Pub/Sub messages, or queries about subscribers; never in the log
     #[prost(bool, tag = "24")]
     pub about_pubsub: bool,
-    /// who keeps copies of what he has read (CLIENT TRACKING); nothing that is executed depends on it
+    /// the client, if it caches its reads (CLIENT TRACKING); execution does not depend on it
     #[prost(uint64, tag = "25")]
     pub client: u64,
-    /// also of what these commands read
+    /// the client also caches the reads of these commands
     #[prost(bool, tag = "26")]
     pub keeps_copies: bool,
-    /// its first command is about the clients of the Store that gets it: never in the log
+    /// its first command concerns the clients of the receiving node; never in the log
     #[prost(bool, tag = "27")]
     pub about_clients: bool,
-    /// it names keys that clients of the sender have read there: never in the log
+    /// it names keys that clients have read on the sending node; never in the log
     #[prost(bool, tag = "34")]
     pub about_uses: bool,
-    /// then it has no commands
+    /// if set, the request has no commands
     #[prost(message, optional, boxed, tag = "35")]
     pub pause_change: ::core::option::Option<::prost::alloc::boxed::Box<PauseChange>>,
-    /// it is not executed if it writes during a pause. Routing sets it where it is absent
+    /// if true, it is not executed if it writes during a pause. Routing sets it if absent
     #[prost(bool, optional, tag = "36")]
-    pub heeds_pause: ::core::option::Option<bool>,
-    /// how many its commands may name: the directive of the client's Store. 0: all
+    pub respects_pause: ::core::option::Option<bool>,
+    /// how many databases its commands may name: the directive of the client's node. 0: all
     #[prost(uint32, tag = "50")]
     pub databases: u32,
     /// the user whose permissions its scripts have; empty: default
     #[prost(bytes = "bytes", tag = "28")]
     pub user: ::prost::bytes::Bytes,
-    /// then it has no commands
+    /// if set, the request has no commands
     #[prost(message, optional, boxed, tag = "29")]
     pub users: ::core::option::Option<::prost::alloc::boxed::Box<UsersMessage>>,
-    /// the Store that gets it answers with its tinykv.insight.Report: never in the log
+    /// the receiving node responds with its tinykv.insight.Report; never in the log
     #[prost(bool, tag = "30")]
     pub asks_for_report: bool,
-    /// then it has one command
+    /// if set, the request has one command
     #[prost(message, optional, boxed, tag = "31")]
     pub upload: ::core::option::Option<::prost::alloc::boxed::Box<Upload>>,
-    /// then its commands are those of the primary, with SELECT and PUBLISH among them
+    /// if set, the commands come from the primary, and may include SELECT and PUBLISH
     #[prost(message, optional, boxed, tag = "32")]
-    pub primary: ::core::option::Option<::prost::alloc::boxed::Box<PrimaryStep>>,
-    /// when the leader began to rehearse it: the time at which it delivers entries of streams. 0: the entry's time
+    pub primary: ::core::option::Option<::prost::alloc::boxed::Box<ReplicationEntry>>,
+    /// start of the leader's speculative execution: the delivery time of stream entries. 0: the entry's time
     #[prost(uint64, tag = "33")]
     pub began_ms: u64,
-    /// then it has no commands. The reply is the new version of the settings, in 8 bytes
+    /// if set, there are no commands. The reply is the new settings version, in 8 bytes
     #[prost(message, repeated, tag = "40")]
     pub settings: ::prost::alloc::vec::Vec<SettingChange>,
-    /// the Store that gets it answers with its StoreSettings: never in the log
+    /// the receiving node responds with its StoreSettings; never in the log
     #[prost(bool, tag = "41")]
     pub about_settings: bool,
-    /// 0: the Root, from a sender that knows of no sharding
+    /// 0: the Root, from a sender that is unaware of sharding
     #[prost(uint64, tag = "11")]
     pub region: u64,
     /// of its keys: a Region that does not serve them all executes nothing
     #[prost(message, repeated, tag = "12")]
     pub slots: ::prost::alloc::vec::Vec<super::shard::SlotRange>,
-    /// nor does a Region that has other slots, or expects some
+    /// a Region that has or expects other slots also executes nothing
     #[prost(bool, tag = "13")]
     pub names_all_slots: bool,
-    /// then it has no commands
+    /// a shard command. If set, the request has no other commands
     #[prost(message, optional, boxed, tag = "14")]
-    pub step: ::core::option::Option<::prost::alloc::boxed::Box<super::shard::Step>>,
-    /// Region, index, …: entries whose messages subscribers hear before this request's
+    pub shard_command: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::shard::ShardCommand>,
+    >,
+    /// pairs of Region and index: entries whose messages reach subscribers before this request's
     #[prost(uint64, repeated, tag = "71")]
     pub behind: ::prost::alloc::vec::Vec<u64>,
     /// `commands` is a tinykv.remote.Question: never in the log
     #[prost(bool, tag = "72")]
     pub about_region: bool,
-    /// its last commands, or transactions, may get no reply and have no effect: the sender repeats them
+    /// its last commands or transactions may get no reply and have no effect; the sender repeats them
     #[prost(bool, tag = "80")]
     pub may_stop_early: bool,
-    /// the leader proposes nothing for this long, or goes on if it is 0: never in the log
+    /// the leader proposes nothing for this time; 0 resumes. Never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
 }
@@ -198,7 +200,7 @@ pub struct SettingChange {
     #[prost(string, optional, tag = "2")]
     pub value: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// The values in force on a Store, which has adopted the cluster's settings of `version`. See node::services::settings.
+/// The values in force on a node, which has adopted the cluster's settings of `version`. See node::services::settings.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoreSettings {
     #[prost(uint64, tag = "1")]
@@ -209,20 +211,20 @@ pub struct StoreSettings {
         ::prost::alloc::string::String,
     >,
 }
-/// `told` has the fields that the action names; for Copy, Switch and Stream also `link` and `steps`.
+/// A replication entry. `reported` has the fields listed at the action; for Copy, Switch and Stream also `link` and `steps`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PrimaryStep {
+pub struct ReplicationEntry {
     #[prost(enumeration = "PrimaryAction", tag = "1")]
     pub action: i32,
     #[prost(message, optional, tag = "2")]
-    pub told: ::core::option::Option<super::store::Primary>,
-    /// of Stream: from the start of each command to the next, or to the end. With them it may stop early
+    pub reported: ::core::option::Option<super::store::Primary>,
+    /// for Stream: bytes from each command's start to the next, or to the end. Allows an early stop
     #[prost(uint32, repeated, tag = "3")]
     pub stream_bytes: ::prost::alloc::vec::Vec<u32>,
 }
-/// A large string on its way in parts: see storage::dataset::checkpoint::uploads. `offset` bytes were sent before. The command is `APPEND key part`,
-/// which adds to the upload and not to the key; or, if it `completes`, a command whose empty value stands for the whole string. The
-/// response has no reply if the upload is lost.
+/// One part of a large string that is sent in parts: see storage::dataset::checkpoint::uploads. `offset` bytes were sent before. The command
+/// is `APPEND key part`, which adds to the upload and not to the key. If `completes` is set, it is a command whose empty value stands for
+/// the whole string. The response has no reply if the upload is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Upload {
     #[prost(fixed64, tag = "1")]
@@ -252,8 +254,8 @@ pub struct PauseChange {
     #[prost(uint64, tag = "3")]
     pub length_ms: u64,
 }
-/// How long the client has waited, and for how long it still does (0: for ever). If it has been in a queue it `goes_on`: it is not told what is
-/// wrong. Empty in the log.
+/// How long a blocked client has waited, and how much longer it waits (0: for ever). `goes_on`: it has been in a queue before, so a wrong
+/// key type causes no error reply. Empty in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Waiting {
     #[prost(uint64, tag = "1")]
@@ -266,38 +268,38 @@ pub struct Waiting {
 /// MULTI … EXEC. The reply is EXEC's: null if a key may have changed.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Transaction {
-    /// the entry up to which the Store of the client knows the keys to be as they were
+    /// the client's node knows that the keys are unchanged up to this entry
     #[prost(uint64, tag = "1")]
     pub unchanged_up_to: u64,
     #[prost(message, repeated, tag = "2")]
     pub watched: ::prost::alloc::vec::Vec<WatchedKey>,
-    /// by SELECT, in order; before the first one it is the request's database
+    /// the SELECTs, in order; before the first one, the request's database applies
     #[prost(message, repeated, tag = "3")]
     pub selected: ::prost::alloc::vec::Vec<Selected>,
-    /// WATCH: nothing is executed. The reply is a Transaction, with the newest entry and what the keys are like there.
+    /// WATCH: nothing is executed. The reply is a Transaction, with the newest entry and the state of the keys at that entry.
     #[prost(bool, tag = "4")]
     pub begins: bool,
-    /// One connection's transactions that watch nothing may travel together, each of which is one step: the positions at which the second
-    /// one and those behind it begin.
+    /// One connection's transactions without watched keys may share a request, and each is atomic. These are the positions at which the second
+    /// and later ones begin.
     #[prost(uint32, repeated, tag = "5")]
     pub next: ::prost::alloc::vec::Vec<u32>,
     /// in order; they have no replies
     #[prost(message, repeated, tag = "6")]
     pub published: ::prost::alloc::vec::Vec<Published>,
-    /// The positions of scripts that were killed while the leader tried them. They are not run, and answer that they were killed.
+    /// The positions of scripts that were killed while the leader tried them. They are not run, and reply that they were killed.
     #[prost(uint32, repeated, tag = "7")]
     pub killed: ::prost::alloc::vec::Vec<u32>,
-    /// Its commands find keys and fields whose time has passed. Only for a private data set: it never enters the log.
+    /// Its commands still see expired keys and fields. Only for a private data set: it never enters the log.
     #[prost(bool, tag = "8")]
     pub holds_expiry: bool,
-    /// The Region's newest move when the keys were watched. If a later one has moved a key, that counts as changed.
+    /// The Region's newest move when the keys were watched. A key that a later move has moved counts as changed.
     #[prost(uint64, tag = "9")]
     pub last_commit: u64,
     /// With `holds_expiry`: the module whose rules its JSON commands follow.
     #[prost(message, optional, tag = "10")]
     pub json_module: ::core::option::Option<super::store::JsonModule>,
 }
-/// A message that is published before the command at this position, or behind the last one.
+/// A message that is published before the command at this position, or after the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Published {
     #[prost(uint32, tag = "1")]
@@ -309,7 +311,7 @@ pub struct Published {
     #[prost(bytes = "bytes", tag = "4")]
     pub text: ::prost::bytes::Bytes,
 }
-/// As it was when a client began to watch it. It counts as changed from until_ms on, if that is not 0.
+/// A key's state when a client began to watch it. It counts as changed from until_ms on, if that is not 0.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchedKey {
     #[prost(uint32, tag = "1")]
@@ -329,8 +331,8 @@ pub struct Selected {
     #[prost(uint32, tag = "2")]
     pub db: u32,
 }
-/// The Store that a client is connected to. `number` tells its requests apart; `term` is the only one in which this may be appended.
-/// A Store without a replica names a `lane`, and the replicas keep the response: see machine::request::kept_replies.
+/// The node that a client is connected to. `number` identifies the request on that node. The request may be appended only in `term`. A node
+/// without a replica names a forwarding session (`forward_session`), and the replicas keep the response: see machine::request::kept_replies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Origin {
     #[prost(uint64, tag = "1")]
@@ -340,9 +342,9 @@ pub struct Origin {
     #[prost(uint64, tag = "3")]
     pub term: u64,
     #[prost(fixed64, tag = "4")]
-    pub lane: u64,
+    pub forward_session: u64,
 }
-/// `store.store_id` 0 in AddLearner: the leader gives it one. Only AddLearner and SetAddress look at the address.
+/// If `store.store_id` is 0 in AddLearner, the leader assigns an id. Only AddLearner and SetAddress use the address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberStep {
     #[prost(enumeration = "MemberAction", tag = "1")]
@@ -350,26 +352,26 @@ pub struct MemberStep {
     #[prost(message, optional, tag = "2")]
     pub store: ::core::option::Option<super::store::StoreAddress>,
     #[prost(uint64, tag = "3")]
-    pub seat: u64,
+    pub replica_id: u64,
 }
-/// More than one step: a joint change, which takes place as a whole.
+/// Several steps form a joint change, which takes effect atomically.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MembershipChange {
     #[prost(message, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<MemberStep>,
 }
-/// The context of an entry that changes the configuration: what Raft's own message does not say.
+/// The context of an entry that changes the configuration: the data that Raft's own message lacks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MembershipEntry {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<RequestHeader>,
     #[prost(message, repeated, tag = "2")]
     pub stores: ::prost::alloc::vec::Vec<super::store::StoreAddress>,
-    /// of new members, by Store
+    /// the replica ids of new members, by node
     #[prost(btree_map = "uint64, uint64", tag = "3")]
-    pub seats: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    pub replica_ids: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
-/// With `fields` the key is a hash, of which fields have expired; expire_at_ms tells when the first one did.
+/// With `fields`, the key is a hash with expired fields, and expire_at_ms is when the first one expired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpiredKey {
     #[prost(uint32, tag = "1")]
@@ -381,7 +383,7 @@ pub struct ExpiredKey {
     #[prost(bool, tag = "4")]
     pub fields: bool,
 }
-/// Deleted to make room, whatever it is.
+/// A key that is deleted to make room, whatever its value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EvictedKey {
     #[prost(uint32, tag = "1")]
@@ -394,8 +396,8 @@ pub struct DeleteExpired {
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<ExpiredKey>,
 }
-/// Digests the data from this slot on, so that replicas are compared. `agreed_index`, if not 0, is that of an earlier one, and
-/// `agreed_digest` what a majority has found there: a replica that has found something else stops.
+/// Digests the data from this slot on, to compare replicas. `agreed_index`, if not 0, is the index of an earlier check, and `agreed_digest`
+/// is the digest that a majority found there. A replica that found another digest stops.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateCheck {
     #[prost(uint32, tag = "1")]
@@ -427,9 +429,8 @@ pub struct ResponseHeader {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
-/// One per Request: the encoded replies in order, and the database selected at the end.
-/// `store_id` answers a MembershipChange: the Store of its first step.
-/// `still_waits` answers a Waiting that has found nothing, and `at_once` one that has found something when it came.
+/// One per Request: the encoded replies in order, and the database selected at the end. For a MembershipChange, `store_id` is the node of
+/// its first step. For a Waiting, `still_waits` means that it found nothing, and `at_once` that it found something on arrival.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftCmdResponse {
     #[prost(message, optional, tag = "1")]
@@ -446,25 +447,25 @@ pub struct RaftCmdResponse {
     pub times: ::core::option::Option<super::insight::WriteTimes>,
     #[prost(bool, tag = "7")]
     pub at_once: bool,
-    /// the newest entry so far that may have had something for subscribers
+    /// the newest entry so far that may have had events for subscribers
     #[prost(uint64, tag = "8")]
-    pub notices_index: u64,
-    /// answers a PauseChange, a Fetch of users, and a request that a pause has kept from being executed
+    pub events_index: u64,
+    /// set for a PauseChange, a Fetch of users, and a request that a pause kept from running
     #[prost(message, optional, boxed, tag = "9")]
     pub pause: ::core::option::Option<::prost::alloc::boxed::Box<super::store::Pause>>,
-    /// then nothing was executed
+    /// if set, nothing was executed
     #[prost(message, optional, boxed, tag = "10")]
     pub elsewhere: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::shard::Elsewhere>,
     >,
-    /// of its entry, if the request has named a lane
+    /// of its entry, if the request named a forwarding session
     #[prost(uint64, tag = "11")]
     pub index: u64,
     /// nothing was executed, because the entry was full: see machine::memory::bounds
     #[prost(bool, tag = "20")]
     pub is_postponed: bool,
 }
-/// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
+/// How far a member's wall clock is ahead of the leader's; negative if it is behind. The error is up to `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClockReading {
     #[prost(uint64, tag = "1")]
@@ -474,19 +475,19 @@ pub struct ClockReading {
     #[prost(uint64, tag = "3")]
     pub error_ms: u64,
 }
-/// A founder that is not admitted yet asks the others what they know of it; they answer. See raftstore::membership::founding.
+/// An initial member that is not yet admitted asks the others what they know of it; they answer. See raftstore::membership::founding.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FoundingMessage {
+pub struct BootstrapMessage {
     /// wants an answer
     #[prost(bool, tag = "1")]
     pub asks: bool,
     /// the sender's
     #[prost(message, optional, tag = "2")]
-    pub state: ::core::option::Option<super::store::FoundingState>,
+    pub state: ::core::option::Option<super::store::BootstrapState>,
 }
-/// A voter whose log may lack its end tells its leader so, with a number of its own; the leader tells it up to where it must get the
-/// log before it counts again. See raftstore::election::forgetful.
-/// `beyond`, from a leader: the voter has committed more than the leader's log has.
+/// A voter that may have lost its log's tail reports that to its leader, with a number that it chooses. The leader responds with the index
+/// up to which the voter must get the log before it counts again. See raftstore::election::forgetful. `beyond`, from a leader: the voter has
+/// committed more than the leader's log has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogGap {
     #[prost(fixed64, tag = "1")]
@@ -496,10 +497,10 @@ pub struct LogGap {
     #[prost(bool, tag = "3")]
     pub beyond: bool,
 }
-/// What a Store says of its log: with each request for a vote, and where there is no leader to those that ask.
+/// The status of a node's log. Sent with each vote request, and on request while there is no leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogEnd {
-    /// of the question: the answer repeats it; 0 with requests for votes
+    /// identifies the query, and the response repeats it; 0 with vote requests
     #[prost(fixed64, tag = "1")]
     pub round: u64,
     /// wants an answer
@@ -509,17 +510,17 @@ pub struct LogEnd {
     pub last_term: u64,
     #[prost(uint64, tag = "4")]
     pub last_index: u64,
-    /// the log may lack its end
+    /// the log may have lost its tail
     #[prost(bool, tag = "5")]
-    pub forgetful: bool,
+    pub may_lack_tail: bool,
     /// the sender knows a leader, or leads
     #[prost(bool, tag = "6")]
     pub has_leader: bool,
-    /// the newest term in which the sender has led since it started; its log has had everything since
+    /// the newest term in which the sender has led since it started; its log has lost nothing since
     #[prost(uint64, tag = "7")]
     pub led_term: u64,
 }
-/// The envelope of a raft message between Stores. `probe_ns` is the sender's monotonic clock when a leader's message left;
+/// The envelope of a raft message between nodes. `probe_ns` is the sender's monotonic clock when a leader's message left;
 /// `probe_echo_ns` returns the newest probe received in this term: the leader's lease counts from it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftMessage {
@@ -537,74 +538,74 @@ pub struct RaftMessage {
     pub probe_ns: u64,
     #[prost(uint64, tag = "7")]
     pub probe_echo_ns: u64,
-    /// in a leader's heartbeats, and in what a Store without a leader sends: the receiver may not know it yet
+    /// in a leader's heartbeats, and from a leaderless node: the receiver may not know it yet
     #[prost(message, optional, tag = "8")]
     pub from_address: ::core::option::Option<super::store::StoreAddress>,
-    /// in a leader's heartbeats: the longest to its voters
+    /// in a leader's heartbeats: the longest round trip to its voters
     #[prost(uint64, tag = "9")]
     pub round_trip_us: u64,
     /// the sender's wall clock, in heartbeats, votes and the answers to them
     #[prost(uint64, tag = "25")]
     pub wall_ms: u64,
-    /// in a leader's heartbeats: those that it knows
+    /// in a leader's heartbeats: the clock readings that it has
     #[prost(message, repeated, tag = "26")]
     pub clocks: ::prost::alloc::vec::Vec<ClockReading>,
     /// the sender's
     #[prost(int64, tag = "10")]
     pub leader_priority: i64,
-    /// the sender's newest StateCheck, in what it answers to heartbeats
+    /// in heartbeat responses: the sender's newest StateCheck
     #[prost(uint64, tag = "11")]
     pub checked_index: u64,
     #[prost(fixed64, tag = "12")]
     pub checked_digest: u64,
-    /// there too: how long the sender's disk takes to make something durable
+    /// in heartbeat responses: how long the sender's disk takes to make a write durable
     #[prost(uint64, tag = "13")]
     pub persist_us: u64,
-    /// then there is no `message`
+    /// if set, there is no `message`
     #[prost(message, optional, tag = "14")]
-    pub founding: ::core::option::Option<FoundingMessage>,
-    /// there, and in what it answers to appends: up to where the sender's log is on its disk; in a leader's
+    pub bootstrap: ::core::option::Option<BootstrapMessage>,
+    /// in heartbeat and append responses: how far the sender's log is synced. In a leader's
     #[prost(uint64, tag = "20")]
     pub synced_index: u64,
-    /// heartbeats: up to where the logs of a majority are
+    /// heartbeats: how far the logs of a majority are synced
     ///
-    /// in a leader's heartbeats: up to where the logs of all members are on disks
+    /// in a leader's heartbeats: how far the logs of all members are synced
     #[prost(uint64, tag = "33")]
     pub all_synced_index: u64,
-    /// in heartbeats and their answers: somebody waits until logs are on disks up to here
+    /// in heartbeats and their responses: a caller waits until logs are synced up to here
     #[prost(uint64, tag = "21")]
     pub sync_wanted_index: u64,
-    /// in what answers heartbeats: the greatest level that the sender executes
+    /// in heartbeat responses: the greatest level that the sender executes
     #[prost(uint32, tag = "23")]
     pub executes_level: u32,
-    /// there too: the sender's clients wait to hear of changes
+    /// in heartbeat responses: clients of the sender listen for changes
     #[prost(bool, tag = "30")]
     pub has_listeners: bool,
-    /// there too: the sender's disk is nearly full
+    /// in heartbeat responses: the sender's disk is nearly full
     #[prost(bool, tag = "22")]
     pub disk_low: bool,
     /// in heartbeats and their answers
     #[prost(message, optional, tag = "28")]
     pub gap: ::core::option::Option<LogGap>,
-    /// in requests for votes; otherwise there is no `message`
+    /// in vote requests, or alone without a `message`
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
-    /// in a leader's heartbeats and when it hands over: the Stores to which clients may be sent, ascending
+    /// in a leader's heartbeats and handovers: the live members, to which clients may be sent; ascending
     #[prost(uint64, repeated, tag = "31")]
-    pub roster: ::prost::alloc::vec::Vec<u64>,
-    /// in answers to heartbeats: of the sender's roster. In a heartbeat it stands for that roster, which is left out
+    pub live_members: ::prost::alloc::vec::Vec<u64>,
+    /// in heartbeat responses: of the sender's live members. In a heartbeat it replaces that same list
     #[prost(fixed64, tag = "34")]
-    pub roster_digest: u64,
+    pub live_members_digest: u64,
     /// the sender takes no new clients
     #[prost(bool, tag = "32")]
     pub is_stopping: bool,
     /// in a leader's heartbeats
     #[prost(message, repeated, tag = "50")]
     pub catch_ups: ::prost::alloc::vec::Vec<CatchUp>,
-    /// in answers to heartbeats and appends: the snapshot that the sender receives, or holds
+    /// in heartbeat and append responses: the snapshot that the sender receives, or holds
     #[prost(message, optional, tag = "51")]
     pub arrival: ::core::option::Option<SnapshotArrival>,
-    /// at the start of a snapshot's stream: names the transfer, which may go on over another connection
+    /// at the start of a snapshot stream: names the transfer, which may resume on another connection
     #[prost(fixed64, tag = "52")]
     pub snapshot_transfer: u64,
 }
@@ -637,14 +638,14 @@ pub struct CatchUp {
     #[prost(uint64, tag = "4")]
     pub elapsed_ms: u64,
 }
-/// What REPLICAOF and its link put into the log: see machine::admin::primary.
+/// The actions that REPLICAOF and its link put into the log: see machine::admin::primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PrimaryAction {
     /// host, port
     Follow = 0,
     Leave = 1,
-    /// host, port: `link` takes the place of any other
+    /// host, port: `link` replaces any other link
     Connect = 2,
     /// host, port, error
     Disconnect = 3,
@@ -658,14 +659,14 @@ pub enum PrimaryAction {
     ///
     /// link, error
     Stop = 7,
-    /// host, port, handover; so have the next three
+    /// host, port, handover; the next three have these too
     BeginHandover = 8,
     /// Leave, unless the handover is given up
     FinishHandover = 9,
     GiveUpHandover = 10,
     /// the primary takes writes again
     ForgetHandover = 11,
-    /// From level 13 on. In the copy of a Redis Cluster, `copy` counts instead of host and port.
+    /// From level 13 on. In the copy of a Redis Cluster, `copy` identifies the primary instead of host and port.
     ///
     /// copy; commands that replace the functions. For the Root
     Functions = 12,
@@ -713,7 +714,7 @@ impl PrimaryAction {
     }
 }
 /// Replace: an entry that replaces the users if they still have `version`. Fetch: asks the leader for users that are newer than `version`.
-/// Announce: tells another Store of committed users. Only Replace enters the log.
+/// Announce: notifies another node of committed users. Only Replace enters the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UsersAction {

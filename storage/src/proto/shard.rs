@@ -19,13 +19,13 @@ pub struct Owner {
     #[prost(uint64, tag = "4")]
     pub version: u64,
 }
-/// Refuses a request: the Region does not serve all its slots, or holds some. It tells what it knows of them.
+/// Refuses a request, because the Region does not serve all its slots, or holds some. Lists their owners as the Region knows them.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Elsewhere {
     #[prost(message, repeated, tag = "1")]
     pub owners: ::prost::alloc::vec::Vec<Owner>,
 }
-/// One batch of slots on its way. The Root gives ascending ids, and a move that is aborted is never tried again under its id.
+/// One batch of slots that moves to another Region. The Root assigns ascending ids. A retry of an aborted move gets a new id.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Move {
     #[prost(uint64, tag = "1")]
@@ -36,10 +36,10 @@ pub struct Move {
     pub target: u64,
     #[prost(message, repeated, tag = "4")]
     pub slots: ::prost::alloc::vec::Vec<SlotRange>,
-    /// the version that the target must have
+    /// the catalog version that the target must have
     #[prost(uint64, tag = "5")]
     pub catalog: u64,
-    /// how many moves of this source were aborted since its last one that was not
+    /// aborted moves of this source since its last committed one
     #[prost(uint32, tag = "6")]
     pub failures: u32,
 }
@@ -51,9 +51,9 @@ pub struct OpenMove {
     /// the source refuses requests for the slots; the target has all keys, and waits for the decision
     #[prost(bool, tag = "2")]
     pub is_held: bool,
-    /// that the target has executed
+    /// how many chunks the target has executed
     #[prost(uint64, tag = "3")]
-    pub pieces: u64,
+    pub chunks: u64,
 }
 /// A system record: a Region's part in sharding. Absent in a cluster that never was sharded.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -61,12 +61,12 @@ pub struct ShardState {
     /// requests must name their slots
     #[prost(bool, tag = "1")]
     pub is_sharded: bool,
-    /// of all slots, ascending. True of the Region's own, and a hint for the others
+    /// of all slots, ascending. Exact for the Region's own slots, and a hint for the others
     #[prost(message, repeated, tag = "2")]
     pub owners: ::prost::alloc::vec::Vec<Owner>,
     #[prost(message, optional, tag = "3")]
     pub open: ::core::option::Option<OpenMove>,
-    /// no move up to this id begins here any more
+    /// no move up to this id may begin here any more
     #[prost(uint64, tag = "4")]
     pub last_move: u64,
     /// the newest move that has brought slots, or taken some away
@@ -82,13 +82,13 @@ pub struct ShardState {
     #[prost(uint64, tag = "8")]
     pub script_flushes: u64,
 }
-/// What the Root knows of the whole cluster, besides the owners.
+/// The Root's map of the whole cluster. The slot owners are kept separately.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Map {
     /// counts the changes
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// RAFT.SHARD ON came last, not OFF
+    /// the last command was RAFT.SHARD ON, not OFF
     #[prost(bool, tag = "2")]
     pub is_wanted: bool,
     #[prost(bool, tag = "3")]
@@ -98,13 +98,13 @@ pub struct Map {
     /// as of RAFT.SHARD ON
     #[prost(uint32, tag = "5")]
     pub regions_per_node: u32,
-    /// but the Root, ascending, each as it was founded: its peers are its first voters
+    /// except the Root, ascending, each as bootstrapped: its peers are its first voters
     #[prost(message, repeated, tag = "6")]
     pub regions: ::prost::alloc::vec::Vec<super::store::Region>,
-    /// the greatest id that was ever given
+    /// the greatest Region id ever assigned
     #[prost(uint64, tag = "7")]
     pub last_region: u64,
-    /// that are not finished
+    /// the unfinished moves
     #[prost(message, repeated, tag = "8")]
     pub moves: ::prost::alloc::vec::Vec<Move>,
     #[prost(uint64, tag = "9")]
@@ -112,13 +112,13 @@ pub struct Map {
     /// by source: see Move
     #[prost(btree_map = "uint64, uint32", tag = "10")]
     pub failures: ::prost::alloc::collections::BTreeMap<u64, u32>,
-    /// no move is planned before, because of a flush
+    /// no move is planned before this time, because of a flush
     #[prost(uint64, tag = "11")]
     pub rest_until_ms: u64,
     /// RAFT.SHARD MOVE; ascending, without versions
     #[prost(message, repeated, tag = "12")]
     pub pins: ::prost::alloc::vec::Vec<Owner>,
-    /// Stores that are being removed, from the Root last
+    /// nodes that are being removed; they leave the Root last
     #[prost(uint64, repeated, tag = "13")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
     /// when it was last balanced, or off
@@ -127,23 +127,23 @@ pub struct Map {
     /// since then
     #[prost(uint64, tag = "15")]
     pub moved_slots: u64,
-    /// seats of each new Region; 0: it is on every Store
+    /// replicas of each new Region; 0: it is on every node
     #[prost(uint32, tag = "16")]
     pub replicas: u32,
-    /// by Region. One without a placement is on every Store
+    /// by Region. A Region without a placement is on every node
     #[prost(btree_map = "uint64, message", tag = "17")]
     pub placements: ::prost::alloc::collections::BTreeMap<u64, Placement>,
-    /// the greatest id that was ever given
+    /// the greatest replica id ever assigned
     #[prost(uint64, tag = "18")]
-    pub last_seat: u64,
+    pub last_replica_id: u64,
     /// ascending; none is pinned
     #[prost(message, repeated, tag = "19")]
     pub heavy: ::prost::alloc::vec::Vec<Heavy>,
-    /// while it is there, the pins are its slots
+    /// while this is set, the pins are the slots of its masters
     #[prost(message, optional, tag = "20")]
     pub source: ::core::option::Option<Source>,
 }
-/// The Redis Cluster that is copied (REPLICAOF). The Root gives `copy`, which is never the same twice.
+/// The Redis Cluster that is copied (REPLICAOF). The Root assigns `copy`, which is unique.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Source {
     #[prost(uint64, tag = "1")]
@@ -158,7 +158,7 @@ pub struct Master {
     pub region: u64,
     #[prost(message, repeated, tag = "2")]
     pub slots: ::prost::alloc::vec::Vec<SlotRange>,
-    /// itself and its replicas, when the copy began
+    /// the master and its replicas, when the copy began
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<Address>,
 }
@@ -177,10 +177,10 @@ pub struct Heavy {
     /// an ordinary slot has 1
     #[prost(uint64, tag = "2")]
     pub weight: u64,
-    /// where it belongs
+    /// the Region that should have it
     #[prost(uint64, tag = "3")]
     pub region: u64,
-    /// the weight is that of its load, not of its size
+    /// the weight measures its load, not its size
     #[prost(bool, tag = "4")]
     pub is_hot: bool,
 }
@@ -189,31 +189,31 @@ pub struct HeavySlots {
     #[prost(message, repeated, tag = "1")]
     pub slots: ::prost::alloc::vec::Vec<Heavy>,
 }
-/// The Stores that have a Region.
+/// The nodes that have a replica of a Region.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Placement {
-    /// at most one for a Store
+    /// at most one for a node
     #[prost(message, repeated, tag = "1")]
-    pub seats: ::prost::alloc::vec::Vec<Seat>,
-    /// the Store that is to lead it; 0: any
+    pub replicas: ::prost::alloc::vec::Vec<PlacedReplica>,
+    /// the node that should lead the Region; 0: any
     #[prost(uint64, tag = "2")]
     pub leader: u64,
-    /// if RAFT.RECOVER has made the Region
+    /// set if RAFT.RECOVER created the Region
     #[prost(message, optional, tag = "3")]
-    pub legacy: ::core::option::Option<Legacy>,
+    pub recovery_source: ::core::option::Option<RecoverySource>,
 }
-/// The only founder of the Region begins with its replica of `region` that has this seat, or without keys if `seat` is 0.
+/// The source of a recovered Region. Its only initial member starts from replica `replica_id` of `region`, or without keys if `replica_id` is 0.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Legacy {
+pub struct RecoverySource {
     #[prost(uint64, tag = "1")]
     pub region: u64,
     #[prost(uint64, tag = "2")]
-    pub seat: u64,
-    /// of all slots, right behind the recovery
+    pub replica_id: u64,
+    /// of all slots, right after the recovery
     #[prost(message, repeated, tag = "3")]
     pub owners: ::prost::alloc::vec::Vec<Owner>,
 }
-/// Ends Regions that have lost their majority. Each gets an heir, which has its slots.
+/// Ends Regions that have lost their majority. A new, recovered Region takes over the slots of each.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Recovery {
     /// one Region, or both ends of a move
@@ -223,7 +223,7 @@ pub struct Recovery {
     #[prost(message, optional, tag = "2")]
     pub decision: ::core::option::Option<Decision>,
 }
-/// `store` founds the heir of `region`. For `seat`, see Legacy.
+/// `store` bootstraps the recovered Region that replaces `region`. For `replica_id`, see Legacy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lost {
     #[prost(uint64, tag = "1")]
@@ -231,26 +231,26 @@ pub struct Lost {
     #[prost(uint64, tag = "2")]
     pub store: u64,
     #[prost(uint64, tag = "3")]
-    pub seat: u64,
+    pub replica_id: u64,
 }
-/// A Store's place in a Region. A Store that gets a Region again gets another seat, and begins with an empty Peer.
+/// A node's replica of a placed Region. A node that gets the Region again gets a new replica id, and begins with an empty Peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Seat {
+pub struct PlacedReplica {
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(uint64, tag = "2")]
     pub store: u64,
-    #[prost(enumeration = "seat::State", tag = "3")]
+    #[prost(enumeration = "placed_replica::State", tag = "3")]
     pub state: i32,
-    /// while it joins: the Store that leaves when it is taken
+    /// while it joins: the node that leaves once this replica votes
     #[prost(uint64, tag = "4")]
     pub replaces: u64,
     /// why it joins or leaves
     #[prost(enumeration = "Reason", tag = "5")]
     pub reason: i32,
 }
-/// Nested message and enum types in `Seat`.
-pub mod seat {
+/// Nested message and enum types in `PlacedReplica`.
+pub mod placed_replica {
     #[derive(
         Clone,
         Copy,
@@ -267,7 +267,7 @@ pub mod seat {
         /// its Peer votes
         Taken = 0,
         Joining = 1,
-        /// for good
+        /// this state is final
         Leaving = 2,
     }
     impl State {
@@ -293,19 +293,19 @@ pub mod seat {
         }
     }
 }
-/// An entry about sharding. A stale one does nothing. The reply is a StepOutcome.
+/// A shard command: a log entry that changes the sharding state. A stale one does nothing. The reply is a StepOutcome.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Step {
+pub struct ShardCommand {
     #[prost(uint64, tag = "30")]
     pub revision: u64,
     #[prost(
-        oneof = "step::Action",
+        oneof = "shard_command::Action",
         tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
-    pub action: ::core::option::Option<step::Action>,
+    pub action: ::core::option::Option<shard_command::Action>,
 }
-/// Nested message and enum types in `Step`.
-pub mod step {
+/// Nested message and enum types in `ShardCommand`.
+pub mod shard_command {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Action {
         /// In the Root, from operators.
@@ -324,19 +324,19 @@ pub mod step {
         RestMs(u64),
         #[prost(message, tag = "6")]
         Leaving(super::Leaving),
-        /// it counts only at `revision`
+        /// takes effect only at `revision`
         #[prost(message, tag = "29")]
         Follow(super::Source),
         #[prost(message, tag = "31")]
         Recover(super::Recovery),
-        /// In the Root, from the balancer. They count only at `revision`.
+        /// In the Root, from the balancer. They take effect only at `revision`.
         ///
-        /// the Root gives the id
+        /// the Root assigns the id
         #[prost(message, tag = "7")]
         AddRegion(super::super::store::Region),
         #[prost(uint64, tag = "8")]
         RemoveRegion(u64),
-        /// the Root gives the id
+        /// the Root assigns the id
         #[prost(message, tag = "9")]
         Plan(super::Move),
         /// nothing is left to do
@@ -345,19 +345,19 @@ pub mod step {
         #[prost(uint32, tag = "23")]
         Replicas(u32),
         #[prost(message, tag = "24")]
-        Reseat(super::Reseat),
+        MoveReplica(super::MoveReplica),
         #[prost(message, tag = "25")]
         Leaders(super::Leaders),
         #[prost(message, tag = "28")]
         Weigh(super::HeavySlots),
-        /// In the Root, from a Region's leader, with the id of a seat.
+        /// In the Root, from a Region's leader, with a replica id.
         ///
         /// its Peer votes
         #[prost(uint64, tag = "26")]
-        Seated(u64),
-        /// its Peer is no member
+        ReplicaAdded(u64),
+        /// its Peer is no longer a member
         #[prost(uint64, tag = "27")]
-        Unseated(u64),
+        ReplicaRemoved(u64),
         /// In the Root, when both ends know the decision.
         #[prost(message, tag = "11")]
         Finish(super::Decision),
@@ -375,14 +375,14 @@ pub mod step {
         #[prost(message, tag = "16")]
         Expect(super::Move),
         #[prost(message, tag = "17")]
-        Piece(super::Piece),
+        Chunk(super::MoveChunk),
         #[prost(message, tag = "18")]
         Release(super::Decision),
         /// In any Region.
         ///
-        /// only tells the state
+        /// only returns the state
         #[prost(message, tag = "19")]
-        Look(super::Empty),
+        GetState(super::Empty),
         /// deletes about this many keys of slots that have left
         #[prost(uint32, tag = "20")]
         Purge(u32),
@@ -395,9 +395,9 @@ pub mod step {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
-/// Gives the Store `to` a seat, and then takes that of the Store `from`. Either may be 0.
+/// Moves a replica: adds one on the node `to`, and then removes the one on the node `from`. Either may be 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Reseat {
+pub struct MoveReplica {
     #[prost(uint64, tag = "1")]
     pub region: u64,
     #[prost(uint64, tag = "2")]
@@ -407,7 +407,7 @@ pub struct Reseat {
     #[prost(enumeration = "Reason", tag = "4")]
     pub reason: i32,
 }
-/// The Stores that are to lead, by Region.
+/// The nodes that should lead, by Region.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Leaders {
     #[prost(btree_map = "uint64, uint64", tag = "1")]
@@ -429,19 +429,19 @@ pub struct Decision {
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
 }
-/// The state is that behind the step, at the Region's time `at_ms`. Pieces and purges tell none.
+/// The result of a shard command: the state after it, at the Region's time `at_ms`. Chunks and purges return no state.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct StepOutcome {
+pub struct ShardCommandResult {
     #[prost(bool, tag = "1")]
-    pub has_counted: bool,
+    pub took_effect: bool,
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<ShardState>,
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
 }
-/// Keys of a move, as they were at the source when the piece was made. Later pieces win.
+/// A chunk of a move's keys, as they were at the source when the chunk was made. Later chunks win.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Piece {
+pub struct MoveChunk {
     #[prost(uint64, tag = "1")]
     pub id: u64,
     /// from 0 on
@@ -452,18 +452,18 @@ pub struct Piece {
     /// of the source
     #[prost(uint32, tag = "4")]
     pub level: u32,
-    /// in the last piece: how many the held slots have
+    /// in the last chunk: how many keys the held slots have
     #[prost(uint64, optional, tag = "5")]
     pub total_keys: ::core::option::Option<u64>,
 }
-/// A key without what is one Region's own: log index, incarnation and physical database.
+/// A key without the fields that are specific to one Region: log index, incarnation and physical database.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MovedKey {
     #[prost(uint32, tag = "1")]
     pub db: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// a flat value, or what a large one tells of its elements. Absent: the key is gone
+    /// a flat value, or a large value's summary of its elements. Absent: the key is gone
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(uint32, tag = "4")]
@@ -473,7 +473,7 @@ pub struct MovedKey {
     /// in the Region's time
     #[prost(uint64, optional, tag = "6")]
     pub expire_at_ms: ::core::option::Option<u64>,
-    /// it keeps the elements of earlier pieces
+    /// the key keeps the elements of earlier chunks
     #[prost(bool, tag = "7")]
     pub goes_on: bool,
     #[prost(message, repeated, tag = "8")]
@@ -481,16 +481,16 @@ pub struct MovedKey {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedElement {
-    /// what follows the incarnation
+    /// the part of the record's key after the incarnation
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
     /// absent: it is gone
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub record: ::core::option::Option<::prost::bytes::Bytes>,
-    /// it tells when a field expires
+    /// the record holds a field's expiry time
     #[prost(bool, tag = "3")]
     pub is_expiry: bool,
-    /// an earlier piece may have had it
+    /// an earlier chunk may have had this element
     #[prost(bool, tag = "4")]
     pub is_change: bool,
 }
@@ -518,7 +518,7 @@ pub struct Catalog {
     #[prost(uint64, tag = "9")]
     pub copy: u64,
 }
-/// By the name of its system record. No source: it is gone.
+/// A program, named by its system record. Without a source, it is deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CatalogProgram {
     #[prost(bytes = "bytes", tag = "1")]
@@ -526,17 +526,17 @@ pub struct CatalogProgram {
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub source: ::core::option::Option<::prost::bytes::Bytes>,
 }
-/// For operators.
+/// Why a replica joins or leaves. Shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Reason {
-    /// one Store has more Regions than another
+    /// one node has more Regions than another
     Even = 0,
-    /// two seats are in one zone
+    /// two replicas are in one zone
     Zones = 1,
-    /// the Region has more or fewer seats than it is to have
+    /// the Region has too many or too few replicas
     Copies = 2,
-    /// a Store does not answer
+    /// a node does not answer
     Lost = 3,
     /// RAFT.NODE REMOVE
     Removal = 4,

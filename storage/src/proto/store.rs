@@ -8,10 +8,10 @@ pub struct StoreIdent {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub store_id: u64,
-    /// drawn at random when the directory was made: a Store that has lost its disk has another one
+    /// drawn at random when the directory was created: a node that has lost its disk has a new one
     #[prost(fixed64, tag = "4")]
     pub birth: u64,
-    /// the node-id in the configuration with which it joined; 0: none. It names a line of cluster-peers, where the
+    /// the configured node-id with which the node joined; 0: none. It names a line of cluster-peers if the
     #[prost(uint64, tag = "5")]
     pub line: u64,
 }
@@ -22,21 +22,21 @@ pub struct StoreBirth {
     #[prost(fixed64, tag = "2")]
     pub birth: u64,
 }
-/// In the raft engine: whether this Store takes part in Raft, and what it knows of the others. See raftstore::membership::founding.
+/// In the raft engine: whether this node takes part in Raft, and what it knows of the others. See raftstore::membership::founding.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FoundingState {
+pub struct BootstrapState {
     /// it votes and acknowledges
     #[prost(bool, tag = "1")]
     pub admitted: bool,
-    /// its own too; one for each Store, never changed
+    /// including its own; one for each node, never changed
     #[prost(message, repeated, tag = "2")]
     pub births: ::prost::alloc::vec::Vec<StoreBirth>,
-    /// with whom it has founded the cluster, itself included; empty if others have
+    /// the initial members with which it bootstrapped, itself included; empty if others did
     #[prost(message, repeated, tag = "3")]
-    pub founders: ::prost::alloc::vec::Vec<StoreBirth>,
-    /// it is not admitted, and has heard of a founding without it
+    pub initial_members: ::prost::alloc::vec::Vec<StoreBirth>,
+    /// it is not admitted, and has learned that the cluster was bootstrapped without it
     #[prost(bool, tag = "4")]
-    pub founded: bool,
+    pub bootstrapped: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionEpoch {
@@ -45,7 +45,7 @@ pub struct RegionEpoch {
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
-/// `seat` tells the Peers apart that one Store has of a Region over time: see tinykv.shard.Seat. 0 in a Region without seats.
+/// `replica_id` is the replica id. It distinguishes a node's successive Peers of one Region: see tinykv.shard.Seat. 0 unless the Region is placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Peer {
     #[prost(uint64, tag = "1")]
@@ -53,7 +53,7 @@ pub struct Peer {
     #[prost(uint64, tag = "2")]
     pub store_id: u64,
     #[prost(uint64, tag = "3")]
-    pub seat: u64,
+    pub replica_id: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Region {
@@ -72,17 +72,17 @@ pub struct Region {
     /// 16 bytes: seeds the hash tables whose order commands show
     #[prost(bytes = "bytes", tag = "6")]
     pub hash_seed: ::prost::bytes::Bytes,
-    /// where the members are; a Store without an entry is where its configuration says
+    /// the members' addresses; a node without an entry is at its configured address
     #[prost(message, repeated, tag = "7")]
     pub stores: ::prost::alloc::vec::Vec<StoreAddress>,
-    /// above every id that was ever given: ids are not given twice
+    /// above every id ever assigned: ids are never reused
     #[prost(uint64, tag = "8")]
     pub next_store_id: u64,
     /// the learners that have been voters
     #[prost(uint64, repeated, tag = "9")]
     pub observers: ::prost::alloc::vec::Vec<u64>,
 }
-/// Where a Store is reached: by clients at `port`, with TLS at `tls_port` (0: nowhere), by other Stores at `bus_port`. A Store that
+/// Where a node is reached: by clients at `port`, with TLS at `tls_port` (0: nowhere), by other nodes at `bus_port`. A node that
 /// serves clients with TLS only has `port` equal to `tls_port`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreAddress {
@@ -99,7 +99,7 @@ pub struct StoreAddress {
     #[prost(message, optional, boxed, tag = "6")]
     pub announced: ::core::option::Option<::prost::alloc::boxed::Box<Announced>>,
 }
-/// What only clients are told of a Store: a `host` in place of the one that Stores use, and a `hostname` besides. Either may be empty.
+/// A node's address for clients only: a `host` that replaces the one that nodes use, and an additional `hostname`. Either may be empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Announced {
     #[prost(string, tag = "1")]
@@ -130,10 +130,10 @@ pub struct RaftLocalState {
     pub truncated_index: u64,
     #[prost(uint64, tag = "5")]
     pub truncated_term: u64,
-    /// entries are written without a sync in this boot of the machine; 0: all are synced. See peer_storage::marks
+    /// the machine's boot in which entries are written without a sync; 0: all are synced. See peer_storage::marks
     #[prost(fixed64, tag = "6")]
     pub unsynced_boot: u64,
-    /// entries may be missing that were acknowledged in this term or an earlier one; 0: none
+    /// entries acknowledged in this term or an earlier one may be missing; 0: none
     #[prost(uint64, tag = "7")]
     pub forgotten_term: u64,
 }
@@ -149,14 +149,14 @@ pub struct RaftApplyState {
     /// the Region's logical time, milliseconds of Unix time, never decreasing
     #[prost(uint64, tag = "4")]
     pub now_ms: u64,
-    /// of everything that writes have answered, in order
+    /// of the replies to all writes, in order
     #[prost(fixed64, tag = "5")]
     pub reply_digest: u64,
     /// in force: see storage::level
     #[prost(uint32, tag = "6")]
     pub level: u32,
 }
-/// The head of a snapshot's stream and file: what the records in it are a state of.
+/// The header of a snapshot's stream and file: the Region and the apply state that its records belong to.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotHeader {
     #[prost(uint32, tag = "1")]
@@ -166,7 +166,7 @@ pub struct SnapshotHeader {
     #[prost(message, optional, tag = "3")]
     pub apply_state: ::core::option::Option<RaftApplyState>,
 }
-/// A place in the replication stream of a Redis server, and the database that is selected there.
+/// A position in the replication stream of a Redis server, and the database that is selected there.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamPosition {
     #[prost(string, tag = "1")]
@@ -231,12 +231,12 @@ pub struct Primary {
     /// absent until the first copy is whole
     #[prost(message, optional, tag = "3")]
     pub position: ::core::option::Option<StreamPosition>,
-    /// the only connection whose steps count; 0: none
+    /// the only connection whose replication entries take effect; 0: none
     #[prost(fixed64, tag = "4")]
     pub link: u64,
-    /// of that link so far
+    /// the number of replication entries of that link so far
     #[prost(uint64, tag = "5")]
-    pub steps: u64,
+    pub entries: u64,
     /// of the leader that has the link
     #[prost(uint64, tag = "6")]
     pub term: u64,
@@ -247,7 +247,7 @@ pub struct Primary {
     pub heard_ms: u64,
     #[prost(uint64, tag = "9")]
     pub copied_bytes: u64,
-    /// 0: the primary does not tell
+    /// 0: the primary does not report it
     #[prost(uint64, tag = "10")]
     pub copy_bytes: u64,
     /// why the link is down
@@ -272,7 +272,7 @@ pub struct Handover {
     pub limit_ms: u64,
     #[prost(bool, tag = "3")]
     pub is_given_up: bool,
-    /// WRITERS-STOPPED for a Redis Cluster, which may forbid even a look at its fences
+    /// WRITERS-STOPPED for a Redis Cluster, which may forbid even a check of its fences
     #[prost(bool, tag = "4")]
     pub spares_cluster: bool,
 }

@@ -6,7 +6,7 @@
 use super::Shard;
 use super::owners::overwrite;
 use crate::ids::{FIRST_REGION, RegionId, Slot};
-use crate::proto::shard::step::Action;
+use crate::proto::shard::shard_command::Action;
 use crate::proto::shard::{Decision, Heavy, Leaving, Map, Move, Owner, SlotRange};
 use crate::proto::store::Region;
 
@@ -83,12 +83,12 @@ impl Shard {
             Action::Settle(_) => is_current && self.settle(),
             Action::Finish(decision) => self.finish(decision),
             Action::Replicas(replicas) => is_current && self.map.set_replicas(*replicas),
-            Action::Reseat(reseat) => is_current && self.map.reseat(*reseat),
+            Action::MoveReplica(move_replica) => is_current && self.map.move_replica(*move_replica),
             Action::Leaders(leaders) => is_current && self.map.set_leaders(leaders),
             Action::Weigh(heavy) => is_current && self.map.set_heavy(&heavy.slots),
-            Action::Seated(seat) => self.map.take_seat(*seat),
-            Action::Unseated(seat) => self.map.remove_seat(*seat),
-            order => self.obey(order, now_ms),
+            Action::ReplicaAdded(replica_id) => self.map.promote_replica(*replica_id),
+            Action::ReplicaRemoved(replica_id) => self.map.remove_replica(*replica_id),
+            order => self.apply_unconditional(order, now_ms),
         };
         self.map.revision += u64::from(counts);
         if was_at_rest && self.is_sharded() && !self.map.is_balanced {
@@ -100,7 +100,7 @@ impl Shard {
     /// Marks the cluster as unbalanced until the balancer checks it again, for example after a change of the Root's members.
     ///
     /// No later shard command may depend on this, not even through the revision: a restore does not execute membership changes.
-    pub(crate) fn disturb(&mut self, now_ms: u64) {
+    pub(crate) fn mark_unbalanced(&mut self, now_ms: u64) {
         let map = &mut self.map;
         if std::mem::take(&mut map.is_balanced) {
             (map.since_ms, map.moved_slots) = (now_ms, 0);
@@ -120,7 +120,7 @@ impl Shard {
     }
 
     /// Executes the shard commands that always take effect.
-    fn obey(&mut self, order: &Action, now_ms: u64) -> bool {
+    fn apply_unconditional(&mut self, order: &Action, now_ms: u64) -> bool {
         let map = &mut self.map;
         match *order {
             Action::TurnOn(regions_per_node) => {
@@ -164,7 +164,7 @@ impl Shard {
         counts
     }
 
-    fn add_region(&mut self, founded: &Region) -> bool {
+    fn add_region(&mut self, initial_region: &Region) -> bool {
         let map = &mut self.map;
         // An initial member that is being removed could leave the Region without a majority.
         let counts = map.is_wanted && map.leaving.is_empty();
@@ -172,10 +172,10 @@ impl Shard {
             map.last_region = map.last_region.max(FIRST_REGION.get()) + 1;
             let mut region = Region {
                 id: map.last_region,
-                ..founded.clone()
+                ..initial_region.clone()
             };
             if map.is_placed() {
-                map.seat_founders(&mut region);
+                map.place_initial_members(&mut region);
             }
             map.regions.push(region);
             map.is_balanced = false;

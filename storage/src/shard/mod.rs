@@ -7,18 +7,18 @@
 //! |---|---|
 //! | `slots`, `owners` | a set of slots; the Region of every slot |
 //! | `map` | shard commands that only the Root executes: it lists the Regions, and plans the moves |
-//! | `seats` | the Root's commands that place the replicas of each Region |
-//! | `source`, `heirs` | the Root's commands for the copy of a Redis Cluster, and for Regions that do not begin empty |
+//! | `placement` | the Root's commands that place the replicas of each Region |
+//! | `source`, `recovery` | the Root's commands for the copy of a Redis Cluster, and for Regions that do not begin empty |
 //! | `moves` | the shard commands at both ends of a move |
 //! | [`survivor`] | which Regions can go on when a majority is lost |
 //!
 //! Every shard command may arrive late, or twice. It names its move or the map's revision, and does nothing if that is stale.
 
-mod heirs;
 mod map;
 mod moves;
 mod owners;
-mod seats;
+mod placement;
+mod recovery;
 mod slots;
 mod source;
 pub mod survivor;
@@ -31,7 +31,7 @@ pub use self::slots::Slots;
 use crate::dataset::slot_of;
 use crate::ids::{FIRST_REGION, RegionId, Slot};
 use crate::proto::command::{Request, Transaction};
-use crate::proto::shard::step::Action;
+use crate::proto::shard::shard_command::Action;
 use crate::proto::shard::{Elsewhere, Map, OpenMove, ShardState, SlotRange};
 
 /// A Region's sharding state: its slots, its open move and, in the Root, the cluster's map.
@@ -218,10 +218,14 @@ impl Shard {
 
 /// Whether another Region acts on the outcome of a request. Then a majority must have it on disk first, in every `appendfsync` mode.
 pub fn must_be_synced(request: &Request) -> bool {
-    match request.step.as_ref().and_then(|step| step.action.as_ref()) {
+    match request
+        .shard_command
+        .as_ref()
+        .and_then(|command| command.action.as_ref())
+    {
         None | Some(Action::Purge(_)) => false,
         // Syncing the last chunk syncs the earlier ones too.
-        Some(Action::Piece(piece)) => piece.total_keys.is_some(),
+        Some(Action::Chunk(chunk)) => chunk.total_keys.is_some(),
         Some(_) => true,
     }
 }

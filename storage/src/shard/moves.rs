@@ -56,9 +56,9 @@ impl Shard {
         counts
     }
 
-    pub(crate) fn count_piece(&mut self) {
+    pub(crate) fn count_chunk(&mut self) {
         if let Some(open) = &mut self.state.open {
-            open.pieces += 1;
+            open.chunks += 1;
         }
     }
 

@@ -53,8 +53,8 @@ impl Owners {
     }
 
     /// Whether [`Self::learn`] would change anything.
-    pub fn lacks(&self, told: &[Owner]) -> bool {
-        told.iter().any(|new| {
+    pub fn lacks(&self, reported: &[Owner]) -> bool {
+        reported.iter().any(|new| {
             self.within(new.range())
                 .iter()
                 .any(|old| old.version < new.version)
@@ -62,8 +62,8 @@ impl Owners {
     }
 
     /// Merges in the owners that have a greater version than the known ones.
-    pub fn learn(&mut self, told: &[Owner]) {
-        for new in told {
+    pub fn learn(&mut self, reported: &[Owner]) {
+        for new in reported {
             let older = self
                 .within(new.range())
                 .iter()
@@ -146,20 +146,20 @@ mod tests {
             region,
             version,
         };
-        let told = [owner(10, 30, 2, 1), owner(20, 40, 3, 2), owner(0, 12, 1, 3)];
+        let reported = [owner(10, 30, 2, 1), owner(20, 40, 3, 2), owner(0, 12, 1, 3)];
         for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
             let mut owners = Owners::default();
-            owners.learn(&order.map(|at| told[at]));
+            owners.learn(&order.map(|at| reported[at]));
             assert_eq!(
                 owners.ranges(),
                 [
-                    told[2],
+                    reported[2],
                     owner(13, 19, 2, 1),
-                    told[1],
+                    reported[1],
                     owner(41, 16383, 1, 0)
                 ]
             );
-            assert!(!owners.lacks(&told));
+            assert!(!owners.lacks(&reported));
         }
     }
 }

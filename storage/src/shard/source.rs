@@ -58,7 +58,7 @@ impl Shard {
         if self.map.source.take().is_some() {
             self.state.catalog += 1;
             self.map.pins.clear();
-            self.disturb(now_ms);
+            self.mark_unbalanced(now_ms);
         }
     }
 }

@@ -11,25 +11,25 @@ use raft::eraftpb::{Entry, EntryType};
 use super::Shard;
 use crate::ids::{FIRST_REGION, RegionId};
 use crate::proto::command::RaftCmdRequest;
-use crate::proto::shard::step::Action;
+use crate::proto::shard::shard_command::Action;
 use crate::proto::shard::{Decision, Move};
 use crate::{Error, Result};
 
 /// Applies an entry's effect on the slots to `shard`, without the data. A shard command that could be refused because of the data is
 /// assumed to take effect. That changes no owner, because no commit follows a refusal.
-pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
+pub fn apply_to_slots(shard: &mut Shard, entry: &Entry) -> Result<()> {
     if entry.get_entry_type() != EntryType::EntryNormal {
         return Ok(());
     }
     let entry = RaftCmdRequest::decode(entry.data.clone())
         .map_err(|error| Error::corrupt("Raft entry", error.to_string()))?;
     let now_ms = entry.header.map_or(0, |header| header.now_ms);
-    for step in entry
+    for command in entry
         .requests
         .iter()
-        .filter_map(|request| request.step.as_ref())
+        .filter_map(|request| request.shard_command.as_ref())
     {
-        match &step.action {
+        match &command.action {
             None => false,
             Some(Action::Begin(plan)) => shard.begin(plan),
             Some(Action::Hold(id)) => shard.hold(*id),
@@ -39,13 +39,13 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
                 catalog: 0,
                 ..plan.clone()
             }),
-            Some(Action::Piece(piece)) => piece.total_keys.is_some() && shard.hold(piece.id),
+            Some(Action::Chunk(chunk)) => chunk.total_keys.is_some() && shard.hold(chunk.id),
             Some(Action::Catalog(catalog)) => {
                 shard.state.catalog = shard.catalog().max(catalog.version);
                 true
             }
             Some(Action::Release(decision)) => shard.release(decision),
-            Some(action) => shard.change_map(action, step.revision, now_ms),
+            Some(action) => shard.change_map(action, command.revision, now_ms),
         };
     }
     Ok(())
@@ -66,7 +66,7 @@ pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
 
 /// A Region that disagrees with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
 /// that is not among `shards` is assumed to be new.
-pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
+pub fn find_inconsistent_region(shards: Vec<Shard>) -> Option<RegionId> {
     let mut shards: BTreeMap<_, _> = shards
         .into_iter()
         .map(|shard| (shard.region, shard))
@@ -120,17 +120,17 @@ fn of(shards: &mut BTreeMap<RegionId, Shard>, id: RegionId) -> &mut Shard {
 mod tests {
     use super::*;
     use crate::proto::command::Request;
-    use crate::proto::shard::{Catalog, Piece, SlotRange, Step};
+    use crate::proto::shard::{Catalog, MoveChunk, ShardCommand, SlotRange};
 
     fn after(region: u64, log: &[Action]) -> Shard {
         let mut shard = Shard::new(RegionId(region));
         for action in log {
-            let step = Step {
+            let command = ShardCommand {
                 action: Some(action.clone()),
                 revision: shard.map.revision,
             };
             let requests = vec![Request {
-                step: Some(Box::new(step)),
+                shard_command: Some(Box::new(command)),
                 ..Request::default()
             }];
             let data = RaftCmdRequest {
@@ -139,7 +139,7 @@ mod tests {
             }
             .encode_to_vec()
             .into();
-            foresee(
+            apply_to_slots(
                 &mut shard,
                 &Entry {
                     data,
@@ -169,7 +169,7 @@ mod tests {
             &[Action::TurnOn(2), Action::AddRegion(Default::default())],
         );
         let with = |version| {
-            misfit(vec![
+            find_inconsistent_region(vec![
                 root.clone(),
                 after(
                     2,
@@ -186,10 +186,10 @@ mod tests {
     #[test]
     fn a_target_that_holds_takes_the_slots_unless_the_source_has_aborted() {
         let plan = plan();
-        let last = Action::Piece(Piece {
+        let last = Action::Chunk(MoveChunk {
             id: 1,
             total_keys: Some(0),
-            ..Piece::default()
+            ..MoveChunk::default()
         });
         let (on, begin) = (Action::TurnOn(2), Action::Begin(plan.clone()));
         let copying = after(2, &[Action::Expect(plan.clone())]);
@@ -219,10 +219,10 @@ mod tests {
             is_committed: true,
             at_ms: 0,
         };
-        let last = Piece {
+        let last = MoveChunk {
             id: 1,
             total_keys: Some(0),
-            ..Piece::default()
+            ..MoveChunk::default()
         };
         let root = [
             Action::TurnOn(2),
@@ -235,7 +235,7 @@ mod tests {
         ];
         let target = [
             Action::Expect(plan),
-            Action::Piece(last),
+            Action::Chunk(last),
             Action::Release(decision),
         ];
         // The length of the Root's log, and those of the target's that fit.
@@ -248,7 +248,10 @@ mod tests {
             (7, 3..=3),
         ] {
             for other in 0..=target.len() {
-                let found = misfit(vec![after(1, &root[..length]), after(2, &target[..other])]);
+                let found = find_inconsistent_region(vec![
+                    after(1, &root[..length]),
+                    after(2, &target[..other]),
+                ]);
                 assert_eq!(
                     found.is_none(),
                     fitting.contains(&other),

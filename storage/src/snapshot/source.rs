@@ -28,14 +28,14 @@ pub struct SnapshotSource {
     header: Arc<SnapshotHeader>,
     apply_state: Arc<RaftApplyState>,
     ranges: [(Bytes, Bytes); 2],
-    position: Position,
+    position: SourcePosition,
     /// Earlier positions, ascending.
-    bookmarks: VecDeque<Position>,
+    bookmarks: VecDeque<SourcePosition>,
 }
 
 #[derive(Clone)]
-struct Position {
-    stage: Stage,
+struct SourcePosition {
+    stage: SourceStage,
     buffer: BytesMut,
     digest: Xxh3,
     records: u64,
@@ -43,7 +43,7 @@ struct Position {
 }
 
 #[derive(Clone)]
-enum Stage {
+enum SourceStage {
     Head,
     /// The next record is the first at or after `from` in the range with this number.
     Records {
@@ -88,7 +88,7 @@ impl SnapshotSource {
             header: Arc::new(header),
             apply_state: Arc::new(apply_state),
             ranges,
-            position: Position::start(),
+            position: SourcePosition::start(),
             bookmarks: VecDeque::new(),
         })
     }
@@ -132,7 +132,10 @@ impl SnapshotSource {
     pub fn rewind(&mut self, sequence: u64) {
         if sequence < self.position.sequence {
             self.bookmarks.retain(|mark| mark.sequence <= sequence);
-            self.position = self.bookmarks.pop_back().unwrap_or_else(Position::start);
+            self.position = self
+                .bookmarks
+                .pop_back()
+                .unwrap_or_else(SourcePosition::start);
         }
     }
 
@@ -141,10 +144,10 @@ impl SnapshotSource {
         self.bookmark();
         while self.position.buffer.len() < CHUNK_BYTES {
             match self.position.stage.clone() {
-                Stage::Head => self.head()?,
-                Stage::Records { range, from } => self.records(range, from)?,
-                Stage::Tail => self.tail(),
-                Stage::Done => break,
+                SourceStage::Head => self.head()?,
+                SourceStage::Records { range, from } => self.records(range, from)?,
+                SourceStage::Tail => self.tail(),
+                SourceStage::Done => break,
             }
         }
         let position = &mut self.position;
@@ -153,7 +156,7 @@ impl SnapshotSource {
         }
         let length = position.buffer.len().min(CHUNK_BYTES);
         let bytes = position.buffer.split_to(length).freeze();
-        let last = matches!(position.stage, Stage::Done) && position.buffer.is_empty();
+        let last = matches!(position.stage, SourceStage::Done) && position.buffer.is_empty();
         let chunk = SnapshotChunk {
             sequence: position.sequence,
             crc32: crc32fast::hash(&bytes),
@@ -167,7 +170,8 @@ impl SnapshotSource {
 
     fn bookmark(&mut self) {
         let position = &self.position;
-        let is_due = |mark: &Position| position.sequence >= mark.sequence + CHUNKS_PER_BOOKMARK;
+        let is_due =
+            |mark: &SourcePosition| position.sequence >= mark.sequence + CHUNKS_PER_BOOKMARK;
         // No bookmark inside a long record: it would copy all the rest of that record.
         if self.bookmarks.back().is_none_or(is_due) && position.buffer.len() < CHUNK_BYTES {
             self.bookmarks.push_back(position.clone());
@@ -190,19 +194,19 @@ impl SnapshotSource {
         Ok(())
     }
 
-    fn stage_of_range(&self, range: usize) -> Stage {
+    fn stage_of_range(&self, range: usize) -> SourceStage {
         match self.ranges.get(range) {
-            Some((start, _)) => Stage::Records {
+            Some((start, _)) => SourceStage::Records {
                 range,
                 from: start.clone(),
             },
-            None => Stage::Tail,
+            None => SourceStage::Tail,
         }
     }
 
     fn records(&mut self, range: usize, from: Bytes) -> Result<()> {
         let Some((_, end)) = self.ranges.get(range) else {
-            self.position.stage = Stage::Tail;
+            self.position.stage = SourceStage::Tail;
             return Ok(());
         };
         let view = Arc::clone(&self.view);
@@ -222,7 +226,7 @@ impl SnapshotSource {
                 let mut next = BytesMut::with_capacity(key.len() + 1);
                 next.put_slice(&key);
                 next.put_u8(0);
-                position.stage = Stage::Records {
+                position.stage = SourceStage::Records {
                     range,
                     from: next.freeze(),
                 };
@@ -239,14 +243,14 @@ impl SnapshotSource {
         self.position.put(&counted);
         let digest = self.position.digest.digest();
         self.position.buffer.put_u64_le(digest);
-        self.position.stage = Stage::Done;
+        self.position.stage = SourceStage::Done;
     }
 }
 
-impl Position {
+impl SourcePosition {
     fn start() -> Self {
         Self {
-            stage: Stage::Head,
+            stage: SourceStage::Head,
             buffer: BytesMut::new(),
             digest: Xxh3::new(),
             records: 0,
@@ -261,9 +265,13 @@ impl Position {
 }
 
 /// How much of the stream is read, 0 to 100.
-fn percent(ranges: &[(Bytes, Bytes); 2], stage: &Stage) -> u8 {
-    let Stage::Records { range, from } = stage else {
-        return if matches!(stage, Stage::Head) { 0 } else { 100 };
+fn percent(ranges: &[(Bytes, Bytes); 2], stage: &SourceStage) -> u8 {
+    let SourceStage::Records { range, from } = stage else {
+        return if matches!(stage, SourceStage::Head) {
+            0
+        } else {
+            100
+        };
     };
     let [_, (start, end)] = ranges;
     let slot = |key: &Bytes| keys::slot_of_record(key).map_or(0, u64::from);
@@ -283,25 +291,25 @@ fn record_length(bytes: &[u8]) -> Result<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stage, percent};
+    use super::{SourceStage, percent};
     use crate::ids::{FIRST_REGION, SLOT_COUNT};
     use crate::keys;
 
     #[test]
-    fn the_slot_tells_how_far_a_stream_is() {
+    fn the_slot_reports_how_far_a_stream_is() {
         let ranges = [
             keys::system_records(FIRST_REGION),
             keys::data_records(0, SLOT_COUNT),
         ];
         let at = |range: usize, slot: u16| {
             let (from, _) = keys::data_records(slot, SLOT_COUNT);
-            percent(&ranges, &Stage::Records { range, from })
+            percent(&ranges, &SourceStage::Records { range, from })
         };
-        assert_eq!(percent(&ranges, &Stage::Head), 0);
+        assert_eq!(percent(&ranges, &SourceStage::Head), 0);
         assert_eq!(at(0, 0), 0);
         assert_eq!(at(1, 0), 0);
         assert_eq!(at(1, SLOT_COUNT / 2), 50);
         assert_eq!(at(1, SLOT_COUNT - 1), 99);
-        assert_eq!(percent(&ranges, &Stage::Tail), 100);
+        assert_eq!(percent(&ranges, &SourceStage::Tail), 100);
     }
 }

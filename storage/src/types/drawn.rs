@@ -40,12 +40,12 @@ impl Drawn {
 }
 
 /// The numbers by which elements are drawn.
-pub(crate) struct Numbers {
+pub(crate) struct DrawNumbers {
     seed: u64,
     last: [u64; NUMBERS_AT_ONCE],
 }
 
-impl Numbers {
+impl DrawNumbers {
     /// The numbers for a command's draw.
     pub(crate) fn of(draw: Draw) -> Self {
         Self {
@@ -90,7 +90,7 @@ impl Draw {
         len: usize,
         mut one: impl FnMut(&mut dyn FnMut() -> u64) -> Result<Option<&'t [u8]>, HashRange>,
     ) -> Vec<HashRange> {
-        let mut numbers = Numbers::of(self);
+        let mut numbers = DrawNumbers::of(self);
         let (mut draws, mut different) = (0, BTreeSet::new());
         loop {
             let got = match self.drawn {

@@ -161,7 +161,7 @@ impl<'e> Edit<'e> {
 
 /// Keeps records as a disk would, for tests of types.
 #[cfg(test)]
-pub(crate) struct Recorder {
+pub(crate) struct TestRecorder {
     hasher: KeyHasher,
     records: std::collections::BTreeMap<Vec<u8>, Vec<u8>>,
     /// When elements expire, with their hashes.
@@ -169,7 +169,7 @@ pub(crate) struct Recorder {
 }
 
 #[cfg(test)]
-impl Recorder {
+impl TestRecorder {
     pub(crate) fn new() -> Self {
         Self {
             hasher: KeyHasher::new(&[9; 16]),
@@ -238,7 +238,7 @@ impl<L: super::Large> Follower<L> {
     }
 
     /// Applies the records that have changed since the last call, and some unchanged ones. The result must equal a full load.
-    pub(crate) fn catch_up(&mut self, recorder: &Recorder, meta: &[u8]) -> &L {
+    pub(crate) fn catch_up(&mut self, recorder: &TestRecorder, meta: &[u8]) -> &L {
         let loaded: L = recorder.load(meta).expect("sound");
         let before = std::mem::replace(&mut self.seen, recorder.records.clone());
         let Some(mut object) = self.object.take() else {
@@ -263,7 +263,7 @@ impl<L: super::Large> Follower<L> {
 }
 
 #[cfg(test)]
-impl Records for Recorder {
+impl Records for TestRecorder {
     fn begin(&mut self) {
         self.end();
     }

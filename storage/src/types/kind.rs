@@ -89,7 +89,7 @@ pub enum Encoding {
     /// At most 44 bytes, never edited in place.
     Embstr,
     /// A string so long that it is kept in chunks with records of their own. Redis has no such encoding.
-    Pieces,
+    Chunks,
     /// A flat collection.
     Listpack,
     /// A flat hash of which some fields expire.
@@ -117,7 +117,7 @@ impl Encoding {
     /// The word of OBJECT ENCODING.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Raw | Self::Pieces | Self::Blocks => "raw",
+            Self::Raw | Self::Chunks | Self::Blocks => "raw",
             Self::Int => "int",
             Self::Embstr => "embstr",
             Self::Listpack => "listpack",
@@ -156,7 +156,7 @@ impl Encoding {
         match self {
             Self::Raw | Self::Int | Self::Embstr => true,
             Self::Listpack | Self::ListpackEx | Self::Intset => true,
-            Self::Pieces | Self::Blocks => false,
+            Self::Chunks | Self::Blocks => false,
             Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => false,
         }
     }
@@ -168,7 +168,7 @@ impl Encoding {
             Self::Raw | Self::Listpack => 0,
             Self::Int | Self::Intset | Self::ListpackEx => 1,
             Self::Embstr | Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => 2,
-            Self::Pieces | Self::Blocks => 3,
+            Self::Chunks | Self::Blocks => 3,
         }
     }
 
@@ -179,7 +179,7 @@ impl Encoding {
             (Kind::String, 0) => Self::Raw,
             (Kind::String, 1) => Self::Int,
             (Kind::String, 2) => Self::Embstr,
-            (Kind::String, 3) => Self::Pieces,
+            (Kind::String, 3) => Self::Chunks,
             (Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, 0) => Self::Listpack,
             (Kind::Set, 1) => Self::Intset,
             (Kind::Hash, 1) => Self::ListpackEx,

@@ -1,6 +1,6 @@
 //! When a flat collection becomes large, when a script is stopped, and when a command is refused.
 
-use super::stream::Window;
+use super::stream::IdmpWindow;
 use crate::proto::command as pb;
 
 /// Redis's directives of the same names. They decide how a collection is represented, and so which member SPOP takes: the
@@ -28,7 +28,7 @@ pub struct Limits {
     /// `stream-node-max-entries`: entries of a stream's node; 0: any.
     pub stream_node_max_entries: usize,
     /// `stream-idmp-duration` and `stream-idmp-maxsize`, which a new stream takes.
-    pub stream_idmp: Window,
+    pub stream_idmp: IdmpWindow,
     /// `hll-sparse-max-bytes`: bytes of a sparse HyperLogLog.
     pub hll_sparse_max_bytes: usize,
     /// `script-max-work-ms`, which Redis lacks: the work of a script in an entry.
@@ -63,7 +63,7 @@ impl Default for Limits {
             list_max_listpack_size: -2,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
-            stream_idmp: Window::default(),
+            stream_idmp: IdmpWindow::default(),
             hll_sparse_max_bytes: 3000,
             script_max_work_ms: 10_000,
             command_max_bytes: usize::MAX,
@@ -81,7 +81,7 @@ impl Limits {
     /// The limits of the entry with this header.
     pub fn of(header: &pb::RequestHeader) -> Self {
         let mut limits: Self = header.limits.map(Into::into).unwrap_or_default();
-        for (limit, told) in [
+        for (limit, reported) in [
             (&mut limits.command_max_bytes, header.command_max_bytes),
             (&mut limits.load_max_bytes, header.load_max_bytes),
             (
@@ -89,8 +89,8 @@ impl Limits {
                 header.stream_load_max_bytes,
             ),
         ] {
-            if told > 0 {
-                *limit = told as usize;
+            if reported > 0 {
+                *limit = reported as usize;
             }
         }
         limits
@@ -105,8 +105,8 @@ impl Limits {
     }
 }
 
-impl From<pb::Limits> for Limits {
-    fn from(message: pb::Limits) -> Self {
+impl From<pb::EntryLimits> for Limits {
+    fn from(message: pb::EntryLimits) -> Self {
         Self {
             hash_max_listpack_entries: message.hash_max_listpack_entries as usize,
             hash_max_listpack_value: message.hash_max_listpack_value as usize,
@@ -124,20 +124,20 @@ impl From<pb::Limits> for Limits {
             script_max_work_ms: message
                 .script_max_work_ms
                 .unwrap_or(Self::default().script_max_work_ms),
-            stream_idmp: Window {
+            stream_idmp: IdmpWindow {
                 duration_s: message
                     .stream_idmp_duration
-                    .unwrap_or(Window::default().duration_s),
+                    .unwrap_or(IdmpWindow::default().duration_s),
                 max_size: message
                     .stream_idmp_maxsize
-                    .unwrap_or(Window::default().max_size),
+                    .unwrap_or(IdmpWindow::default().max_size),
             },
             ..Self::default()
         }
     }
 }
 
-impl From<Limits> for pb::Limits {
+impl From<Limits> for pb::EntryLimits {
     fn from(limits: Limits) -> Self {
         Self {
             hash_max_listpack_entries: limits.hash_max_listpack_entries as u64,
@@ -168,12 +168,12 @@ mod tests {
             list_max_listpack_size: -5,
             stream_node_max_bytes: 7,
             script_max_work_ms: 70,
-            stream_idmp: Window {
+            stream_idmp: IdmpWindow {
                 duration_s: 8,
                 max_size: 9,
             },
             ..Limits::default()
         };
-        assert_eq!(Limits::from(pb::Limits::from(limits)), limits);
+        assert_eq!(Limits::from(pb::EntryLimits::from(limits)), limits);
     }
 }

@@ -461,7 +461,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::{Follower, Large, Recorder};
+    use crate::types::{Follower, Large, TestRecorder};
 
     #[derive(Clone, Debug)]
     enum Step {
@@ -564,7 +564,7 @@ mod tests {
         }
     }
 
-    fn check(list: &List, model: &VecDeque<Vec<u8>>, recorder: Option<&Recorder>) {
+    fn check(list: &List, model: &VecDeque<Vec<u8>>, recorder: Option<&TestRecorder>) {
         let list = list.as_ref();
         assert_eq!(list.len(), model.len());
         assert!(list.iter().map(Item::to_vec).eq(model.iter().cloned()));
@@ -598,7 +598,7 @@ mod tests {
             steps in proptest::collection::vec(step(), 0..80), size in prop_oneof![Just(-2i64), Just(-1), Just(5)])
         {
             let limits = Limits { list_max_listpack_size: size, ..Limits::default() };
-            let (mut list, mut recorder, mut model) = (List::default(), Recorder::new(), VecDeque::new());
+            let (mut list, mut recorder, mut model) = (List::default(), TestRecorder::new(), VecDeque::new());
             let mut follower = Follower::<QuickList>::new();
             // Several commands to an entry.
             for (nth, step) in steps.iter().enumerate() {
@@ -623,7 +623,7 @@ mod tests {
     fn inserting_at_one_place_finds_room_for_ever() {
         let limits = Limits::default();
         let (mut list, mut recorder, mut model) =
-            (List::default(), Recorder::new(), VecDeque::new());
+            (List::default(), TestRecorder::new(), VecDeque::new());
         recorder.edit(&limits, |edit| {
             for n in 0..6000u32 {
                 let element = format!("an element of some length, number {n:06}").into_bytes();
@@ -640,7 +640,7 @@ mod tests {
     #[test]
     fn becomes_large_when_redis_s_would_and_small_again() {
         let limits = Limits::default();
-        let mut recorder = Recorder::new();
+        let mut recorder = TestRecorder::new();
         recorder.edit(&limits, |edit| {
             let mut list = List::default();
             for _ in 0..8 {

@@ -33,14 +33,14 @@ pub struct ListpackRef<'a> {
 }
 
 /// One decoded entry and its total size.
-struct Decoded<'a> {
+struct DecodedEntry<'a> {
     item: Item<'a>,
     size: usize,
 }
 
 /// Decodes the entry at the start of `bytes`.
 #[inline]
-fn decode(bytes: &[u8]) -> Option<Decoded<'_>> {
+fn decode(bytes: &[u8]) -> Option<DecodedEntry<'_>> {
     let (&first, rest) = bytes.split_first()?;
     let string = |head: usize, len: usize| {
         let item = Item::Bytes(bytes.get(head..head + len)?);
@@ -72,7 +72,7 @@ fn decode(bytes: &[u8]) -> Option<Decoded<'_>> {
         INT_64 => number(i64::from_le_bytes(*rest.first_chunk()?), 9),
         _ => None,
     }?;
-    Some(Decoded {
+    Some(DecodedEntry {
         item,
         size: size + backlen_bytes(size),
     })
@@ -320,7 +320,7 @@ impl Listpack {
 
     /// Bytes that `element` would take as an entry.
     pub fn entry_bytes(element: &[u8]) -> usize {
-        let size = Encoding::of(Item::of(element)).size();
+        let size = ItemEncoding::of(Item::of(element)).size();
         size + backlen_bytes(size)
     }
 
@@ -391,7 +391,7 @@ impl Listpack {
 
     /// Puts an entry in place of `old` bytes at `at`.
     fn splice(&mut self, at: usize, old: usize, item: Item<'_>) -> usize {
-        let encoding = Encoding::of(item);
+        let encoding = ItemEncoding::of(item);
         let size = encoding.size();
         let new = size + backlen_bytes(size);
         let (before, tail) = (self.bytes.len(), at + old);
@@ -435,13 +435,13 @@ impl Listpack {
 }
 
 /// How an item is written.
-struct Encoding<'a> {
+struct ItemEncoding<'a> {
     head: [u8; 9],
     head_len: usize,
     body: &'a [u8],
 }
 
-impl<'a> Encoding<'a> {
+impl<'a> ItemEncoding<'a> {
     #[inline]
     fn of(item: Item<'a>) -> Self {
         match item {

@@ -52,7 +52,7 @@ pub use drawn::Drawn;
 pub use edit::Edit;
 pub(crate) use edit::Records;
 #[cfg(test)]
-pub(crate) use edit::{Follower, Recorder};
+pub(crate) use edit::{Follower, TestRecorder};
 pub use hash::{Hash, HashRef, HashTable};
 pub(crate) use hash::{
     expiries_of_meta, expiry_bounds_of_meta, read_valkey_hash, record_without_value,
@@ -68,8 +68,8 @@ pub use murmur::murmur64a;
 pub use quicklist::QuickList;
 pub(crate) use quicklist::{JOINED_MAX_BYTES, ListEnds};
 pub use set::{Set, SetRef, SetTable};
-pub(crate) use string::{PIECE_BYTES, len_of_meta, numbers};
-pub use string::{Pieces, StringRef, StringValue};
+pub(crate) use string::{CHUNK_BYTES, len_of_meta, numbers};
+pub use string::{ChunkedString, StringRef, StringValue};
 pub(crate) use zset::score_bounds_of_meta;
 pub use zset::{Change, MemberBound, SortedSet, SortedSetRef, ZSetIter, ZSetTree};
 
@@ -77,7 +77,7 @@ use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
 use self::codec::Dialect;
-use self::table::{HashRange, Order, Step};
+use self::table::{HashRange, LookupStage, TableOrder};
 use crate::level::Level;
 use crate::{Error, Result};
 
@@ -189,7 +189,7 @@ pub(crate) trait Large: Sized {
     fn digest(&self) -> u64;
 
     /// Prefetches one step of the lookup of the element with this hash. See [`table::Table::prefetch`].
-    fn prefetch(&self, _step: Step, _hash: u32) {}
+    fn prefetch(&self, _step: LookupStage, _hash: u32) {}
 }
 
 /// What the records of a large value hold. The data set weighs, walks and copies values by it.
@@ -200,7 +200,7 @@ pub(crate) enum Layout {
     /// Several elements each, in their order.
     Nodes,
     /// Stretches of bytes, which copies share.
-    Pieces,
+    Chunks,
     /// Short stretches of bytes, which count as one element each.
     Blocks,
 }
@@ -233,7 +233,7 @@ pub(crate) trait Collection: Default {
 
     /// The value as a reader sees it at a time, with its elements in an order. Most types depend on neither.
     #[inline]
-    fn seen(value: Self::Ref<'_>, _now_ms: u64, _order: Order) -> Self::Ref<'_> {
+    fn seen(value: Self::Ref<'_>, _now_ms: u64, _order: TableOrder) -> Self::Ref<'_> {
         value
     }
 

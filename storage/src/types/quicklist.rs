@@ -47,12 +47,12 @@ pub struct QuickList {
     /// The node that was changed last, whose record is still to be put: elements are often pushed one after the other.
     unwritten: Option<u64>,
     /// The nodes that a part lacks.
-    absent: Option<Absent>,
+    absent: Option<AbsentRun>,
 }
 
 /// Nodes of a list that are only on disk: a run of them in the middle, or at an end.
 #[derive(Clone, Copy)]
-struct Absent {
+struct AbsentRun {
     elements: usize,
     /// The id of the first node after them.
     before: u64,
@@ -593,7 +593,7 @@ impl QuickList {
         for left in [at, at.saturating_sub(1)] {
             let pair = self.nodes.get(left).zip(self.nodes.get(left + 1));
             let Some((a, b)) = pair.filter(|(a, b)| {
-                let is_gap = |absent: Absent| a.id < absent.before && absent.before <= b.id;
+                let is_gap = |absent: AbsentRun| a.id < absent.before && absent.before <= b.id;
                 // Half full at most, or a removal and an insertion in turn would split and join for ever.
                 a.listpack.size_bytes() + b.listpack.size_bytes() <= JOINED_MAX_BYTES
                     && !self.absent.is_some_and(is_gap)

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::table::Keyed;
 use crate::prefetch;
-use node::{Ends, Inner, Locator, Node, Sibling, build};
+use node::{Ends, EntryLocator, Inner, Node, Sibling, build};
 
 /// A member and its score.
 #[derive(Clone, Debug)]
@@ -109,15 +109,15 @@ impl Ranking {
 
     /// Removes the entry of this member, whose score this is.
     pub(super) fn remove(&mut self, score: f64, member: &[u8]) -> Option<Ranked> {
-        self.take(Locator::Member(score, member))
+        self.take(EntryLocator::Member(score, member))
     }
 
     /// Removes the entry at `rank`.
     pub(super) fn remove_at(&mut self, rank: usize) -> Option<Ranked> {
-        self.take(Locator::Rank(rank))
+        self.take(EntryLocator::Rank(rank))
     }
 
-    fn take(&mut self, place: Locator<'_>) -> Option<Ranked> {
+    fn take(&mut self, place: EntryLocator<'_>) -> Option<Ranked> {
         let taken = self.root.take(place, &mut self.bytes)?;
         self.len -= 1;
         while let Node::Inner(inner) = &mut self.root

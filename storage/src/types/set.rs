@@ -1,13 +1,13 @@
 //! Sets: members, each once.
 
 use super::codec::{self, Dialect, string};
-use super::drawn::Numbers;
+use super::drawn::DrawNumbers;
 use super::edit::Edit;
 use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::{Cursors, HashRange, Keyed, Order, Step, Table};
+use super::table::{Cursors, HashRange, Keyed, LookupStage, Table, TableOrder};
 use super::{
     Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, ValueDigest,
     check_len, count_absent, digest, mean_bytes, split_key, unordered,
@@ -33,13 +33,13 @@ pub enum SetRef<'a> {
     /// Few short members, in order of insertion.
     Listpack(ListpackRef<'a>),
     /// Anything else, and the order in which it is iterated.
-    Table(&'a SetTable, Order),
+    Table(&'a SetTable, TableOrder),
 }
 
 /// A large set.
 #[derive(Clone, Default)]
 pub struct SetTable {
-    members: Table<Member>,
+    members: Table<SetMember>,
     /// Allocated by the table and by each member.
     bytes: usize,
     /// For a part: the number of members that are only on disk.
@@ -49,9 +49,9 @@ pub struct SetTable {
 }
 
 #[derive(Clone)]
-struct Member(Box<[u8]>);
+struct SetMember(Box<[u8]>);
 
-impl Keyed for Member {
+impl Keyed for SetMember {
     #[inline]
     fn key(&self) -> &[u8] {
         &self.0
@@ -76,7 +76,7 @@ impl Set {
         match self {
             Self::Intset(intset) => SetRef::Intset(intset.as_ref()),
             Self::Listpack(listpack) => SetRef::Listpack(listpack.as_ref()),
-            Self::Table(table) => SetRef::Table(table, Order::Any),
+            Self::Table(table) => SetRef::Table(table, TableOrder::Any),
         }
     }
 
@@ -211,7 +211,7 @@ impl Set {
 impl<'a> SetRef<'a> {
     /// The set with its members iterated in this order.
     #[inline]
-    pub fn in_order(self, order: Order) -> Self {
+    pub fn in_order(self, order: TableOrder) -> Self {
         match self {
             Self::Table(table, _) => Self::Table(table, order),
             flat => flat,
@@ -320,7 +320,7 @@ pub struct SetIter<'a>(Source<'a>);
 enum Source<'a> {
     Intset(IntsetRef<'a>, usize),
     Listpack(listpack::Iter<'a>),
-    Table(Box<dyn Iterator<Item = &'a Member> + 'a>),
+    Table(Box<dyn Iterator<Item = &'a SetMember> + 'a>),
 }
 
 impl<'a> Iterator for SetIter<'a> {
@@ -352,7 +352,10 @@ impl SetTable {
     }
 
     /// Draws a member at random, with its hash. On a part, it fails if the draw needs absent members.
-    fn draw(&self, random: &mut dyn FnMut() -> u64) -> Result<Option<(u32, &Member)>, HashRange> {
+    fn draw(
+        &self,
+        random: &mut dyn FnMut() -> u64,
+    ) -> Result<Option<(u32, &SetMember)>, HashRange> {
         self.members.draw(self.absent, &self.complete, random)
     }
 
@@ -368,7 +371,7 @@ impl SetTable {
 
     /// Adds a new member in memory only.
     fn add(&mut self, hash: u32, member: &[u8]) {
-        let change = self.members.insert(hash, Member(member.into()));
+        let change = self.members.insert(hash, SetMember(member.into()));
         self.bytes = (self.bytes + member.len()).wrapping_add_signed(change);
     }
 
@@ -434,7 +437,7 @@ impl Large for SetTable {
                 Ok(self.draw(random)?.map(|(_, member)| &member.0[..]))
             });
         };
-        let mut numbers = Numbers::of(draw);
+        let mut numbers = DrawNumbers::of(draw);
         let mut rest = self.clone();
         for to_draw in (1..=taken).rev() {
             let (hash, member) = match rest.draw(&mut || numbers.next()) {
@@ -462,13 +465,13 @@ impl Large for SetTable {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for Member(member) in self.members.iter() {
+        for SetMember(member) in self.members.iter() {
             edit.put(edit.hash(member), member, &[]);
         }
     }
 
     #[inline]
-    fn prefetch(&self, step: Step, hash: u32) {
+    fn prefetch(&self, step: LookupStage, hash: u32) {
         self.members.prefetch(step, hash);
     }
 
@@ -511,7 +514,7 @@ impl Collection for Set {
     }
 
     fn large_ref(large: &SetTable) -> SetRef<'_> {
-        SetRef::Table(large, Order::Any)
+        SetRef::Table(large, TableOrder::Any)
     }
 
     fn is_vacant(&self) -> bool {
@@ -519,7 +522,7 @@ impl Collection for Set {
     }
 
     #[inline]
-    fn seen(set: Self::Ref<'_>, _: u64, order: Order) -> Self::Ref<'_> {
+    fn seen(set: Self::Ref<'_>, _: u64, order: TableOrder) -> Self::Ref<'_> {
         set.in_order(order)
     }
 
@@ -569,7 +572,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::{Follower, Limits, Recorder};
+    use crate::types::{Follower, Limits, TestRecorder};
 
     type Model = BTreeSet<Vec<u8>>;
 
@@ -596,7 +599,7 @@ mod tests {
                 set_max_intset_entries: intset, set_max_listpack_entries: listpack, set_max_listpack_value: 12,
                 ..Limits::default()
             };
-            let (mut set, mut recorder, mut model) = (Set::default(), Recorder::new(), Model::new());
+            let (mut set, mut recorder, mut model) = (Set::default(), TestRecorder::new(), Model::new());
             let mut follower = Follower::new();
             for (nth, (member, action)) in steps.into_iter().enumerate() {
                 if action == 0 {
@@ -614,11 +617,11 @@ mod tests {
                         let mut meta = Vec::new();
                         table.meta(&mut meta);
                         let loaded: SetTable = recorder.load(&meta).unwrap();
-                        prop_assert_eq!(contents(SetRef::Table(&loaded, Order::Any)), model.clone());
+                        prop_assert_eq!(contents(SetRef::Table(&loaded, TableOrder::Any)), model.clone());
                         prop_assert_eq!(loaded.digest(), table.digest());
                         if nth % 4 == 0 {
                             let followed: &SetTable = follower.catch_up(&recorder, &meta);
-                            prop_assert_eq!(contents(SetRef::Table(followed, Order::Any)), model.clone());
+                            prop_assert_eq!(contents(SetRef::Table(followed, TableOrder::Any)), model.clone());
                         }
                     }
                     Set::Intset(set) => prop_assert!(set.as_ref().len() <= intset),
@@ -631,7 +634,7 @@ mod tests {
     #[test]
     fn encodings_are_redis_s() {
         let limits = Limits::default();
-        let mut recorder = Recorder::new();
+        let mut recorder = TestRecorder::new();
         recorder.edit(&limits, |edit| {
             let mut set = Set::default();
             for n in 0..512 {
@@ -662,7 +665,7 @@ mod tests {
         };
         let expected = |first: &[u8], count: usize, held: &[&[u8]]| {
             let mut set = Set::default();
-            Recorder::new().edit(&limits, |edit| {
+            TestRecorder::new().edit(&limits, |edit| {
                 for member in held {
                     set.insert(member, edit);
                 }

@@ -27,7 +27,7 @@ pub trait Keyed {
 
 /// In which order the entries of a table come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum TableOrder {
     /// The quickest. It depends on how the table came to be, so it differs between replicas.
     Any,
     /// The same on all replicas: by hash.
@@ -45,7 +45,7 @@ pub enum Cursors {
 
 /// The memory reads of a lookup, in order. For several keys, each step can be prefetched together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum LookupStage {
     /// The directory of a table with several segments.
     Directory,
     /// The directory's slot for the hash's prefix, which names the segment.
@@ -60,7 +60,7 @@ pub enum Step {
     Entry,
 }
 
-impl Step {
+impl LookupStage {
     /// The steps up to the hashes, which need no comparison of hashes.
     pub const TO_HASHES: [Self; 4] = [Self::Directory, Self::Prefix, Self::Segment, Self::Hashes];
     /// The remaining steps.
@@ -86,12 +86,12 @@ pub enum Table<T> {
     /// The common case: few entries.
     One(Segment<T>),
     /// More entries than one segment should hold.
-    Many(Box<Directory<T>>),
+    Many(Box<SegmentDirectory<T>>),
 }
 
 /// Segments by the upper `depth` bits of the hash. Several prefixes may share a segment whose own depth is less.
 #[derive(Clone)]
-pub struct Directory<T> {
+pub struct SegmentDirectory<T> {
     len: usize,
     depth: u32,
     by_prefix: Vec<u32>,
@@ -346,30 +346,31 @@ impl<T> Table<T> {
 
     /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived.
     #[inline]
-    pub fn prefetch(&self, step: Step, hash: u32)
+    pub fn prefetch(&self, step: LookupStage, hash: u32)
     where
         T: Keyed,
     {
         match (step, self) {
-            (Step::Directory, Self::Many(directory)) => prefetch::object(&**directory),
-            (Step::Prefix, Self::Many(directory)) => directory.prefetch_prefix(hash),
-            (Step::Segment, Self::Many(directory)) => {
+            (LookupStage::Directory, Self::Many(directory)) => prefetch::object(&**directory),
+            (LookupStage::Prefix, Self::Many(directory)) => directory.prefetch_prefix(hash),
+            (LookupStage::Segment, Self::Many(directory)) => {
                 if let Some(segment) = directory.segment(hash) {
                     prefetch::object(segment);
                 }
             }
-            (Step::Directory | Step::Prefix | Step::Segment, Self::One(_)) => {}
-            (Step::Hashes, _) => {
+            (LookupStage::Directory | LookupStage::Prefix | LookupStage::Segment, Self::One(_)) => {
+            }
+            (LookupStage::Hashes, _) => {
                 if let Some(segment) = self.segment(hash) {
                     prefetch::object(segment.hashes.as_slice());
                 }
             }
-            (Step::Place, _) => {
+            (LookupStage::Place, _) => {
                 if let Some(place) = self.probable(hash) {
                     place.prefetch();
                 }
             }
-            (Step::Entry, _) => {
+            (LookupStage::Entry, _) => {
                 if let Some(entry) = self.probable(hash).and_then(Probable::entry) {
                     entry.prefetch();
                 }
@@ -409,7 +410,7 @@ impl<T> Table<T> {
         if let Self::One(segment) = self {
             let first = std::mem::take(segment);
             let len = first.entries.len();
-            *self = Self::Many(Box::new(Directory {
+            *self = Self::Many(Box::new(SegmentDirectory {
                 len,
                 depth: 0,
                 by_prefix: vec![0],
@@ -464,13 +465,13 @@ impl<T> Table<T> {
     }
 
     /// All entries.
-    pub fn iter_in(&self, order: Order) -> Box<dyn Iterator<Item = &T> + '_>
+    pub fn iter_in(&self, order: TableOrder) -> Box<dyn Iterator<Item = &T> + '_>
     where
         T: Keyed,
     {
         match order {
-            Order::Any => Box::new(self.iter()),
-            Order::Common => {
+            TableOrder::Any => Box::new(self.iter()),
+            TableOrder::Common => {
                 let segments = self.segments_from(0);
                 Box::new(segments.flat_map(Segment::sorted).map(|(_, entry)| entry))
             }
@@ -529,7 +530,7 @@ impl<T> Table<T> {
     }
 }
 
-impl<T> Directory<T> {
+impl<T> SegmentDirectory<T> {
     #[inline]
     fn prefix(hash: u32, depth: u32) -> usize {
         // In 64 bits, because `depth` may be 0.

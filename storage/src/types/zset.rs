@@ -12,7 +12,7 @@ use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
 use super::ranked::{self, Ranked, order};
-use super::table::{Cursors, Keyed, Order};
+use super::table::{Cursors, Keyed, TableOrder};
 use super::{
     Collection, DigestFn, Large, Layout, Parts, ValueDigest, mean_bytes, score, unordered,
 };
@@ -333,7 +333,11 @@ impl<'a> SortedSetRef<'a> {
     }
 
     /// A member drawn with equal chances, and its score.
-    pub fn random(self, order: Order, random: &mut dyn FnMut() -> u64) -> Option<(Item<'a>, f64)> {
+    pub fn random(
+        self,
+        order: TableOrder,
+        random: &mut dyn FnMut() -> u64,
+    ) -> Option<(Item<'a>, f64)> {
         match self {
             Self::Listpack(_) => {
                 let rank = random().checked_rem(self.len() as u64)? as usize;

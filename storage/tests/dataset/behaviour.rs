@@ -1,7 +1,7 @@
 //! Single facts about views, transactions and checkpoints.
 
 use prost::Message;
-use storage::dataset::{Event, Expiry};
+use storage::dataset::{Expiry, KeyEvent};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::keys;
 use storage::proto::raft::ConfState;
@@ -118,7 +118,7 @@ fn expired_keys_are_removed_counted_and_told() {
         "one was met, one renewed"
     );
     assert_eq!(bench.dataset.stats().expired_keys, 3);
-    let event = |kind, key: &[u8]| Event {
+    let event = |kind, key: &[u8]| KeyEvent {
         kind,
         db: DbIndex(2),
         key: key.into(),
@@ -265,7 +265,7 @@ fn appending_to_a_large_string_costs_what_is_appended() {
 
 /// In memory and on disk alike, by lookups and by scans.
 #[test]
-fn views_tell_which_expired_keys_they_met() {
+fn views_report_which_expired_keys_they_met() {
     let mut bench = Bench::memory();
     let expire_at_ms = bench.now_ms + 1;
     bench.entry(3, |txn| {

@@ -1,7 +1,7 @@
 //! Copies that are left to the checkpoint give the same data, and the same records, as copies that are written at once.
 
 use bytes::Bytes;
-use storage::dataset::{Checkpoint, Target, Txn};
+use storage::dataset::{Checkpoint, TargetKey, Txn};
 use storage::ids::{DbIndex, SLOT_COUNT};
 use storage::types::Limits;
 use storage::{Error, keys, random, rdb};
@@ -153,36 +153,40 @@ fn a_large_copy_comes_into_memory_by_itself() {
 }
 
 #[test]
-fn a_rehearsed_value_equals_a_decoded_one() {
+fn a_speculative_value_equals_a_decoded_one() {
     for key in [&b"hash"[..], b"set", b"zset"] {
         let (mut leader, mut follower) = (Bench::memory().raised(), eager());
         fill(&mut leader, key, 100);
         fill(&mut follower, key, 100);
         let payload = Bytes::from(rdb::dump(&leader.view(0).peek(key).unwrap().unwrap()));
-        let mut rehearse = || {
-            let target = Target::Overwritten(key);
-            let rehearsal = leader.dataset.rehearsal(DbIndex(5), &[], target).unwrap();
-            let offer = rehearsal
-                .unwrap()
-                .run(vec![payload.clone()], limits(), 0, |txn| {
-                    let value = rdb::restore(&payload, txn.level()).unwrap();
-                    value.store(txn, key, None).map(|()| Some(Bytes::new()))
-                });
-            offer.unwrap().unwrap()
+        let mut speculate = || {
+            let target = TargetKey::Overwritten(key);
+            let speculation = leader.dataset.speculation(DbIndex(5), &[], target).unwrap();
+            let speculative_result =
+                speculation
+                    .unwrap()
+                    .run(vec![payload.clone()], limits(), 0, |txn| {
+                        let value = rdb::restore(&payload, txn.level()).unwrap();
+                        value.store(txn, key, None).map(|()| Some(Bytes::new()))
+                    });
+            speculative_result.unwrap().unwrap()
         };
-        let (withdrawn, _offer) = (rehearse(), rehearse());
+        let (withdrawn, _speculative_result) = (speculate(), speculate());
         drop(withdrawn);
         leader.entry(0, |txn| {
-            assert!(txn.take_offer(|_| true).is_none(), "other limits");
+            assert!(
+                txn.take_speculative_result(|_| true).is_none(),
+                "other limits"
+            );
             txn.set_limits(limits());
-            assert!(txn.take_offer(|_| false).is_none());
-            let outcome = txn.take_offer(|command| command == [&payload]);
+            assert!(txn.take_speculative_result(|_| false).is_none());
+            let outcome = txn.take_speculative_result(|command| command == [&payload]);
             outcome
                 .expect("it holds in any database")
                 .install(txn)
                 .unwrap();
             txn.set_expiry(key, Some(5_000_000)).unwrap();
-            assert!(txn.take_offer(|_| true).is_none());
+            assert!(txn.take_speculative_result(|_| true).is_none());
         });
         follower.entry(0, |txn| {
             txn.set_limits(limits());

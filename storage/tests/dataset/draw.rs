@@ -2,7 +2,7 @@
 
 use storage::dataset::{KeyNeed, Selection, Txn};
 use storage::random;
-use storage::types::table::Order;
+use storage::types::table::TableOrder;
 use storage::types::{Drawn, Kind};
 
 use super::support::Bench;
@@ -184,7 +184,7 @@ fn members_of_a_sorted_set_on_disk_have_equal_chances() {
             let (item, score) = object
                 .zset()
                 .unwrap()
-                .random(Order::Any, random)
+                .random(TableOrder::Any, random)
                 .expect("there are some");
             drawn[score as usize] += 1;
             item.to_vec()

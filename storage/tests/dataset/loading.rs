@@ -1,6 +1,6 @@
 //! Large collections that come back into memory while commands change them: what is there then is what the commands made.
 
-use storage::dataset::{Admission, ElementNames, KeyNeed, Load, Selection, Txn};
+use storage::dataset::{Admission, CollectionLoad, ElementNames, KeyNeed, Selection, Txn};
 use storage::ids::DbIndex;
 use storage::random;
 use storage::types::stream::IdRequest;
@@ -84,7 +84,7 @@ fn load_next(bench: &mut Bench, meanwhile: impl FnMut(&mut Bench, usize)) -> boo
 
 pub(super) fn finish(
     bench: &mut Bench,
-    load: Load,
+    load: CollectionLoad,
     mut meanwhile: impl FnMut(&mut Bench, usize),
 ) -> bool {
     meanwhile(bench, 0);

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use proptest::prelude::*;
 use storage::dataset::{KeyNeed, Selection};
 use storage::types::End;
-use storage::types::stream::{IdRequest, StreamId, Window};
+use storage::types::stream::{IdRequest, IdmpWindow, StreamId};
 
 use super::support::Bench;
 
-const WINDOW: Window = Window {
+const WINDOW: IdmpWindow = IdmpWindow {
     duration_s: 1,
     max_size: 3,
 };

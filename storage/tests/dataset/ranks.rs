@@ -10,7 +10,7 @@ use storage::dataset::{
     Checkpoint, ElementNames, Fetch, Fetched, KeyNeed, LongSelection, RankSelection, RankSpan,
     Search, Searched, Selection, UnreadKey,
 };
-use storage::types::table::Order;
+use storage::types::table::TableOrder;
 use storage::types::{Change, Drawn, Limits, MemberBound};
 
 use super::support::Bench;
@@ -452,7 +452,7 @@ impl World {
                     let (item, score) = object
                         .zset()
                         .unwrap()
-                        .random(Order::Any, &mut random)
+                        .random(TableOrder::Any, &mut random)
                         .unwrap();
                     assert_eq!(scores.get(&item.to_vec()), Some(&score));
                 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::dataset::{Dataset, Expiry, KeyNeed, Obsolete, SweepCursor};
+use storage::dataset::{Dataset, Expiry, FlushedRecords, KeyNeed, SweepCursor};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::{DbIndex, FIRST_REGION};
@@ -116,7 +116,7 @@ fn a_cleanup_goes_on_behind_what_it_has_deleted() {
 }
 
 #[test]
-fn while_memory_is_complete_a_miss_costs_no_look_at_the_disk() {
+fn while_memory_is_complete_a_miss_costs_no_disk_read() {
     let (mut bench, engine) = counting();
     (0..1000).for_each(|n| bench.set(&key(n), b"value"));
     bench.checkpoint();
@@ -315,7 +315,7 @@ fn a_blind_write_of_a_cold_key_counts_it_once() {
 #[test]
 fn a_flush_hides_records_and_names_them_obsolete_once_durable() {
     let (mut bench, engine) = counting();
-    let obsolete = Obsolete::default();
+    let obsolete = FlushedRecords::default();
     bench.dataset.set_obsolete(obsolete.clone());
     (0..100).for_each(|n| bench.set(&key(n), b"value"));
     bench.checkpoint();
@@ -345,7 +345,7 @@ fn a_flush_hides_records_and_names_them_obsolete_once_durable() {
     bench.reopen();
     assert_eq!((bench.view(0).len(), bench.get(0, &key(1))), (1, None));
     assert_eq!(bench.get(0, b"after").as_deref(), Some(&b"y"[..]));
-    let reopened = Obsolete::default();
+    let reopened = FlushedRecords::default();
     bench.dataset.set_obsolete(reopened.clone());
     assert_eq!(
         engine

@@ -252,7 +252,7 @@ proptest! {
 }
 
 #[test]
-fn strings_stay_in_one_piece_until_all_members_know_others() {
+fn strings_are_not_chunked_until_all_members_know_chunks() {
     let mut bench = Bench::memory();
     let long = vec![b'x'; (1 << 20) + 1];
     let encoding = |bench: &Bench| {
@@ -272,7 +272,7 @@ fn strings_stay_in_one_piece_until_all_members_know_others() {
     bench.entry(0, |txn| txn.raise_level(Level(3))).unwrap();
     assert_eq!(encoding(&bench), Some(Encoding::Raw), "until it is changed");
     append(&mut bench);
-    assert_eq!(encoding(&bench), Some(Encoding::Pieces));
+    assert_eq!(encoding(&bench), Some(Encoding::Chunks));
     assert_eq!(bench.get(0, b"k"), Some([&long[..], b"yy"].concat()));
     bench.set(b"k", b"short");
     assert_eq!(encoding(&bench), Some(Encoding::Embstr));

@@ -122,17 +122,22 @@ fn another_format_is_refused() {
 
 /// Its configuration was wrong at its first start.
 #[test]
-fn a_founder_that_never_took_part_changes_its_cluster_and_forgets_no_birth() {
+fn an_initial_member_that_never_took_part_changes_its_cluster_and_forgets_no_birth() {
     let mut disk = Disk::empty(3);
     PeerStorage::bootstrap(&disk.engines(), &ident(3), &region(3)).unwrap();
     let birth = |store_id, birth| StoreBirth { store_id, birth };
     let mut store = disk.open().unwrap();
-    let mut state = store.founding().clone();
+    let mut state = store.bootstrap_state().clone();
     state.births.push(birth(1, 9));
-    store.save_founding(state).unwrap();
+    store.save_bootstrap_state(state).unwrap();
     drop(store);
     let held = holding(&disk.engines(), FIRST_REGION).unwrap();
-    assert_eq!(held, Holding::Nothing { founded: false });
+    assert_eq!(
+        held,
+        Holding::Nothing {
+            bootstrapped: false
+        }
+    );
 
     let corrected = StoreIdent {
         cluster_id: vec![8; 16].into(),
@@ -145,6 +150,6 @@ fn a_founder_that_never_took_part_changes_its_cluster_and_forgets_no_birth() {
     let found = PeerStorage::store_ident(&disk.engines()).unwrap();
     assert_eq!(found, Some(corrected));
     let store = disk.open().unwrap();
-    assert_eq!(store.founding().births, [birth(3, 1), birth(1, 9)]);
-    assert!(!store.founding().admitted);
+    assert_eq!(store.bootstrap_state().births, [birth(3, 1), birth(1, 9)]);
+    assert!(!store.bootstrap_state().admitted);
 }

@@ -1,9 +1,9 @@
 //! PeerStorage under a real `RawNode`, on engines that lose power, fill up and fail.
 
+mod bootstrap;
 mod cluster;
 mod compaction;
 mod conflict;
-mod founding;
 mod identity;
 mod lsm;
 mod node;

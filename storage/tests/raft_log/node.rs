@@ -39,7 +39,7 @@ pub(crate) fn region(peers: u64) -> Region {
         end_slot: SLOT_COUNT.into(),
         peers: (1..=peers)
             .map(|id| Peer {
-                seat: 0,
+                replica_id: 0,
                 id,
                 store_id: id,
             })

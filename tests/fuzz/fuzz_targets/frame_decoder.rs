@@ -9,13 +9,13 @@ use resp::{Frame, FrameDecoder, FrameError};
 
 // The first byte of the input chooses the length of the pieces.
 fuzz_target!(|input: &[u8]| {
-    let [piece_len, bytes @ ..] = input else {
+    let [chunk_len, bytes @ ..] = input else {
         return;
     };
     let whole = decode(bytes, bytes.len().max(1));
-    let pieces = decode(bytes, usize::from(*piece_len).max(1));
+    let chunks = decode(bytes, usize::from(*chunk_len).max(1));
     // Compared as text, for which one NaN is like another.
-    assert_eq!(format!("{pieces:?}"), format!("{whole:?}"));
+    assert_eq!(format!("{chunks:?}"), format!("{whole:?}"));
 
     // The peer recurses as deep as it is told: ask it about scalars only.
     if !bytes.is_empty() && !b"*%~>|H;".contains(&bytes[0]) {
@@ -41,11 +41,11 @@ fn compare(ours: Option<&Frame>, bytes: &[u8]) {
     }
 }
 
-fn decode(bytes: &[u8], piece_len: usize) -> (Vec<Frame>, Option<FrameError>) {
+fn decode(bytes: &[u8], chunk_len: usize) -> (Vec<Frame>, Option<FrameError>) {
     let mut decoder = FrameDecoder::new();
     let mut frames = Vec::new();
-    for piece in bytes.chunks(piece_len) {
-        decoder.push(piece);
+    for chunk in bytes.chunks(chunk_len) {
+        decoder.push(chunk);
         loop {
             match decoder.next_frame() {
                 Ok(Some(frame)) => frames.push(frame),

@@ -9,7 +9,7 @@ type Outcome = (Vec<Vec<Vec<u8>>>, Result<usize, ProtocolError>);
 
 // The first byte of the input chooses the length of the pieces, the second the limits.
 fuzz_target!(|input: &[u8]| {
-    let [piece_len, limits, bytes @ ..] = input else {
+    let [chunk_len, limits, bytes @ ..] = input else {
         return;
     };
     let limits = match limits % 3 {
@@ -27,7 +27,7 @@ fuzz_target!(|input: &[u8]| {
         },
     };
     let whole = parse(&limits, bytes, bytes.len().max(1));
-    assert_eq!(parse(&limits, bytes, usize::from(*piece_len).max(1)), whole);
+    assert_eq!(parse(&limits, bytes, usize::from(*chunk_len).max(1)), whole);
 
     let requests: Vec<_> = whole
         .0
@@ -44,7 +44,7 @@ fuzz_target!(|input: &[u8]| {
     );
 });
 
-fn parse(limits: &Limits, bytes: &[u8], piece_len: usize) -> Outcome {
+fn parse(limits: &Limits, bytes: &[u8], chunk_len: usize) -> Outcome {
     let mut parser = RequestParser::new(limits.clone());
     let mut request = Request::new();
     let mut requests = Vec::new();
@@ -60,7 +60,7 @@ fn parse(limits: &Limits, bytes: &[u8], piece_len: usize) -> Outcome {
             Ok(None) if end == bytes.len() => return (requests, Ok(end - start)),
             Ok(None) => {
                 assert!(parser.needed(buf.len()) >= 1);
-                end = (end + piece_len).min(bytes.len());
+                end = (end + chunk_len).min(bytes.len());
             }
             Err(error) => return (requests, Err(error)),
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 const PAGE_ENTRIES: usize = 3;
 
 /// A [`Reply::Slowly`] comes in this many pieces.
-const SLOW_PIECES: u32 = 20;
+const SLOW_CHUNKS: u32 = 20;
 
 /// What a client has sent.
 #[derive(Clone, Debug)]
@@ -144,9 +144,9 @@ impl State {
                 stream.write_all(&answer)?;
                 continue;
             };
-            for piece in answer.chunks(answer.len() / SLOW_PIECES as usize + 1) {
-                thread::sleep(time / SLOW_PIECES);
-                stream.write_all(piece)?;
+            for chunk in answer.chunks(answer.len() / SLOW_CHUNKS as usize + 1) {
+                thread::sleep(time / SLOW_CHUNKS);
+                stream.write_all(chunk)?;
             }
         }
     }
@@ -258,11 +258,11 @@ fn read_request(input: &mut impl BufRead) -> io::Result<(Request, Vec<u8>)> {
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or(""));
-    for piece in pieces {
-        bytes.push(u8::from_str_radix(&piece[..2], 16).expect("two digits"));
-        bytes.extend(piece[2..].bytes());
+    let mut chunks = text.split('%');
+    let mut bytes = Vec::from(chunks.next().unwrap_or(""));
+    for chunk in chunks {
+        bytes.push(u8::from_str_radix(&chunk[..2], 16).expect("two digits"));
+        bytes.extend(chunk[2..].bytes());
     }
     String::from_utf8(bytes).expect("UTF-8")
 }

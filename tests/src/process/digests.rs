@@ -23,8 +23,8 @@ pub fn have_equal_digests(nodes: &[SocketAddr], args: &[&str]) -> bool {
     let all: Option<Vec<(i64, String)>> = std::thread::scope(|scope| {
         let asked = nodes.iter().map(|node| scope.spawn(|| digest(*node, args)));
         let asked: Vec<_> = asked.collect();
-        let told = asked.into_iter().map(|asked| asked.join().ok().flatten());
-        told.collect()
+        let reported = asked.into_iter().map(|asked| asked.join().ok().flatten());
+        reported.collect()
     });
     let Some(all) = all.filter(|all| all.iter().all(|(index, _)| *index == all[0].0)) else {
         return false;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::BytesMut;
-use machine::{Machine, batch};
+use machine::{Machine, framing};
 use storage::dataset::View;
 use storage::ids::DbIndex;
 
@@ -106,10 +106,10 @@ pub(super) fn account(number: u8) -> String {
 pub(super) fn push_transfer(commands: &mut BytesMut, id: u64, (from, to): (u8, u8), amount: u8) {
     let amount = amount.to_string();
     let (from, to) = (account(from), account(to));
-    batch::push(commands, &[b"DECRBY", from.as_bytes(), amount.as_bytes()]);
-    batch::push(commands, &[b"INCRBY", to.as_bytes(), amount.as_bytes()]);
+    framing::push(commands, &[b"DECRBY", from.as_bytes(), amount.as_bytes()]);
+    framing::push(commands, &[b"INCRBY", to.as_bytes(), amount.as_bytes()]);
     let entry = format!("{id} ");
-    batch::push(commands, &[b"APPEND", LEDGER.as_bytes(), entry.as_bytes()]);
+    framing::push(commands, &[b"APPEND", LEDGER.as_bytes(), entry.as_bytes()]);
 }
 
 const TRANSFER: &str = "

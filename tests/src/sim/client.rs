@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use machine::batch;
+use machine::framing;
 use storage::level::{self, Level, SCRIPTS, TRANSACTIONS};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction};
 
 use super::accounts::{Accounts, push_scripted_transfer, push_transfer};
 use super::linearizable::{Event, Op, is_linearizable};
-use super::watching::Told;
+use super::watching::WatchReply;
 
 /// What a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub enum Outcome {
     /// GET answered this.
     Value(Option<u64>),
     /// WATCH answered OK.
-    Watched(Told),
+    Watched(WatchReply),
     /// EXEC answered null: what was watched has changed.
     Changed,
     /// The accounts have so much together.
@@ -237,23 +237,23 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
         Client::WriteAsNewest(value) => {
             needs_level = Level(1);
             let text = value.to_string();
-            batch::push(&mut commands, &[b"PFADD", b"estimate", text.as_bytes()]);
-            batch::push(&mut commands, &[b"PFDEBUG", b"TODENSE", b"estimate"]);
-            batch::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
+            framing::push(&mut commands, &[b"PFADD", b"estimate", text.as_bytes()]);
+            framing::push(&mut commands, &[b"PFDEBUG", b"TODENSE", b"estimate"]);
+            framing::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
         }
         Client::Write(value) => {
             change_collections(&mut commands, value);
-            batch::push(
+            framing::push(
                 &mut commands,
                 &[b"SET", name.as_bytes(), value.to_string().as_bytes()],
             );
         }
-        Client::Increment => batch::push(&mut commands, &[b"INCR", name.as_bytes()]),
+        Client::Increment => framing::push(&mut commands, &[b"INCR", name.as_bytes()]),
         Client::Swap { new, .. } => {
             needs_level = TRANSACTIONS;
             transaction = Some(Transaction::default());
             let text = new.to_string();
-            batch::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
+            framing::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
         }
         Client::CompareAndSet { seen, new } => {
             needs_level = SCRIPTS;
@@ -298,7 +298,7 @@ const COMPARE_AND_SET: &str = "
 pub(super) fn push_script(commands: &mut BytesMut, script: &str, keys: u8, args: &[&[u8]]) {
     let count = keys.to_string();
     let eval: [&[u8]; 3] = [b"EVAL", script.as_bytes(), count.as_bytes()];
-    batch::push(commands, &[&eval, args].concat());
+    framing::push(commands, &[&eval, args].concat());
 }
 
 /// Changes of collections that travel with a write: their state is compared by digest, wherever it came from (log, snapshot,
@@ -311,22 +311,22 @@ fn change_collections(commands: &mut BytesMut, value: u64) {
     let (zset, stream) = (name("zset"), name("stream"));
     let member = (value % 37).to_string();
     let long = vec![b'x'; (value % 41) as usize * 10];
-    batch::push(commands, &[b"RPUSH", &list, text, &long]);
-    batch::push(commands, &[b"SADD", &set, text, &long, member.as_bytes()]);
-    batch::push(
+    framing::push(commands, &[b"RPUSH", &list, text, &long]);
+    framing::push(commands, &[b"SADD", &set, text, &long, member.as_bytes()]);
+    framing::push(
         commands,
         &[b"HSET", &hash, member.as_bytes(), text, text, &long],
     );
-    batch::push(
+    framing::push(
         commands,
         &[b"ZADD", &zset, text, member.as_bytes(), b"1", text],
     );
-    batch::push(
+    framing::push(
         commands,
         &[b"XADD", &stream, b"MAXLEN", b"~", b"20", b"*", text, &long],
     );
-    batch::push(commands, &[b"XGROUP", b"CREATE", &stream, b"g", b"0"]);
-    batch::push(
+    framing::push(commands, &[b"XGROUP", b"CREATE", &stream, b"g", b"0"]);
+    framing::push(
         commands,
         &[
             b"XREADGROUP",
@@ -341,19 +341,19 @@ fn change_collections(commands: &mut BytesMut, value: u64) {
         ],
     );
     match value % 13 {
-        0 => batch::push(commands, &[b"DEL", &list, &hash, &zset, &stream]),
-        1..4 => batch::push(commands, &[b"SPOP", &set]),
-        4..6 => batch::push(commands, &[b"SPOP", &set, b"3"]),
-        6 => batch::push(commands, &[b"RENAME", &set, b"set:other"]),
-        7 => batch::push(commands, &[b"LPOP", &list, b"2"]),
-        8 => batch::push(commands, &[b"HDEL", &hash, member.as_bytes()]),
-        9 => batch::push(
+        0 => framing::push(commands, &[b"DEL", &list, &hash, &zset, &stream]),
+        1..4 => framing::push(commands, &[b"SPOP", &set]),
+        4..6 => framing::push(commands, &[b"SPOP", &set, b"3"]),
+        6 => framing::push(commands, &[b"RENAME", &set, b"set:other"]),
+        7 => framing::push(commands, &[b"LPOP", &list, b"2"]),
+        8 => framing::push(commands, &[b"HDEL", &hash, member.as_bytes()]),
+        9 => framing::push(
             commands,
             &[b"SDIFFSTORE", b"difference", &set, b"set:other"],
         ),
-        10 => batch::push(commands, &[b"LTRIM", &list, b"1", b"-2"]),
-        11 => batch::push(commands, &[b"ZPOPMIN", &zset, b"3"]),
-        12 => batch::push(
+        10 => framing::push(commands, &[b"LTRIM", &list, b"1", b"-2"]),
+        11 => framing::push(commands, &[b"ZPOPMIN", &zset, b"3"]),
+        12 => framing::push(
             commands,
             &[b"XAUTOCLAIM", &stream, b"g", b"other", b"0", b"0"],
         ),

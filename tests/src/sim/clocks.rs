@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
-use machine::batch;
+use machine::framing;
 use raftstore::{ClockApart, Proposal};
 use storage::ids::StoreId;
 use storage::proto::command::Request;
@@ -56,7 +56,7 @@ impl World {
             world.nodes[&id].paused_until_ns < world.time_ns
         });
         let mut commands = BytesMut::new();
-        batch::push(
+        framing::push(
             &mut commands,
             &[
                 b"SET",

@@ -114,7 +114,7 @@ impl World {
     pub fn lower_disk(&mut self, store: u64, low: bool) {
         let room = if low { DiskRoom::Low } else { DiskRoom::Enough };
         let running = self.node(store).running.as_mut().expect("it runs");
-        running.peer.set_data_budget(room);
+        running.peer.set_disk_room(room);
     }
 
     /// The next command that nobody waits for at this Store is lost on its way to the data.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use base::session::Reads;
 use futures_util::FutureExt;
+use node::region::batch::{BatchProperties, CommandBatch};
+use node::region::failure::{self, Failure};
 use node::region::header_of;
-use node::region::outcome::{self, Failure};
-use node::region::segment::{Facts, Segment};
 use node::route::sender::{
     self, Action, Destination, Event, ForwardEvent, NodeView, Purpose, Route,
 };
@@ -142,9 +142,9 @@ impl World {
                 return id;
             }
         }
-        let facts = Facts {
+        let properties = BatchProperties {
             writes: !action.reads_only(),
-            ..Facts::default()
+            ..BatchProperties::default()
         };
         let (purpose, to) = (
             Purpose::Commands(Reads::Leader),
@@ -155,7 +155,10 @@ impl World {
             key,
             action,
             sender: Sender::new(
-                Cow::Owned(Segment { request, facts }),
+                Cow::Owned(CommandBatch {
+                    request,
+                    properties,
+                }),
                 purpose,
                 to,
                 &self.view(store),
@@ -207,7 +210,7 @@ impl World {
         match routed.sender.handle(event, &view) {
             Action::Prepare => self.drive(id, Event::Ready),
             Action::RunHere => {
-                let request = routed.sender.segment().request.clone();
+                let request = routed.sender.batch().request.clone();
                 let respond = self.respond(id, attempt, store, store);
                 self.execute(store, key, action, request, None, respond);
             }
@@ -330,7 +333,7 @@ impl World {
         }
         let machine = running.machine.clone();
         let value = move || match action {
-            Client::Watch => Outcome::Watched(watching::look(&machine, key)),
+            Client::Watch => Outcome::Watched(watching::inspect(&machine, key)),
             Client::Audit => Outcome::Sum(accounts::sum(&machine)),
             _ => Outcome::Value(lookup_in(&machine, key)),
         };
@@ -362,7 +365,7 @@ impl World {
             if by == asker {
                 self.wake(id, attempt, Wake::Answer(result.map_err(Failure::from)));
             } else if let Some(after_ns) = self.first_delay_ns(by, asker) {
-                let result = result.map_err(|error| outcome::to_forward_error(error).into());
+                let result = result.map_err(|error| failure::to_forward_error(error).into());
                 self.schedule_own(
                     asker,
                     after_ns,
@@ -437,8 +440,8 @@ impl World {
 
     fn finish(&mut self, id: u64, outcome: Outcome) {
         tracing::info!(target: "sim", "operation {id}: {outcome:?}");
-        if let (Some(routed), Outcome::Watched(told)) = (self.routed.remove(&id), outcome) {
-            self.begin_to_watch(id, routed.store, routed.key, told);
+        if let (Some(routed), Outcome::Watched(reported)) = (self.routed.remove(&id), outcome) {
+            self.begin_to_watch(id, routed.store, routed.key, reported);
         }
         if self.history.is_open(id) {
             self.history.settle(id, outcome, self.time_ns);

@@ -34,7 +34,7 @@ impl World {
         tracing::info!(target: "sim", "{store} is asked for {steps:?}");
         let now = self.nodes[&StoreId(store)].now(self.time_ns);
         let step = |&(action, id): &(MemberAction, u64)| MemberStep {
-            seat: 0,
+            replica_id: 0,
             action: action.into(),
             store: Some(StoreAddress {
                 store_id: id,

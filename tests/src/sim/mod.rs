@@ -40,5 +40,5 @@ mod world;
 
 pub use client::{Client, Outcome};
 pub use sabotage::Sabotage;
-pub use watching::Told;
+pub use watching::WatchReply;
 pub use world::{Options, World};

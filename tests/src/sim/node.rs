@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use machine::{Machine, Outstanding};
+use machine::{Machine, PendingRequests};
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use raft::eraftpb::EntryType;
@@ -104,7 +104,7 @@ pub(super) struct AppliedEntry {
 pub(super) struct Running {
     pub(super) peer: Peer,
     /// 0 in a Region without seats.
-    pub(super) seat: u64,
+    pub(super) replica_id: u64,
     pub(super) machine: Machine,
     pub(super) lease: Arc<Lease>,
     pub(super) tasks: VecDeque<ApplyTask>,
@@ -200,14 +200,14 @@ pub(super) struct Node {
     lacks_end: bool,
     seed: u64,
     /// Who founded the cluster; empty for a Store that joins.
-    founders: Vec<StoreId>,
+    initial_members: Vec<StoreId>,
     log_retention_bytes: u64,
 }
 
 impl Node {
     pub(super) fn new(
         store: StoreId,
-        founders: Vec<StoreId>,
+        initial_members: Vec<StoreId>,
         retention: u64,
         durability: Durability,
         rng: &mut ChaCha8Rng,
@@ -235,7 +235,7 @@ impl Node {
             boots: 0,
             lacks_end: false,
             seed: rng.random(),
-            founders,
+            initial_members,
             log_retention_bytes: retention,
         }
     }
@@ -284,9 +284,9 @@ impl Node {
     }
 
     /// A Region whose voters are the cluster's founders.
-    fn founded(&self) -> storage::proto::store::Region {
+    fn initial_region(&self) -> storage::proto::store::Region {
         let peers: Vec<(StoreId, PeerId)> = self
-            .founders
+            .initial_members
             .iter()
             .map(|store| (*store, PeerId(store.get())))
             .collect();
@@ -306,7 +306,7 @@ impl Node {
         PeerStorage::bootstrap(
             &self.engines(FIRST_REGION, sabotage),
             &ident,
-            &self.founded(),
+            &self.initial_region(),
         )
     }
 
@@ -314,7 +314,7 @@ impl Node {
     pub(super) fn open(
         &mut self,
         region: RegionId,
-        seat: u64,
+        replica_id: u64,
         root: Option<&Running>,
         time_ns: u64,
         snapshots: &Path,
@@ -336,14 +336,16 @@ impl Node {
         let kv = Arc::clone(&self.kv[&region]);
         let dataset = open_dataset(region, &kv).expect("the kv engine holds a consistent state");
         let first = self.seed.wrapping_add(self.incarnation << 32);
-        let outstanding = Outstanding::of(self.store, first);
+        let pending_requests = PendingRequests::of(self.store, first);
         let machine = match root {
-            None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(outstanding),
-            Some(root) => root.machine.beside(dataset, outstanding, seat > 0)?,
+            None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(pending_requests),
+            Some(root) => root
+                .machine
+                .beside(dataset, pending_requests, replica_id > 0)?,
         };
         let lease = Arc::new(Lease::default());
         let config = PeerConfig {
-            seat,
+            replica_id,
             region,
             peer: PeerId(self.store.get()),
             store: self.store,
@@ -374,7 +376,7 @@ impl Node {
         }
         Ok(Running {
             peer,
-            seat,
+            replica_id,
             machine,
             lease,
             tasks: VecDeque::new(),
@@ -386,7 +388,7 @@ impl Node {
 
     /// Stops at once.
     pub(super) fn end(&mut self, end: &End, rng: &mut ChaCha8Rng) {
-        self.lacks_end = self.is_forgetful();
+        self.lacks_end = self.may_lack_tail();
         self.running = None;
         self.fuse.clear();
         self.paused_until_ns = 0;
@@ -405,9 +407,9 @@ impl Node {
     }
 
     /// Whether its log may lack its end, or will.
-    pub(super) fn is_forgetful(&self) -> bool {
+    pub(super) fn may_lack_tail(&self) -> bool {
         let running = self.running.as_ref();
-        let lacks_end = running.map_or(self.lacks_end, |running| running.peer.is_forgetful());
+        let lacks_end = running.map_or(self.lacks_end, |running| running.peer.may_lack_tail());
         lacks_end || self.durability == Durability::Buffered && self.fuse.is_set()
     }
 
@@ -444,7 +446,7 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
         peers: peers
             .iter()
             .map(|(store, peer)| Peer {
-                seat: 0,
+                replica_id: 0,
                 id: peer.get(),
                 store_id: store.get(),
             })
@@ -514,8 +516,8 @@ impl Outbox for Collected<'_> {
         let mut dataset = self.machine.dataset().write();
         *dataset = open_dataset(dataset.shard().region(), self.kv)?;
         self.machine.note_replaced(&dataset)?;
-        if self.sabotage != Sabotage::KeepClaims {
-            self.machine.outstanding().forget();
+        if self.sabotage != Sabotage::KeepPendingRequests {
+            self.machine.pending_requests().forget();
         }
         Ok(())
     }

@@ -43,15 +43,15 @@ impl World {
 
     /// Whether fewer than a majority lack the end of their log when this Store does too.
     pub(super) fn may_lose_power(&self, store: u64) -> bool {
-        let lacking = |node: &&Node| node.store.get() == store || node.is_forgetful();
+        let lacking = |node: &&Node| node.store.get() == store || node.may_lack_tail();
         let lacking = self.nodes.values().filter(lacking).count();
         self.options.durability == Durability::Synced || lacking <= (self.nodes.len() - 1) / 2
     }
 
     /// True while this Store runs and its log may lack its end.
-    pub fn is_forgetful(&self, store: u64) -> bool {
+    pub fn may_lack_tail(&self, store: u64) -> bool {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        running.is_some_and(|running| running.peer.is_forgetful())
+        running.is_some_and(|running| running.peer.may_lack_tail())
     }
 
     /// From now on this Store speaks, and hears, as one of the release before gaps in logs were known.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::Outstanding;
-use node::route::Remote;
+use machine::PendingRequests;
+use node::route::RemoteRegion;
 use node::route::sender::{RequestSender, Route};
 use raftstore::Leadership;
 use storage::ids::{RegionId, StoreId};
@@ -22,14 +22,14 @@ pub(super) type Sender = RequestSender<'static, SimRoute>;
 #[derive(Clone)]
 pub(super) enum SimRoute {
     /// With its leader at the moment of the lookup. A simulated attempt begins in that same moment.
-    Replica(Leadership, Arc<Outstanding>),
-    Remote(Arc<Remote>),
+    Replica(Leadership, Arc<PendingRequests>),
+    Remote(Arc<RemoteRegion>),
 }
 
 impl SimRoute {
     pub(super) fn of(replica: &Running) -> Self {
-        let outstanding = Arc::clone(replica.machine.outstanding());
-        Self::Replica(replica.peer.status().leadership(), outstanding)
+        let pending_requests = Arc::clone(replica.machine.pending_requests());
+        Self::Replica(replica.peer.status().leadership(), pending_requests)
     }
 }
 
@@ -49,14 +49,14 @@ impl Route for SimRoute {
         }
     }
 
-    fn outstanding(&self) -> &Arc<Outstanding> {
+    fn pending_requests(&self) -> &Arc<PendingRequests> {
         match self {
-            Self::Replica(_, outstanding) => outstanding,
-            Self::Remote(remote) => remote.outstanding(),
+            Self::Replica(_, pending_requests) => pending_requests,
+            Self::Remote(remote) => remote.pending_requests(),
         }
     }
 
-    fn remote(&self) -> Option<&Arc<Remote>> {
+    fn remote(&self) -> Option<&Arc<RemoteRegion>> {
         match self {
             Self::Replica(..) => None,
             Self::Remote(remote) => Some(remote),

@@ -47,7 +47,7 @@ pub enum Sabotage {
     /// A forwarded write is appended in any term.
     UnbindForwarded,
     /// Whoever waits for a forwarded write is not told that a snapshot may have hidden it.
-    KeepClaims,
+    KeepPendingRequests,
     /// Reads are answered by whoever believes to lead, without a look at the lease.
     IgnoreLease,
     /// Reads are answered by any replica as it stands.
@@ -67,7 +67,7 @@ pub enum Sabotage {
     /// A target that waits too long for the decision gives its copy up.
     DropCopyAfterTimeout,
     /// Steps of sharding are synced no sooner than other entries.
-    LeaveStepsUnsynced,
+    LeaveShardCommandsUnsynced,
     /// EXEC takes the source's log index to the Region that its key has moved to.
     CompareIndexesOfRegions,
     /// The leaders are asked only once where their logs end.
@@ -77,7 +77,7 @@ pub enum Sabotage {
     /// A flush stops no moves, and a Region flushes whatever slots it has.
     FlushWhileSlotsMove,
     /// A Peer takes the messages that are meant for a former Peer of its Store.
-    IgnoreSeats,
+    IgnoreReplicaIds,
 }
 
 /// Writes that still succeed before the power fails; shared by the disks of a Store.
@@ -176,7 +176,7 @@ fn is_log_entry(key: &[u8]) -> bool {
     keys::parse_log_entry(FIRST_REGION, key).is_some()
 }
 
-fn has_step(batch: &WriteBatch) -> bool {
+fn has_shard_command(batch: &WriteBatch) -> bool {
     let mut values = batch
         .clone()
         .into_ops()
@@ -218,7 +218,7 @@ impl Engine for Disk {
         }
         match self.sabotage {
             Sabotage::SkipFsync => self.engine.write(batch, Durability::Buffered),
-            Sabotage::LeaveStepsUnsynced if has_step(&batch) => {
+            Sabotage::LeaveShardCommandsUnsynced if has_shard_command(&batch) => {
                 self.engine.write(batch, Durability::Buffered)
             }
             Sabotage::AcknowledgeBeforeFsync => {

@@ -11,19 +11,19 @@ use super::world::World;
 
 /// What a leader tells of a key that somebody begins to watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct WatchReply {
     since: LogIndex,
     was_there: bool,
     until_ms: u64,
 }
 
 /// Looks at a register as the leader does.
-pub(super) fn look(machine: &machine::Machine, key: u8) -> Told {
+pub(super) fn inspect(machine: &machine::Machine, key: u8) -> WatchReply {
     let dataset = machine.dataset().read();
     let name = key_name(key);
     let watched = dataset.watched(DbIndex(0), name.as_bytes(), dataset.now_ms());
     let watched = watched.expect("the engine works");
-    Told {
+    WatchReply {
         since: LogIndex(dataset.apply_state().applied_index),
         was_there: watched.was_there,
         until_ms: watched.until_ms,
@@ -55,19 +55,25 @@ impl World {
     }
 
     /// The Store watches a register for its client, who finds that by the operation's id.
-    pub(super) fn begin_to_watch(&mut self, id: u64, store: StoreId, key: u8, told: Told) {
+    pub(super) fn begin_to_watch(
+        &mut self,
+        id: u64,
+        store: StoreId,
+        key: u8,
+        reported: WatchReply,
+    ) {
         let Some(running) = self.nodes[&store].running.as_ref() else {
             return;
         };
         let watched = WatchedKey {
             db: 0,
             key: key_name(key).into(),
-            was_there: told.was_there,
-            until_ms: told.until_ms,
+            was_there: reported.was_there,
+            until_ms: reported.until_ms,
         };
         let mut watch = None;
         let dataset = running.machine.dataset().read();
-        dataset.watch(vec![watched], told.since, &mut watch);
+        dataset.watch(vec![watched], reported.since, &mut watch);
         drop(dataset);
         self.watches.extend(watch.map(|watch| (id, (store, watch))));
     }

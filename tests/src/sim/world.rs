@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use bytes::Bytes;
 use raftstore::clock::Now;
-use raftstore::{Error, Step};
+use raftstore::{Error, StepResult};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use storage::dataset::Watch;
@@ -231,7 +231,7 @@ impl World {
             let leader = world
                 .leader()
                 .and_then(|leader| world.nodes[&StoreId(leader)].running.as_ref());
-            leader.is_some_and(|running| running.peer.leads_with_all())
+            leader.is_some_and(|running| running.peer.is_leader_and_applied())
         });
         self.leader().expect("just elected")
     }
@@ -352,10 +352,10 @@ impl World {
     }
 
     /// The Stores to which this one sends clients.
-    pub fn roster(&self, store: u64) -> Vec<u64> {
+    pub fn live_members(&self, store: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        let roster = running.expect("the Store runs").peer.status().roster;
-        roster.into_iter().map(StoreId::get).collect()
+        let live_members = running.expect("the Store runs").peer.status().live_members;
+        live_members.into_iter().map(StoreId::get).collect()
     }
 
     /// The Stores that this leader takes for lost.
@@ -540,12 +540,12 @@ impl World {
         let now = self.nodes[&store].now(self.time_ns);
         if let Some(running) = self.node(store.get()).running.as_mut() {
             let step = running.peer.step(message, file, now);
-            if let Step::Ignored(why) = step {
+            if let StepResult::Ignored(why) = step {
                 tracing::debug!(target: "sim", "{store} ignores a message {why}");
             }
             assert_ne!(
                 step,
-                Step::Ignored("for another Peer"),
+                StepResult::Ignored("for another Peer"),
                 "the network delivers to the right Store"
             );
         }

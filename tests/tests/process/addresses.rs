@@ -68,8 +68,8 @@ fn assert_whole(nodes: &[Server], key: &str) {
         for other in nodes.iter().filter(|other| other.port() != node.port()) {
             let port = format!("port={},", other.port());
             until("its new port is known", || {
-                let told = node.client().text(&["INFO", "replication"]);
-                told.contains(&port).then_some(())
+                let reported = node.client().text(&["INFO", "replication"]);
+                reported.contains(&port).then_some(())
             });
         }
         write(node, &format!("led by {id}"));

@@ -48,10 +48,10 @@ fn list(url: &str) -> String {
 }
 
 /// It keeps nothing that it may delete.
-fn forgetful_cluster(url: &str) -> Cluster {
-    let patience = ["--election-hold-ms", "30000"];
+fn cluster_that_may_lack_tails(url: &str) -> Cluster {
+    let timeout = ["--election-hold-ms", "30000"];
     let backups = ["--backup-url", url, "--backup-keep-days", "0"];
-    let cluster = Cluster::start(&[&backups[..], &patience].concat());
+    let cluster = Cluster::start(&[&backups[..], &timeout].concat());
     wait_for(&cluster.nodes[0], "ok");
     cluster
 }
@@ -94,10 +94,10 @@ fn prune_all(server: &Server) {
 }
 
 #[test]
-fn a_cluster_on_empty_disks_keeps_the_backups_of_the_lost_one_and_tells_how_to_restore_them() {
+fn a_cluster_on_empty_disks_keeps_the_backups_of_the_lost_one_and_reports_how_to_restore_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
-    let mut cluster = forgetful_cluster(&url);
+    let mut cluster = cluster_that_may_lack_tails(&url);
     cluster.nodes[0].client().text(&["SET", "precious", "data"]);
     back_up(&cluster.nodes[0]);
     let lost = files(&url).remove(0);
@@ -136,7 +136,7 @@ fn a_cluster_on_empty_disks_keeps_the_backups_of_the_lost_one_and_tells_how_to_r
 fn two_clusters_with_one_id_keep_to_their_own_series() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
-    let mut cluster = forgetful_cluster(&url);
+    let mut cluster = cluster_that_may_lack_tails(&url);
     let first = field(&cluster.nodes[0], "backup_series");
     restart(&mut cluster, |dir| {
         fs::rename(dir, dir.with_extension("first")).expect("moved");

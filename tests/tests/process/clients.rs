@@ -96,8 +96,8 @@ fn a_client_that_waits_is_released_through_any_node() {
         clients[waits].0.send(b"BLPOP l 0\r\n").expect("sent");
         wait_until_it_waits(&mut clients[judge].0, &id);
         assert_eq!(clients[judge].0.text(&release), "1");
-        let told = clients[waits].0.reply().expect("a reply");
-        assert!(told.is_error(), "{told:?}");
+        let reported = clients[waits].0.reply().expect("a reply");
+        assert!(reported.is_error(), "{reported:?}");
     }
 }
 
@@ -166,11 +166,11 @@ fn a_node_that_stands_still_is_left_out_in_time() {
     let mut client = cluster.nodes[lost].client();
     assert_eq!(client.text(&["SET", "k", "2"]), "OK");
     let log = std::fs::read_to_string(log).expect("a log");
-    let told = format!(
+    let reported = format!(
         "CLIENT LIST may not have reached the clients of node {}",
         lost + 1
     );
-    assert!(log.contains(&told), "{log}");
+    assert!(log.contains(&reported), "{log}");
 }
 
 /// A node that was down when the others paused does not know of it. Its clients wait all the same.

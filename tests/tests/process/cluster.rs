@@ -123,7 +123,7 @@ fn wait_aof(client: &mut Client, words: [&str; 3]) -> Vec<i64> {
 
 /// WAITAOF tells what is on disks, on any node: always with fsync on every write, on request in the weaker modes.
 #[test]
-fn waitaof_tells_what_is_synced() {
+fn waitaof_reports_what_is_synced() {
     for mode in ["always", "everysec", "no"] {
         let cluster = Cluster::start(&["--appendfsync", mode]);
         let leader = cluster.leader(None);

@@ -175,7 +175,7 @@ fn debug_populates_and_reloads() {
 
 /// Of two streams that differ in any one thing, the digests differ; times aside, a copy has the same.
 #[test]
-fn digests_of_streams_tell_what_is_in_them() {
+fn digests_of_streams_report_what_is_in_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
     let mut client = server.client();

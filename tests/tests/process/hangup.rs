@@ -56,7 +56,7 @@ impl Nodes {
         Self { servers, files }
     }
 
-    fn tell(&self, at: usize, secrets: &[&str]) {
+    fn notify(&self, at: usize, secrets: &[&str]) {
         fs::write(&self.files[at], secrets.join("\n")).expect("written");
         self.servers[at].signal(Signal::HUP);
     }
@@ -86,16 +86,16 @@ fn the_cluster_secret_is_changed_node_by_node() {
         server.wait_until_it_answers();
     }
     nodes.check_all();
-    nodes.tell(0, &[NEW, OLD]);
+    nodes.notify(0, &[NEW, OLD]);
     // The others know the old one alone.
     nodes.restart(0);
     nodes.check_all();
-    nodes.tell(1, &[NEW, OLD]);
-    nodes.tell(2, &[NEW, OLD]);
+    nodes.notify(1, &[NEW, OLD]);
+    nodes.notify(2, &[NEW, OLD]);
     nodes.restart(1);
     nodes.check_all();
     for at in 0..3 {
-        nodes.tell(at, &[NEW]);
+        nodes.notify(at, &[NEW]);
     }
     nodes.restart(2);
     nodes.check_all();

@@ -47,10 +47,10 @@ fn a_file_of_somebody_else_is_never_replaced() {
     let dump = written(dir.path().join("dump.rdb"), &brought);
     let log = dir.path().join("log");
     let server = Server::start(dir.path(), &["--logfile", text(&log)]);
-    let told = fs::read_to_string(&log).expect("a log");
+    let reported = fs::read_to_string(&log).expect("a log");
     assert!(
-        told.contains("--import") && told.contains("dump.rdb"),
-        "{told}"
+        reported.contains("--import") && reported.contains("dump.rdb"),
+        "{reported}"
     );
     let mut client = server.client();
     client.text(&["SET", "a", "1"]);
@@ -156,10 +156,10 @@ fn clients_are_told_of_an_import_and_it_is_done_once() {
     let mut client = until("it takes connections", || {
         Client::connect(server.port()).ok()
     });
-    let told = client.text(&["GET", "k000"]);
+    let reported = client.text(&["GET", "k000"]);
     assert!(
-        told.starts_with("LOADING") && told.contains("is being imported"),
-        "{told}"
+        reported.starts_with("LOADING") && reported.contains("is being imported"),
+        "{reported}"
     );
     assert_eq!(client.text(&["CLIENT", "SETNAME", "patient"]), "OK");
     writer.write_all(&bytes[bytes.len() / 2..]).expect("read");
@@ -275,8 +275,8 @@ fn durations_in_an_append_only_file_count_from_the_import() {
     }
     let dir = tempfile::tempdir().expect("a directory");
     let file = written(dir.path().join("appendonly.aof"), &log);
-    let (told, begun_ms) = (dir.path().join("log"), unix_now_ms());
-    let options = ["--import", text(&file), "--logfile", text(&told)];
+    let (reported, begun_ms) = (dir.path().join("log"), unix_now_ms());
+    let options = ["--import", text(&file), "--logfile", text(&reported)];
     let server = Server::start(&dir.path().join("data"), &options);
     let mut client = server.client();
     let mut ask = |command: String| {
@@ -304,8 +304,8 @@ fn durations_in_an_append_only_file_count_from_the_import() {
         .as_slice()
         .and_then(|it| it[0].as_slice()?[2].as_integer());
     assert!(is_a_day(idle), "{pending:?}");
-    let told = fs::read_to_string(told).expect("a log");
-    assert!(told.contains("1 scripts have failed"), "{told}");
+    let reported = fs::read_to_string(reported).expect("a log");
+    assert!(reported.contains("1 scripts have failed"), "{reported}");
 }
 
 #[test]

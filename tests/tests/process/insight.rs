@@ -51,7 +51,7 @@ fn slow_commands(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn any_node_tells_who_loads_the_cluster_and_where_writes_wait() {
+fn any_node_reports_who_loads_the_cluster_and_where_writes_wait() {
     let mut cluster = Cluster::start(&[
         "--slowlog-log-slower-than",
         "0",
@@ -99,10 +99,10 @@ fn any_node_tells_who_loads_the_cluster_and_where_writes_wait() {
     });
     cluster.nodes[leader].kill();
     let mut next = cluster.nodes[cluster.leader(Some(leader))].client();
-    let told = run(&mut next, &["LATENCY DOCTOR"]);
+    let reported = run(&mut next, &["LATENCY DOCTOR"]);
     assert!(
-        told.contains(&format!("Node {} does not answer", leader + 1)),
-        "{told}"
+        reported.contains(&format!("Node {} does not answer", leader + 1)),
+        "{reported}"
     );
 }
 
@@ -151,7 +151,7 @@ fn of_a_slow_pipeline_the_command_that_can_take_long_is_logged() {
 }
 
 #[test]
-fn the_first_info_tells_the_present_rate() {
+fn the_first_info_reports_the_present_rate() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &[]);
     let client = &mut server.client();

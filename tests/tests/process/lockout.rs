@@ -85,12 +85,12 @@ fn a_reset_that_cannot_be_made_says_why() {
     let mut node = Server::start(&files.dir.path().join("data"), &[]);
     lock(&node);
     let password = name_of(&files.password);
-    for (user, file, told) in [
+    for (user, file, reported) in [
         ("root", password, "The users are admin, app, default"),
         ("admin", "/dev/null", "finds no password"),
         ("admin", "no-such-file", "cannot read no-such-file"),
     ] {
-        files.restart(&mut node, &["--acl-reset-password", user, file], told);
+        files.restart(&mut node, &["--acl-reset-password", user, file], reported);
     }
     until("a finding", || {
         let found = say(&mut login(&node, "admin lost"), "LATENCY DOCTOR");

@@ -13,7 +13,7 @@ fn lines(log: &Path, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn clients_that_are_refused_are_told_of_once() {
+fn clients_that_are_refused_are_reported_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let options = [
@@ -38,7 +38,7 @@ fn clients_that_are_refused_are_told_of_once() {
 }
 
 #[test]
-fn the_last_line_of_a_new_node_tells_where_it_is_ready() {
+fn the_last_line_of_a_new_node_reports_where_it_is_ready() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let options = ["--logfile", log.to_str().expect("UTF-8")];
@@ -46,8 +46,11 @@ fn the_last_line_of_a_new_node_tells_where_it_is_ready() {
     let ready = format!("ready to accept connections at 127.0.0.1:{}", server.port());
     until("it is ready", || lines(&log, &ready).pop());
     // A busy disk may add a warning.
-    let told = lines(&log, " INFO ");
-    assert!(told[told.len() - 1].ends_with(&ready), "{told:#?}");
+    let reported = lines(&log, " INFO ");
+    assert!(
+        reported[reported.len() - 1].ends_with(&ready),
+        "{reported:#?}"
+    );
 }
 
 fn refused(client: &mut Client) -> u64 {
@@ -56,7 +59,7 @@ fn refused(client: &mut Client) -> u64 {
 }
 
 #[test]
-fn a_node_that_is_down_is_told_of_once_for_each_cause() {
+fn a_node_that_is_down_is_reported_once_for_each_cause() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let mut cluster = Cluster::start(&["--logfile", log.to_str().expect("UTF-8")]);
@@ -77,13 +80,16 @@ fn a_node_that_is_down_is_told_of_once_for_each_cause() {
             .find_map(|field| field.strip_prefix("conn_errors="))?;
         (errors.parse::<u64>().ok()? > 8).then_some(())
     });
-    let told = lines(&log, &outage).split_off(before);
-    assert!(!told.is_empty());
-    for line in &told {
+    let reported = lines(&log, &outage).split_off(before);
+    assert!(!reported.is_empty());
+    for line in &reported {
         let (_, cause) = line.split_once("cannot reach").expect("it is an outage");
-        let times = told.iter().filter(|other| other.ends_with(cause)).count();
+        let times = reported
+            .iter()
+            .filter(|other| other.ends_with(cause))
+            .count();
         // Two nodes write here.
-        assert!(times <= 2, "{told:#?}");
+        assert!(times <= 2, "{reported:#?}");
     }
     let all = fs::read_to_string(&log).expect("a log");
     for sign in ["StoreId(", "PeerId(", "Some(", " { "] {

@@ -8,7 +8,7 @@ use tests::process::{Client, Load, Server, until};
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
 
 /// The first node of a cluster that others will join.
-fn founder(dir: &Path) -> Server {
+fn initial_member(dir: &Path) -> Server {
     Server::start(&dir.join("founder"), &SECRET)
 }
 
@@ -45,9 +45,9 @@ fn error(client: &mut Client, args: &[&str]) -> String {
 }
 
 #[test]
-fn a_single_node_becomes_a_cluster_under_load_and_survives_its_founder() {
+fn a_single_node_becomes_a_cluster_under_load_and_survives_its_initial_member() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut first = founder(dir.path());
+    let mut first = initial_member(dir.path());
     let load = Load::start(3, &[first.port()], 1);
     load.wait_for(300);
     let second = join(dir.path(), "second", &first);
@@ -76,7 +76,7 @@ fn a_single_node_becomes_a_cluster_under_load_and_survives_its_founder() {
 #[test]
 fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
     wait_for_voters(&first, "3");
@@ -96,8 +96,8 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
         let reply = removed.text(&["SET", "k", "v"]);
         reply.contains("no member").then_some(())
     });
-    let told = error(&mut removed, &["PUBLISH", "c", "m"]);
-    assert!(told.contains("no member"), "{told}");
+    let reported = error(&mut removed, &["PUBLISH", "c", "m"]);
+    assert!(reported.contains("no member"), "{reported}");
     load.wait_for(200);
     assert_eq!(first.client().info("raft", "raft_term"), term);
     let fourth = join(dir.path(), "fourth", &first);
@@ -114,7 +114,7 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
 #[test]
 fn leadership_is_handed_over_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
     wait_for_voters(&first, "3");
@@ -152,7 +152,7 @@ fn leadership_is_handed_over_under_load() {
 #[test]
 fn all_nodes_are_restarted_by_turns_and_nobody_waits_for_an_election() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
     wait_for_voters(&first, "3");
@@ -200,7 +200,7 @@ fn what_would_stop_writes_or_make_no_sense_is_refused() {
         &["RAFT.NODE", "ADD", "0", "127.0.0.1:1"],
     );
     assert!(text.contains("cluster-secret"), "{text}");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let mut second = join(dir.path(), "second", &first);
     wait_for_voters(&first, "2");
     let mut client = first.client();
@@ -235,7 +235,7 @@ fn what_would_stop_writes_or_make_no_sense_is_refused() {
 #[test]
 fn the_node_that_the_operator_prefers_leads() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
     wait_for_voters(&first, "3");
@@ -256,12 +256,12 @@ fn the_node_that_the_operator_prefers_leads() {
 #[test]
 fn a_cluster_describes_itself_as_redisraft_does() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let mut client = first.client();
-    let told = client.text(&["RAFT.CLUSTER", "INIT"]);
-    let id = told.strip_prefix("OK ").expect("the cluster's id");
+    let reported = client.text(&["RAFT.CLUSTER", "INIT"]);
+    let id = reported.strip_prefix("OK ").expect("the cluster's id");
     assert_eq!(id.len(), 32);
-    assert_eq!(client.text(&["RAFT.CLUSTER", "INIT", id]), told);
+    assert_eq!(client.text(&["RAFT.CLUSTER", "INIT", id]), reported);
     let other = "0".repeat(32);
     for (wanted, part) in [("short", "must be 32 characters"), (&other, id)] {
         let text = error(&mut client, &["RAFT.CLUSTER", "INIT", wanted]);
@@ -299,7 +299,7 @@ fn a_cluster_describes_itself_as_redisraft_does() {
 #[test]
 fn the_leader_is_removed_by_one_command() {
     let dir = tempfile::tempdir().expect("a directory");
-    let first = founder(dir.path());
+    let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let mut third = join(dir.path(), "third", &first);
     wait_for_voters(&first, "3");
@@ -352,8 +352,8 @@ fn the_leader_is_removed_by_one_command() {
     verdict.check_undisturbed();
     wait_for_voters(&second, "2");
     verdict.check(&mut third.client());
-    let told = error(&mut first.client(), &["GET", "key"]);
-    assert!(told.contains("no member"), "{told}");
+    let reported = error(&mut first.client(), &["GET", "key"]);
+    assert!(reported.contains("no member"), "{reported}");
     // Asked of another node, the leader goes as well.
     let leader = if wait_for_leader(&[&second, &third]) == 0 {
         "2"
@@ -367,9 +367,9 @@ fn the_leader_is_removed_by_one_command() {
 }
 
 #[test]
-fn a_founder_that_lost_its_disk_does_not_serve_an_empty_cluster() {
+fn an_initial_member_that_lost_its_disk_does_not_serve_an_empty_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut first = founder(dir.path());
+    let mut first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &second);
     wait_for_voters(&first, "3");

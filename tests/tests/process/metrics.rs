@@ -20,8 +20,8 @@ fn request(port: u16, method: &str, path: &str) -> String {
 
 fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    let patience = Some(Duration::from_secs(60));
-    stream.set_read_timeout(patience).expect("a time limit");
+    let timeout = Some(Duration::from_secs(60));
+    stream.set_read_timeout(timeout).expect("a time limit");
     stream
 }
 

@@ -109,12 +109,12 @@ fn a_leader_that_stood_still_takes_no_write_and_hears_of_the_end() {
     transaction.send(b"EXEC\r\n").expect("sent");
     node.go_on();
     let _later = waiting(node, "SET later 1");
-    let patience = plain.stream().read_timeout().expect("it stands");
+    let timeout = plain.stream().read_timeout().expect("it stands");
     let set = |client: &Client, time| client.stream().set_read_timeout(time).expect("it stands");
     set(&plain, Some(WRITE_TIME));
     let silence = plain.reply().expect_err("no reply");
     assert_eq!(silence.kind(), ErrorKind::WouldBlock);
-    set(&plain, patience);
+    set(&plain, timeout);
     assert_eq!(node.client().text(&["GET", "n"]), "(nil)");
     node.pause();
     unpause(other);

@@ -105,7 +105,7 @@ fn hold_up(follower: &Server) -> Client {
 }
 
 #[test]
-fn a_node_that_lags_tells_in_order_and_nothing_old() {
+fn a_node_that_lags_reports_in_order_and_nothing_old() {
     let cluster = Cluster::start(&["--busy-reply-threshold", "1000000"]);
     let leader = cluster.leader(None);
     let (lags, other) = (&cluster.nodes[(leader + 1) % 3], (leader + 2) % 3);
@@ -153,7 +153,7 @@ fn messages_of_scripts_keep_their_place_on_all_nodes() {
 
 /// Without a leader nobody knows which of the entries that follow are older than a subscription.
 #[test]
-fn a_restarted_node_tells_nothing_of_its_downtime() {
+fn a_restarted_node_reports_nothing_of_its_downtime() {
     let mut cluster = Cluster::start(&["--notify-keyspace-events", "E$"]);
     let leader = cluster.leader(None);
     let (lost, other) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -360,7 +360,7 @@ fn a_server_that_serves_imports_files_of_its_directory() {
 }
 
 #[test]
-fn bgsave_writes_beside_and_tells_when_it_is_done() {
+fn bgsave_writes_beside_and_reports_when_it_is_done() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--dbfilename", "backup.rdb"]);
     let mut client = server.client();

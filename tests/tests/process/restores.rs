@@ -196,14 +196,14 @@ fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
     assert_eq!(count(&site.restore("third")), "22");
     let port = free_port().to_string();
     let peers = format!("1@127.0.0.1:{port},2@127.0.0.1:{}", free_port());
-    let founder = [
+    let initial_member = [
         ["--port", &port],
         ["--restore", &site.url],
         ["--cluster-peers", &peers],
         ["--cluster-secret", "a secret of this test"],
         ["--node-id", "1"],
     ];
-    let refusal = Server::refused(&site.data("late"), &founder.concat());
+    let refusal = Server::refused(&site.data("late"), &initial_member.concat());
     assert!(refusal.contains("just restored"), "{refusal}");
 
     stop(site.serve("mistake", &[]));

@@ -18,7 +18,7 @@ fn assert_silent(what: &str, text: &str) {
 }
 
 #[test]
-fn secrets_are_told_to_nobody() {
+fn secrets_are_shown_to_nobody() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("log");
     let log = path.display().to_string();
@@ -27,7 +27,7 @@ fn secrets_are_told_to_nobody() {
     cluster.nodes[2].kill();
     cluster.nodes[2].set_option("--cluster-secret", WRONG_SECRET);
     cluster.nodes[2].start_again();
-    let mut told = String::new();
+    let mut reported = String::new();
     for node in &cluster.nodes[..2] {
         let mut client = node.client();
         assert_eq!(
@@ -48,13 +48,13 @@ fn secrets_are_told_to_nobody() {
         assert!(other.text(&["GET", "key"]).starts_with("NOAUTH"));
         assert_eq!(other.text(&["AUTH", PASSWORD]), "OK");
         let hello = other.call(&["HELLO", "3", "AUTH", "default", PASSWORD, "SETNAME", "name"]);
-        told += &format!("{:?}", hello.expect("a reply"));
+        reported += &format!("{:?}", hello.expect("a reply"));
         assert_eq!(
             other.text(&["CONFIG", "SET", "requirepass", NEW_PASSWORD]),
             "OK"
         );
         // A mistake that is answered in words.
-        told += &other.text(&[
+        reported += &other.text(&[
             "CONFIG",
             "SET",
             "requirepass",
@@ -75,7 +75,7 @@ fn secrets_are_told_to_nobody() {
             ["LATENCY", "DOCTOR"],
         ] {
             let words: Vec<&str> = ask.into_iter().filter(|word| !word.is_empty()).collect();
-            told += &format!("{:?}", late.call(&words).expect("a reply"));
+            reported += &format!("{:?}", late.call(&words).expect("a reply"));
         }
     }
     let read = || std::fs::read_to_string(&path).expect("a log");
@@ -83,8 +83,8 @@ fn secrets_are_told_to_nobody() {
         read().contains("wrong cluster secret").then_some(())
     });
     drop(cluster);
-    assert!(told.contains("tinykv_version"), "INFO was answered");
-    assert_silent("an answer", &told);
+    assert!(reported.contains("tinykv_version"), "INFO was answered");
+    assert_silent("an answer", &reported);
     assert!(read().contains("DEBUG"), "the log tells much");
     assert_silent("the log", &read());
 }

@@ -268,7 +268,7 @@ fn no_node_offers_a_lost_leader_from_the_failover_on() {
 }
 
 #[test]
-fn all_nodes_tell_when_a_follower_goes_and_comes() {
+fn all_nodes_report_when_a_follower_goes_and_comes() {
     let mut trio = Trio::start(&[]);
     for fault in FAULTS {
         let [leader, follower, hurt] = trio.roles();
@@ -424,7 +424,7 @@ fn the_port_can_have_no_password() {
 }
 
 #[test]
-fn a_single_node_tells_its_announced_address() {
+fn a_single_node_reports_its_announced_address() {
     let (node, _dir) = Node::alone(&["--cluster-announce-ip", "kv.example"]);
     for words in ["CLUSTER SLOTS", "CLUSTER NODES", "CLUSTER SHARDS"] {
         let reply = call(&mut node.server.client(), words);

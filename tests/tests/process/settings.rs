@@ -125,8 +125,8 @@ fn the_last_command_wins_and_a_restart_returns_to_the_cluster() {
         ok(&server, "CONFIG SET maxmemory-samples 3");
         ok(&server, "RAFT.CLUSTER SET lfu-log-factor 4");
         assert_eq!(samples(&server), "3");
-        let told = "maxmemory-samples is set to 2 for the cluster, but after CONFIG SET it is 3 on node 1.";
-        assert!(say(&server, "LATENCY DOCTOR").contains(told));
+        let reported = "maxmemory-samples is set to 2 for the cluster, but after CONFIG SET it is 3 on node 1.";
+        assert!(say(&server, "LATENCY DOCTOR").contains(reported));
     }
     restart(&mut server, &[]);
     gets(&server, "maxmemory-samples", "2");

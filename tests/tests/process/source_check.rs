@@ -351,7 +351,7 @@ fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
 }
 
 #[test]
-fn what_a_hosted_service_hides_is_told_as_unchecked() {
+fn what_a_hosted_service_hides_is_reported_as_unchecked() {
     let unknown = |command| (command, line("-ERR unknown command 's3cret'"));
     let (server, _dir) = start(&[]);
     let mut replies = Vec::from(["PSYNC", "CLIENT", "CONFIG", "MODULE"].map(unknown));

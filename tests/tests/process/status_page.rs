@@ -50,7 +50,7 @@ pub(super) fn column(list: &Value, field: &str) -> Vec<Value> {
 }
 
 #[test]
-fn the_page_tells_of_a_lost_leader_and_of_its_return() {
+fn the_page_reports_a_lost_leader_and_its_return() {
     let (mut cluster, ports) = start_cluster();
     add_watcher(&cluster.nodes[0]);
     let lost = cluster.leader(None);

@@ -9,12 +9,12 @@ use rustix::process::Signal;
 use tests::process::{Server, free_port};
 
 /// Enough for a start on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn listen(dir: &Path) -> (UnixDatagram, String) {
     let path = dir.join("notify");
     let socket = UnixDatagram::bind(&path).expect("bound");
-    socket.set_read_timeout(Some(PATIENCE)).expect("set");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("set");
     (socket, path.display().to_string())
 }
 

@@ -26,9 +26,9 @@ impl Cache {
     /// Sends a command, and heeds what it is told before the reply.
     fn ask(&mut self, args: &[&str]) -> Frame {
         let mut reply = self.client.call(args).expect("the connection stands");
-        while let Frame::Push(told) = &reply {
-            let [_, keys] = &told[..] else {
-                panic!("{told:?}");
+        while let Frame::Push(reported) = &reply {
+            let [_, keys] = &reported[..] else {
+                panic!("{reported:?}");
             };
             match keys.as_slice() {
                 Some(keys) => keys.iter().for_each(|key| {
@@ -63,7 +63,7 @@ const SCRIPT: &str = "return redis.call('get', KEYS[1])";
 const WRITING_SCRIPT: &str = "redis.call('incr', 'count') return redis.call('get', KEYS[1])";
 
 #[test]
-fn copies_are_told_of_by_every_node() {
+fn copies_are_reported_by_every_node() {
     let cluster = Cluster::start(&[]);
     let reads: [&[&str]; 3] = [
         &["GET", "k"],
@@ -182,8 +182,8 @@ fn a_client_is_told_of_its_own_write_together_with_the_reply() {
             let client = &mut cache.client;
             assert_eq!(client.text(&["SET", "k", "v"]), "OK");
             client.stream().set_nonblocking(true).expect("it is open");
-            let told = client.reply().expect("an invalidation is there already");
-            assert!(matches!(told, Frame::Push(_)), "{told:?}");
+            let reported = client.reply().expect("an invalidation is there already");
+            assert!(matches!(reported, Frame::Push(_)), "{reported:?}");
             client.stream().set_nonblocking(false).expect("it is open");
         }
     }

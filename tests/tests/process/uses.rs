@@ -24,8 +24,8 @@ const READS: [&str; 5] = [
 const TIMES: u64 = 3;
 
 fn frequency(leader: &mut Client, key: &str) -> u64 {
-    let told = leader.text(&["OBJECT", "FREQ", key]);
-    told.parse().expect("a number")
+    let reported = leader.text(&["OBJECT", "FREQ", key]);
+    reported.parse().expect("a number")
 }
 
 /// Sends lines, and takes a reply for each.

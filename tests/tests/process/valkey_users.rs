@@ -118,8 +118,8 @@ fn a_rule_that_is_not_understood_is_refused() {
     let file = dir.path().join("users.acl");
     for rule in ["db=", "db=1,", "db=-1", "somedbs", "+@nosuch"] {
         std::fs::write(&file, format!("user shop on nopass ~* +@all {rule}\n")).expect("written");
-        let told = Server::refused(dir.path(), &["--aclfile", file.to_str().expect("UTF-8")]);
-        assert!(told.contains("users.acl:1"), "{rule}: {told}");
+        let reported = Server::refused(dir.path(), &["--aclfile", file.to_str().expect("UTF-8")]);
+        assert!(reported.contains("users.acl:1"), "{rule}: {reported}");
     }
 }
 

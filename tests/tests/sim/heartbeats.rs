@@ -1,7 +1,7 @@
 //! Leaders at rest, and the observers of the Root, with the server's default timing.
 
 use storage::engine::Durability;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use tests::sim::Options;
 use tests::sim::sharded::{Cost, Layout, ShardedWorld};
 

@@ -1,16 +1,16 @@
 //! Whole clusters in the simulated world.
 
+mod bootstrap;
 mod catch_up;
 mod clocks;
 mod consistency;
-mod founding;
 mod golden;
 mod heartbeats;
 mod levels;
+mod live_members;
 mod members;
 mod placement;
 mod power;
-mod roster;
 mod sabotage;
 mod scenarios;
 mod sharding;

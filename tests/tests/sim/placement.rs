@@ -2,7 +2,7 @@
 //!
 //! More seeds: `cargo run --release -p tests --example trials -- swarm --placed 100 1000` (first seed, number of seeds).
 
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use tests::sim::sharded::{Placing, ShardedWorld, Summary, swarm};
 use tests::sim::{Options, Outcome, Sabotage};
 
@@ -24,7 +24,7 @@ fn no_seed_breaks_a_promise() {
     );
     let changes = [sum.replacements, sum.returns, sum.joined, sum.removed];
     assert!(
-        sum.seats > SEEDS && !changes.contains(&0),
+        sum.replicas > SEEDS && !changes.contains(&0),
         "little happened: {sum:?}"
     );
 }
@@ -58,21 +58,21 @@ fn wake_a_former_leader(sabotage: Sabotage) {
 
     let region = world.region_of(0);
     let former = world.leader(region).expect("a leader");
-    let seated = world.stores_with(region);
+    let placed = world.stores_with(region);
     let mut stores: Vec<_> = (1..=5).filter(|it| *it != former).collect();
-    stores.sort_by_key(|it| !seated.contains(it));
+    stores.sort_by_key(|it| !placed.contains(it));
     let [returning, staying, new, outside] = stores[..] else {
         unreachable!("there are five Stores");
     };
     world.hand_over(ROOT, outside);
     world.separate(former, &[staying, new, outside]);
     world.freeze(&[former], 4_000, || {
-        world.reseat(region, returning, new);
+        world.move_replica(region, returning, new);
         world.run_ms(1_500);
         assert!(!world.stores_with(region).contains(&returning));
         assert_eq!(world.increment(0), Outcome::Number(1));
         world.separate(returning, &[staying, new]);
-        world.reseat(region, former, returning);
+        world.move_replica(region, former, returning);
     });
     assert!(world.stores_with(region).contains(&returning));
     world.read_at(former, 0);
@@ -80,10 +80,10 @@ fn wake_a_former_leader(sabotage: Sabotage) {
 }
 
 #[test]
-fn a_peer_that_ignores_seats_is_noticed() {
+fn a_peer_that_ignores_replica_ids_is_noticed() {
     assert_noticed(
         wake_a_former_leader,
-        Sabotage::IgnoreSeats,
+        Sabotage::IgnoreReplicaIds,
         NOT_LINEARIZABLE,
     );
 }

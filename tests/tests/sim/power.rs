@@ -12,7 +12,7 @@ const SEEDS: u64 = 60;
 const LONG_MS: u64 = 3_000;
 
 /// Longer than a Store that lacks the end of its log waits for others.
-const PATIENCE_MS: u64 = 70_000;
+const TIMEOUT_MS: u64 = 70_000;
 
 fn world(stores: u64, sabotage: Sabotage) -> World {
     World::new(Options {
@@ -51,10 +51,10 @@ fn a_follower_that_has_lost_its_end_is_brought_up_to_date_without_an_election() 
     let last = world.last_log_index(others[0]);
     world.lose_unsynced(others[0]);
     world.restart(others[0]);
-    assert!(world.is_forgetful(others[0]));
+    assert!(world.may_lack_tail(others[0]));
     assert!(world.last_log_index(others[0]) < last);
     world.run_until(LONG_MS, "its log is whole", |world| {
-        !world.is_forgetful(others[0]) && world.applied(others[0]) == last
+        !world.may_lack_tail(others[0]) && world.applied(others[0]) == last
     });
     assert_eq!((world.leader(), world.term(leader)), (Some(leader), term));
     world.converge();
@@ -144,7 +144,7 @@ fn a_majority_that_has_lost_its_end_waits_for_others_but_not_for_ever() {
     world.accept_loss();
     world.run_ms(10 * LONG_MS);
     assert_eq!(world.leader(), None, "the third may know more");
-    world.run_until(PATIENCE_MS, "a leader", |world| world.leader().is_some());
+    world.run_until(TIMEOUT_MS, "a leader", |world| world.leader().is_some());
     let new = world.elect();
     assert_eq!(world.read(new, 1), Some(Some(1)));
     world.restart(leader);
@@ -152,7 +152,7 @@ fn a_majority_that_has_lost_its_end_waits_for_others_but_not_for_ever() {
 }
 
 #[test]
-fn one_that_has_led_to_the_end_needs_no_patience() {
+fn one_that_has_led_to_the_end_need_not_wait() {
     let mut world = world(3, Sabotage::None);
     let (leader, others) = settled(&mut world);
     world.kill(others[1]);
@@ -180,7 +180,7 @@ fn a_single_store_starts_at_once() {
     world.lose_unsynced(leader);
     world.accept_loss();
     world.restart(leader);
-    assert!(!world.is_forgetful(leader));
+    assert!(!world.may_lack_tail(leader));
     assert_eq!(world.elect(), leader);
     assert_eq!(world.read(leader, 1), Some(Some(1)));
 }
@@ -201,7 +201,7 @@ fn an_older_leader_brings_a_new_store_up_to_date() {
     world.run_ms(LONG_MS);
     world.write(leader, 1, 100);
     world.run_until(LONG_MS, "its log is whole", |world| {
-        !world.is_forgetful(others[0]) && world.peek(others[0], 1) == Some(100)
+        !world.may_lack_tail(others[0]) && world.peek(others[0], 1) == Some(100)
     });
     assert_eq!(world.leader(), Some(leader));
     // And it votes for an older candidate as ever.
@@ -232,7 +232,7 @@ fn one_that_has_executed_what_the_others_lost_stops() {
     world.accept_loss();
     world.restart(others[0]);
     world.restart(others[1]);
-    world.run_until(PATIENCE_MS, "a leader", |world| world.leader().is_some());
+    world.run_until(TIMEOUT_MS, "a leader", |world| world.leader().is_some());
     let new = world.elect();
     world.write(new, 1, 100);
     world.restart(leader);

@@ -459,10 +459,10 @@ fn forward_behind_a_snapshot(sabotage: Sabotage) {
 }
 
 #[test]
-fn a_claim_that_outlives_a_snapshot_is_noticed() {
+fn a_pending_request_that_outlives_a_snapshot_is_noticed() {
     assert_noticed(
         forward_behind_a_snapshot,
-        Sabotage::KeepClaims,
+        Sabotage::KeepPendingRequests,
         NOT_LINEARIZABLE,
     );
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use storage::engine::Durability;
 use storage::proto::shard::Empty;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use tests::sim::sharded::{MoveStep, ShardedWorld, Summary, swarm};
 use tests::sim::{Options, Outcome, Sabotage};
 
@@ -222,7 +222,7 @@ fn a_copy_that_is_dropped_after_a_timeout_is_noticed() {
 }
 
 #[test]
-fn steps_that_are_not_synced_are_noticed() {
+fn shard_commands_that_are_not_synced_are_noticed() {
     let scenario = |seed, sabotage| {
         let world = world(seed, Durability::Buffered, sabotage);
         world.run_ms(1_000);
@@ -234,7 +234,7 @@ fn steps_that_are_not_synced_are_noticed() {
     };
     scenario(0, Sabotage::None);
     assert_noticed_in(0..20, TWO_OWNERS, |seed| {
-        scenario(seed, Sabotage::LeaveStepsUnsynced)
+        scenario(seed, Sabotage::LeaveShardCommandsUnsynced)
     });
 }
 

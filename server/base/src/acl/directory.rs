@@ -11,26 +11,26 @@ use commands::docs;
 use storage::level::{Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
-use super::log::Log;
+use super::log::AclLog;
 use super::profile::Profile;
 use super::selector::Selector;
 use super::users::Users;
 
 /// The newest known users, the commands' profiles, and the log of refusals.
 #[derive(Debug, Default)]
-pub struct Directory {
+pub struct CommandDirectory {
     newest: watch::Sender<Arc<Users>>,
     /// The version of `newest`, for connections that check it before every command.
     version: AtomicU64,
     /// By the commands' own names, whatever `rename-command` says.
     commands: BTreeMap<&'static str, Profile>,
     /// The refusals, for ACL LOG.
-    pub log: Log,
-    /// Why an [`Order`](super::Order) given at this start was not carried out, and what to do.
+    pub log: AclLog,
+    /// Why an [`StartupOrder`](super::StartupOrder) given at this start was not carried out, and what to do.
     pub refused_order: OnceLock<String>,
 }
 
-impl Directory {
+impl CommandDirectory {
     /// The `configured` users apply until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
         warn_of_unknown_names(&Users::default(), &configured);

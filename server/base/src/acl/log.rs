@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: usize = 1024;
 
 /// What was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum DenialReason {
     /// A login.
     Auth,
     /// A command.
@@ -34,7 +34,7 @@ pub enum Reason {
 
 /// Where the command was called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Context {
+pub enum CommandContext {
     /// By itself.
     TopLevel,
     /// In a transaction.
@@ -45,27 +45,27 @@ pub enum Context {
 
 /// One refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    reason: Reason,
-    context: Context,
+pub struct AclRefusal {
+    reason: DenialReason,
+    context: CommandContext,
     object: Vec<u8>,
     user: Vec<u8>,
 }
 
-impl Refusal {
+impl AclRefusal {
     /// The refusal of a command.
     pub fn of_command(
         denial: Denial,
-        context: Context,
+        context: CommandContext,
         user: &User,
         command: &Profile,
         args: &[&[u8]],
     ) -> Self {
         let reason = match denial {
-            Denial::Command | Denial::SortOption(_) => Reason::Command,
-            Denial::Database(_) => Reason::Database,
-            Denial::Key(_) => Reason::Key,
-            Denial::Channel(_) => Reason::Channel,
+            Denial::Command | Denial::SortOption(_) => DenialReason::Command,
+            Denial::Database(_) => DenialReason::Database,
+            Denial::Key(_) => DenialReason::Key,
+            Denial::Channel(_) => DenialReason::Channel,
         };
         Self {
             reason,
@@ -78,8 +78,8 @@ impl Refusal {
     /// The refusal of a login by AUTH or HELLO.
     pub fn of_login(command: &[u8], user: &[u8]) -> Self {
         Self {
-            reason: Reason::Auth,
-            context: Context::TopLevel,
+            reason: DenialReason::Auth,
+            context: CommandContext::TopLevel,
             object: cut(command),
             user: cut(user),
         }
@@ -92,7 +92,7 @@ fn cut(text: &[u8]) -> Vec<u8> {
 
 #[derive(Debug)]
 struct LogEntry {
-    refusal: Refusal,
+    refusal: AclRefusal,
     id: u64,
     count: u64,
     created_ms: u64,
@@ -102,7 +102,7 @@ struct LogEntry {
 
 /// The recent refusals, and their totals by reason.
 #[derive(Debug, Default)]
-pub struct Log(Mutex<LogState>);
+pub struct AclLog(Mutex<LogState>);
 
 #[derive(Debug, Default)]
 struct LogState {
@@ -110,18 +110,18 @@ struct LogState {
     entries: VecDeque<LogEntry>,
     max_len: usize,
     next_id: u64,
-    /// By [`Reason`].
+    /// By [`DenialReason`].
     totals: [u64; 5],
 }
 
-impl Log {
+impl AclLog {
     /// Sets `acllog-max-len`. Excess entries are dropped when the next one is added.
     pub fn set_max_len(&self, max_len: usize) {
         self.0.lock().max_len = max_len;
     }
 
     /// Notes a refusal. `client` is the line of CLIENT INFO.
-    pub fn add(&self, refusal: Refusal, client: String) {
+    pub fn add(&self, refusal: AclRefusal, client: String) {
         let (state, now_ms) = (&mut *self.0.lock(), now_ms());
         state.totals[refusal.reason as usize] += 1;
         let mut newest = state.entries.iter().take(GROUPED_ENTRIES);
@@ -151,7 +151,7 @@ impl Log {
         self.0.lock().entries.clear();
     }
 
-    /// The number of refusals for each [`Reason`].
+    /// The number of refusals for each [`DenialReason`].
     pub fn totals(&self) -> [u64; 5] {
         self.0.lock().totals
     }
@@ -174,16 +174,16 @@ impl Log {
 impl LogEntry {
     fn write(&self, now_ms: u64, out: &mut Writer<'_>) {
         let reason = match self.refusal.reason {
-            Reason::Auth => "auth",
-            Reason::Command => "command",
-            Reason::Key => "key",
-            Reason::Channel => "channel",
-            Reason::Database => "database",
+            DenialReason::Auth => "auth",
+            DenialReason::Command => "command",
+            DenialReason::Key => "key",
+            DenialReason::Channel => "channel",
+            DenialReason::Database => "database",
         };
         let context = match self.refusal.context {
-            Context::TopLevel => "toplevel",
-            Context::Multi => "multi",
-            Context::Lua => "lua",
+            CommandContext::TopLevel => "toplevel",
+            CommandContext::Multi => "multi",
+            CommandContext::Lua => "lua",
         };
         out.map(10);
         out.bulk(b"count");

@@ -27,10 +27,10 @@ mod tests;
 mod user;
 mod users;
 
-pub use directory::Directory;
+pub use directory::CommandDirectory;
 pub use error::{Denial, RuleError};
-pub use log::{Context, Log, Reason, Refusal};
-pub use orders::{AclReplace, Order};
+pub use log::{AclLog, AclRefusal, CommandContext, DenialReason};
+pub use orders::{AclReplace, StartupOrder};
 pub use profile::Profile;
 pub use selector::{ChannelsDefault, Selector};
 pub use user::{PasswordHash, User};

@@ -28,7 +28,7 @@ pub enum AclReplace {
 }
 
 /// A change of users that a node's start options ask for.
-pub enum Order<'a> {
+pub enum StartupOrder<'a> {
     /// `acl-replace`
     Replace {
         /// The new users.
@@ -45,7 +45,7 @@ pub enum Order<'a> {
     },
 }
 
-impl Order<'_> {
+impl StartupOrder<'_> {
     /// The directive that gives this order.
     pub fn directive(&self) -> &'static str {
         match self {
@@ -65,9 +65,9 @@ impl Order<'_> {
 
 /// The marks. Each has a node and the name of an order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Done(BTreeSet<(StoreId, String)>);
+pub(super) struct CompletedOrders(BTreeSet<(StoreId, String)>);
 
-impl Done {
+impl CompletedOrders {
     fn parse(name: &[u8]) -> Option<(StoreId, String)> {
         let mark = std::str::from_utf8(name).ok()?.strip_prefix(MARK)?;
         let (store, order) = mark.split_once(':')?;
@@ -94,7 +94,7 @@ impl Done {
 
 impl Users {
     /// Whether this order has acted.
-    pub fn has_obeyed(&self, order: &Order<'_>) -> bool {
+    pub fn has_obeyed(&self, order: &StartupOrder<'_>) -> bool {
         let name = order.name();
         self.done.0.iter().any(|(_, done)| *done == name)
     }
@@ -108,10 +108,10 @@ impl Users {
     pub fn mark(
         &mut self,
         store: StoreId,
-        orders: &[Order<'_>],
+        orders: &[StartupOrder<'_>],
         was_removed: impl Fn(StoreId) -> bool,
     ) {
-        let names: Vec<_> = orders.iter().map(Order::name).collect();
+        let names: Vec<_> = orders.iter().map(StartupOrder::name).collect();
         let is_replaced = |marked, name: &String| {
             marked == store || (names.contains(name) && was_removed(marked))
         };
@@ -124,18 +124,18 @@ impl Users {
     }
 
     /// The users after carrying out the `orders` that have not acted yet. The error says what to do.
-    pub fn obeying(&self, orders: &[Order<'_>], requirepass: &str) -> Result<Self, String> {
+    pub fn obeying(&self, orders: &[StartupOrder<'_>], requirepass: &str) -> Result<Self, String> {
         let (mut users, mut may_open) = (self.clone(), false);
         for order in orders.iter().filter(|order| !self.has_obeyed(order)) {
             match order {
-                Order::Replace {
+                StartupOrder::Replace {
                     configured,
                     may_open: may,
                 } => {
                     users.replace_all(configured);
                     may_open = *may;
                 }
-                Order::ResetPassword { user, password } => {
+                StartupOrder::ResetPassword { user, password } => {
                     users.reset_password(user.as_bytes(), &password.clone()?)?
                 }
             }

@@ -23,7 +23,7 @@ pub enum ChannelsDefault {
 
 /// The target of a command rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Target {
+enum RuleTarget {
     /// A category, with its bit.
     Category(u32),
     Command,
@@ -38,18 +38,18 @@ struct CommandRule {
     allows: bool,
     /// The name of the command, or of the category with its `@`.
     name: String,
-    target: Target,
+    target: RuleTarget,
 }
 
 impl CommandRule {
     fn parse(allows: bool, text: &str) -> Result<Self, Mistake> {
         let (name, target) = match text.rsplit_once('|') {
             _ if has_spaces(text.as_bytes()) => return Err(Mistake::UnknownName),
-            _ if !allows && profile::may_exist_elsewhere(text) => (text, Target::Unknown),
-            None if profile::is_command(text) => (text, Target::Command),
+            _ if !allows && profile::may_exist_elsewhere(text) => (text, RuleTarget::Unknown),
+            None if profile::is_command(text) => (text, RuleTarget::Command),
             None => (
                 text,
-                Target::Category(profile::category_bit(text).ok_or(Mistake::UnknownName)?),
+                RuleTarget::Category(profile::category_bit(text).ok_or(Mistake::UnknownName)?),
             ),
             Some((name, _)) if !profile::is_command(name) => return Err(Mistake::UnknownName),
             Some((name, _)) if name.contains('|') => return Err(Mistake::FirstArgOfSubcommand),
@@ -57,7 +57,7 @@ impl CommandRule {
             Some((name, first))
                 if profile::is_command(text) || (allows && !profile::is_container(name)) =>
             {
-                (name, Target::FirstArgument(first.to_owned()))
+                (name, RuleTarget::FirstArgument(first.to_owned()))
             }
             Some(_) => return Err(Mistake::UnknownName),
         };
@@ -71,10 +71,10 @@ impl CommandRule {
 
     fn concerns(&self, command: &Profile, args: &[&[u8]]) -> bool {
         match &self.target {
-            Target::Category(bit) => command.categories & bit != 0,
-            Target::Command => self.name == command.command,
-            Target::Unknown => false,
-            Target::FirstArgument(first) => {
+            RuleTarget::Category(bit) => command.categories & bit != 0,
+            RuleTarget::Command => self.name == command.command,
+            RuleTarget::Unknown => false,
+            RuleTarget::FirstArgument(first) => {
                 self.name == command.command
                     && args
                         .get(1)
@@ -86,14 +86,14 @@ impl CommandRule {
     /// The name as written in a rule, without the sign.
     fn full_name(&self) -> String {
         match &self.target {
-            Target::FirstArgument(first) => format!("{}|{first}", self.name),
+            RuleTarget::FirstArgument(first) => format!("{}|{first}", self.name),
             _ => self.name.clone(),
         }
     }
 
     fn overrides(&self, earlier: &Self) -> bool {
         self.name == earlier.name
-            && (self.target == Target::Command || self.target == earlier.target)
+            && (self.target == RuleTarget::Command || self.target == earlier.target)
     }
 }
 
@@ -288,7 +288,7 @@ impl Selector {
         self.commands
             .iter()
             .map(|rule| match rule.target {
-                Target::Unknown => UNKNOWN_DENIALS,
+                RuleTarget::Unknown => UNKNOWN_DENIALS,
                 _ => profile::level_of_rule(&rule.full_name()),
             })
             .fold(least, Ord::max)
@@ -299,7 +299,7 @@ impl Selector {
         let unknown = self
             .commands
             .iter()
-            .filter(|rule| rule.target == Target::Unknown);
+            .filter(|rule| rule.target == RuleTarget::Unknown);
         unknown.map(|rule| rule.name.as_str())
     }
 

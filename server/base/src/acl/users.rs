@@ -10,7 +10,7 @@ use bytes::Bytes;
 use storage::dataset::StoredUsers;
 
 use super::error::RuleError;
-use super::orders::Done;
+use super::orders::CompletedOrders;
 use super::selector::{ChannelsDefault, words};
 use super::user::{PasswordHash, User};
 
@@ -23,7 +23,7 @@ pub struct Users {
     /// 0: these users are not replicated.
     version: u64,
     by_name: BTreeMap<Bytes, Arc<User>>,
-    pub(super) done: Done,
+    pub(super) done: CompletedOrders,
 }
 
 impl Default for Users {
@@ -37,7 +37,7 @@ impl Users {
         let mut all = Self {
             version,
             by_name: BTreeMap::new(),
-            done: Done::default(),
+            done: CompletedOrders::default(),
         };
         all.insert(User::unrestricted(DEFAULT_USER));
         users.into_iter().for_each(|user| all.insert(user));
@@ -177,7 +177,7 @@ impl Users {
         channels: ChannelsDefault,
         requirepass: &str,
     ) -> Result<(), RuleError> {
-        if Done::is_mark(name) {
+        if CompletedOrders::is_mark(name) {
             return Err(RuleError::BadName);
         }
         let adds_or_removes_password = rules

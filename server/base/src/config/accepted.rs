@@ -4,7 +4,7 @@
 
 use super::directives::Directive;
 use super::fields::{INT_MAX, bool_of, choice_of, int_of};
-use super::kind::{Choice, Kind};
+use super::kind::{Choice, DirectiveKind};
 
 /// The values of the directives that have no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,13 +12,13 @@ use super::kind::{Choice, Kind};
     missing_docs,
     reason = "each field is documented by its row in this file"
 )]
-pub struct Accepted {
+pub struct AcceptedValues {
     pub list_compress_depth: u64,
     pub aof_use_rdb_preamble: bool,
     pub sanitize_dump_payload: Sanitize,
 }
 
-impl Default for Accepted {
+impl Default for AcceptedValues {
     /// Redis's defaults.
     fn default() -> Self {
         Self {
@@ -74,7 +74,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "replica-read-only",
         "yes",
-        Kind::Fixed {
+        DirectiveKind::Fixed {
             value: "yes",
             others: &["no"],
             passed_over: true,

@@ -3,7 +3,7 @@
 use super::announce::{self, EndpointType};
 use super::directives::Directive;
 use super::fields::{LONG_MAX, bool_of, choice_of, int_of, secret_of, text_of};
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::peers;
 
 /// The rows.
@@ -19,7 +19,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "cluster-peers",
         "\"\"",
-        Kind::Words {
+        DirectiveKind::Words {
             form: "a list of `ID@HOST:PORT[@BUS_PORT]`",
             get: |s| s.cluster_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
             set: |s, words| {
@@ -61,7 +61,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "cluster-announce-ip",
         "\"\"",
-        Kind::Text { form: "an address or a host name", get: |s| s.cluster_announce_ip.clone(), set: announce::set_ip },
+        DirectiveKind::Text { form: "an address or a host name", get: |s| s.cluster_announce_ip.clone(), set: announce::set_ip },
         "The address or host name at which clients reach this node. Other nodes use it too, unless this node is listed in \
          `cluster-peers`. Empty means the address in that list, or else the first `bind` address.",
     )
@@ -69,7 +69,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "cluster-announce-hostname",
         "\"\"",
-        Kind::Text { form: "a host name", get: |s| s.cluster_announce_hostname.clone(), set: announce::set_hostname },
+        DirectiveKind::Text { form: "a host name", get: |s| s.cluster_announce_hostname.clone(), set: announce::set_hostname },
         "A name of this node for clients of Redis Cluster, such as the one in its certificate. `CLUSTER SLOTS`, `CLUSTER SHARDS` and \
          `CLUSTER NODES` show it. Clients are sent to it only with `cluster-preferred-endpoint-type hostname`. Other nodes never use it.",
     )
@@ -109,7 +109,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "join",
         "\"\"",
-        Kind::Words {
+        DirectiveKind::Words {
             form: "one or more of `HOST:PORT`",
             get: |s| s.join.join(" "),
             set: |s, words| {

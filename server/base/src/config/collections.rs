@@ -1,15 +1,15 @@
 //! The directives of [`storage::types::Limits`]: when a collection leaves its compact encoding, and when a script is ended.
 
-use storage::types::stream::Window;
+use storage::types::stream::IdmpWindow;
 
 use super::directives::Directive;
 use super::fields::LONG_MAX;
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::Settings;
 
 macro_rules! count_of {
     ($field:ident) => {
-        Kind::Int {
+        DirectiveKind::Int {
             min: 0,
             max: LONG_MAX,
             get: |s: &Settings| s.limits.$field as u64,
@@ -40,7 +40,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "list-max-listpack-size",
         "-2",
-        Kind::Signed {
+        DirectiveKind::Signed {
             min: i32::MIN as i64,
             max: i32::MAX as i64,
             get: |s: &Settings| s.limits.list_max_listpack_size,
@@ -90,7 +90,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "stream-node-max-bytes",
         "4096",
-        Kind::Memory {
+        DirectiveKind::Memory {
             min: 0,
             max: LONG_MAX,
             get: |s: &Settings| s.limits.stream_node_max_bytes as u64,
@@ -109,9 +109,9 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "stream-idmp-duration",
         "100",
-        Kind::Int {
-            min: *Window::DURATIONS.start(),
-            max: *Window::DURATIONS.end(),
+        DirectiveKind::Int {
+            min: *IdmpWindow::DURATIONS.start(),
+            max: *IdmpWindow::DURATIONS.end(),
             get: |s| s.limits.stream_idmp.duration_s,
             set: |s, value| s.limits.stream_idmp.duration_s = value,
         },
@@ -122,9 +122,9 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "stream-idmp-maxsize",
         "100",
-        Kind::Int {
-            min: *Window::SIZES.start(),
-            max: *Window::SIZES.end(),
+        DirectiveKind::Int {
+            min: *IdmpWindow::SIZES.start(),
+            max: *IdmpWindow::SIZES.end(),
             get: |s| s.limits.stream_idmp.max_size,
             set: |s, value| s.limits.stream_idmp.max_size = value,
         },
@@ -134,7 +134,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "hll-sparse-max-bytes",
         "3000",
-        Kind::Memory {
+        DirectiveKind::Memory {
             min: 0,
             max: LONG_MAX,
             get: |s| s.limits.hll_sparse_max_bytes as u64,
@@ -146,7 +146,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "script-max-work-ms",
         "10000",
-        Kind::Int {
+        DirectiveKind::Int {
             min: 50,
             max: LONG_MAX,
             get: |s| s.limits.script_max_work_ms,

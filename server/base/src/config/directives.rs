@@ -4,7 +4,7 @@
 use super::fields::{
     GB, INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of, secret_of, text_of,
 };
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::{AppendFsync, DebugAccess, LogLevel, Supervised};
 use super::{accepted, cluster, collections, forms, inert, insight, key_events, memory, tls};
 
@@ -16,19 +16,19 @@ pub struct Directive {
     /// Older names, which CONFIG GET shows too.
     pub aliases: &'static [&'static str],
     /// How the value is read and written, and which field holds it.
-    pub kind: Kind,
+    pub kind: DirectiveKind,
     /// The default, as written after the name in the file.
     pub default: &'static str,
     /// What it does, for operators. The first sentence stands alone in shell completions. Names and values are in backticks, further lines
     /// are list items that begin with `- `, and a word such as `docs/sizing.md` becomes a link.
     pub doc: &'static str,
-    access: Access,
+    access: DirectiveAccess,
     /// Whether Redis has a directive of this name and meaning.
     pub of_redis: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
+enum DirectiveAccess {
     /// CONFIG SET may change it.
     RunTime,
     /// As `RunTime`, and it can be set for the cluster. It decides what clients see, so nodes that differ in it are reported.
@@ -43,7 +43,7 @@ enum Access {
 
 /// Rows that belong together.
 #[derive(Debug)]
-pub struct Section {
+pub struct DirectiveSection {
     /// Its heading in the file.
     pub title: &'static str,
     /// Its rows, in the file's order.
@@ -54,7 +54,7 @@ impl Directive {
     pub(super) const fn new(
         name: &'static str,
         default: &'static str,
-        kind: Kind,
+        kind: DirectiveKind,
         doc: &'static str,
     ) -> Self {
         Self {
@@ -63,7 +63,7 @@ impl Directive {
             kind,
             default,
             doc,
-            access: Access::Start,
+            access: DirectiveAccess::Start,
             of_redis: true,
         }
     }
@@ -74,23 +74,23 @@ impl Directive {
     }
 
     pub(super) const fn run_time(mut self) -> Self {
-        self.access = Access::RunTime;
+        self.access = DirectiveAccess::RunTime;
         self
     }
 
     /// Marks the directive as cluster-wide. Older versions skip unknown cluster settings, so a new one needs a [`storage::level`].
     pub(super) const fn cluster_wide(mut self) -> Self {
-        self.access = Access::ClusterWide;
+        self.access = DirectiveAccess::ClusterWide;
         self
     }
 
     pub(super) const fn confirmed(mut self) -> Self {
-        self.access = Access::Confirmed;
+        self.access = DirectiveAccess::Confirmed;
         self
     }
 
     pub(super) const fn hidden(mut self) -> Self {
-        self.access = Access::Hidden;
+        self.access = DirectiveAccess::Hidden;
         self
     }
 
@@ -108,76 +108,79 @@ impl Directive {
 
     /// Whether CONFIG SET may change it.
     pub fn is_mutable(&self) -> bool {
-        matches!(self.access, Access::RunTime | Access::ClusterWide)
+        matches!(
+            self.access,
+            DirectiveAccess::RunTime | DirectiveAccess::ClusterWide
+        )
     }
 
     /// Whether RAFT.CLUSTER SET may set it.
     pub fn is_cluster_wide(&self) -> bool {
-        self.access == Access::ClusterWide
+        self.access == DirectiveAccess::ClusterWide
     }
 
     /// Whether CONFIG SET accepts only the value in force, and explains why it refuses others.
     pub fn is_confirmed(&self) -> bool {
-        self.access == Access::Confirmed
+        self.access == DirectiveAccess::Confirmed
     }
 
     /// Whether CONFIG GET shows it only for its exact name.
     pub fn is_hidden(&self) -> bool {
-        self.access == Access::Hidden
+        self.access == DirectiveAccess::Hidden
     }
 }
 
 /// The table, in the order of the file.
-pub const SECTIONS: &[Section] = &[
-    Section {
+pub const SECTIONS: &[DirectiveSection] = &[
+    DirectiveSection {
         title: "Network",
         rows: NETWORK,
     },
-    Section {
+    DirectiveSection {
         title: "Users",
         rows: super::users::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "TLS",
         rows: tls::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Process",
         rows: PROCESS,
     },
-    Section {
+    DirectiveSection {
         title: "Durability",
         rows: DURABILITY,
     },
-    Section {
+    DirectiveSection {
         title: "Memory",
         rows: memory::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Collections and scripts",
         rows: collections::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Slow log and latency",
         rows: insight::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Cluster",
         rows: cluster::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Sharding",
         rows: super::sharding::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Backups",
         rows: super::backup::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Replication from and to Redis",
         rows: super::replication::ROWS,
     },
-    Section {
+    DirectiveSection {
         title: "Accepted without effect",
         rows: accepted::ROWS,
     },
@@ -207,7 +210,7 @@ const NETWORK: &[Directive] = &[
     Directive::new(
         "bind",
         "* -::*",
-        Kind::Words { form: "addresses", get: |s| s.bind.join(" "), set: forms::set_bind, repeats: false },
+        DirectiveKind::Words { form: "addresses", get: |s| s.bind.join(" "), set: forms::set_bind, repeats: false },
         "The addresses to listen on. `*` means every IPv4 address, and `::*` every IPv6 address. An address with a leading `-` is \
          optional: the server skips it if the machine lacks it.",
     ),
@@ -239,7 +242,7 @@ const NETWORK: &[Directive] = &[
     Directive::new(
         "unixsocketperm",
         "0",
-        Kind::Octal { get: |s| s.unixsocketperm, set: |s, value| s.unixsocketperm = value },
+        DirectiveKind::Octal { get: |s| s.unixsocketperm, set: |s, value| s.unixsocketperm = value },
         "The permissions of the Unix socket, such as `770`. With `0`, the umask decides.",
     ),
     Directive::new(
@@ -301,7 +304,7 @@ const NETWORK: &[Directive] = &[
     Directive::new(
         "client-output-buffer-limit",
         "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
-        Kind::Words {
+        DirectiveKind::Words {
             form: "one or more of `CLASS HARD SOFT SECONDS`",
             get: forms::get_output_limits,
             set: forms::set_output_limits,
@@ -319,7 +322,7 @@ const NETWORK: &[Directive] = &[
     Directive::new(
         "notify-keyspace-events",
         "\"\"",
-        Kind::Text { form: "letters", get: key_events::get, set: key_events::set },
+        DirectiveKind::Text { form: "letters", get: key_events::get, set: key_events::set },
         "The keyspace events that this node publishes to its clients. Give at least one kind of channel and one class, such as `KEA`. \
          Empty means no events. See docs/compatibility.md#pubsub.\n\
          - `K` publishes to `__keyspace@<db>__:<key>`, and `E` to `__keyevent@<db>__:<event>`.\n\
@@ -358,7 +361,7 @@ const PROCESS: &[Directive] = &[
     Directive::new(
         "daemonize",
         "no",
-        Kind::Fixed {
+        DirectiveKind::Fixed {
             value: "no",
             others: &["yes"],
             passed_over: true,
@@ -400,7 +403,7 @@ const PROCESS: &[Directive] = &[
     Directive::new(
         "dir",
         "data",
-        Kind::Text {
+        DirectiveKind::Text {
             form: "a path",
             get: |s| {
                 std::path::absolute(&s.dir)
@@ -415,7 +418,7 @@ const PROCESS: &[Directive] = &[
     Directive::new(
         "databases",
         "16",
-        Kind::Text { form: "a number from 1 to 16", get: |s| s.databases.get().to_string(), set: forms::set_databases },
+        DirectiveKind::Text { form: "a number from 1 to 16", get: |s| s.databases.get().to_string(), set: forms::set_databases },
         "The number of databases that this node's clients can use. Keys in higher databases are kept, saved and replicated, and \
          `LATENCY DOCTOR` reports them.",
     ),
@@ -438,7 +441,7 @@ const DURABILITY: &[Directive] = &[
     Directive::new(
         "appendonly",
         "yes",
-        Kind::Fixed {
+        DirectiveKind::Fixed {
             value: "yes",
             others: &["no"],
             passed_over: true,
@@ -462,7 +465,7 @@ const DURABILITY: &[Directive] = &[
     Directive::new(
         "save",
         "\"\"",
-        Kind::Words { form: "pairs of `SECONDS CHANGES`", get: forms::get_save, set: forms::set_save, repeats: true },
+        DirectiveKind::Words { form: "pairs of `SECONDS CHANGES`", get: forms::get_save, set: forms::set_save, repeats: true },
         "Has no effect, because every write is in the Raft log before it is acknowledged. The server keeps the value for tools that \
          read it.",
     )
@@ -470,7 +473,7 @@ const DURABILITY: &[Directive] = &[
     Directive::new(
         "dbfilename",
         "dump.rdb",
-        Kind::Text { form: "a file name", get: |s| s.dbfilename.clone(), set: forms::set_dbfilename },
+        DirectiveKind::Text { form: "a file name", get: |s| s.dbfilename.clone(), set: forms::set_dbfilename },
         "The name of the RDB file that `SAVE` and `BGSAVE` write in the data directory. The server replaces an existing file only if it \
          wrote that file itself.",
     ),
@@ -526,7 +529,7 @@ const DURABILITY: &[Directive] = &[
     Directive::new(
         "snapshot-max-bytes-per-second",
         "auto",
-        Kind::Text {
+        DirectiveKind::Text {
             form: "a size, or `auto`",
             get: |s| s.snapshot_max_bytes_per_second.map_or("auto".to_owned(), |rate| rate.to_string()),
             set: |s, value| {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use super::directives::{self, Directive, SECTIONS};
 use super::fields::INT_MAX;
-use super::kind::{Kind, format_memory};
+use super::kind::{DirectiveKind, format_memory};
 
 /// The longest line of `tinykv.conf`.
 const CONFIG_WIDTH: usize = 100;
@@ -88,7 +88,7 @@ fn entry(text: &mut String, row: &Directive) {
 /// Says how the directive can be changed, and whether Redis lacks it.
 fn notes(row: &Directive) -> Vec<&'static str> {
     let change = match row.kind {
-        Kind::Fixed { .. } => "fixed",
+        DirectiveKind::Fixed { .. } => "fixed",
         _ if row.is_mutable() => "CONFIG SET can change it",
         _ => "a change needs a restart",
     };
@@ -98,22 +98,22 @@ fn notes(row: &Directive) -> Vec<&'static str> {
 }
 
 /// The valid values, or `None` if there is no choice.
-fn values(kind: &Kind) -> Option<String> {
+fn values(kind: &DirectiveKind) -> Option<String> {
     // An upper bound that only the integer type sets would be noise.
     Some(match kind {
-        Kind::Bool { .. } => "`yes`, `no`".to_owned(),
-        Kind::Int { min, max, .. } if *max >= INT_MAX => format!("{min} or more"),
-        Kind::Int { min, max, .. } => format!("{min} to {max}"),
-        Kind::Signed { .. } => "an integer".to_owned(),
-        Kind::Memory { min, max, .. } => match (*min, *max >= i64::MAX as u64) {
+        DirectiveKind::Bool { .. } => "`yes`, `no`".to_owned(),
+        DirectiveKind::Int { min, max, .. } if *max >= INT_MAX => format!("{min} or more"),
+        DirectiveKind::Int { min, max, .. } => format!("{min} to {max}"),
+        DirectiveKind::Signed { .. } => "an integer".to_owned(),
+        DirectiveKind::Memory { min, max, .. } => match (*min, *max >= i64::MAX as u64) {
             (0, true) => "a size".to_owned(),
             (min, true) => format!("`{}` or more", format_memory(min)),
             (min, false) => format!("`{}` to `{}`", format_memory(min), format_memory(*max)),
         },
-        Kind::Octal { .. } => "0 to 777, octal".to_owned(),
-        Kind::Choice { names, .. } => format!("`{}`", names().join("`, `")),
-        Kind::Text { form, .. } | Kind::Words { form, .. } => (*form).to_owned(),
-        Kind::Inert(_) | Kind::Fixed { .. } => return None,
+        DirectiveKind::Octal { .. } => "0 to 777, octal".to_owned(),
+        DirectiveKind::Choice { names, .. } => format!("`{}`", names().join("`, `")),
+        DirectiveKind::Text { form, .. } | DirectiveKind::Words { form, .. } => (*form).to_owned(),
+        DirectiveKind::Inert(_) | DirectiveKind::Fixed { .. } => return None,
     })
 }
 

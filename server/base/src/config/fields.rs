@@ -1,4 +1,4 @@
-//! Macros that make the [`Kind`](super::kind::Kind) of a row from its field of the settings, and the usual bounds of numbers.
+//! Macros that make the [`DirectiveKind`](super::kind::DirectiveKind) of a row from its field of the settings, and the usual bounds of numbers.
 
 /// The largest `int` that Redis accepts.
 pub(super) const INT_MAX: u64 = i32::MAX as u64;
@@ -9,7 +9,7 @@ pub(super) const GB: u64 = 1 << 30;
 
 macro_rules! bool_of {
     ($($field:ident).+) => {
-        $crate::config::kind::Kind::Bool {
+        $crate::config::kind::DirectiveKind::Bool {
             get: |s| s.$($field).+,
             set: |s, value| s.$($field).+ = value,
         }
@@ -18,7 +18,7 @@ macro_rules! bool_of {
 
 macro_rules! int_of {
     ($($field:ident).+, $min:expr, $max:expr) => {
-        $crate::config::kind::Kind::Int {
+        $crate::config::kind::DirectiveKind::Int {
             min: $min,
             max: $max,
             get: |s| s.$($field).+ as u64,
@@ -29,7 +29,7 @@ macro_rules! int_of {
 
 macro_rules! memory_of {
     ($($field:ident).+, $min:expr, $max:expr) => {
-        $crate::config::kind::Kind::Memory {
+        $crate::config::kind::DirectiveKind::Memory {
             min: $min,
             max: $max,
             get: |s| s.$($field).+,
@@ -40,8 +40,8 @@ macro_rules! memory_of {
 
 macro_rules! choice_of {
     ($($field:ident).+, $type:ty) => {{
-        use $crate::config::kind::{Choice, Kind};
-        Kind::Choice {
+        use $crate::config::kind::{Choice, DirectiveKind};
+        DirectiveKind::Choice {
             names: <$type as Choice>::names,
             get: |s| Choice::name(s.$($field).+),
             set: |s, value| {
@@ -54,7 +54,7 @@ macro_rules! choice_of {
 
 macro_rules! text_of {
     ($($field:ident).+, $form:expr) => {
-        $crate::config::kind::Kind::Text {
+        $crate::config::kind::DirectiveKind::Text {
             form: $form,
             get: |s| s.$($field).+.clone(),
             set: |s, value| {
@@ -67,7 +67,7 @@ macro_rules! text_of {
 
 macro_rules! secret_of {
     ($($field:ident).+, $form:expr) => {
-        $crate::config::kind::Kind::Text {
+        $crate::config::kind::DirectiveKind::Text {
             form: $form,
             get: |s| s.$($field).+.expose().to_owned(),
             set: |s, value| {

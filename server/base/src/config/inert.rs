@@ -4,17 +4,17 @@
 //! and `tinykv.conf` omits them. A value that asks for a protection is met anyway, refused, or gets its own warning ([`redis_only`]).
 
 use super::directives::Directive;
-use super::kind::{Kind, parse_bool, parse_memory, parse_signed};
+use super::kind::{DirectiveKind, parse_bool, parse_memory, parse_signed};
 use super::redis_only;
 use super::settings::Settings;
-use Form::{Bool, Int, Memory, OneOf, Text, Unchanged};
+use InertValues::{Bool, Int, Memory, OneOf, Text, Unchanged};
 
 const INT: i64 = i32::MAX as i64;
 const LONG: i64 = i64::MAX;
 
 /// Which values are accepted.
 #[derive(Clone, Copy, Debug)]
-enum Form {
+enum InertValues {
     Bool,
     Int(i64, i64),
     Memory,
@@ -30,7 +30,7 @@ enum Form {
 pub struct Inert {
     name: &'static str,
     default: &'static str,
-    form: Form,
+    form: InertValues,
 }
 
 impl Inert {
@@ -65,11 +65,11 @@ pub fn lookup(name: &str) -> Option<&'static Directive> {
     ROWS.iter().find(|row| row.is_named(name))
 }
 
-const fn with_form(name: &'static str, default: &'static str, form: Form) -> Directive {
+const fn with_form(name: &'static str, default: &'static str, form: InertValues) -> Directive {
     Directive::new(
         name,
         default,
-        Kind::Inert(Inert {
+        DirectiveKind::Inert(Inert {
             name,
             default,
             form,
@@ -78,7 +78,7 @@ const fn with_form(name: &'static str, default: &'static str, form: Form) -> Dir
     )
 }
 
-const fn row(name: &'static str, default: &'static str, form: Form) -> Directive {
+const fn row(name: &'static str, default: &'static str, form: InertValues) -> Directive {
     with_form(name, default, form).run_time()
 }
 

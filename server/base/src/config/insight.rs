@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::directives::Directive;
 use super::fields::bool_of;
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::Settings;
 use crate::insight::Insight;
 
@@ -53,7 +53,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "slowlog-log-slower-than",
         "10000",
-        Kind::Signed { min: i64::MIN, max: i64::MAX, get: |s| s.insight.slow_from_us, set: |s, value| s.insight.slow_from_us = value },
+        DirectiveKind::Signed { min: i64::MIN, max: i64::MAX, get: |s| s.insight.slow_from_us, set: |s, value| s.insight.slow_from_us = value },
         "Commands that take at least this many microseconds enter the slow log. `0` logs every command, and `-1` turns the slow log \
          off. The time of a write includes fsync and replication.",
     )
@@ -62,7 +62,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "slowlog-max-len",
         "128",
-        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.slow_log_max_len, set: |s, value| s.insight.slow_log_max_len = value },
+        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.slow_log_max_len, set: |s, value| s.insight.slow_log_max_len = value },
         "The number of entries that the slow log keeps.",
     )
     .aliases(&["commandlog-slow-execution-max-len"])
@@ -70,7 +70,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-request-larger-than",
         "1048576",
-        Kind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_request_from_bytes, set: |s, value| s.insight.large_request_from_bytes = value },
+        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_request_from_bytes, set: |s, value| s.insight.large_request_from_bytes = value },
         "Commands with a request of at least this many bytes enter the `COMMANDLOG` of large requests. `0` logs every command, and \
          `-1` turns the log off.",
     )
@@ -78,14 +78,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-request-max-len",
         "128",
-        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_requests_max_len, set: |s, value| s.insight.large_requests_max_len = value },
+        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_requests_max_len, set: |s, value| s.insight.large_requests_max_len = value },
         "The number of entries that the `COMMANDLOG` of large requests keeps.",
     )
     .run_time(),
     Directive::new(
         "commandlog-reply-larger-than",
         "1048576",
-        Kind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_reply_from_bytes, set: |s, value| s.insight.large_reply_from_bytes = value },
+        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_reply_from_bytes, set: |s, value| s.insight.large_reply_from_bytes = value },
         "Commands with a reply of at least this many bytes enter the `COMMANDLOG` of large replies. `0` logs every command, and \
          `-1` turns the log off.",
     )
@@ -93,14 +93,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-reply-max-len",
         "128",
-        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_replies_max_len, set: |s, value| s.insight.large_replies_max_len = value },
+        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_replies_max_len, set: |s, value| s.insight.large_replies_max_len = value },
         "The number of entries that the `COMMANDLOG` of large replies keeps.",
     )
     .run_time(),
     Directive::new(
         "latency-monitor-threshold",
         "0",
-        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.latency_threshold_ms, set: |s, value| s.insight.latency_threshold_ms = value },
+        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.latency_threshold_ms, set: |s, value| s.insight.latency_threshold_ms = value },
         "`LATENCY` records events that take at least this many milliseconds. `0` turns it off. The events are commands, fsyncs, \
          checkpoints, compactions, elections, and loads of large collections.",
     )
@@ -115,7 +115,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "latency-tracking-info-percentiles",
         "50 99 99.9",
-        Kind::Words { form: "numbers from 0 to 100", get: get_percentiles, set: set_percentiles, repeats: false },
+        DirectiveKind::Words { form: "numbers from 0 to 100", get: get_percentiles, set: set_percentiles, repeats: false },
         "The percentiles that `INFO latencystats` shows.",
     )
     .run_time(),

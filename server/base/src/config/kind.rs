@@ -36,7 +36,7 @@ pub trait Choice: Copy + PartialEq + 'static {
 
 /// How the value of a directive is read and written. The functions reach its field of [`Settings`].
 #[derive(Debug)]
-pub enum Kind {
+pub enum DirectiveKind {
     /// `yes` or `no`.
     Bool {
         /// Reads the field.
@@ -128,7 +128,7 @@ pub enum Kind {
     },
 }
 
-impl Kind {
+impl DirectiveKind {
     /// Writes the field from the words of a line or of the command line.
     pub fn set(&self, settings: &mut Settings, words: &[String]) -> Result<(), String> {
         if let Self::Words { set, .. } = self {

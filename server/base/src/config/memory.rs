@@ -8,7 +8,7 @@ use storage::types::Limits;
 use super::clients_limit::ClientsLimit;
 use super::directives::Directive;
 use super::fields::{INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of};
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::Settings;
 
 /// The least automatic `command-max-memory`. A node needs memory of this order anyway.
@@ -137,7 +137,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "maxmemory-clients",
         "0",
-        Kind::Text {
+        DirectiveKind::Text {
             form: "a size or a percentage",
             get: |s: &Settings| s.maxmemory_clients.text(),
             set: |s: &mut Settings, value| {
@@ -152,7 +152,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "tracking-table-max-keys",
         "1000000",
-        Kind::Int {
+        DirectiveKind::Int {
             min: 0,
             max: i64::MAX as u64,
             get: |s: &Settings| s.tracking_table_max_keys,

@@ -64,7 +64,7 @@ use arc_swap::{ArcSwap, Cache, Guard};
 use parking_lot::Mutex;
 
 use directives::Directive;
-use kind::Kind;
+use kind::DirectiveKind;
 use overlay::Overlay;
 pub use overlay::{cluster_row, cluster_value};
 pub use peers::PeerAddress;
@@ -90,7 +90,7 @@ pub struct Config {
 }
 
 /// A cached handle to the newest values in force ([`Config::follow`]).
-pub type Followed = Cache<Arc<ArcSwap<Settings>>, Arc<Settings>>;
+pub type CachedSettings = Cache<Arc<ArcSwap<Settings>>, Arc<Settings>>;
 
 /// Why CONFIG SET did nothing. `Display` is Redis's reply, with its code.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -146,7 +146,7 @@ impl Config {
     }
 
     /// The values in force, for frequent readers: each read costs one comparison until the values change.
-    pub fn follow(&self) -> Followed {
+    pub fn follow(&self) -> CachedSettings {
         Cache::new(Arc::clone(&self.settings))
     }
 
@@ -222,7 +222,7 @@ impl Config {
         run_hooks(&hooks, &rows, &old, &new)?;
         for (directive, value) in targets
             .iter()
-            .filter(|(row, _)| matches!(row.kind, Kind::Inert(_)))
+            .filter(|(row, _)| matches!(row.kind, DirectiveKind::Inert(_)))
         {
             let reason = redis_only::unmet(directive.name, &[(*value).to_owned()])
                 .unwrap_or("it has no meaning here");

@@ -8,7 +8,7 @@ use super::inert;
 
 /// The outcome for a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum LineHandling {
     /// The line is ignored, with a notice in the log.
     Ignored,
     /// The server does not start; the text says what to do.
@@ -16,23 +16,23 @@ pub enum Verdict {
 }
 
 /// The outcome for a line whose name is not in the table. `None` if Redis does not know the name either.
-pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
+pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
     let name = name.to_ascii_lowercase();
     if let Some((_, off, advice)) = SWITCHED_OFF.iter().find(|(known, ..)| *known == name) {
         let is_off = matches!(words, [word] if word.eq_ignore_ascii_case(off));
         return Some(match is_off {
-            true => Verdict::Ignored,
-            false => Verdict::Refused(advice),
+            true => LineHandling::Ignored,
+            false => LineHandling::Refused(advice),
         });
     }
     if loads_built_in_module(&name, words) {
-        return Some(Verdict::Ignored);
+        return Some(LineHandling::Ignored);
     }
     let refused = REFUSED.iter().find(|(prefix, _)| name.starts_with(prefix));
     let is_known = || IGNORED.contains(&name.as_str()) || inert::lookup(&name).is_some();
     refused
-        .map(|(_, advice)| Verdict::Refused(advice))
-        .or_else(|| is_known().then_some(Verdict::Ignored))
+        .map(|(_, advice)| LineHandling::Refused(advice))
+        .or_else(|| is_known().then_some(LineHandling::Ignored))
 }
 
 /// Why a line has no effect here. `None` if it asks for nothing that an operator would miss.
@@ -59,7 +59,7 @@ fn loads_built_in_module(name: &str, words: &[String]) -> bool {
 /// What to do instead of a value that CONFIG SET refuses.
 pub(super) fn advice(name: &str, words: &[String]) -> &'static str {
     match find(name, words) {
-        Some(Verdict::Refused(advice)) => advice,
+        Some(LineHandling::Refused(advice)) => advice,
         _ => unmet(name, words).unwrap_or("TinyKV has no other value"),
     }
 }
@@ -277,7 +277,7 @@ mod tests {
     use super::*;
     use crate::config::directives;
 
-    fn verdict(line: &str) -> Option<Verdict> {
+    fn verdict(line: &str) -> Option<LineHandling> {
         let words = crate::config::lines::split(line).expect("words");
         find(&words[0], &words[1..])
     }
@@ -305,7 +305,10 @@ mod tests {
             "tls-auth-clients-user CN",
             "bind-source-addr 10.0.0.1",
         ] {
-            assert!(matches!(verdict(line), Some(Verdict::Refused(_))), "{line}");
+            assert!(
+                matches!(verdict(line), Some(LineHandling::Refused(_))),
+                "{line}"
+            );
         }
         for line in [
             "rdbcompression yes",
@@ -316,7 +319,7 @@ mod tests {
             "repl-rdb-channel no",
             "lua-enable-deprecated-api no",
         ] {
-            assert_eq!(verdict(line), Some(Verdict::Ignored), "{line}");
+            assert_eq!(verdict(line), Some(LineHandling::Ignored), "{line}");
         }
         assert_eq!(verdict("nosuch 1"), None);
     }

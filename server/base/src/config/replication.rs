@@ -2,7 +2,7 @@
 
 use super::directives::Directive;
 use super::fields::{INT_MAX, bool_of, int_of, secret_of, text_of};
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::{Secret, Settings};
 
 /// The priority of a node with `replica-priority 0`. Every other one is higher.
@@ -72,14 +72,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "repl-timeout",
         "60",
-        Kind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.timeout_seconds, set: |s, value| s.replication.timeout_seconds = value },
+        DirectiveKind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.timeout_seconds, set: |s, value| s.replication.timeout_seconds = value },
         "The seconds of silence after which a link to a Redis primary or replica is closed.",
     )
     .run_time(),
     Directive::new(
         "repl-ping-replica-period",
         "10",
-        Kind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.ping_period_seconds, set: |s, value| s.replication.ping_period_seconds = value },
+        DirectiveKind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.ping_period_seconds, set: |s, value| s.replication.ping_period_seconds = value },
         "The seconds between two pings to Redis replicas.",
     )
     .aliases(&["repl-ping-slave-period"])
@@ -87,14 +87,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "repl-backlog-size",
         "1mb",
-        Kind::Memory { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_bytes, set: |s, value| s.replication.backlog_bytes = value },
+        DirectiveKind::Memory { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_bytes, set: |s, value| s.replication.backlog_bytes = value },
         "The amount of recent writes that is kept for a Redis replica that reconnects. A replica that has missed more gets a full copy.",
     )
     .run_time(),
     Directive::new(
         "repl-backlog-ttl",
         "3600",
-        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_ttl_seconds, set: |s, value| s.replication.backlog_ttl_seconds = value },
+        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_ttl_seconds, set: |s, value| s.replication.backlog_ttl_seconds = value },
         "The seconds for which the backlog is kept after the last Redis replica has disconnected. `0` means forever.",
     )
     .run_time(),

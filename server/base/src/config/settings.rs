@@ -10,7 +10,7 @@ use storage::ids::StoreId;
 use storage::proto::store::StoreAddress;
 use storage::types::Limits;
 
-use super::accepted::Accepted;
+use super::accepted::AcceptedValues;
 use super::announce::EndpointType;
 use super::backup::BackupSettings;
 use super::clients_limit::ClientsLimit;
@@ -111,7 +111,7 @@ pub struct Settings {
     pub lfu_decay_minutes: u32,
     pub block_cache_size_bytes: u64,
     pub limits: Limits,
-    pub accepted: Accepted,
+    pub accepted: AcceptedValues,
     pub insight: InsightSettings,
     pub backup: BackupSettings,
     pub replication: ReplicationSettings,
@@ -398,7 +398,7 @@ impl Settings {
             lfu_decay_minutes: 1,
             block_cache_size_bytes: 0,
             limits: Limits::default(),
-            accepted: Accepted::default(),
+            accepted: AcceptedValues::default(),
             insight: InsightSettings::default(),
             backup: BackupSettings::default(),
             replication: ReplicationSettings::default(),

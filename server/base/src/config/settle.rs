@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use super::directives::{self, Directive};
-use super::redis_only::{self, Verdict};
+use super::redis_only::{self, LineHandling};
 use super::settings::Settings;
-use super::source::{Assignment, Complaint, Origin};
+use super::source::{Assignment, Complaint, ConfigOrigin};
 use super::{inert, users};
 
 /// Renames or disables a command.
@@ -13,7 +13,7 @@ const RENAME_COMMAND: &str = "rename-command";
 
 /// The result of applying the lines.
 #[derive(Default)]
-pub(super) struct Settled {
+pub(super) struct ResolvedConfig {
     pub(super) settings: Settings,
     pub(super) complaints: Vec<Complaint>,
     /// For the log.
@@ -22,7 +22,7 @@ pub(super) struct Settled {
     wrong: Vec<String>,
 }
 
-impl Settled {
+impl ResolvedConfig {
     /// Reports values that contradict each other, at the line of a directive that the reason names. `None` if such a line is wrong by
     /// itself, because that is already reported.
     pub(super) fn contradiction(&self, assignments: &[Assignment]) -> Option<Complaint> {
@@ -36,7 +36,7 @@ impl Settled {
         let line = words.clone().find_map(last);
         Some(match line {
             Some(assignment) => assignment.complain(&reason),
-            None => Origin::Together.error(reason),
+            None => ConfigOrigin::Together.error(reason),
         })
     }
 }
@@ -48,12 +48,14 @@ impl Assignment {
 
     /// Whether an unsupported value may be ignored. Not so `--daemonize` on the command line: the caller waits for the process to return.
     fn may_be_passed_over(&self) -> bool {
-        self.origin != Origin::CommandLine || !self.is("daemonize")
+        self.origin != ConfigOrigin::CommandLine || !self.is("daemonize")
     }
 
     fn complain(&self, reason: &str) -> Complaint {
         match &self.origin {
-            Origin::CommandLine => Origin::CommandLine.error(format!("--{}: {reason}", self.name)),
+            ConfigOrigin::CommandLine => {
+                ConfigOrigin::CommandLine.error(format!("--{}: {reason}", self.name))
+            }
             origin => origin.clone().error(reason),
         }
     }
@@ -61,7 +63,7 @@ impl Assignment {
     /// The notice for an ignored line. It omits the value, which may be a password.
     fn has_no_effect(&self, reason: &str) -> String {
         match &self.origin {
-            Origin::CommandLine => format!("--{} has no effect: {reason}", self.name),
+            ConfigOrigin::CommandLine => format!("--{} has no effect: {reason}", self.name),
             origin => format!("{origin} has no effect: {reason}"),
         }
     }
@@ -102,8 +104,8 @@ impl<'a> PassedOver<'a> {
 }
 
 /// Defaults, then every assignment in order.
-pub(super) fn settle(assignments: &[Assignment]) -> Settled {
-    let mut settled = Settled::default();
+pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
+    let mut settled = ResolvedConfig::default();
     let mut passed_over = PassedOver::default();
     let mut repeated = HashMap::new();
     for assignment in assignments {
@@ -170,8 +172,8 @@ fn not_ours<'a>(
     passed_over: &mut PassedOver<'a>,
 ) -> Result<(), String> {
     match redis_only::find(&assignment.name, &assignment.words) {
-        Some(Verdict::Refused(advice)) => Err(advice.to_owned()),
-        Some(Verdict::Ignored) => {
+        Some(LineHandling::Refused(advice)) => Err(advice.to_owned()),
+        Some(LineHandling::Ignored) => {
             if let Some(row) = inert::lookup(&assignment.name) {
                 // Other versions accept other values. Such a line is still ignored.
                 let _ = row.kind.set(settings, &[assignment.words.join(" ")]);
@@ -193,7 +195,7 @@ fn gather(
     repeated: &mut HashMap<&'static str, (bool, Vec<String>)>,
 ) -> Vec<String> {
     // On a command line an empty value is easily lost: `--save` means `--save ""`.
-    let no_words = assignment.words.is_empty() && assignment.origin == Origin::CommandLine;
+    let no_words = assignment.words.is_empty() && assignment.origin == ConfigOrigin::CommandLine;
     let words = match assignment.words.as_slice() {
         [] if no_words && directive.kind.repeats() => vec![String::new()],
         // As one word, in quotes: `save "900 1"`.
@@ -205,7 +207,7 @@ fn gather(
     if !directive.kind.repeats() {
         return words;
     }
-    let on_command_line = assignment.origin == Origin::CommandLine;
+    let on_command_line = assignment.origin == ConfigOrigin::CommandLine;
     let (was_on_command_line, all) = repeated.entry(directive.name).or_default();
     if on_command_line && !*was_on_command_line {
         all.clear();

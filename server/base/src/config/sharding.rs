@@ -4,7 +4,7 @@ use storage::level::{Level, OBSERVERS, PLACEMENT, SHARDING};
 
 use super::directives::Directive;
 use super::fields::{bool_of, int_of};
-use super::kind::Kind;
+use super::kind::DirectiveKind;
 use super::settings::Settings;
 
 /// Each Region costs threads, files and heartbeats on every node.
@@ -86,7 +86,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "zone",
         "\"\"",
-        Kind::Text { form: "name", get: |s| s.zone.clone(), set: set_zone },
+        DirectiveKind::Text { form: "name", get: |s| s.zone.clone(), set: set_zone },
         "With `shard-replicas`: the name of a group of nodes that may fail together, such as a rack or an availability zone. The copies \
          of a Region are spread over the zones. Empty means that this node shares its zone with no other.",
     )

@@ -52,13 +52,13 @@ impl fmt::Display for ConfigError {
 #[derive(Debug, thiserror::Error)]
 #[error("{origin}: {reason}")]
 pub(super) struct Complaint {
-    pub(super) origin: Origin,
+    pub(super) origin: ConfigOrigin,
     pub(super) reason: String,
 }
 
 /// Where a directive was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum ConfigOrigin {
     CommandLine,
     File(PathBuf),
     Line {
@@ -69,7 +69,7 @@ pub(super) enum Origin {
     Together,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ConfigOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CommandLine => f.write_str("command line"),
@@ -82,7 +82,7 @@ impl fmt::Display for Origin {
     }
 }
 
-impl Origin {
+impl ConfigOrigin {
     pub(super) fn error(self, reason: impl Into<String>) -> Complaint {
         Complaint {
             origin: self,
@@ -95,12 +95,12 @@ impl Origin {
 pub(super) struct Assignment {
     pub(super) name: String,
     pub(super) words: Vec<String>,
-    pub(super) origin: Origin,
+    pub(super) origin: ConfigOrigin,
 }
 
 /// The input read so far. Reading goes on after a mistake, so that all mistakes are reported at once.
 #[derive(Default)]
-struct Reading {
+struct ConfigReader {
     assignments: Vec<Assignment>,
     complaints: Vec<Complaint>,
     /// Stops all further includes: a cycle through wildcards would take exponential time.
@@ -115,7 +115,7 @@ pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation,
         .collect::<Result<Vec<_>, _>>();
     let args = args.map_err(|arg| {
         ConfigError(vec![
-            Origin::CommandLine.error(format!("{arg:?} is not UTF-8")),
+            ConfigOrigin::CommandLine.error(format!("{arg:?} is not UTF-8")),
         ])
     })?;
     match args
@@ -133,7 +133,7 @@ pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation,
         Some((first, rest)) if !first.starts_with('-') => (Some(absolute(first)), rest),
         _ => (None, args.as_slice()),
     };
-    let mut reading = Reading::default();
+    let mut reading = ConfigReader::default();
     if let Some(file) = &file {
         reading.file(file, 0);
     }
@@ -154,7 +154,7 @@ fn absolute(file: &str) -> PathBuf {
 
 /// The values that a file alone gives, for CONFIG REWRITE.
 pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
-    let mut reading = Reading::default();
+    let mut reading = ConfigReader::default();
     reading.file(file, 0);
     let settled = settle(&reading.assignments);
     reading.complaints.extend(settled.complaints);
@@ -164,7 +164,7 @@ pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
     }
 }
 
-impl Reading {
+impl ConfigReader {
     /// The values in force, and the notices for the operator.
     fn settle(mut self) -> Result<(Settings, Vec<String>), ConfigError> {
         let settled = settle(&self.assignments);
@@ -193,12 +193,13 @@ impl Reading {
                         given.push(Assignment {
                             name: words.remove(0),
                             words,
-                            origin: Origin::CommandLine,
+                            origin: ConfigOrigin::CommandLine,
                         });
                     }
-                    None => {
-                        self.complain(Origin::CommandLine, format!("{option}: unbalanced quotes"))
-                    }
+                    None => self.complain(
+                        ConfigOrigin::CommandLine,
+                        format!("{option}: unbalanced quotes"),
+                    ),
                 }
             } else if is_lost {
             } else if let Some(last) = given.last_mut() {
@@ -208,19 +209,19 @@ impl Reading {
                 let text = format!(
                     "'{option}' is not expected here; the configuration file comes first, then --name value or --name=value (see --help)"
                 );
-                self.complain(Origin::CommandLine, text);
+                self.complain(ConfigOrigin::CommandLine, text);
             }
         }
         for assignment in given {
             if assignment.name.eq_ignore_ascii_case(INCLUDE) {
-                self.included(&assignment.words, 0, &Origin::CommandLine);
+                self.included(&assignment.words, 0, &ConfigOrigin::CommandLine);
             } else {
                 self.assignments.push(assignment);
             }
         }
     }
 
-    fn complain(&mut self, origin: Origin, reason: impl Into<String>) {
+    fn complain(&mut self, origin: ConfigOrigin, reason: impl Into<String>) {
         self.complaints.push(origin.error(reason));
     }
 
@@ -228,7 +229,7 @@ impl Reading {
         match std::fs::read(file) {
             Ok(bytes) => self.text(file, &bytes, depth),
             Err(error) => self.complain(
-                Origin::File(file.to_owned()),
+                ConfigOrigin::File(file.to_owned()),
                 format!("cannot read the configuration file: {error}"),
             ),
         }
@@ -239,12 +240,12 @@ impl Reading {
         let name = Path::new("standard input");
         match std::io::stdin().read_to_end(&mut bytes) {
             Ok(_) => self.text(name, STANDARD_INPUT.get_or_init(|| bytes), 0),
-            Err(error) => self.complain(Origin::File(name.into()), error.to_string()),
+            Err(error) => self.complain(ConfigOrigin::File(name.into()), error.to_string()),
         }
     }
 
     /// Reads the files that a directive at `origin` names.
-    fn included(&mut self, paths: &[String], depth: usize, origin: &Origin) {
+    fn included(&mut self, paths: &[String], depth: usize, origin: &ConfigOrigin) {
         for file in paths.iter().flat_map(|path| include::files(path)) {
             if self.has_circle {
                 return;
@@ -253,7 +254,7 @@ impl Reading {
             self.file(&file, depth + 1);
             // A wrong line reports its own position. An unreadable file is reported at the line that includes it.
             for complaint in &mut self.complaints[before..] {
-                if matches!(&complaint.origin, Origin::File(_)) {
+                if matches!(&complaint.origin, ConfigOrigin::File(_)) {
                     complaint.reason = complaint.to_string();
                     complaint.origin = origin.clone();
                 }
@@ -264,14 +265,14 @@ impl Reading {
     fn text(&mut self, file: &Path, bytes: &[u8], depth: usize) {
         let text = match text::read(bytes) {
             Ok(text) => text,
-            Err(reason) => return self.complain(Origin::File(file.to_owned()), reason),
+            Err(reason) => return self.complain(ConfigOrigin::File(file.to_owned()), reason),
         };
         for (position, line) in text.lines().enumerate() {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let origin = |text: &str| Origin::Line {
+            let origin = |text: &str| ConfigOrigin::Line {
                 file: file.to_owned(),
                 number: position + 1,
                 text: text.to_owned(),

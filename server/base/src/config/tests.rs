@@ -226,7 +226,7 @@ fn a_file_written_for_redis_is_read_with_notices() {
 }
 
 #[test]
-fn all_that_is_wrong_is_told_at_once() {
+fn all_that_is_wrong_is_reported_at_once() {
     let (dir, path) = file("");
     let other = dir.path().join("other.conf");
     fs::write(&other, "nosuch 1\nrequirepass \"secret\n").expect("written");
@@ -235,8 +235,8 @@ fn all_that_is_wrong_is_told_at_once() {
     let text =
         format!("port abc\ninclude {other}\ninclude {missing}\nreplicaof a 1\ntls-port 7001\n");
     fs::write(&path, text).expect("written");
-    let told = refusal(&[&path, "--timeout", "x", "--databases", "32"]);
-    let lines: Vec<&str> = told.lines().collect();
+    let message = refusal(&[&path, "--timeout", "x", "--databases", "32"]);
+    let lines: Vec<&str> = message.lines().collect();
     let starts = [
         "the configuration has 8 mistakes:".to_owned(),
         format!("  {other}, line 2: 'requirepass': unbalanced quotes"),
@@ -248,18 +248,18 @@ fn all_that_is_wrong_is_told_at_once() {
         "  command line: --databases: TinyKV has 16".to_owned(),
         format!("  {path}, line 5: 'tls-port': tls-port and tls-cluster need"),
     ];
-    assert_eq!(lines.len(), starts.len(), "{told}");
+    assert_eq!(lines.len(), starts.len(), "{message}");
     for (line, start) in lines.iter().zip(&starts) {
         assert!(line.starts_with(start), "{line}");
     }
     // A consequence of a mistake is not reported as another mistake.
-    let told = refusal(&[
+    let message = refusal(&[
         "--heartbeat-interval-ms",
         "400",
         "--election-timeout-min-ms",
         "x",
     ]);
-    assert_eq!(told.lines().count(), 1, "{told}");
+    assert_eq!(message.lines().count(), 1, "{message}");
 }
 
 /// The server starts with the settings in the redis.conf of Redis 7.0 and of Debian's package.

@@ -2,7 +2,7 @@
 
 use super::directives::Directive;
 use super::fields::{choice_of, text_of};
-use super::kind::{Choice, Kind};
+use super::kind::{Choice, DirectiveKind};
 use super::lines::quote;
 use super::settings::Settings;
 use super::source::Assignment;
@@ -41,7 +41,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "acl-reset-password",
         "\"\"",
-        Kind::Words { form: "`USER FILE`", get: get_reset, set: set_reset, repeats: false },
+        DirectiveKind::Words { form: "`USER FILE`", get: get_reset, set: set_reset, repeats: false },
         "Replaces the passwords of one user with the first line of a file, once. It needs no login, and changes nothing else. See \
          docs/security.md#locked-out.",
     )
@@ -56,7 +56,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "acllog-max-len",
         "128",
-        Kind::Int {
+        DirectiveKind::Int {
             min: 0,
             max: i64::MAX as u64,
             get: |s| s.acllog_max_len as u64,

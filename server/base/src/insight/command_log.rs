@@ -23,7 +23,7 @@ pub struct Logged {
 }
 
 #[derive(Default)]
-struct Entries {
+struct LoggedCommands {
     newest_first: VecDeque<Logged>,
     max_len: usize,
     next_id: u64,
@@ -33,7 +33,7 @@ struct Entries {
 #[derive(Default)]
 pub struct CommandLog {
     threshold: Threshold,
-    entries: Mutex<Entries>,
+    entries: Mutex<LoggedCommands>,
 }
 
 impl CommandLog {

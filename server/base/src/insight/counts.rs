@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::histogram::Histogram;
-use super::sampler::{Sample, Sampler};
+use super::sampler::{CommandSample, Sampler};
 use super::stages::{STAGES, Stages};
 
 /// Further threads share a shard with an earlier one.
@@ -19,7 +19,7 @@ thread_local! {
 
 /// One command of a batch.
 #[derive(Clone, Copy, Debug)]
-pub struct Executed {
+pub struct ExecutedCommand {
     /// Its id in the registry.
     pub id: usize,
     /// The length of its reply.
@@ -39,7 +39,7 @@ pub enum BatchKind {
 
 /// The time of commands that ran together.
 #[derive(Clone, Copy, Debug)]
-pub struct Batch {
+pub struct BatchTime {
     /// The path that the commands took.
     pub kind: BatchKind,
     /// Each of them waited this long for its reply.
@@ -73,7 +73,7 @@ pub struct Latencies {
 }
 
 #[derive(Default)]
-struct Shard {
+struct CountsStripe {
     by_id: Vec<CommandTimes>,
     all: Latencies,
     sampler: Sampler,
@@ -82,16 +82,16 @@ struct Shard {
 /// Keeps shards out of each other's cache lines.
 #[derive(Default)]
 #[repr(align(128))]
-struct Padded(Mutex<Shard>);
+struct Padded(Mutex<CountsStripe>);
 
 /// The counters of all threads, in shards.
 #[derive(Default)]
-pub struct Counts {
+pub struct CommandCounts {
     shards: [Padded; SHARDS],
     tracks_latency: AtomicBool,
 }
 
-impl Counts {
+impl CommandCounts {
     /// `latency-tracking`: whether [`CommandTimes::latency`] is kept.
     pub fn track_latency(&self, is_on: bool) {
         self.tracks_latency.store(is_on, Ordering::Relaxed);
@@ -99,7 +99,7 @@ impl Counts {
 
     /// Counts a batch. Returns the commands that are sampled for hot keys; nearly always there are no samples.
     #[inline]
-    pub fn add(&self, batch: &Batch, commands: &[Executed]) -> Vec<Sample> {
+    pub fn add(&self, batch: &BatchTime, commands: &[ExecutedCommand]) -> Vec<CommandSample> {
         let (count, took_us) = (commands.len() as u64, batch.took_ns / 1000);
         let shard = &mut *self.shards[OWN_SHARD.with(|own| *own)].0.lock();
         for run in commands.chunk_by(|one, next| one.id == next.id) {
@@ -130,7 +130,7 @@ impl Counts {
         samples
     }
 
-    fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+    fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, CountsStripe>> {
         self.shards.iter().map(|shard| shard.0.lock())
     }
 
@@ -172,14 +172,14 @@ mod tests {
 
     #[test]
     fn commands_share_the_time_and_each_waits_for_all_of_it() {
-        let counts = Counts::default();
+        let counts = CommandCounts::default();
         counts.track_latency(true);
-        let batch = Batch {
+        let batch = BatchTime {
             kind: BatchKind::Read,
             took_ns: 8_000,
             ended_ns: 0,
         };
-        let commands = [2, 2, 0, 2].map(|id| Executed { id, reply_bytes: 5 });
+        let commands = [2, 2, 0, 2].map(|id| ExecutedCommand { id, reply_bytes: 5 });
         std::thread::scope(|threads| {
             threads.spawn(|| counts.add(&batch, &commands));
             threads.spawn(|| counts.add(&batch, &commands));

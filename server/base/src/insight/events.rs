@@ -14,7 +14,7 @@ const MAX_SPIKES: usize = 160;
 
 /// The kind of a timed event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum LatencyEvent {
     /// A batch of commands.
     Command,
     /// A batch whose commands all have the flag `fast`.
@@ -31,7 +31,7 @@ pub enum Event {
     Loading,
 }
 
-impl Event {
+impl LatencyEvent {
     /// All, in the order of replies.
     pub const ALL: [Self; 7] = [
         Self::Command,
@@ -125,8 +125,8 @@ impl Spikes {
 #[derive(Default)]
 pub struct Events {
     threshold: Threshold,
-    histograms: [Mutex<Histogram>; Event::ALL.len()],
-    spikes: [Mutex<Spikes>; Event::ALL.len()],
+    histograms: [Mutex<Histogram>; LatencyEvent::ALL.len()],
+    spikes: [Mutex<Spikes>; LatencyEvent::ALL.len()],
 }
 
 impl Events {
@@ -143,7 +143,7 @@ impl Events {
     }
 
     /// Notes an event that has just ended.
-    pub fn record(&self, event: Event, took: Duration) {
+    pub fn record(&self, event: LatencyEvent, took: Duration) {
         self.histograms[event as usize]
             .lock()
             .record(took.as_micros() as u64, 1);
@@ -157,17 +157,17 @@ impl Events {
     }
 
     /// All its durations since the start.
-    pub fn histogram(&self, event: Event) -> Histogram {
+    pub fn histogram(&self, event: LatencyEvent) -> Histogram {
         self.histograms[event as usize].lock().clone()
     }
 
     /// Its spikes.
-    pub fn spikes(&self, event: Event) -> Spikes {
+    pub fn spikes(&self, event: LatencyEvent) -> Spikes {
         self.spikes[event as usize].lock().clone()
     }
 
     /// Forgets its spikes. False if there were none.
-    pub fn reset(&self, event: Event) -> bool {
+    pub fn reset(&self, event: LatencyEvent) -> bool {
         !std::mem::take(&mut *self.spikes[event as usize].lock())
             .recent
             .is_empty()

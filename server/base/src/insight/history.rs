@@ -8,7 +8,7 @@ use storage::proto::insight::Second;
 use super::counts::Latencies;
 
 #[derive(Default)]
-struct State {
+struct LoadHistoryState {
     seconds: VecDeque<Second>,
     /// As of the end of the last second.
     before: Latencies,
@@ -16,15 +16,15 @@ struct State {
 
 /// The figures of each recent second.
 #[derive(Default)]
-pub struct History(Mutex<State>);
+pub struct LoadHistory(Mutex<LoadHistoryState>);
 
-impl History {
+impl LoadHistory {
     /// Older seconds are forgotten.
     pub const MAX_SECONDS: usize = 300;
 
     /// Ends a second, with the counts and the memory of this moment.
     pub fn add(&self, now: Latencies, used_bytes: u64, resident_bytes: u64) {
-        let State { seconds, before } = &mut *self.0.lock();
+        let LoadHistoryState { seconds, before } = &mut *self.0.lock();
         if seconds.len() == Self::MAX_SECONDS {
             seconds.pop_front();
         }

@@ -9,7 +9,7 @@ use storage::dataset::slot_of;
 use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
-use super::top::{Amounts, Top};
+use super::top::{Measurements, Top};
 
 /// A report covers the window that is open, and the one before it.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ const LEAST_SLOT_REQUESTS: u32 = 1000;
 const SLOT_PARTS: u64 = 2048;
 
 /// The resources that one command has used.
-pub struct Usage<'a> {
+pub struct CommandUsage<'a> {
     /// The keys that it names. They share its bytes and its time.
     pub keys: &'a [&'a [u8]],
     /// The size of the request and the reply.
@@ -34,31 +34,31 @@ pub struct Usage<'a> {
     pub time_ns: u64,
 }
 
-impl Usage<'_> {
-    pub(super) fn amounts(&self) -> Amounts {
-        Amounts([1, self.bytes, self.time_ns])
+impl CommandUsage<'_> {
+    pub(super) fn amounts(&self) -> Measurements {
+        Measurements([1, self.bytes, self.time_ns])
     }
 
     pub(super) fn add_keys_to(&self, top: &mut Top, weight: u64) {
         let parts = self.keys.len() as u64;
         for key in self.keys {
-            let share = Amounts([1, self.bytes / parts, self.time_ns / parts]);
+            let share = Measurements([1, self.bytes / parts, self.time_ns / parts]);
             top.add(key, share, weight);
         }
     }
 }
 
 #[derive(Default)]
-struct Window {
+struct HotWindow {
     keys: Top,
     clients: Top,
     /// Requests, by the slot of their first key. Empty until there is one.
     slots: Vec<u32>,
-    total: Amounts,
+    total: Measurements,
     samples: u64,
 }
 
-impl Window {
+impl HotWindow {
     fn report(&self, duration: Duration) -> HotSpots {
         HotSpots {
             duration_ms: duration.as_millis() as u64,
@@ -79,13 +79,13 @@ impl Window {
             .map(|requests| u64::from(*requests))
             .enumerate();
         let busy = slots.filter(|(_, requests)| *requests >= least);
-        busy.map(|(slot, requests)| Amounts([requests, 0, 0]).named(slot.to_string().into()))
+        busy.map(|(slot, requests)| Measurements([requests, 0, 0]).named(slot.to_string().into()))
             .collect()
     }
 }
 
 struct Windows {
-    open: Window,
+    open: HotWindow,
     opened: Instant,
     closed: HotSpots,
 }
@@ -93,7 +93,7 @@ struct Windows {
 impl Default for Windows {
     fn default() -> Self {
         Self {
-            open: Window::default(),
+            open: HotWindow::default(),
             opened: Instant::now(),
             closed: HotSpots::default(),
         }
@@ -106,7 +106,7 @@ pub struct Hot(Mutex<Windows>);
 
 impl Hot {
     /// Adds a command of `client` that stands for `weight` commands.
-    pub fn add(&self, client: &str, usage: &Usage<'_>, weight: u64) {
+    pub fn add(&self, client: &str, usage: &CommandUsage<'_>, weight: u64) {
         let window = &mut self.0.lock().open;
         usage.add_keys_to(&mut window.keys, weight);
         window
@@ -179,11 +179,11 @@ pub fn merge(mut reports: Vec<HotSpots>) -> HotSpots {
 
 fn sum(reports: &[HotSpots]) -> HotSpots {
     let by_name = |loads_of: fn(&HotSpots) -> &[Load]| -> Vec<Load> {
-        let mut sums = BTreeMap::<Bytes, Amounts>::new();
+        let mut sums = BTreeMap::<Bytes, Measurements>::new();
         for load in reports.iter().flat_map(loads_of) {
             sums.entry(load.name.clone())
                 .or_default()
-                .add(Amounts::of(load));
+                .add(Measurements::of(load));
         }
         sums.into_iter()
             .map(|(name, sum)| sum.named(name))
@@ -203,7 +203,7 @@ fn sum(reports: &[HotSpots]) -> HotSpots {
 mod tests {
     use super::*;
 
-    const USAGE: Usage<'_> = Usage {
+    const USAGE: CommandUsage<'_> = CommandUsage {
         keys: &[b"a", b"b"],
         bytes: 100,
         time_ns: 10,
@@ -228,7 +228,7 @@ mod tests {
         let hot = Hot::default();
         for (key, samples) in [("once", 1), ("seldom", 3), ("often", 100)] {
             let keys = &[key.as_bytes()];
-            (0..samples).for_each(|_| hot.add(key, &Usage { keys, ..USAGE }, 500));
+            (0..samples).for_each(|_| hot.add(key, &CommandUsage { keys, ..USAGE }, 500));
         }
         let merged = merge(vec![hot.report()]);
         let requests = |loads: &[Load]| Vec::from_iter(loads.iter().map(|it| it.requests));

@@ -34,19 +34,19 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use storage::engine::lsm::Stopwatch;
 
 pub use command_log::CommandLog;
-pub use counts::{Batch, BatchKind, CommandTimes, Counts, Executed, Latencies};
-pub use events::Event;
+pub use counts::{BatchKind, BatchTime, CommandCounts, CommandTimes, ExecutedCommand, Latencies};
+pub use events::LatencyEvent;
 pub use histogram::Histogram;
-pub use history::History;
-pub use sampler::Sample;
-pub use stages::{STAGES, Stage, Stages};
+pub use history::LoadHistory;
+pub use sampler::CommandSample;
+pub use stages::{STAGES, Stages, WriteStage};
 pub use top::Measure;
 
 /// All measurements of a node.
 #[derive(Default)]
 pub struct Insight {
     /// Calls and latencies of commands.
-    pub counts: Counts,
+    pub counts: CommandCounts,
     /// SLOWLOG, which is also the log `slow` of COMMANDLOG.
     pub slow_log: CommandLog,
     /// The log `large-request` of COMMANDLOG.
@@ -58,9 +58,9 @@ pub struct Insight {
     /// The heaviest keys and clients.
     pub hot: hot::Hot,
     /// HOTKEYS START.
-    pub recorder: recording::Recorder,
+    pub recorder: recording::HotKeysRecorder,
     /// The last minutes.
-    pub history: History,
+    pub history: LoadHistory,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
     /// Objects that the checkpoint thread has freed.
@@ -69,7 +69,7 @@ pub struct Insight {
 
 impl Insight {
     /// Lets the storage record an event.
-    pub fn stopwatch(self: &Arc<Self>, event: Event) -> Stopwatch {
+    pub fn stopwatch(self: &Arc<Self>, event: LatencyEvent) -> Stopwatch {
         let insight = Arc::clone(self);
         Arc::new(move || {
             let (insight, started) = (Arc::clone(&insight), Instant::now());

@@ -14,7 +14,7 @@ pub struct CpuTimes {
 
 /// Memory of this process and of the machine, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
+pub struct ProcessMemory {
     /// Resident now.
     pub resident_bytes: u64,
     /// The machine's total memory.
@@ -46,10 +46,10 @@ fn duration(time: libc::timeval) -> Duration {
 }
 
 /// Reads memory from `/proc`.
-pub fn memory() -> Memory {
+pub fn memory() -> ProcessMemory {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    Memory {
+    ProcessMemory {
         resident_bytes: kilobytes(&status, "VmRSS:"),
         system_bytes: kilobytes(&machine, "MemTotal:"),
     }

@@ -10,9 +10,9 @@ use storage::dataset::slot_of;
 use storage::proto::insight::Load;
 use storage::random;
 
-use super::hot::Usage;
+use super::hot::CommandUsage;
 use super::process::{CpuTimes, cpu_times};
-use super::top::{Amounts, Measure, Top};
+use super::top::{Measure, Measurements, Top};
 
 /// The arguments of HOTKEYS START.
 #[derive(Clone, Debug)]
@@ -56,9 +56,9 @@ struct Recording {
     started_ms: u64,
     start: (Instant, CpuTimes),
     end: Option<(Instant, CpuTimes)>,
-    all: Amounts,
-    selected: Amounts,
-    sampled: Amounts,
+    all: Measurements,
+    selected: Measurements,
+    sampled: Measurements,
     keys: Top,
     seed: u64,
 }
@@ -69,13 +69,13 @@ fn now() -> (Instant, CpuTimes) {
 
 /// Holds the last recording.
 #[derive(Default)]
-pub struct Recorder {
+pub struct HotKeysRecorder {
     /// Changes only under the lock.
     is_active: AtomicBool,
     last: Mutex<Option<Recording>>,
 }
 
-impl Recorder {
+impl HotKeysRecorder {
     /// Whether [`Self::add`] wants every command.
     #[inline]
     pub fn is_active(&self) -> bool {
@@ -93,9 +93,9 @@ impl Recorder {
             started_ms: super::unix_time().as_millis() as u64,
             start: now(),
             end: None,
-            all: Amounts::default(),
-            selected: Amounts::default(),
-            sampled: Amounts::default(),
+            all: Measurements::default(),
+            selected: Measurements::default(),
+            sampled: Measurements::default(),
             keys: Top::default(),
             seed: 0,
         });
@@ -138,7 +138,7 @@ impl Recorder {
     }
 
     /// Counts a command.
-    pub fn add(&self, usage: &Usage<'_>) {
+    pub fn add(&self, usage: &CommandUsage<'_>) {
         let mut last = self.last.lock();
         let (Some(recording), Some(key), true) =
             (last.as_mut(), usage.keys.first(), self.is_active())
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn slots_ratio_and_duration_limit_what_is_counted() {
-        let recorder = Recorder::default();
+        let recorder = HotKeysRecorder::default();
         assert!(recorder.start(Options {
             measures: vec![Measure::Bytes],
             count: 10,
@@ -195,7 +195,7 @@ mod tests {
             slots: [slot_of(b"a").get()].into(),
         }));
         let add = |key: &[u8]| {
-            recorder.add(&Usage {
+            recorder.add(&CommandUsage {
                 keys: &[key],
                 bytes: 1,
                 time_ns: 1,

@@ -12,7 +12,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// A chosen command.
 #[derive(Clone, Copy, Debug)]
-pub struct Sample {
+pub struct CommandSample {
     /// Its position in its batch.
     pub nth: usize,
     /// How many commands it stands for.
@@ -34,13 +34,13 @@ pub(super) struct Sampler {
 impl Sampler {
     /// Samples the next `commands` commands into `samples`.
     #[inline]
-    pub(super) fn choose(&mut self, commands: u64, now_ns: u64, samples: &mut Vec<Sample>) {
+    pub(super) fn choose(&mut self, commands: u64, now_ns: u64, samples: &mut Vec<CommandSample>) {
         if now_ns >= self.second_ends_ns {
             self.second_ends_ns = now_ns + SECOND_NS;
             (self.seen, self.next, self.gap) = (0, 0, 1);
         }
         while self.next < self.seen + commands {
-            samples.push(Sample {
+            samples.push(CommandSample {
                 nth: (self.next - self.seen) as usize,
                 weight: self.gap,
             });

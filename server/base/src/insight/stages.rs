@@ -3,7 +3,7 @@
 use storage::proto::insight::WriteTimes;
 
 /// One stage, as shown to operators.
-pub struct Stage {
+pub struct WriteStage {
     /// In replies and metrics.
     pub name: &'static str,
     /// What to look at when it is slow.
@@ -11,25 +11,25 @@ pub struct Stage {
 }
 
 /// In the order in which a write passes them.
-pub const STAGES: [Stage; 5] = [
-    Stage {
+pub const STAGES: [WriteStage; 5] = [
+    WriteStage {
         name: "queue",
         advice: "The write waited for its turn: behind an earlier fsync, for an election, or for a collection to be loaded. Look at the \
                  other slow commands of that moment, and at the disk and the CPU of the leader.",
     },
-    Stage {
+    WriteStage {
         name: "append",
         advice: "The leader was slow to write and fsync its log. Give it a faster disk, or one that nobody else writes to.",
     },
-    Stage {
+    WriteStage {
         name: "replicate",
         advice: "The followers were slow to confirm. Check their disks, their CPU and the network between the nodes.",
     },
-    Stage {
+    WriteStage {
         name: "apply",
         advice: "This command, or one before it, was slow to execute. Look for scripts and for commands on large values, and split them.",
     },
-    Stage {
+    WriteStage {
         name: "reply",
         advice: "The answer was slow to reach the client's connection. Check the CPU of its node, and the network to the leader.",
     },

@@ -40,7 +40,7 @@ impl Measure {
 
     /// The figure of a load.
     pub fn of(self, load: &Load) -> u64 {
-        Amounts::of(load).0[self as usize]
+        Measurements::of(load).0[self as usize]
     }
 
     /// The `count` heaviest of `loads`, the heaviest first.
@@ -54,9 +54,9 @@ impl Measure {
 
 /// A figure for each [`Measure`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Amounts(pub(super) [u64; 3]);
+pub(super) struct Measurements(pub(super) [u64; 3]);
 
-impl Amounts {
+impl Measurements {
     pub(super) fn of(load: &Load) -> Self {
         Self([load.requests, load.bytes, load.time_ns])
     }
@@ -85,23 +85,23 @@ impl Amounts {
 #[derive(Default)]
 struct Tracked {
     /// The amounts of the samples themselves.
-    seen: Amounts,
+    seen: Measurements,
     /// The amounts of all commands that the samples stand for.
-    estimated: Amounts,
+    estimated: Measurements,
     /// The variance of the estimated requests. 0 if every command was a sample.
     variance: u64,
-    rank: Amounts,
+    rank: Measurements,
 }
 
 impl Tracked {
-    fn add(&mut self, amounts: Amounts, weight: u64) {
+    fn add(&mut self, amounts: Measurements, weight: u64) {
         self.seen.add(amounts);
         self.estimated.add(amounts.times(weight));
         self.variance += weight * (weight - 1);
         self.rank.add(amounts.times(weight));
     }
 
-    fn proved(&self) -> Amounts {
+    fn proved(&self) -> Measurements {
         let [requests, ..] = self.estimated.0;
         if requests >= LEAST_STANDARD_ERRORS * self.variance.isqrt() {
             self.estimated
@@ -115,12 +115,12 @@ impl Tracked {
 pub(super) struct Top {
     names: HashMap<Bytes, Tracked>,
     /// No dropped name had a higher rank.
-    floor: Amounts,
+    floor: Measurements,
 }
 
 impl Top {
     /// Adds a sample that stands for `weight` commands, at least 1.
-    pub(super) fn add(&mut self, name: &[u8], amounts: Amounts, weight: u64) {
+    pub(super) fn add(&mut self, name: &[u8], amounts: Measurements, weight: u64) {
         let name = &name[..name.len().min(MAX_NAME_BYTES)];
         if let Some(tracked) = self.names.get_mut(name) {
             tracked.add(amounts, weight);
@@ -147,7 +147,7 @@ impl Top {
             let (_, Reverse(limit), _) = ranks.select_nth_unstable(KEPT_NAMES);
             *limit
         });
-        self.floor = Amounts(limits);
+        self.floor = Measurements(limits);
         self.names.retain(|_, tracked| {
             tracked
                 .rank
@@ -183,15 +183,15 @@ mod tests {
     fn latecomers_overtake_old_names_among_noise() {
         let mut top = Top::default();
         for old in 0..500 {
-            top.add(format!("old:{old}").as_bytes(), Amounts([20; 3]), 1);
+            top.add(format!("old:{old}").as_bytes(), Measurements([20; 3]), 1);
         }
         for nth in 0..50_000 {
-            top.add(format!("noise:{nth}").as_bytes(), Amounts([1; 3]), 1);
+            top.add(format!("noise:{nth}").as_bytes(), Measurements([1; 3]), 1);
             if nth % 100 == 0 {
-                top.add(b"frequent", Amounts([1; 3]), 1);
+                top.add(b"frequent", Measurements([1; 3]), 1);
             }
             if nth % 10_000 == 0 {
-                top.add(b"large", Amounts([1, 9_000, 1]), 1);
+                top.add(b"large", Measurements([1, 9_000, 1]), 1);
             }
             assert!(top.names.len() <= MAX_NAMES);
         }

@@ -1,7 +1,7 @@
 //! Carries responses from other threads to connections.
 //!
 //! Waking a task of another thread costs a system call each time. A group commit, or a packet from the leader, has responses for dozens of
-//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`bell`]. A task on the I/O thread
+//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`notifier`]. A task on the I/O thread
 //! then hands each response to its connection, which costs nothing.
 
 use std::cell::RefCell;
@@ -16,32 +16,32 @@ use parking_lot::Mutex;
 use slab::Slab;
 use tokio::sync::Notify;
 
-use super::bell;
+use super::notifier;
 
 /// The part of a mailbox that other threads see.
-struct Letters<T> {
+struct MailboxQueue<T> {
     waiting: Mutex<Vec<(usize, T)>>,
     arrived: Arc<Notify>,
-    /// The slots that are [`Slot::Abandoned`].
+    /// The slots that are [`MailboxSlot::Abandoned`].
     abandoned: Mutex<BTreeSet<usize>>,
     /// Makes the response for a letter that was dropped unsent.
     lost: fn() -> T,
 }
 
-impl<T> Letters<T> {
+impl<T> MailboxQueue<T> {
     fn put(&self, slot: usize, answer: T) {
         let mut waiting = self.waiting.lock();
         waiting.push((slot, answer));
         let first = waiting.len() == 1;
         drop(waiting);
         if first {
-            bell::ring(&self.arrived);
+            notifier::notify(&self.arrived);
         }
     }
 }
 
 /// The state of one expected response.
-enum Slot<T> {
+enum MailboxSlot<T> {
     Waiting(Option<Waker>),
     Answered(T),
     /// The connection is gone; its response is still to come.
@@ -50,21 +50,21 @@ enum Slot<T> {
 
 /// The mailbox of one I/O thread for responses of one type.
 pub struct Mailbox<T> {
-    letters: Arc<Letters<T>>,
-    slots: RefCell<Slab<Slot<T>>>,
+    queue: Arc<MailboxQueue<T>>,
+    slots: RefCell<Slab<MailboxSlot<T>>>,
 }
 
 impl<T: 'static> Mailbox<T> {
     /// Starts the task that empties the mailbox, which needs a `LocalSet`. `lost` makes the response for a dropped letter.
     pub fn open(lost: fn() -> T) -> Rc<Self> {
-        let letters = Letters {
+        let queue = MailboxQueue {
             waiting: Mutex::default(),
             arrived: Arc::default(),
             abandoned: Mutex::default(),
             lost,
         };
         let mailbox = Rc::new(Self {
-            letters: Arc::new(letters),
+            queue: Arc::new(queue),
             slots: RefCell::default(),
         });
         tokio::task::spawn_local(Rc::clone(&mailbox).deliver());
@@ -72,10 +72,10 @@ impl<T: 'static> Mailbox<T> {
     }
 
     /// Returns a letter for another thread to send, and the future that receives its response on this thread.
-    pub fn expect(self: &Rc<Self>) -> (Letter<T>, Expected<T>) {
-        let slot = Some(self.slots.borrow_mut().insert(Slot::Waiting(None)));
-        let (letters, mailbox) = (Arc::clone(&self.letters), Rc::clone(self));
-        (Letter { letters, slot }, Expected { mailbox, slot })
+    pub fn expect(self: &Rc<Self>) -> (ReplySender<T>, ReplyReceiver<T>) {
+        let slot = Some(self.slots.borrow_mut().insert(MailboxSlot::Waiting(None)));
+        let (queue, mailbox) = (Arc::clone(&self.queue), Rc::clone(self));
+        (ReplySender { queue, slot }, ReplyReceiver { mailbox, slot })
     }
 
     /// Whether no response is on its way.
@@ -86,21 +86,21 @@ impl<T: 'static> Mailbox<T> {
     async fn deliver(self: Rc<Self>) {
         let mut answers = Vec::new();
         loop {
-            self.letters.arrived.notified().await;
-            std::mem::swap(&mut *self.letters.waiting.lock(), &mut answers);
+            self.queue.arrived.notified().await;
+            std::mem::swap(&mut *self.queue.waiting.lock(), &mut answers);
             let mut slots = self.slots.borrow_mut();
             for (slot, answer) in answers.drain(..) {
-                match std::mem::replace(&mut slots[slot], Slot::Answered(answer)) {
-                    Slot::Waiting(waker) => {
+                match std::mem::replace(&mut slots[slot], MailboxSlot::Answered(answer)) {
+                    MailboxSlot::Waiting(waker) => {
                         if let Some(waker) = waker {
                             waker.wake();
                         }
                     }
-                    Slot::Abandoned => {
-                        self.letters.abandoned.lock().remove(&slot);
+                    MailboxSlot::Abandoned => {
+                        self.queue.abandoned.lock().remove(&slot);
                         slots.remove(slot);
                     }
-                    Slot::Answered(_) => unreachable!("a letter is sent once"),
+                    MailboxSlot::Answered(_) => unreachable!("a letter is sent once"),
                 }
             }
         }
@@ -108,48 +108,48 @@ impl<T: 'static> Mailbox<T> {
 }
 
 /// The sending end for one response. If it is dropped unsent, it sends the `lost` response, so the receiver never hangs.
-pub struct Letter<T> {
-    letters: Arc<Letters<T>>,
+pub struct ReplySender<T> {
+    queue: Arc<MailboxQueue<T>>,
     slot: Option<usize>,
 }
 
-impl<T> Letter<T> {
+impl<T> ReplySender<T> {
     /// Whether the connection has stopped waiting for it.
     pub fn is_abandoned(&self) -> bool {
         self.slot
-            .is_some_and(|slot| self.letters.abandoned.lock().contains(&slot))
+            .is_some_and(|slot| self.queue.abandoned.lock().contains(&slot))
     }
 
     /// Sends the response. Never blocks.
     pub fn send(mut self, answer: T) {
         if let Some(slot) = self.slot.take() {
-            self.letters.put(slot, answer);
+            self.queue.put(slot, answer);
         }
     }
 }
 
-impl<T> Drop for Letter<T> {
+impl<T> Drop for ReplySender<T> {
     fn drop(&mut self) {
         if let Some(slot) = self.slot.take() {
-            self.letters.put(slot, (self.letters.lost)());
+            self.queue.put(slot, (self.queue.lost)());
         }
     }
 }
 
 /// The future of a response. If this is dropped early, the response is dropped when it arrives.
-pub struct Expected<T> {
+pub struct ReplyReceiver<T> {
     mailbox: Rc<Mailbox<T>>,
     slot: Option<usize>,
 }
 
-impl<T> Future for Expected<T> {
+impl<T> Future for ReplyReceiver<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         let slot = self.slot.expect("not polled after it was ready");
         let mut slots = self.mailbox.slots.borrow_mut();
-        if matches!(slots[slot], Slot::Answered(_)) {
-            let Slot::Answered(answer) = slots.remove(slot) else {
+        if matches!(slots[slot], MailboxSlot::Answered(_)) {
+            let MailboxSlot::Answered(answer) = slots.remove(slot) else {
                 unreachable!("just looked")
             };
             drop(slots);
@@ -157,24 +157,25 @@ impl<T> Future for Expected<T> {
             return Poll::Ready(answer);
         }
         // A pipeline that waits for several Regions polls all of them again after each response.
-        if !matches!(&slots[slot], Slot::Waiting(Some(waker)) if waker.will_wake(context.waker())) {
-            slots[slot] = Slot::Waiting(Some(context.waker().clone()));
+        if !matches!(&slots[slot], MailboxSlot::Waiting(Some(waker)) if waker.will_wake(context.waker()))
+        {
+            slots[slot] = MailboxSlot::Waiting(Some(context.waker().clone()));
         }
         Poll::Pending
     }
 }
 
-impl<T> Drop for Expected<T> {
+impl<T> Drop for ReplyReceiver<T> {
     fn drop(&mut self) {
         let Some(slot) = self.slot.take() else { return };
         let mut slots = self.mailbox.slots.borrow_mut();
         match slots[slot] {
-            Slot::Answered(_) => {
+            MailboxSlot::Answered(_) => {
                 slots.remove(slot);
             }
-            Slot::Waiting(_) | Slot::Abandoned => {
-                slots[slot] = Slot::Abandoned;
-                self.mailbox.letters.abandoned.lock().insert(slot);
+            MailboxSlot::Waiting(_) | MailboxSlot::Abandoned => {
+                slots[slot] = MailboxSlot::Abandoned;
+                self.mailbox.queue.abandoned.lock().insert(slot);
             }
         }
     }
@@ -196,10 +197,10 @@ mod tests {
     #[tokio::test]
     async fn answers_of_another_thread_arrive_each_at_its_connection() {
         run(async |mailbox| {
-            let (letters, expected): (Vec<_>, Vec<_>) = (0..100).map(|_| mailbox.expect()).unzip();
+            let (queue, expected): (Vec<_>, Vec<_>) = (0..100).map(|_| mailbox.expect()).unzip();
             std::thread::spawn(|| {
-                for (number, letter) in (0..).zip(letters) {
-                    letter.send(number);
+                for (number, reply_sender) in (0..).zip(queue) {
+                    reply_sender.send(number);
                 }
             });
             for (number, expected) in (0..).zip(expected) {
@@ -212,8 +213,8 @@ mod tests {
     #[tokio::test]
     async fn a_letter_that_is_dropped_says_so() {
         run(async |mailbox| {
-            let (letter, expected) = mailbox.expect();
-            drop(letter);
+            let (reply_sender, expected) = mailbox.expect();
+            drop(reply_sender);
             assert_eq!(expected.await, LOST);
         })
         .await;
@@ -224,13 +225,17 @@ mod tests {
         run(async |mailbox| {
             let (late, gone) = mailbox.expect();
             drop(gone);
-            let (letter, expected) = mailbox.expect();
-            assert!(late.is_abandoned() && !letter.is_abandoned());
+            let (reply_sender, expected) = mailbox.expect();
+            assert!(late.is_abandoned() && !reply_sender.is_abandoned());
             late.send(1);
-            letter.send(2);
+            reply_sender.send(2);
             assert_eq!(expected.await, 2);
             let again = [mailbox.expect(), mailbox.expect()];
-            assert!(again.iter().all(|(letter, _)| !letter.is_abandoned()));
+            assert!(
+                again
+                    .iter()
+                    .all(|(reply_sender, _)| !reply_sender.is_abandoned())
+            );
         })
         .await;
     }

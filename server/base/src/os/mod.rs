@@ -2,10 +2,10 @@
 
 pub mod allocator;
 pub mod beat;
-pub mod bell;
 pub mod bootstrap;
 pub mod logging;
 pub mod mailbox;
+pub mod notifier;
 pub mod open_files;
 pub mod outbound;
 pub mod privacy;

@@ -94,7 +94,7 @@ pub fn for_region(settings: &Settings, tables: usize, regions: usize) -> usize {
 }
 
 /// Lets CONFIG SET raise `maxclients` as far as the limit can be raised. The engines keep their descriptors.
-pub fn heed_maxclients(config: &Config) {
+pub fn enforce_maxclients(config: &Config) {
     let settings = config.snapshot();
     let at_start = settings.maxclients;
     let taken = others(&settings) + for_tables(&settings);
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn more_clients_than_the_system_allows_are_refused_at_run_time() {
         let config = Config::default();
-        heed_maxclients(&config);
+        enforce_maxclients(&config);
         config.set(&[("maxclients", "1")]).expect("fewer");
         let error = config.set(&[("maxclients", "4294967295")]);
         let text = error.expect_err("refused").to_string();

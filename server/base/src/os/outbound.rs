@@ -26,13 +26,13 @@ impl<T: Read + Write + Send> Duplex for T {}
 
 /// An open connection to a Redis server, with or without TLS.
 pub struct Outbound<'a> {
-    input: BufReader<Patient<'a>>,
+    input: BufReader<TimeoutReader<'a>>,
     /// The socket below TLS.
     socket: TcpStream,
 }
 
 /// A reader that gives up when the other side has been silent for `timeout`, or when `is_wanted` returns false.
-struct Patient<'a> {
+struct TimeoutReader<'a> {
     stream: Box<dyn Duplex>,
     timeout: Duration,
     is_wanted: &'a (dyn Fn() -> bool + Sync),
@@ -40,7 +40,7 @@ struct Patient<'a> {
     waits: bool,
 }
 
-impl Read for Patient<'_> {
+impl Read for TimeoutReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let started = Instant::now();
         loop {
@@ -84,7 +84,7 @@ impl<'a> Outbound<'a> {
         // Completes the handshake of TLS.
         stream.flush()?;
         socket.set_read_timeout(Some(TICK))?;
-        let patient = Patient {
+        let patient = TimeoutReader {
             stream,
             timeout,
             is_wanted,

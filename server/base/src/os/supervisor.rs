@@ -33,8 +33,8 @@ const MORE_TIME: Duration = Duration::from_secs(60);
 
 /// Where systemd listens. `None` if it did not start this process, or `supervised` turns reports off.
 fn socket(settings: &Settings) -> Option<OsString> {
-    let is_told = matches!(settings.supervised, Supervised::Systemd | Supervised::Auto);
-    env::var_os(SOCKET).filter(|name| is_told && !name.is_empty())
+    let is_reported = matches!(settings.supervised, Supervised::Systemd | Supervised::Auto);
+    env::var_os(SOCKET).filter(|name| is_reported && !name.is_empty())
 }
 
 /// The supervisor's name in INFO.
@@ -52,7 +52,7 @@ pub fn ready(settings: &Settings) {
             "supervised is systemd, but {SOCKET} is not set: is this a unit with Type=notify?"
         );
     }
-    tell(settings, "READY=1\nSTATUS=Ready to accept connections\n");
+    notify(settings, "READY=1\nSTATUS=Ready to accept connections\n");
 }
 
 /// Reports the progress of the start, whenever `progress` returns a text. Drop the future when the server is ready.
@@ -62,7 +62,7 @@ pub async fn starting(settings: &Settings, progress: impl Fn() -> Option<String>
         interval.tick().await;
         if let Some(progress) = progress() {
             let micros = MORE_TIME.as_micros();
-            tell(
+            notify(
                 settings,
                 &format!("STATUS={progress}\nEXTEND_TIMEOUT_USEC={micros}\n"),
             );
@@ -78,7 +78,7 @@ pub async fn stay_awake(settings: Arc<Settings>) {
         let mut interval = interval(pause);
         loop {
             interval.tick().await;
-            tell(&settings, "WATCHDOG=1\n");
+            notify(&settings, "WATCHDOG=1\n");
         }
     }
 }
@@ -92,10 +92,10 @@ fn between_pings(limit: Option<&str>, process: Option<&str>, own: u32) -> Option
 
 /// Reports that the server begins to stop.
 pub fn stopping(settings: &Settings) {
-    tell(settings, "STOPPING=1\n");
+    notify(settings, "STOPPING=1\n");
 }
 
-fn tell(settings: &Settings, lines: &str) {
+fn notify(settings: &Settings, lines: &str) {
     if let Some(socket) = socket(settings)
         && let Err(error) = send(&socket, lines)
     {

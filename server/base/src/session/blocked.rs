@@ -16,10 +16,10 @@ pub struct Blocked {
 
 impl Blocked {
     /// Marks the client as blocked until the result is dropped.
-    pub fn begin(&self, has_timeout: bool) -> Wait<'_> {
+    pub fn begin(&self, has_timeout: bool) -> BlockedGuard<'_> {
         self.has_timeout.store(has_timeout, Ordering::Relaxed);
         self.state.store(WAITS, Ordering::Release);
-        Wait(self)
+        BlockedGuard(self)
     }
 
     /// Whether the client waits.
@@ -57,9 +57,9 @@ impl Blocked {
 }
 
 /// The guard that [`Blocked::begin`] returns. The client is blocked until it is dropped.
-pub struct Wait<'b>(&'b Blocked);
+pub struct BlockedGuard<'b>(&'b Blocked);
 
-impl Drop for Wait<'_> {
+impl Drop for BlockedGuard<'_> {
     fn drop(&mut self) {
         self.0.state.store(RUNS, Ordering::Release);
     }

@@ -1,10 +1,10 @@
 //! Every connection, as CLIENT LIST shows them and CLIENT KILL finds them.
 
-use super::Watch;
+use super::SessionWatch;
 use super::blocked::Blocked;
 use super::traffic::Traffic;
-use super::{Queue, ids};
-use crate::notify::monitor::Watcher;
+use super::{MultiQueue, ids};
+use crate::notify::monitor::MonitorClient;
 use crate::notify::pubsub;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -23,7 +23,7 @@ use storage::ids::{DbIndex, StoreId};
 
 /// Where a connection comes from.
 #[derive(Clone, Debug, Default)]
-pub struct Address {
+pub struct ClientAddress {
     /// Address of the client.
     pub remote: String,
     /// Address that it connected to.
@@ -38,7 +38,7 @@ pub struct Address {
     pub file_descriptor: i32,
 }
 
-impl Address {
+impl ClientAddress {
     /// The client's address without its port.
     pub fn host(&self) -> &str {
         self.remote.rsplit_once(':').map_or("", |(host, _)| host)
@@ -73,11 +73,11 @@ pub struct Client {
     /// The connection's id, in ascending order: see [`ids`].
     pub id: u64,
     /// Where it comes from.
-    pub address: Address,
+    pub address: ClientAddress,
     /// When it connected.
     pub connected: Instant,
     /// Names given by CLIENT SETNAME and CLIENT SETINFO.
-    pub names: RwLock<Names>,
+    pub names: RwLock<ClientNames>,
     /// Whether it waits in a command.
     pub blocked: Blocked,
     /// CLIENT NO-EVICT.
@@ -95,11 +95,11 @@ pub struct Client {
     /// It has sent SYNC or PSYNC, and is no longer an ordinary client.
     pub is_replica: AtomicBool,
     /// The options that it has given as a replica.
-    pub replica: Mutex<ReplicaWishes>,
+    pub replica: Mutex<ReplicaOptions>,
     /// The counts of its subscriptions.
-    pub subscribed: pubsub::Counts,
+    pub subscribed: pubsub::SubscriptionCounts,
     /// Messages for it.
-    pub mailbox: Arc<pubsub::Mailbox>,
+    pub mailbox: Arc<pubsub::SubscriberMailbox>,
     /// It wants to be sent to the leader instead of being forwarded (CLIENT CAPA redirect).
     pub redirects: AtomicBool,
     /// The number of the thread that serves it.
@@ -173,7 +173,7 @@ pub struct Buffers {
 
 /// The options that a connection has given with REPLCONF, SYNC and PSYNC.
 #[derive(Clone, Debug, Default)]
-pub struct ReplicaWishes {
+pub struct ReplicaOptions {
     /// Where it listens, if not at the address that it connects from.
     pub host: Option<String>,
     /// The port at which it listens; 0 if it has not reported one.
@@ -190,7 +190,7 @@ pub struct ReplicaWishes {
 
 /// Names that a client gave itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Names {
+pub struct ClientNames {
     /// AUTH.
     pub user: bytes::Bytes,
     /// CLIENT SETNAME.
@@ -211,7 +211,7 @@ impl Client {
         id.is_some_and(|id| id.bytes().all(|digit| digit.is_ascii_hexdigit()))
     }
 
-    fn new(id: u64, address: Address) -> Self {
+    fn new(id: u64, address: ClientAddress) -> Self {
         Self {
             id,
             address,
@@ -231,8 +231,8 @@ impl Client {
             task_address: AtomicUsize::new(0),
             users_version: AtomicU64::new(0),
             replica: Mutex::default(),
-            subscribed: pubsub::Counts::default(),
-            mailbox: Arc::new(pubsub::Mailbox::new(id)),
+            subscribed: pubsub::SubscriptionCounts::default(),
+            mailbox: Arc::new(pubsub::SubscriberMailbox::new(id)),
             db: AtomicU8::new(0),
             protocol: AtomicU8::new(2),
             last_command: AtomicUsize::new(usize::MAX),
@@ -337,10 +337,10 @@ impl Client {
     }
 
     /// Notes the keys that it watches.
-    pub fn note_watch(&self, watch: Option<&Watch>) {
-        let bytes = watch.map_or(0, Watch::memory_bytes);
+    pub fn note_watch(&self, watch: Option<&SessionWatch>) {
+        let bytes = watch.map_or(0, SessionWatch::memory_bytes);
         self.watch_bytes.store(bytes, Ordering::Relaxed);
-        let keys = watch.map_or(0, Watch::key_count);
+        let keys = watch.map_or(0, SessionWatch::key_count);
         self.watched_keys.store(keys, Ordering::Relaxed);
     }
 
@@ -369,10 +369,10 @@ impl Client {
     }
 
     /// Notes the commands that wait for EXEC.
-    pub fn note_queue(&self, queue: Option<&Queue>) {
-        let queued = queue.map_or(NO_QUEUE, Queue::len);
+    pub fn note_queue(&self, queue: Option<&MultiQueue>) {
+        let queued = queue.map_or(NO_QUEUE, MultiQueue::len);
         self.queued.store(queued, Ordering::Relaxed);
-        let bytes = queue.map_or(0, Queue::memory_bytes);
+        let bytes = queue.map_or(0, MultiQueue::memory_bytes);
         self.queue_bytes.store(bytes, Ordering::Relaxed);
     }
 
@@ -583,7 +583,7 @@ impl Client {
     }
 }
 
-impl Watcher for Client {
+impl MonitorClient for Client {
     fn note_waiting(&self, bytes: usize) {
         self.lines_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -639,7 +639,7 @@ impl ClientRegistry {
     }
 
     /// Adds a connection.
-    pub fn add(&self, address: Address) -> Arc<Client> {
+    pub fn add(&self, address: ClientAddress) -> Arc<Client> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let client = Arc::new(Client::new(id, address));
         self.clients.lock().insert(id, Arc::clone(&client));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Session;
-use crate::acl::{Directory, PasswordHash, User, Users};
+use crate::acl::{CommandDirectory, PasswordHash, User, Users};
 use crate::notify::pubsub::Space;
 
 /// The user that a connection is logged in as.
@@ -26,7 +26,7 @@ impl Login {
 
     /// Whether [`Session::follow_users`] has something to do.
     #[inline]
-    pub fn is_outdated(&self, directory: &Directory) -> bool {
+    pub fn is_outdated(&self, directory: &CommandDirectory) -> bool {
         self.version != directory.version()
     }
 
@@ -65,7 +65,7 @@ impl Session {
 
     /// Adopts the newest permissions. The connection closes if its user is gone, or may no longer receive what it listens to.
     #[cold]
-    pub fn follow_users(&mut self, directory: &Directory, requirepass: &str) {
+    pub fn follow_users(&mut self, directory: &CommandDirectory, requirepass: &str) {
         let users = directory.newest();
         let password = self.login.provisional.as_ref().map(Option::as_ref);
         let user = users.successor(&self.login.user);
@@ -85,7 +85,7 @@ impl Session {
     }
 
     /// Whether the newest users close this connection. Used by a waiting command, which cannot change the session meanwhile.
-    pub fn is_to_close(&self, directory: &Directory) -> bool {
+    pub fn is_to_close(&self, directory: &CommandDirectory) -> bool {
         self.login.is_outdated(directory)
             && !directory
                 .newest()
@@ -93,7 +93,7 @@ impl Session {
                 .is_some_and(|user| self.may_listen(directory, user))
     }
 
-    fn may_listen(&self, directory: &Directory, user: &User) -> bool {
+    fn may_listen(&self, directory: &CommandDirectory, user: &User) -> bool {
         const MONITOR: &[&[u8]] = &[b"monitor"];
         if !self.authenticated {
             return self.monitor.is_none()

@@ -19,16 +19,16 @@ use resp::Protocol;
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 
-pub use clients::{Address, Client, ClientRegistry};
+pub use clients::{Client, ClientAddress, ClientRegistry};
 pub use login::Login;
-pub use queue::{Queue, Queued};
+pub use queue::{MultiQueue, QueuedCommand};
 pub use tracks::Tracks;
-pub use watch::{Lodged, Watch};
+pub use watch::{RemoteWatch, SessionWatch};
 pub use window::Window;
 
 use crate::acl::Users;
-use crate::notify::monitor::Feed;
-use crate::notify::pubsub::{Hears, Subscriptions};
+use crate::notify::monitor::MonitorFeed;
+use crate::notify::pubsub::{PushSupport, Subscriptions};
 
 /// Where the reads of a connection run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub enum Multi {
     #[default]
     No,
     /// They wait.
-    Queueing(Queue),
+    Queueing(MultiQueue),
     /// MULTI was refused. Clients send the commands and EXEC without reading that reply, so all commands up to EXEC are refused.
     Refused,
 }
@@ -113,9 +113,9 @@ pub struct Session {
     /// Bounds the replies to its pipelines.
     pub window: Window,
     /// The keys that it watches.
-    pub watch: Option<Watch>,
+    pub watch: Option<SessionWatch>,
     /// Its feed of commands, after MONITOR.
-    pub monitor: Option<Feed>,
+    pub monitor: Option<MonitorFeed>,
     /// What it has subscribed to.
     pub subscriptions: Subscriptions,
     /// The messages of the transaction that EXEC runs are part of its entry.
@@ -166,7 +166,8 @@ impl Session {
     /// Where its reads run. A caching client reads on this node, because this node sends its invalidations. That holds with BCAST too: this
     /// node may invalidate a key before the leader has executed the change, and the leader's reply would then be older.
     pub fn reads(&self) -> Reads {
-        let hears_of_prefixes = self.tracks.mode == Some(crate::notify::tracking::Mode::Prefixes);
+        let hears_of_prefixes =
+            self.tracks.mode == Some(crate::notify::tracking::TrackingMode::Prefixes);
         match self.reads {
             Reads::Leader if self.tracks.keeps_copies() || hears_of_prefixes => Reads::Here,
             reads => reads,
@@ -201,9 +202,9 @@ impl Session {
     /// Publishes what the client can receive besides replies.
     fn note_hears(&self) {
         self.client.mailbox.note_hears(match self.protocol {
-            Protocol::Resp3 => Hears::Pushes,
-            Protocol::Resp2 if self.subscriptions.is_empty() => Hears::Nothing,
-            Protocol::Resp2 => Hears::Messages,
+            Protocol::Resp3 => PushSupport::Pushes,
+            Protocol::Resp2 if self.subscriptions.is_empty() => PushSupport::Nothing,
+            Protocol::Resp2 => PushSupport::Messages,
         });
     }
 

@@ -6,7 +6,7 @@ use crate::acl::Denial;
 
 /// Commands that wait for EXEC, with copies of their arguments.
 #[derive(Default)]
-pub struct Queue {
+pub struct MultiQueue {
     /// One of them was refused: EXEC will refuse the others.
     pub is_broken: bool,
     /// The database that the last SELECT among them chooses.
@@ -26,7 +26,7 @@ struct Command {
 }
 
 /// One of the commands.
-pub struct Queued<'q> {
+pub struct QueuedCommand<'q> {
     /// Its id in the registry.
     pub id: usize,
     /// The position of its first argument.
@@ -37,7 +37,7 @@ pub struct Queued<'q> {
     pub args: resp::Arguments<'q>,
 }
 
-impl Queue {
+impl MultiQueue {
     /// Adds a command.
     pub fn push(&mut self, id: usize, first: usize, args: &[&[u8]]) {
         for arg in args {
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Marks the commands that `check` refuses. EXEC runs the others.
-    pub fn deny(&mut self, check: impl FnMut(Queued<'_>) -> Option<Denial>) {
+    pub fn deny(&mut self, check: impl FnMut(QueuedCommand<'_>) -> Option<Denial>) {
         let denials: Vec<_> = self.iter().map(check).collect();
         for (command, denial) in self.commands.iter_mut().zip(denials) {
             command.denial = denial;
@@ -71,7 +71,7 @@ impl Queue {
     }
 
     /// All commands, in order.
-    pub fn iter(&self) -> impl Iterator<Item = Queued<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = QueuedCommand<'_>> {
         let (mut at, mut argument) = (0, 0);
         self.commands.iter().map(move |command| {
             let ends = &self.ends[argument..command.arguments_end];
@@ -81,7 +81,7 @@ impl Queue {
                 at = end;
                 arg
             });
-            Queued {
+            QueuedCommand {
                 id: command.id,
                 first: command.first,
                 denial: command.denial,
@@ -100,11 +100,11 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use super::Queue;
+    use super::MultiQueue;
 
     #[test]
     fn commands_come_out_as_they_went_in() {
-        let mut queue = Queue::default();
+        let mut queue = MultiQueue::default();
         let commands: [&[&[u8]]; 3] = [&[b"SET", b"key", b""], &[b"PING"], &[b"GET", b"key"]];
         for (id, args) in commands.iter().enumerate() {
             queue.push(id, 1, args);

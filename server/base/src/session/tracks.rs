@@ -2,13 +2,13 @@
 
 use storage::proto::command::Request;
 
-use crate::notify::tracking::Mode;
+use crate::notify::tracking::TrackingMode;
 
 /// A client's tracking mode and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tracks {
     /// The keys for which it gets invalidations; `None` if it does not track.
-    pub mode: Option<Mode>,
+    pub mode: Option<TrackingMode>,
     /// NOLOOP: no invalidations for its own writes.
     pub no_loop: bool,
     /// CLIENT CACHING was sent. It applies to the next command or transaction.
@@ -20,10 +20,10 @@ impl Tracks {
     #[inline]
     pub fn keeps_copies(self) -> bool {
         match self.mode {
-            None | Some(Mode::Prefixes) => false,
-            Some(Mode::Reads) => true,
-            Some(Mode::ChosenReads) => self.has_chosen,
-            Some(Mode::OtherReads) => !self.has_chosen,
+            None | Some(TrackingMode::Prefixes) => false,
+            Some(TrackingMode::Reads) => true,
+            Some(TrackingMode::ChosenReads) => self.has_chosen,
+            Some(TrackingMode::OtherReads) => !self.has_chosen,
         }
     }
 
@@ -49,10 +49,10 @@ mod tests {
         };
         let keeps = |mode| [false, true].map(|chosen| tracks(mode, chosen).keeps_copies());
         assert_eq!(keeps(None), [false, false]);
-        assert_eq!(keeps(Some(Mode::Reads)), [true, true]);
-        assert_eq!(keeps(Some(Mode::ChosenReads)), [false, true]);
-        assert_eq!(keeps(Some(Mode::OtherReads)), [true, false]);
-        assert_eq!(keeps(Some(Mode::Prefixes)), [false, false]);
+        assert_eq!(keeps(Some(TrackingMode::Reads)), [true, true]);
+        assert_eq!(keeps(Some(TrackingMode::ChosenReads)), [false, true]);
+        assert_eq!(keeps(Some(TrackingMode::OtherReads)), [true, false]);
+        assert_eq!(keeps(Some(TrackingMode::Prefixes)), [false, false]);
     }
 
     #[test]
@@ -68,9 +68,9 @@ mod tests {
             (request.client, request.keeps_copies)
         };
         assert_eq!(marked(None, false), (0, false));
-        assert_eq!(marked(Some(Mode::Reads), false), (7, true));
-        assert_eq!(marked(Some(Mode::Prefixes), false), (0, false));
-        assert_eq!(marked(Some(Mode::Prefixes), true), (7, false));
-        assert_eq!(marked(Some(Mode::ChosenReads), false), (0, false));
+        assert_eq!(marked(Some(TrackingMode::Reads), false), (7, true));
+        assert_eq!(marked(Some(TrackingMode::Prefixes), false), (0, false));
+        assert_eq!(marked(Some(TrackingMode::Prefixes), true), (7, false));
+        assert_eq!(marked(Some(TrackingMode::ChosenReads), false), (0, false));
     }
 }

@@ -6,15 +6,15 @@ use storage::proto::command::WatchedKey;
 use tokio::sync::oneshot;
 
 /// A connection's WATCH. It ends when it is dropped.
-pub enum Watch {
+pub enum SessionWatch {
     /// This node's replica watches the keys.
     Here(dataset::Watch),
     /// Another node's replica watches the keys.
-    Lodged(Box<Lodged>),
+    RemoteWatch(Box<RemoteWatch>),
 }
 
 /// A remote watch, in a Region that this node lacks.
-pub struct Lodged {
+pub struct RemoteWatch {
     /// The Region that had the keys.
     pub region: RegionId,
     /// The node that watches the keys.
@@ -31,12 +31,12 @@ pub struct Lodged {
     pub end: oneshot::Sender<()>,
 }
 
-impl Watch {
+impl SessionWatch {
     /// The keys, as they were when watched.
     pub fn keys(&self) -> Vec<WatchedKey> {
         match self {
             Self::Here(watch) => watch.keys(),
-            Self::Lodged(watch) => watch.keys.clone(),
+            Self::RemoteWatch(watch) => watch.keys.clone(),
         }
     }
 
@@ -44,7 +44,7 @@ impl Watch {
     pub fn last_commit(&self) -> u64 {
         match self {
             Self::Here(watch) => watch.last_commit,
-            Self::Lodged(watch) => watch.last_commit,
+            Self::RemoteWatch(watch) => watch.last_commit,
         }
     }
 
@@ -52,7 +52,7 @@ impl Watch {
     pub fn key_count(&self) -> usize {
         match self {
             Self::Here(watch) => watch.key_count(),
-            Self::Lodged(watch) => watch.keys.len(),
+            Self::RemoteWatch(watch) => watch.keys.len(),
         }
     }
 
@@ -60,7 +60,7 @@ impl Watch {
     pub fn memory_bytes(&self) -> usize {
         match self {
             Self::Here(watch) => watch.memory_bytes(),
-            Self::Lodged(watch) => {
+            Self::RemoteWatch(watch) => {
                 let bytes = |watched: &WatchedKey| size_of::<WatchedKey>() + watched.key.len();
                 watch.keys.iter().map(bytes).sum()
             }

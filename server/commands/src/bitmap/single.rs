@@ -44,7 +44,7 @@ pub(super) fn setbit(
         let object = ctx.txn.lookup(key)?;
         let bits = bits(object.as_ref())?;
         let encoding = object.as_ref().map(Object::encoding);
-        let is_raw = matches!(encoding, Some(Encoding::Raw | Encoding::Pieces));
+        let is_raw = matches!(encoding, Some(Encoding::Raw | Encoding::Chunks));
         (bits.byte(at).unwrap_or(0), bits.len(), is_raw)
     };
     let old = byte & mask != 0;

@@ -3,7 +3,7 @@
 use resp::Writer;
 use storage::dataset::Txn;
 use storage::types::Edit;
-use storage::types::bloom::{Bloom, BloomError, Header, Plan, WholeBloom};
+use storage::types::bloom::{Bloom, BloomError, BloomPlan, Header, WholeBloom};
 
 use super::cost::{self, Adding};
 use super::options::{self, Insertion};
@@ -43,7 +43,7 @@ pub(super) fn reserve(
     Ok(())
 }
 
-fn build(plan: &Plan) -> CommandResult<WholeBloom> {
+fn build(plan: &BloomPlan) -> CommandResult<WholeBloom> {
     plan.build().map_err(|error| match error {
         BloomError::TooLarge => error.into(),
         BloomError::Full | BloomError::CannotGrow => {
@@ -68,7 +68,7 @@ pub(super) fn add(
     let adding = filter(ctx.txn.lookup(key)?.as_ref())?.map(|old| Adding::of(old.header, 1));
     match adding {
         Some(adding) => adding.reserve(ctx.txn, key)?,
-        None => create(ctx.txn, key, &build(&Plan::DEFAULT)?)?,
+        None => create(ctx.txn, key, &build(&BloomPlan::DEFAULT)?)?,
     }
     let is_new = ctx.txn.edit_bloom(key, |it, edit| it.add(item, edit))??;
     if is_new {

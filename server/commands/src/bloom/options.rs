@@ -2,7 +2,7 @@
 
 use storage::dataset::Selection;
 use storage::types::Limits;
-use storage::types::bloom::{Plan, Seed, TIGHTENING, ValkeyOptions};
+use storage::types::bloom::{BloomPlan, Seed, TIGHTENING, ValkeyOptions};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
@@ -25,7 +25,7 @@ fn or_reply<T>(value: Option<T>, error: &'static str) -> CommandResult<T> {
 }
 
 /// Takes the arguments of BF.RESERVE after the key. Redis ignores unknown words, and passes them on to its replicas.
-pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<Plan> {
+pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<BloomPlan> {
     let (error_rate, capacity, options) = (args.bytes()?, args.bytes()?, args.rest());
     if options.len() > MAX_RESERVE_OPTIONS {
         return Err(CommandError::arity("bf.reserve"));
@@ -40,11 +40,11 @@ pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<Plan> {
         "ERR capacity must be in the range [1, 1073741824]",
     )?;
     let position = |word: &[u8]| options.iter().position(|it| it.eq_ignore_ascii_case(word));
-    let mut plan = Plan {
+    let mut plan = BloomPlan {
         error_rate,
         capacity,
         is_non_scaling: position(b"NONSCALING").is_some(),
-        ..Plan::DEFAULT
+        ..BloomPlan::DEFAULT
     };
     if let Some(at) = position(b"EXPANSION") {
         let expansion = or_reply(options.get(at + 1), "ERR no expansion")?;
@@ -63,7 +63,7 @@ pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<Plan> {
 /// The parsed arguments of BF.INSERT or BF.MADD.
 pub(super) struct Insertion<'a> {
     /// The filter to create if the key does not exist.
-    pub(super) plan: Plan,
+    pub(super) plan: BloomPlan,
     pub(super) may_create: bool,
     /// A new filter must be able to take this many items.
     pub(super) scales_to: u64,
@@ -76,7 +76,7 @@ const BAD_EXPANSION: &str = "Bad expansion";
 impl<'a> Insertion<'a> {
     pub(super) fn of_items(items: &'a [&'a [u8]]) -> Self {
         Self {
-            plan: Plan::DEFAULT,
+            plan: BloomPlan::DEFAULT,
             may_create: true,
             scales_to: 0,
             items,
@@ -95,7 +95,7 @@ impl<'a> Insertion<'a> {
             }
         }
         insertion.items = args.rest();
-        let Plan {
+        let BloomPlan {
             capacity,
             expansion,
             valkey,
@@ -138,7 +138,7 @@ impl<'a> Insertion<'a> {
     }
 }
 
-fn valkey_options(plan: &mut Plan) -> &mut ValkeyOptions {
+fn valkey_options(plan: &mut BloomPlan) -> &mut ValkeyOptions {
     plan.valkey.get_or_insert(ValkeyOptions {
         tightening: TIGHTENING,
         // The seed's halves must differ. Otherwise both hashes of an item are equal, which causes many false positives.

@@ -10,7 +10,7 @@
 //! | the arguments | [`of_arguments`] |
 //! | the search through a flat collection | [`DataCommand::estimate`], for every command on a collection |
 //! | elements that are visited but not returned | [`DataCommand::estimate`], by the row's [`Cost`] |
-//! | a result that is stored | [`DataCommand::steps_taken`] |
+//! | a result that is stored | [`DataCommand::fuel_used`] |
 //!
 //! Removing elements costs nothing extra: a script can only remove elements that already existed, or that it has paid for.
 
@@ -56,19 +56,19 @@ pub enum Cost {
 }
 
 /// Fuel for finding an entry in a node of a stream.
-pub(super) const STEPS_OF_SEARCH: u64 = 800;
+pub(super) const FUEL_OF_SEARCH: u64 = 800;
 
 /// The cost of a command that finds one stream entry.
-pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(STEPS_OF_SEARCH);
+pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(FUEL_OF_SEARCH);
 
 /// The cost of a command that finds a stream entry for each argument. Most of its arguments are ids.
 pub(super) const STREAM_SEARCHES: Cost = Cost::EachArgument(400);
 
 /// Fuel for reading all registers of one HyperLogLog.
-pub(super) const STEPS_OF_REGISTERS: u64 = 6_000;
+pub(super) const FUEL_OF_REGISTERS: u64 = 6_000;
 
 /// The cost of a command that reads the registers of each key.
-pub(super) const REGISTERS: Cost = Cost::EachArgument(STEPS_OF_REGISTERS);
+pub(super) const REGISTERS: Cost = Cost::EachArgument(FUEL_OF_REGISTERS);
 
 /// Twice that cost, for a command that also writes the registers back.
 pub(super) const MERGED_REGISTERS: Cost = Cost::EachArgument(12_000);
@@ -92,12 +92,12 @@ const BYTES_WRITTEN: u64 = 16;
 
 /// The fuel for the arguments of any command.
 pub fn of_arguments(args: &[&[u8]], writes: bool) -> u64 {
-    let (each, bytes_per_step) = match writes {
+    let (each, bytes_per_fuel) = match writes {
         true => (ARGUMENT_WRITTEN, BYTES_WRITTEN),
         false => (ARGUMENT_READ, BYTES_READ),
     };
     let args = args.iter().skip(1);
-    args.map(|arg| each + arg.len() as u64 / bytes_per_step)
+    args.map(|arg| each + arg.len() as u64 / bytes_per_fuel)
         .sum()
 }
 
@@ -105,7 +105,7 @@ pub fn of_arguments(args: &[&[u8]], writes: bool) -> u64 {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Estimate {
     /// All fuel except that for the stored value.
-    pub steps: u64,
+    pub fuel: u64,
     /// The length of the string that may grow.
     string_bytes: u64,
 }
@@ -115,7 +115,7 @@ impl DataCommand {
     /// Estimates the command's cost on the current data, before it runs.
     pub fn estimate(&self, mut view: View<'_>, args: &[&[u8]]) -> storage::Result<Estimate> {
         let mut estimate = Estimate {
-            steps: of_arguments(args, self.spec.flags.has(Flags::WRITE)),
+            fuel: of_arguments(args, self.spec.flags.has(Flags::WRITE)),
             string_bytes: 0,
         };
         let first = self.sources(args).next().filter(|at| *at < args.len());
@@ -124,11 +124,11 @@ impl DataCommand {
         {
             // Each field, member or element that it names is searched for. Most come with a value or a score.
             let searches = ((args.len() - at) as u64 / 2).max(1);
-            estimate.steps += searches * size::flat_search(&view, args[at])?;
+            estimate.fuel += searches * size::flat_search(&view, args[at])?;
         }
         let visited = match (self.traits.cost, first) {
-            (Cost::Fixed(steps), _) => Ok(steps),
-            (Cost::EachArgument(steps), _) => Ok(steps * (args.len() as u64 - 1)),
+            (Cost::Fixed(fuel), _) => Ok(fuel),
+            (Cost::EachArgument(fuel), _) => Ok(fuel * (args.len() as u64 - 1)),
             (Cost::Of(cost), _) => cost(&view, args),
             (Cost::Combines(work), _) => {
                 let keys = self.sources(args).filter_map(|at| args.get(at).copied());
@@ -154,7 +154,7 @@ impl DataCommand {
         };
         view.forget_lookups();
         match visited {
-            Ok(steps) => estimate.steps = estimate.steps.saturating_add(steps),
+            Ok(fuel) => estimate.fuel = estimate.fuel.saturating_add(fuel),
             Err(CommandError::Reply(_)) => {}
             Err(CommandError::Storage(error)) => return Err(error),
         }
@@ -162,7 +162,7 @@ impl DataCommand {
     }
 
     /// The command's total fuel, after it has returned `reply`.
-    pub fn steps_taken(
+    pub fn fuel_used(
         &self,
         estimate: Estimate,
         view: &View<'_>,
@@ -179,7 +179,7 @@ impl DataCommand {
             (_, None) => 0,
         };
         view.forget_lookups();
-        Ok(estimate.steps.saturating_add(stored))
+        Ok(estimate.fuel.saturating_add(stored))
     }
 
     fn searches_collection(&self) -> bool {

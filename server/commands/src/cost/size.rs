@@ -21,7 +21,7 @@ pub(crate) fn string_bytes(view: &View<'_>, key: &[u8]) -> storage::Result<u64> 
 }
 
 /// The fuel for storing one element, besides its bytes.
-pub(super) fn steps_to_store(kind: Kind) -> u64 {
+pub(super) fn fuel_to_store(kind: Kind) -> u64 {
     match kind {
         Kind::String => 0,
         // Many elements share a record.
@@ -32,7 +32,7 @@ pub(super) fn steps_to_store(kind: Kind) -> u64 {
 }
 
 /// The fuel for copying one element.
-pub(super) fn steps_to_copy(kind: Kind) -> u64 {
+pub(super) fn fuel_to_copy(kind: Kind) -> u64 {
     match kind {
         // Its elements are stretches of bytes, which are copied as they are.
         Kind::String => 1,

@@ -4,7 +4,7 @@ use storage::dataset::{Object, View};
 use storage::level::REDIS_8;
 use storage::types::{End, Item, Kind};
 
-use super::size::{len_at, steps_to_copy, steps_to_store, string_bytes};
+use super::size::{fuel_to_copy, fuel_to_store, len_at, string_bytes};
 use super::{BYTES_READ, BYTES_WRITTEN};
 use crate::args::Args;
 use crate::error::CommandResult;
@@ -38,7 +38,7 @@ pub(crate) const BYTES_COMBINED: u64 = 16;
 const SHORT_LIST: u64 = 256;
 
 /// The pending entries that XAUTOCLAIM checks for each entry that it may claim, and its default COUNT.
-const LOOKS_PER_CLAIM: u64 = 10;
+const CHECKS_PER_CLAIM: u64 = 10;
 const DEFAULT_CLAIMS: u64 = 100;
 
 /// The number after the last `word` among the options.
@@ -48,14 +48,14 @@ fn option(options: &[&[u8]], word: &str) -> Option<i64> {
 }
 
 /// The fuel for `count` elements of an object, or for all if it has fewer.
-fn elements(object: &Object<'_>, count: u64, each: u64, bytes_per_step: u64) -> u64 {
-    object.element_count().min(count) * (each + object.element_bytes() / bytes_per_step)
+fn elements(object: &Object<'_>, count: u64, each: u64, bytes_per_fuel: u64) -> u64 {
+    object.element_count().min(count) * (each + object.element_bytes() / bytes_per_fuel)
 }
 
 /// The fuel for storing the value that was just built at `key`.
 pub(super) fn storing(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     Ok(view.peek(key)?.map_or(0, |object| {
-        let each = steps_to_store(object.kind());
+        let each = fuel_to_store(object.kind());
         elements(&object, u64::MAX, each, BYTES_WRITTEN)
     }))
 }
@@ -66,14 +66,14 @@ pub(super) fn combination<'k>(
     work: Work,
     keys: impl Iterator<Item = &'k [u8]>,
 ) -> CommandResult<u64> {
-    let steps = |object: Object<'_>| {
+    let fuel = |object: Object<'_>| {
         let each = match object.kind() {
             Kind::ZSet => SCORED_MEMBER,
             _ => SET_MEMBER,
         };
         elements(&object, u64::MAX, each, BYTES_WRITTEN)
     };
-    let sources = keys.map(|key| Ok(view.peek(key)?.map_or(0, steps)));
+    let sources = keys.map(|key| Ok(view.peek(key)?.map_or(0, fuel)));
     let sources = sources.collect::<storage::Result<Vec<u64>>>()?;
     // Each member of one source is looked for in all others.
     let others = sources.len().saturating_sub(1).max(1) as u64;
@@ -190,8 +190,8 @@ pub(crate) fn element_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64
 
 /// COPY or MOVE key …
 pub(crate) fn copy(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let steps = |object: Object<'_>| object.element_count() * steps_to_copy(object.kind());
-    Ok(view.head(args[1])?.map_or(0, steps))
+    let fuel = |object: Object<'_>| object.element_count() * fuel_to_copy(object.kind());
+    Ok(view.head(args[1])?.map_or(0, fuel))
 }
 
 /// DUMP key
@@ -273,6 +273,6 @@ pub(crate) fn xpending(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] …
 pub(crate) fn xautoclaim(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let count = option(&args[6..], "COUNT").map_or(DEFAULT_CLAIMS, i64::unsigned_abs);
-    let looks = pending(view, args)?.min(count.saturating_mul(LOOKS_PER_CLAIM));
+    let looks = pending(view, args)?.min(count.saturating_mul(CHECKS_PER_CLAIM));
     Ok(looks * PENDING_ENTRY_CLAIMED)
 }

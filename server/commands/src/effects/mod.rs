@@ -33,10 +33,10 @@ impl NeedsEffects {
 /// The effects of one log entry, in Redis's protocol. They begin with SELECT, so a replica can start at any entry.
 #[derive(Default)]
 pub struct Effects {
-    ended_steps: BytesMut,
+    ended_units: BytesMut,
     /// The effects of the current command, script or transaction.
-    step: BytesMut,
-    step_commands: usize,
+    unit: BytesMut,
+    unit_commands: usize,
     selected: Option<DbIndex>,
     /// Set once [`Self::reserve`] has failed.
     are_incomplete: bool,
@@ -93,37 +93,37 @@ impl Effects {
     }
 
     /// Ends an atomic unit: a command, script or transaction.
-    pub fn end_step(&mut self) {
-        let is_transaction = std::mem::take(&mut self.step_commands) > 1;
+    pub fn end_atomic_unit(&mut self) {
+        let is_transaction = std::mem::take(&mut self.unit_commands) > 1;
         if is_transaction {
-            encode_command(&["MULTI"], &mut self.ended_steps);
+            encode_command(&["MULTI"], &mut self.ended_units);
         }
-        self.ended_steps.extend_from_slice(&self.step);
-        self.step.clear();
+        self.ended_units.extend_from_slice(&self.unit);
+        self.unit.clear();
         if is_transaction {
-            encode_command(&["EXEC"], &mut self.ended_steps);
+            encode_command(&["EXEC"], &mut self.ended_units);
         }
     }
 
     /// Whether there is room for an effect that is much larger than its command. If not, replicas need a full copy.
     pub fn reserve(&mut self, bytes: usize) -> bool {
         self.are_incomplete |=
-            self.ended_steps.len() + self.step.len() + bytes > MAX_RESERVED_BYTES;
+            self.ended_units.len() + self.unit.len() + bytes > MAX_RESERVED_BYTES;
         !self.are_incomplete
     }
 
     /// Returns all effects. `None` if there was no room for one of them.
     pub fn finish(mut self) -> Option<Bytes> {
-        self.end_step();
-        (!self.are_incomplete).then(|| self.ended_steps.freeze())
+        self.end_atomic_unit();
+        (!self.are_incomplete).then(|| self.ended_units.freeze())
     }
 
     pub(super) fn push(&mut self, db: DbIndex, args: &[&[u8]]) {
         if self.selected.replace(db) != Some(db) {
-            encode_command(&["SELECT", &db.get().to_string()], &mut self.step);
+            encode_command(&["SELECT", &db.get().to_string()], &mut self.unit);
         }
-        encode_command(args, &mut self.step);
-        self.step_commands += 1;
+        encode_command(args, &mut self.unit);
+        self.unit_commands += 1;
     }
 
     /// Adds `name key element...`, unless there is no element.

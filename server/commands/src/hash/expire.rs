@@ -60,17 +60,17 @@ impl Scale {
     }
 
     /// Converts an expiry to the number in the reply.
-    fn tell(self, expire_at_ms: u64, ctx: &ReadContext<'_>) -> i64 {
+    fn notify(self, expire_at_ms: u64, ctx: &ReadContext<'_>) -> i64 {
         let left_ms = match self.from_now {
             true => expire_at_ms.saturating_sub(ctx.view.now_ms()),
             false => ctx.skew.unix_ms(expire_at_ms),
         };
-        let told = if self.seconds {
+        let reported = if self.seconds {
             left_ms.div_ceil(1000)
         } else {
             left_ms
         };
-        told as i64
+        reported as i64
     }
 }
 
@@ -283,7 +283,7 @@ const UNIX_MILLISECONDS: Scale = Scale {
     from_now: false,
 };
 
-fn tell(
+fn notify(
     scale: Scale,
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -299,7 +299,7 @@ fn tell(
         out.integer(match found {
             None => NO_FIELD,
             Some((_, None)) => NO_EXPIRY,
-            Some((_, Some(expire_at_ms))) => scale.tell(expire_at_ms, ctx),
+            Some((_, Some(expire_at_ms))) => scale.notify(expire_at_ms, ctx),
         });
     }
     Ok(())
@@ -311,7 +311,7 @@ pub(super) fn httl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell(SECONDS, ctx, args, out)
+    notify(SECONDS, ctx, args, out)
 }
 
 /// HPTTL key FIELDS numfields field [field ...]
@@ -320,7 +320,7 @@ pub(super) fn hpttl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell(MILLISECONDS, ctx, args, out)
+    notify(MILLISECONDS, ctx, args, out)
 }
 
 /// HEXPIRETIME key FIELDS numfields field [field ...]
@@ -329,7 +329,7 @@ pub(super) fn hexpiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell(UNIX_SECONDS, ctx, args, out)
+    notify(UNIX_SECONDS, ctx, args, out)
 }
 
 /// HPEXPIRETIME key FIELDS numfields field [field ...]
@@ -338,5 +338,5 @@ pub(super) fn hpexpiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell(UNIX_MILLISECONDS, ctx, args, out)
+    notify(UNIX_MILLISECONDS, ctx, args, out)
 }

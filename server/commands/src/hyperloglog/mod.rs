@@ -271,7 +271,7 @@ fn pfcount_union(
 ) -> CommandResult {
     let mut ranks: Box<Ranks> = Box::new([0; REGISTERS]);
     let budget = Budget::of(&ctx.view);
-    budget.check_work(args.remaining(), cost::STEPS_OF_REGISTERS as usize)?;
+    budget.check_work(args.remaining(), cost::FUEL_OF_REGISTERS as usize)?;
     for key in args.rest() {
         let Some(object) = ctx.view.lookup(key)? else {
             continue;
@@ -291,7 +291,7 @@ fn pfmerge(
 ) -> CommandResult {
     let keys = args.rest();
     let budget = Budget::of_txn(ctx.txn);
-    budget.check_work(keys.len(), cost::STEPS_OF_REGISTERS as usize)?;
+    budget.check_work(keys.len(), cost::FUEL_OF_REGISTERS as usize)?;
     budget::reserve_in(ctx.txn, keys[0], dense::BYTES, dense::BYTES)?;
     let mut ranks: Box<Ranks> = Box::new([0; REGISTERS]);
     let mut any_dense = false;

@@ -1,7 +1,7 @@
 //! Facts about values: JSON.TYPE JSON.STRLEN JSON.ARRLEN JSON.ARRINDEX JSON.OBJLEN JSON.OBJKEYS.
 //!
 //! A path with `$` returns an array with a fact for each match, or null where the type is wrong. A legacy path returns the fact of its
-//! first match. In each command, Redis has its own replies for a missing key, a missing value and a wrong type: see [`Lacks`].
+//! first match. In each command, Redis has its own replies for a missing key, a missing value and a wrong type: see [`MissingReplies`].
 
 use resp::{Protocol, Writer};
 use storage::types::json::{Json, JsonValue, Number, Shape};
@@ -17,7 +17,7 @@ const NOT_AN_OBJECT: CommandError =
     CommandError::of_text("ERR Path does not exist or not an object");
 
 /// The errors of a command. `None` stands for the reply null.
-struct Lacks {
+struct MissingReplies {
     /// The key is missing: for a path with `$`, and for a legacy path.
     key: [Option<CommandError>; 2],
     /// A legacy path matches nothing.
@@ -47,14 +47,14 @@ impl<'a> Question<'a> {
 }
 
 /// Writes the reply. `write` writes the fact of one value, unless the value has the wrong type.
-fn tell(
+fn notify(
     ctx: &ReadContext<'_>,
     Question {
         key,
         path,
         reads_contents,
     }: Question<'_>,
-    lacks: Lacks,
+    lacks: MissingReplies,
     out: &mut Writer<'_>,
     write: impl Fn(Json<'_>, &mut Writer<'_>) -> Option<()>,
 ) -> CommandResult {
@@ -93,7 +93,7 @@ pub(super) fn type_of(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [None, None],
         value: None,
         right_type: NO_PATH,
@@ -102,7 +102,7 @@ pub(super) fn type_of(
     if out.protocol() == Protocol::Resp3 {
         out.array(1);
     }
-    tell(
+    notify(
         ctx,
         Question::parse(ctx, args)?,
         lacks,
@@ -128,12 +128,12 @@ pub(super) fn strlen(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [Some(NO_KEY), None],
         value: Some(NO_PATH),
         right_type: NOT_A_STRING_VALUE,
     };
-    tell(
+    notify(
         ctx,
         Question::parse(ctx, args)?,
         lacks,
@@ -154,12 +154,12 @@ pub(super) fn arrlen(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [Some(NO_KEY), None],
         value: Some(NO_PATH),
         right_type: NOT_AN_ARRAY,
     };
-    tell(
+    notify(
         ctx,
         Question::parse(ctx, args)?,
         lacks,
@@ -185,7 +185,7 @@ pub(super) fn arrindex(
         [start, stop] => (integer(start)?, integer(stop)?),
         _ => return Err(CommandError::arity("json.arrindex")),
     };
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [Some(NO_PATH), Some(NO_PATH)],
         value: Some(NO_PATH),
         right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected array"),
@@ -195,7 +195,7 @@ pub(super) fn arrindex(
         path,
         reads_contents: true,
     };
-    tell(ctx, question, lacks, out, |array, out| {
+    notify(ctx, question, lacks, out, |array, out| {
         (array.shape() == Shape::Array).then(|| {
             // A start beyond the end means the last element. The stop is exclusive, and 0 means the end.
             let len = array.len();
@@ -214,12 +214,12 @@ pub(super) fn objlen(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [Some(NOT_AN_OBJECT), None],
         value: None,
         right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected object"),
     };
-    tell(
+    notify(
         ctx,
         Question::parse(ctx, args)?,
         lacks,
@@ -234,12 +234,12 @@ pub(super) fn objkeys(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let lacks = Lacks {
+    let lacks = MissingReplies {
         key: [Some(NO_KEY), None],
         value: None,
         right_type: NOT_AN_OBJECT,
     };
-    tell(
+    notify(
         ctx,
         Question::parse(ctx, args)?,
         lacks,

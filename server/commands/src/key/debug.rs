@@ -71,11 +71,11 @@ fn digest(object: &Object<'_>) -> ValueDigest {
 }
 
 /// The digest of several byte strings. It also depends on where each of them ends.
-fn digest_of(pieces: &[&[u8]]) -> ValueDigest {
+fn digest_of(chunks: &[&[u8]]) -> ValueDigest {
     let mut hash = Sha256::new();
-    for piece in pieces {
-        hash.update((piece.len() as u64).to_le_bytes());
-        hash.update(piece);
+    for chunk in chunks {
+        hash.update((chunk.len() as u64).to_le_bytes());
+        hash.update(chunk);
     }
     let hash = hash.finalize();
     std::array::from_fn(|at| hash[at])

@@ -1,7 +1,7 @@
 //! Serialized values: DUMP RESTORE.
 
 use resp::Writer;
-use storage::dataset::{Outcome, Txn};
+use storage::dataset::{SpeculativeEffect, Txn};
 use storage::types::Kind;
 use storage::{level, rdb};
 
@@ -59,13 +59,13 @@ impl Options {
             } else if args.flag("ABSTTL") {
                 options.absolute = true;
             } else if options.frequency.is_none() && args.remaining() > 1 && args.flag("IDLETIME") {
-                let told = u64::try_from(args.int()?);
-                let idle_seconds = told
+                let reported = u64::try_from(args.int()?);
+                let idle_seconds = reported
                     .map_err(|_| CommandError::reply("ERR Invalid IDLETIME value, must be >= 0"))?;
                 options.idle_seconds = Some(idle_seconds);
             } else if options.idle_seconds.is_none() && args.remaining() > 1 && args.flag("FREQ") {
-                let told = u8::try_from(args.int()?);
-                let frequency = told.map_err(|_| {
+                let reported = u8::try_from(args.int()?);
+                let frequency = reported.map_err(|_| {
                     CommandError::reply("ERR Invalid FREQ value, must be >= 0 and <= 255")
                 })?;
                 options.frequency = Some(frequency);
@@ -79,7 +79,7 @@ impl Options {
 
 /// The value of a payload.
 enum Restored {
-    Rehearsed(Outcome),
+    Speculated(SpeculativeEffect),
     Decoded(rdb::Value),
 }
 
@@ -125,8 +125,8 @@ pub(super) fn restore(
         return Err(CommandError::reply("ERR Invalid TTL value, must be >= 0"));
     }
     let step = work::restore_step(key, serialized);
-    let value = match work::take_offer(ctx.txn, &step, out.protocol(), false) {
-        Some(outcome) => Restored::Rehearsed(outcome),
+    let value = match work::take_speculative_result(ctx.txn, &step, out.protocol(), false) {
+        Some(outcome) => Restored::Speculated(outcome),
         None => Restored::Decoded(decode(ctx.txn, serialized)?),
     };
     let now_ms = ctx.txn.now_ms();
@@ -142,7 +142,7 @@ pub(super) fn restore(
         }
     } else {
         match value {
-            Restored::Rehearsed(outcome) => {
+            Restored::Speculated(outcome) => {
                 // This repeats the keyspace event of the speculative execution.
                 outcome.install(ctx.txn)?;
                 if expire_at_ms.is_some() {

@@ -215,15 +215,15 @@ fn rounded_seconds(ms: u64) -> i64 {
     (ms.saturating_add(500) / 1000) as i64
 }
 
-/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `tell` of the expiry.
-fn tell_expiry(
+/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `notify` of the expiry.
+fn reply_expiry(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
-    tell: fn(&ReadContext<'_>, u64) -> i64,
+    notify: fn(&ReadContext<'_>, u64) -> i64,
 ) -> CommandResult {
     out.integer(match ctx.view.peek(args.bytes()?)? {
-        Some(object) => object.expire_at_ms().map_or(-1, |at_ms| tell(ctx, at_ms)),
+        Some(object) => object.expire_at_ms().map_or(-1, |at_ms| notify(ctx, at_ms)),
         None => -2,
     });
     Ok(())
@@ -235,7 +235,7 @@ pub(super) fn ttl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell_expiry(ctx, args, out, |ctx, at_ms| {
+    reply_expiry(ctx, args, out, |ctx, at_ms| {
         rounded_seconds(at_ms.saturating_sub(ctx.view.now_ms()))
     })
 }
@@ -246,7 +246,7 @@ pub(super) fn pttl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell_expiry(ctx, args, out, |ctx, at_ms| {
+    reply_expiry(ctx, args, out, |ctx, at_ms| {
         at_ms.saturating_sub(ctx.view.now_ms()) as i64
     })
 }
@@ -257,7 +257,7 @@ pub(super) fn expiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell_expiry(ctx, args, out, |ctx, at_ms| {
+    reply_expiry(ctx, args, out, |ctx, at_ms| {
         rounded_seconds(ctx.skew.unix_ms(at_ms))
     })
 }
@@ -268,5 +268,5 @@ pub(super) fn pexpiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    tell_expiry(ctx, args, out, |ctx, at_ms| ctx.skew.unix_ms(at_ms) as i64)
+    reply_expiry(ctx, args, out, |ctx, at_ms| ctx.skew.unix_ms(at_ms) as i64)
 }

@@ -21,15 +21,15 @@ const NO_IDLE_TIME: CommandError = CommandError::Reply(std::borrow::Cow::Borrowe
 runtime LRU and LFU data will take some time to adjust.",
 ));
 
-/// Replies with the result of `tell`, or null for a missing key. Does not count as an access of the key.
+/// Replies with the result of `notify`, or null for a missing key. Does not count as an access of the key.
 fn about(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
-    tell: fn(&Object<'_>, &mut Writer<'_>),
+    notify: fn(&Object<'_>, &mut Writer<'_>),
 ) -> CommandResult {
     match ctx.view.peek(args.bytes()?)? {
-        Some(object) => tell(&object, out),
+        Some(object) => notify(&object, out),
         None => out.null(),
     }
     Ok(())
@@ -41,7 +41,7 @@ fn about_use(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
     how_often: bool,
-    tell: fn(&Object<'_>) -> i64,
+    notify: fn(&Object<'_>) -> i64,
 ) -> CommandResult {
     let Some(object) = ctx.view.peek(args.bytes()?)? else {
         out.null();
@@ -52,7 +52,7 @@ fn about_use(
         (true, false) if ctx.in_script => Err(NO_FREQUENCY),
         (false, true) => Err(NO_IDLE_TIME),
         _ => {
-            out.integer(tell(&object));
+            out.integer(notify(&object));
             Ok(())
         }
     }

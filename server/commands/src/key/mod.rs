@@ -38,29 +38,29 @@ const SECOND: &[KeySpec] = &[INSPECT.at(2)];
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::DEL, -2, KEY, &[REMOVE.from(1)], exist::del)
         .effects(rules::same)
-        .asks_for_keys()
+        .ignores_values()
         .time(Time::Quick)
         .probe(unchanged::NO_KEYS)
         .spread(Spread::Divided(Join::Sum)),
     DataCommand::write(docs::UNLINK, -2, KEY, &[REMOVE.from(1)], exist::del)
         .effects(rules::same)
-        .asks_for_keys()
+        .ignores_values()
         .probe(unchanged::NO_KEYS)
         .spread(Spread::Divided(Join::Sum))
         .fast(),
     DataCommand::read(docs::EXISTS, -2, KEY, &[INSPECT.from(1)], exist::exists)
         .spread(Spread::Divided(Join::Sum))
         .selecting(needs::keys_themselves)
-        .asks_for_keys()
+        .ignores_values()
         .fast(),
     DataCommand::read(docs::TYPE, 2, KEY, &[INSPECT], exist::type_of)
         .selecting(needs::key_itself)
-        .asks_for_keys()
+        .ignores_values()
         .fast(),
     DataCommand::read(docs::TOUCH, -2, KEY, &[INSPECT.from(1)], exist::touch)
         .spread(Spread::Divided(Join::Sum))
         .selecting(needs::keys_themselves)
-        .asks_for_keys()
+        .ignores_values()
         .fast(),
     DataCommand::write(docs::EXPIRE, -3, KEY, &[UPDATE], expire::expire)
         .effects(rules::expiry)

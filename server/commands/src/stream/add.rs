@@ -108,7 +108,7 @@ pub(super) fn xadd(
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
     ))?;
     ctx.txn.notify("xadd", key);
-    tell_trimmed(ctx, key, trimmed);
+    notify_trimmed(ctx, key, trimmed);
     write_id(id, out);
     Ok(())
 }
@@ -126,7 +126,7 @@ fn trim(options: &AddOptions<'_>, stream: &mut Stream, edit: &mut Edit<'_>) -> T
     }
 }
 
-fn tell_trimmed(ctx: &mut WriteContext<'_, '_>, key: &[u8], trimmed: Trimmed) {
+fn notify_trimmed(ctx: &mut WriteContext<'_, '_>, key: &[u8], trimmed: Trimmed) {
     if trimmed.len > 0 {
         ctx.txn.notify("xtrim", key);
     }
@@ -153,7 +153,7 @@ pub(super) fn xtrim(
             .edit_stream(key, |stream, edit| trim(&options, stream, edit))?;
     }
     out.integer(trimmed.len as i64);
-    tell_trimmed(ctx, key, trimmed);
+    notify_trimmed(ctx, key, trimmed);
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::budget::Budget;
 
 /// The entries that XAUTOCLAIM checks for each entry that it may claim.
-const LOOKS_PER_CLAIM: usize = 10;
+const CHECKS_PER_CLAIM: usize = 10;
 
 /// XACK key group id [id ...]
 pub(super) fn xack(
@@ -331,8 +331,8 @@ fn claim_options<'a>(
         }
     }
     // An invalid time means now, as in Redis.
-    let told = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
-    claim.delivered_ms = told.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
+    let reported = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
+    claim.delivered_ms = reported.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
     Ok((claim, last_id))
 }
 
@@ -419,7 +419,7 @@ fn claim_idle(
     edit: &mut Edit<'_>,
     out: &mut Writer<'_>,
 ) {
-    let selection = count.saturating_mul(LOOKS_PER_CLAIM);
+    let selection = count.saturating_mul(CHECKS_PER_CLAIM);
     let (mut next, mut gone, mut claimed) = (Some(start), Vec::new(), bytes::BytesMut::new());
     let mut entries = Writer::new(&mut claimed, out.protocol());
     let mut taken = 0;

@@ -7,7 +7,7 @@ use storage::types::stream::References;
 use super::parse::{self, Syntax};
 use super::read::Request;
 use crate::args::Args;
-use crate::cost::STEPS_OF_SEARCH;
+use crate::cost::FUEL_OF_SEARCH;
 use crate::error::CommandResult;
 
 /// Fuel for visiting one entry or message.
@@ -15,7 +15,7 @@ const PASSED: u64 = 30;
 
 /// XADD and XTRIM: ACKED visits and skips the pending entries.
 pub(super) fn trim<const IS_ADD: bool>(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let fixed = if IS_ADD { 0 } else { STEPS_OF_SEARCH };
+    let fixed = if IS_ADD { 0 } else { FUEL_OF_SEARCH };
     let syntax = Syntax::at(view.dataset().level(), IS_ADD);
     let options = parse::options(&mut Args::behind(args, 1), syntax, &Limits::default());
     if !options.is_ok_and(|it| it.keep.is_some() && it.references == Some(References::Acked)) {
@@ -51,12 +51,12 @@ pub(super) fn xreadgroup(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> 
             }
         }
     }
-    Ok(searches * STEPS_OF_SEARCH)
+    Ok(searches * FUEL_OF_SEARCH)
 }
 
 /// XINFO STREAM counts the messages that the stream still remembers.
 pub(super) fn xinfo_stream(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let object = view.peek(args[2])?;
     let stream = object.as_ref().and_then(Object::stream);
-    Ok(STEPS_OF_SEARCH + PASSED * stream.map_or(0, |it| it.messages_stored() as u64))
+    Ok(FUEL_OF_SEARCH + PASSED * stream.map_or(0, |it| it.messages_stored() as u64))
 }

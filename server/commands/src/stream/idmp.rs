@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use resp::Writer;
-use storage::types::stream::Window;
+use storage::types::stream::IdmpWindow;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::super::args::Args;
@@ -77,18 +77,18 @@ pub(super) fn xcfgset(
         if !setting(
             args,
             "IDMP-DURATION",
-            (Window::DURATIONS, "seconds"),
+            (IdmpWindow::DURATIONS, "seconds"),
             &mut duration_s,
         )? && !setting(
             args,
             "IDMP-MAXSIZE",
-            (Window::SIZES, "entries"),
+            (IdmpWindow::SIZES, "entries"),
             &mut max_size,
         )? {
             return Err(CommandError::SYNTAX);
         }
     }
-    let window = Window {
+    let window = IdmpWindow {
         duration_s: duration_s.unwrap_or(before.duration_s),
         max_size: max_size.unwrap_or(before.max_size),
     };

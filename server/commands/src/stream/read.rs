@@ -311,7 +311,7 @@ pub(super) fn xreadgroup(
     limits::check_repeated_keys(Budget::of_txn(ctx.txn), request.keys)?;
     limits::check_name(ctx, request.keys, consumer, request.count)?;
     let (start, mut streams) = (out.mark(), 0);
-    let steps = match ctx.txn.dataset().has_rehearsals() {
+    let steps = match ctx.txn.dataset().has_speculations() {
         true => each_stream(args.all()),
         false => Vec::new(),
     };

@@ -79,7 +79,7 @@ fn equals(value: StringRef<'_>, mut given: &[u8]) -> bool {
 fn digest_of(value: StringRef<'_>) -> String {
     let hash = match value {
         StringRef::Flat(bytes) => xxh3_64(bytes),
-        StringRef::Pieces(_) => {
+        StringRef::Chunks(_) => {
             let mut hasher = Xxh3Default::new();
             let slices = value.slices(0..value.len());
             slices.for_each(|slice| hasher.update(slice));

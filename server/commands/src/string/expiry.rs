@@ -35,9 +35,9 @@ impl Unit {
     pub(crate) fn value<'a>(
         self,
         args: &mut Args<'a>,
-        told: Option<(&'a [u8], Self)>,
+        reported: Option<(&'a [u8], Self)>,
     ) -> CommandResult<&'a [u8]> {
-        if told.is_some_and(|(_, unit)| unit != self) {
+        if reported.is_some_and(|(_, unit)| unit != self) {
             return Err(CommandError::SYNTAX);
         }
         args.bytes()

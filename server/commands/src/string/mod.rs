@@ -170,7 +170,7 @@ pub(super) fn reserve_edit(
     places: usize,
 ) -> CommandResult {
     /// The memory of one chunk of a large string, with its record.
-    const PIECE_BYTES: usize = 4352;
+    const CHUNK_BYTES: usize = 4352;
     /// The table of chunks takes one byte for this many bytes of the string.
     const TABLE_PARTS: usize = 512;
     let (longest, growth) = (len.max(end), end.saturating_sub(len));
@@ -181,7 +181,7 @@ pub(super) fn reserve_edit(
     budget::reserve_in(
         ctx.txn,
         key,
-        places * PIECE_BYTES + growth / TABLE_PARTS,
+        places * CHUNK_BYTES + growth / TABLE_PARTS,
         longest,
     )
 }
@@ -205,7 +205,7 @@ pub(super) fn string<'o>(object: &'o Object<'_>) -> CommandResult<StringRef<'o>>
 fn number_text<'o>(object: &'o Object<'_>) -> CommandResult<&'o [u8]> {
     match string(object)? {
         StringRef::Flat(text) => Ok(text),
-        StringRef::Pieces(_) => Ok(b""),
+        StringRef::Chunks(_) => Ok(b""),
     }
 }
 
@@ -218,7 +218,7 @@ fn answer(
 ) -> CommandResult {
     match string(object)? {
         StringRef::Flat(text) => out.bulk(text),
-        large @ StringRef::Pieces(_) => {
+        large @ StringRef::Chunks(_) => {
             check(large.len())?;
             out.bulk_of(large.len(), large.slices(0..large.len()));
         }

@@ -3,8 +3,8 @@
 /* Steps that the running script may take before it must ask for more. */
 _Thread_local long script_steps;
 
-void script_set_steps(long steps) { script_steps = steps; }
-long script_get_steps(void) { return script_steps; }
+void script_set_fuel(long steps) { script_steps = steps; }
+long script_get_fuel(void) { return script_steps; }
 
 /* Takes steps for bytes that are written. */
 void script_charge(unsigned long bytes) { script_steps -= (long)(bytes >> 6); }

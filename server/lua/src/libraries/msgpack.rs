@@ -50,7 +50,7 @@ fn add(packed: &mut Buffer, kind: u8, value: u64, len: usize) {
 
 /// Packs the value on the top of the stack, and pops it.
 fn pack_value(lua: Stack, packed: &mut Buffer, depth: u32) {
-    lua.take_steps(1);
+    lua.use_fuel(1);
     match lua.kind(-1) {
         Kind::String => pack_string(packed, lua.text(-1).unwrap_or_default()),
         Kind::Boolean => packed.add(if lua.boolean(-1) { &[0xC3] } else { &[0xC2] }),
@@ -132,7 +132,7 @@ fn measure(lua: Stack) -> (usize, bool) {
     let (mut len, mut highest, mut is_array) = (0, 0.0, true);
     lua.push_nil();
     while lua.next(-2) {
-        lua.take_steps(1);
+        lua.use_fuel(1);
         lua.pop(1);
         let key = lua.number(-1);
         is_array &= lua.kind(-1) == Kind::Number && key > 0.0 && key.fract() == 0.0;
@@ -230,7 +230,7 @@ impl<'a> Unpacker<'a> {
     /// Pushes the next value.
     fn value(&mut self, depth: u32) -> Result<(), Fault> {
         let lua = self.lua;
-        lua.take_steps(1);
+        lua.use_fuel(1);
         if depth > MAX_UNPACKED_DEPTH || !lua.has_room(4) {
             lua.fail(&[
                 b"stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",

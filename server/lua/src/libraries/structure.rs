@@ -52,7 +52,7 @@ impl<'a> Format<'a> {
     /// The next option; `at` is the offset in the structure.
     fn next(&mut self, at: usize) -> Option<Item> {
         let (option, rest) = self.rest.split_first()?;
-        self.lua.take_steps(1);
+        self.lua.use_fuel(1);
         self.rest = rest;
         let size = match option {
             b'b' | b'B' | b'x' => 1,

@@ -35,7 +35,7 @@ extern "C-unwind" fn concat(lua: Stack) -> c_int {
     };
     let mut whole = Buffer::new(lua);
     for index in first..=last {
-        lua.take_steps(1);
+        lua.use_fuel(1);
         lua.raw_get_index(1, index);
         let Some(text) = lua.text(-1) else {
             let name = lua.kind(-1).name().as_bytes();
@@ -106,7 +106,7 @@ extern "C-unwind" fn maxn(lua: Stack) -> c_int {
     let mut greatest = 0.0;
     lua.push_nil();
     while lua.next(1) {
-        lua.take_steps(1);
+        lua.use_fuel(1);
         lua.pop(1);
         if lua.kind(-1) == Kind::Number {
             greatest = f64::max(greatest, lua.number(-1));
@@ -118,7 +118,7 @@ extern "C-unwind" fn maxn(lua: Stack) -> c_int {
 
 /// Copies the element at `from` to `to`.
 fn copy_element(lua: Stack, from: c_int, to: c_int) {
-    lua.take_steps(1);
+    lua.use_fuel(1);
     lua.raw_get_index(1, from);
     lua.raw_set_index(1, to);
 }
@@ -183,7 +183,7 @@ impl Sort {
     /// Whether the value at `left` of the stack comes before the one at `right`; both count from the top.
     fn is_before(&self, left: c_int, right: c_int) -> bool {
         let lua = self.lua;
-        lua.take_steps(1);
+        lua.use_fuel(1);
         if lua.kind(2) == Kind::Nil {
             return lua.is_less(left, right);
         }

@@ -1,6 +1,6 @@
 //! CLIENT PAUSE in the log.
 //!
-//! One entry begins the pause, and another ends it. In between, a write with [`Request::heeds_pause`] is not executed. Its response has no
+//! One entry begins the pause, and another ends it. In between, a write with [`Request::respects_pause`] is not executed. Its response has no
 //! replies and reports the pause, and its node sends it again afterwards. All replicas decide alike, so the pause holds under any leader,
 //! even if the client's node did not know of it.
 
@@ -63,7 +63,7 @@ impl Execution<'_, '_> {
     #[inline]
     pub(crate) fn meets_pause(&self, request: &Request) -> bool {
         let dataset = self.txn.dataset();
-        dataset.is_paused() && request.heeds_pause() && writes(dataset, request)
+        dataset.is_paused() && request.respects_pause() && writes(dataset, request)
     }
 
     /// Makes `change`, if any, and puts the pause into the response. Also used for a request that the pause holds back.

@@ -22,12 +22,12 @@ use resp::{Protocol, Writer};
 use storage::dataset::slot_of;
 use storage::ids::DbIndex;
 use storage::level::{EXACT_LINK, Level};
-use storage::proto::command::{PrimaryAction, PrimaryStep, Request};
+use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
 use storage::proto::store::{Handover, LinkState, Primary};
 
 use crate::memory::bounds::is_refused;
-use crate::request::batch;
-use crate::{ApplyContext, Call, Execution, FULL_BYTES, Notice, database};
+use crate::request::framing;
+use crate::{ApplyContext, Call, Execution, FULL_BYTES, RegionEvent, database};
 
 /// The most bytes of a key or an error that a message shows.
 const SHOWN_BYTES: usize = 200;
@@ -87,7 +87,7 @@ struct Failures {
 }
 
 /// Where a replication entry has stopped early.
-struct Stop {
+struct EarlyStop {
     executed: usize,
     db: DbIndex,
 }
@@ -118,11 +118,16 @@ impl Failures {
     }
 }
 
-fn counts(action: PrimaryAction, told: &Primary, known: Option<&Primary>, level: Level) -> bool {
+fn counts(
+    action: PrimaryAction,
+    reported: &Primary,
+    known: Option<&Primary>,
+    level: Level,
+) -> bool {
     let Some(known) = known else {
         return action == PrimaryAction::Follow;
     };
-    let is_same = known.is_same_as(told);
+    let is_same = known.is_same_as(reported);
     let is_stopped = level >= EXACT_LINK && known.is_stopped();
     let id = |primary: &Primary| primary.handover.map(|handover| handover.id);
     match action {
@@ -130,15 +135,17 @@ fn counts(action: PrimaryAction, told: &Primary, known: Option<&Primary>, level:
         PrimaryAction::Leave => true,
         PrimaryAction::Connect | PrimaryAction::Disconnect => is_same && !is_stopped,
         PrimaryAction::Copy | PrimaryAction::Switch | PrimaryAction::Stream => {
-            (known.link, known.steps) == (told.link, told.steps) && !is_stopped
+            (known.link, known.entries) == (reported.link, reported.entries) && !is_stopped
         }
-        PrimaryAction::Stop => known.link == told.link,
+        PrimaryAction::Stop => known.link == reported.link,
         PrimaryAction::BeginHandover => is_same && !is_stopped && known.handover.is_none(),
         // A handover that was given up no longer equals the one in the entry.
-        PrimaryAction::FinishHandover => known.handover == told.handover && !is_stopped,
+        PrimaryAction::FinishHandover => known.handover == reported.handover && !is_stopped,
         // Also applies to a forgotten handover: its node may have been slow, and may have made the primary read-only since.
-        PrimaryAction::GiveUpHandover => is_same && id(known).is_none_or(|_| id(known) == id(told)),
-        PrimaryAction::ForgetHandover => id(known) == id(told),
+        PrimaryAction::GiveUpHandover => {
+            is_same && id(known).is_none_or(|_| id(known) == id(reported))
+        }
+        PrimaryAction::ForgetHandover => id(known) == id(reported),
         PrimaryAction::Functions => is_same,
     }
 }
@@ -155,23 +162,23 @@ fn stopped(known: Primary, error: String) -> Primary {
 }
 
 impl Execution<'_, '_> {
-    pub(crate) fn primary_step(
+    pub(crate) fn replication_entry(
         &mut self,
         request: &Request,
-        step: &PrimaryStep,
+        entry: &ReplicationEntry,
     ) -> storage::Result<()> {
-        let (told, known) = (
-            step.told.clone().unwrap_or_default(),
+        let (reported, known) = (
+            entry.reported.clone().unwrap_or_default(),
             self.txn.dataset().primary(),
         );
         let is_sharded = self.txn.dataset().shard().is_sharded();
-        let counts = !(is_sharded && step.action() == PrimaryAction::Follow)
-            && counts(step.action(), &told, known, self.txn.level());
+        let counts = !(is_sharded && entry.action() == PrimaryAction::Follow)
+            && counts(entry.action(), &reported, known, self.txn.level());
         if counts {
             let known = known.cloned().unwrap_or_default();
-            let primary = self.advance(request, step, told, known)?;
+            let primary = self.advance(request, entry, reported, known)?;
             self.txn.set_primary(primary);
-            self.around.told.tell(&mut self.txn);
+            self.around.invalidations.notify(&mut self.txn);
             self.machine.note_primary(self.txn.dataset());
         }
         if self.replies.is_empty() {
@@ -184,28 +191,28 @@ impl Execution<'_, '_> {
     fn advance(
         &mut self,
         request: &Request,
-        step: &PrimaryStep,
-        told: Primary,
+        entry: &ReplicationEntry,
+        reported: Primary,
         mut known: Primary,
     ) -> storage::Result<Option<Primary>> {
-        match step.action() {
+        match entry.action() {
             PrimaryAction::Leave | PrimaryAction::FinishHandover => {
                 self.txn.leave_primary();
                 return Ok(None);
             }
             PrimaryAction::Follow | PrimaryAction::Connect | PrimaryAction::Disconnect => {
-                known = self.end_link(told, known);
+                known = self.end_link(reported, known);
             }
             PrimaryAction::Stop => {
                 self.txn.clear_staging();
-                known = stopped(known, told.error);
+                known = stopped(known, reported.error);
             }
             PrimaryAction::Copy | PrimaryAction::Switch | PrimaryAction::Stream => {
-                known = self.take_data(request, step, told, known)?;
+                known = self.take_data(request, entry, reported, known)?;
             }
-            PrimaryAction::BeginHandover => known.handover = told.handover,
+            PrimaryAction::BeginHandover => known.handover = reported.handover,
             PrimaryAction::GiveUpHandover => {
-                known.handover = told.handover.map(|handover| Handover {
+                known.handover = reported.handover.map(|handover| Handover {
                     is_given_up: true,
                     ..handover
                 });
@@ -216,8 +223,8 @@ impl Execution<'_, '_> {
         Ok(Some(known))
     }
 
-    /// Replaces the present link with `told`. Keeps the position: after a failover at the source, another server may have the same stream.
-    fn end_link(&mut self, told: Primary, mut known: Primary) -> Primary {
+    /// Replaces the present link with `reported`. Keeps the position: after a failover at the source, another server may have the same stream.
+    fn end_link(&mut self, reported: Primary, mut known: Primary) -> Primary {
         self.txn.clear_staging();
         if self.txn.level() >= EXACT_LINK && known.is_stopped() {
             // The last replication entry may be partly executed, so no position describes the data.
@@ -225,11 +232,11 @@ impl Execution<'_, '_> {
         }
         Primary {
             term: self.txn.dataset().apply_state().applied_term,
-            handover: known.handover.filter(|_| known.is_same_as(&told)),
+            handover: known.handover.filter(|_| known.is_same_as(&reported)),
             position: known.position,
             heard_ms: known.heard_ms,
             failed_commands: known.failed_commands,
-            ..told
+            ..reported
         }
     }
 
@@ -237,17 +244,17 @@ impl Execution<'_, '_> {
     fn take_data(
         &mut self,
         request: &Request,
-        step: &PrimaryStep,
-        told: Primary,
+        entry: &ReplicationEntry,
+        reported: Primary,
         mut known: Primary,
     ) -> storage::Result<Primary> {
-        let action = step.action();
-        known.steps += 1;
+        let action = entry.action();
+        known.entries += 1;
         known.heard_ms = self.txn.now_ms();
         if action == PrimaryAction::Copy {
             self.run_replicated(request, database(request.db)?.staging(), false)?;
             known.set_state(LinkState::Copying);
-            (known.copied_bytes, known.copy_bytes) = (told.copied_bytes, told.copy_bytes);
+            (known.copied_bytes, known.copy_bytes) = (reported.copied_bytes, reported.copy_bytes);
             return Ok(known);
         }
         if action == PrimaryAction::Switch {
@@ -255,9 +262,9 @@ impl Execution<'_, '_> {
             self.machine.backlog.end();
             known.failed_commands = 0;
         }
-        let json_module = told.position.as_ref().and_then(|it| it.json_module);
+        let json_module = reported.position.as_ref().and_then(|it| it.json_module);
         self.txn.set_json_module(json_module);
-        let may_stop = !step.stream_bytes.is_empty();
+        let may_stop = !entry.stream_bytes.is_empty();
         let (failures, stop) = self.run_replicated(request, database(request.db)?, may_stop)?;
         self.txn.set_json_module(None);
         known.failed_commands += failures.count;
@@ -265,9 +272,9 @@ impl Execution<'_, '_> {
             return Ok(stopped(known, error));
         }
         known.set_state(LinkState::Up);
-        known.position = told.position;
+        known.position = reported.position;
         if let Some((stop, position)) = stop.zip(known.position.as_mut()) {
-            let left = step.stream_bytes.iter().skip(stop.executed);
+            let left = entry.stream_bytes.iter().skip(stop.executed);
             position.offset -= left.map(|bytes| u64::from(*bytes)).sum::<u64>();
             position.db = stop.db.get().into();
         }
@@ -280,7 +287,7 @@ impl Execution<'_, '_> {
         request: &Request,
         mut db: DbIndex,
         may_stop: bool,
-    ) -> storage::Result<(Failures, Option<Stop>)> {
+    ) -> storage::Result<(Failures, Option<EarlyStop>)> {
         let around = ApplyContext {
             is_of_primary: true,
             makes_replies: true,
@@ -292,21 +299,21 @@ impl Execution<'_, '_> {
         let mut executed_writes = None::<usize>;
         let mut stop = None;
         self.txn.hold_expiry(true);
-        for (executed, args) in batch::iter(&request.commands).enumerate() {
+        for (executed, args) in framing::iter(&request.commands).enumerate() {
             if executed_writes.is_none() {
                 if may_stop && executed > 0 && self.txn.reserved_bytes() >= FULL_BYTES {
-                    stop = Some(Stop { executed, db });
+                    stop = Some(EarlyStop { executed, db });
                     break;
                 }
-                self.txn.begin_step();
+                self.txn.begin_atomic_unit();
             }
             let args = args?;
             match Replicated::of(&args) {
                 Some(Replicated::Select(selected)) => db = selected,
                 Some(Replicated::Publish(space, channel, text)) => {
                     let (channel, text) = (channel.into(), text.into());
-                    around.notices.gather_so_far(&mut self.txn);
-                    around.notices.publish(vec![Notice::Message {
+                    around.events.gather_so_far(&mut self.txn);
+                    around.events.publish(vec![RegionEvent::Message {
                         space,
                         channel,
                         text,

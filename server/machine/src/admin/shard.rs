@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use commands::script;
 use prost::Message;
 use storage::dataset::Dataset;
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Step, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{ShardCommand, ShardCommandResult};
 use storage::shard::Shard;
 use tokio::sync::watch;
 
 use crate::{Execution, Machine};
 
 /// A copy of [`Dataset::shard`]. It is updated before responses leave.
-pub(crate) struct Published {
+pub(crate) struct PublishedShard {
     is_sharded: AtomicBool,
     shard: watch::Sender<Arc<Shard>>,
 }
 
-impl Published {
+impl PublishedShard {
     pub(crate) fn of(dataset: &Dataset) -> Self {
         Self {
             is_sharded: dataset.shard().is_sharded().into(),
@@ -60,11 +60,11 @@ impl Machine {
 }
 
 impl Execution<'_, '_> {
-    /// Executes a shard command. The reply is a [`StepOutcome`].
-    pub(crate) fn shard_step(&mut self, step: &Step) -> storage::Result<()> {
-        let has_counted = self.txn.step(step)?;
-        self.txn.note_reply(&[has_counted.into()]);
-        match step.action.as_ref().filter(|_| has_counted) {
+    /// Executes a shard command. The reply is a [`ShardCommandResult`].
+    pub(crate) fn shard_command(&mut self, command: &ShardCommand) -> storage::Result<()> {
+        let took_effect = self.txn.apply_shard_command(command)?;
+        self.txn.note_reply(&[took_effect.into()]);
+        match command.action.as_ref().filter(|_| took_effect) {
             Some(Action::Script(source)) => {
                 drop(self.txn.keep_script(script::digest(source), source, false))
             }
@@ -74,18 +74,18 @@ impl Execution<'_, '_> {
             Some(Action::TurnOn(_)) => self.machine.backlog.end(),
             _ => {}
         }
-        self.around.told.tell(&mut self.txn);
+        self.around.invalidations.notify(&mut self.txn);
         let (shard, is_frequent) = (
             self.txn.dataset().shard(),
-            matches!(step.action, Some(Action::Piece(_) | Action::Purge(_))),
+            matches!(command.action, Some(Action::Chunk(_) | Action::Purge(_))),
         );
         self.machine.shard.set(
             shard,
             !is_frequent || shard.catalog() != self.machine.shard().catalog(),
         );
         let state = (self.around.makes_replies && !is_frequent).then(|| shard.to_state());
-        StepOutcome {
-            has_counted,
+        ShardCommandResult {
+            took_effect,
             state,
             at_ms: self.txn.now_ms(),
         }

@@ -29,8 +29,8 @@ const MOST_DROPS: usize = 64;
 const WAIT: Duration = Duration::from_millis(5);
 
 /// How long a load may wait for each megabyte that it has read. Reading a megabyte takes about as long.
-const PATIENCE_PER_MB: Duration = Duration::from_millis(16);
-const MOST_PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT_PER_MB: Duration = Duration::from_millis(16);
+const MAX_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Makes room while a collection is read.
 pub struct Clearing<'m> {
@@ -68,7 +68,7 @@ impl<'m> Clearing<'m> {
         };
         let most = target.saturating_sub(bytes.saturating_mul(RESIDENT_TO_COME_PARTS));
         while let Some(over) = resident_above(most) {
-            if self.waited >= patience(bytes) {
+            if self.waited >= timeout(bytes) {
                 break;
             }
             thread::sleep(WAIT);
@@ -108,9 +108,9 @@ fn to_come(read: u64) -> u64 {
     read.saturating_mul(TO_COME_PARTS.0) / TO_COME_PARTS.1
 }
 
-fn patience(read: u64) -> Duration {
+fn timeout(read: u64) -> Duration {
     let megabytes = read as f64 / f64::from(1 << 20);
-    PATIENCE_PER_MB.mul_f64(megabytes).min(MOST_PATIENCE)
+    TIMEOUT_PER_MB.mul_f64(megabytes).min(MAX_TIMEOUT)
 }
 
 /// The bytes of resident memory above `most`, if any.

@@ -7,7 +7,7 @@ use storage::proto::command::{RaftCmdRequest, Request};
 use storage::types::Limits;
 
 use crate::call::Call;
-use crate::request::batch;
+use crate::request::framing;
 use crate::{Machine, database};
 
 impl Machine {
@@ -59,7 +59,7 @@ fn read_entry(
     }
     for request in &entry.requests {
         let db = database(request.db)?;
-        for args in batch::iter(&request.commands) {
+        for args in framing::iter(&request.commands) {
             let args = args?;
             // A primary also sends SELECT and PUBLISH.
             let Some(call) = Call::find(&args) else {

@@ -1,9 +1,9 @@
-//! Loads a large collection while other clients work on it: see [`storage::dataset::Load`].
+//! Loads a large collection while other clients work on it: see [`storage::dataset::CollectionLoad`].
 
 use std::time::Instant;
 
-use base::insight::Event;
-use storage::dataset::{Admission, Load};
+use base::insight::LatencyEvent;
+use storage::dataset::{Admission, CollectionLoad};
 
 use crate::Machine;
 use crate::memory::clearing::Clearing;
@@ -11,19 +11,19 @@ use crate::memory::clearing::Clearing;
 impl Machine {
     /// Reads the collection while other clients change it, then catches up with their changes. Returns `None` if it stays on disk.
     /// Otherwise the result gives the room for a reply that holds the whole collection.
-    pub fn load(&self, load: Load) -> storage::Result<Option<Clearing<'_>>> {
+    pub fn load(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, started) = (load.id(), Instant::now());
         let loaded = self.read_and_admit(load);
         self.insight
             .events
-            .record(Event::Loading, started.elapsed());
+            .record(LatencyEvent::Loading, started.elapsed());
         if loaded.is_err() {
             self.change().end_load(id);
         }
         loaded
     }
 
-    fn read_and_admit(&self, load: Load) -> storage::Result<Option<Clearing<'_>>> {
+    fn read_and_admit(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, mut clearing) = (load.id(), Clearing::new(self));
         let Some(mut loaded) = load.read(|read| clearing.has_read(read))? else {
             self.change().end_load(id);

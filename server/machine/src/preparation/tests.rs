@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use parking_lot::RwLock;
-use storage::dataset::{DatasetOptions, Event, KeyFingerprint};
+use storage::dataset::{DatasetOptions, KeyEvent, KeyFingerprint};
 use storage::engine::Engine;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
@@ -68,7 +68,7 @@ const KEYS: [&str; 9] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "X0", "other"
 #[derive(Debug, PartialEq)]
 struct Seen {
     replies: Bytes,
-    events: Vec<Event>,
+    events: Vec<KeyEvent>,
     changes: Vec<KeyFingerprint>,
     digest: u64,
 }
@@ -128,7 +128,7 @@ impl Replica {
 }
 
 struct Pair {
-    rehearses: Replica,
+    speculates: Replica,
     plain: Replica,
     now_ms: u64,
     seed: u64,
@@ -137,7 +137,7 @@ struct Pair {
 impl Pair {
     fn new(seed: u64) -> Self {
         Self {
-            rehearses: Replica::open(MemoryEngine::new(), 0),
+            speculates: Replica::open(MemoryEngine::new(), 0),
             plain: Replica::open(MemoryEngine::new(), 0),
             now_ms: 1000,
             seed,
@@ -162,7 +162,7 @@ impl Pair {
         for command in pattern.split_terminator(';') {
             let words: Vec<String> = command.split(' ').map(|word| self.word(word)).collect();
             let args: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-            batch::push(&mut commands, &args);
+            framing::push(&mut commands, &args);
         }
         self.entry_of(commands)
     }
@@ -189,8 +189,8 @@ impl Pair {
     }
 
     fn apply(&self, entry: &Bytes, what: &str) {
-        let (rehearsed, plain) = (self.rehearses.apply(entry), self.plain.apply(entry));
-        assert_eq!(rehearsed, plain, "{what}");
+        let (speculated, plain) = (self.speculates.apply(entry), self.plain.apply(entry));
+        assert_eq!(speculated, plain, "{what}");
     }
 
     fn run(&mut self, pattern: &str) {
@@ -228,9 +228,9 @@ impl Pair {
     }
 
     /// True if a speculative result was used.
-    fn rehearse(&mut self, pattern: &str, meanwhile: impl FnOnce(&mut Self)) -> bool {
+    fn speculate(&mut self, pattern: &str, meanwhile: impl FnOnce(&mut Self)) -> bool {
         let entry = self.entry(pattern);
-        let prepared = self.rehearses.machine.prepare_entry(&entry);
+        let prepared = self.speculates.machine.prepare_entry(&entry);
         let prepared = prepared.expect("it is rehearsed");
         meanwhile(self);
         self.apply(&entry, pattern);
@@ -239,7 +239,7 @@ impl Pair {
 }
 
 #[test]
-fn rehearsed_writes_have_the_same_effects() {
+fn speculative_writes_have_the_same_effects() {
     let mut used = BTreeSet::new();
     for (seed, pattern) in (0..).zip(WRITES) {
         let mut pair = Pair::new(seed);
@@ -248,14 +248,14 @@ fn rehearsed_writes_have_the_same_effects() {
                 pair.run("flushall");
             }
             pair.fill(pattern);
-            let was_used = pair.rehearse(pattern, |pair| match pair.below(6) {
+            let was_used = pair.speculate(pattern, |pair| match pair.below(6) {
                 0 | 1 => {
                     let other = OTHERS[pair.below(OTHERS.len())];
                     pair.run(other);
                 }
                 2 => {
-                    pair.rehearses.checkpoint();
-                    pair.rehearses.machine.change().drop_all_clean();
+                    pair.speculates.checkpoint();
+                    pair.speculates.machine.change().drop_all_clean();
                 }
                 _ => {}
             });
@@ -263,9 +263,9 @@ fn rehearsed_writes_have_the_same_effects() {
                 let args: Vec<&[u8]> = pattern.split(' ').map(str::as_bytes).collect();
                 used.insert(Call::find(&args).expect("a command").command.spec.name);
             }
-            assert_eq!(pair.rehearses.digest(), pair.plain.digest(), "{pattern}");
+            assert_eq!(pair.speculates.digest(), pair.plain.digest(), "{pattern}");
             if round % 4 == 3 {
-                let durable = pair.rehearses.durable_digest();
+                let durable = pair.speculates.durable_digest();
                 assert_eq!(durable, pair.plain.digest(), "{pattern}");
             }
         }
@@ -293,7 +293,7 @@ fn a_result_is_void_when_a_source_changes_or_expires() {
         let mut pair = Pair::new(1);
         pair.run(&format!("sadd big{}", " mN".repeat(600)));
         pair.run(before);
-        let was_used = pair.rehearse("sunionstore result big absent", |pair| pair.run(meanwhile));
+        let was_used = pair.speculate("sunionstore result big absent", |pair| pair.run(meanwhile));
         assert_eq!(was_used, holds, "{before}; {meanwhile}");
     }
 }
@@ -315,14 +315,14 @@ fn a_result_is_void_when_the_groups_of_its_stream_change() {
         let mut pair = Pair::new(1);
         pair.fill_stream("big");
         pair.fill_stream("other");
-        let was_used = pair.rehearse(commands, |pair| pair.run(meanwhile));
+        let was_used = pair.speculate(commands, |pair| pair.run(meanwhile));
         assert_eq!(was_used, holds, "{meanwhile}");
-        assert_eq!(pair.rehearses.durable_digest(), pair.plain.digest());
+        assert_eq!(pair.speculates.durable_digest(), pair.plain.digest());
     }
 }
 
 #[test]
-fn a_large_payload_is_rehearsed_with_the_same_effects() {
+fn a_large_payload_is_executed_speculatively_with_the_same_effects() {
     let mut pair = Pair::new(1);
     // Digits do not compress much.
     let long = "N".repeat(1000);
@@ -361,17 +361,17 @@ fn a_large_payload_is_rehearsed_with_the_same_effects() {
             let mut args = vec![b"restore", &b"copy"[..], ttl.as_bytes(), &payload];
             args.extend(options.split_terminator(' ').map(str::as_bytes));
             let mut commands = BytesMut::new();
-            batch::push(&mut commands, &args);
+            framing::push(&mut commands, &args);
             let entry = pair.entry_of(commands);
-            let prepared = pair.rehearses.machine.prepare_entry(&entry);
+            let prepared = pair.speculates.machine.prepare_entry(&entry);
             let prepared = prepared.expect("it is rehearsed");
             let what = format!("{}: {before}; {ttl} {options}", &fill[..4]);
             pair.apply(&entry, &what);
             let used: Vec<_> = prepared.0.iter().map(|it| it.was_used()).collect();
             assert_eq!(used, [is_used], "{what}");
-            assert_eq!(pair.rehearses.digest(), pair.plain.digest(), "{what}");
+            assert_eq!(pair.speculates.digest(), pair.plain.digest(), "{what}");
         }
-        assert_eq!(pair.rehearses.durable_digest(), pair.plain.digest());
+        assert_eq!(pair.speculates.durable_digest(), pair.plain.digest());
     }
 }
 
@@ -381,13 +381,13 @@ fn few_results_are_held_at_once() {
     pair.run(&format!("sadd big{}", " mN".repeat(600)));
     let one = RaftCmdRequest::decode(pair.entry("sunionstore result big")).expect("an entry");
     let many = RaftCmdRequest {
-        requests: vec![one.requests[0].clone(); MOST_REHEARSED + 1],
+        requests: vec![one.requests[0].clone(); MOST_SPECULATED + 1],
         ..one
     };
     let entry = many.encode_to_vec().into();
-    let prepared = pair.rehearses.machine.prepare_entry(&entry);
+    let prepared = pair.speculates.machine.prepare_entry(&entry);
     let prepared = prepared.expect("they are rehearsed");
-    assert_eq!(prepared.0.len(), MOST_REHEARSED);
+    assert_eq!(prepared.0.len(), MOST_SPECULATED);
     pair.apply(&entry, "the last one is not rehearsed");
 }
 

@@ -1,16 +1,16 @@
 //! The kinds of requests. `Request` has a field for each kind, because its format is frozen. Code matches on [`RequestKind`] instead.
 
-pub mod batch;
+pub mod framing;
 pub(crate) mod kept_replies;
-pub(crate) mod outstanding;
+pub(crate) mod pending_requests;
 pub(crate) mod reach;
 pub mod unix_time;
 
 use storage::proto::command::{
-    MembershipChange, PauseChange, PrimaryStep, Request, SettingChange, Transaction, Upload,
+    MembershipChange, PauseChange, ReplicationEntry, Request, SettingChange, Transaction, Upload,
     UsersAction, UsersMessage, Waiting,
 };
-use storage::proto::shard::Step;
+use storage::proto::shard::ShardCommand;
 
 /// The kind of a request in the log, or from another node.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,7 @@ pub enum RequestKind<'r> {
     /// The leader removes keys that have expired, or are evicted.
     Removal,
     /// A replication entry of REPLICAOF.
-    Primary(&'r PrimaryStep),
+    Primary(&'r ReplicationEntry),
     /// The users are replaced.
     Users(&'r UsersMessage),
     /// Settings of the cluster change.
@@ -34,16 +34,16 @@ pub enum RequestKind<'r> {
     /// A pause begins or ends.
     Pause(PauseChange),
     /// A shard command.
-    Shard(&'r Step),
+    Shard(&'r ShardCommand),
     /// The members change. It becomes an entry of its own kind.
     Membership(&'r MembershipChange),
     /// A message for the receiving node. It never enters the log.
-    Question(Question<'r>),
+    Question(QuestionKind<'r>),
 }
 
 /// A question or notification from one node to another, outside the log.
 #[derive(Clone, Copy, Debug)]
-pub enum Question<'r> {
+pub enum QuestionKind<'r> {
     /// Fetches or announces users.
     Users(&'r UsersMessage),
     /// Asks for the values of the receiver's directives.
@@ -80,7 +80,7 @@ impl<'r> RequestKind<'r> {
             upload,
             primary,
             membership,
-            step,
+            shard_command,
             expired,
             evicted,
             about_settings,
@@ -105,7 +105,7 @@ impl<'r> RequestKind<'r> {
             lack: _,
             client: _,
             keeps_copies: _,
-            heeds_pause: _,
+            respects_pause: _,
             databases: _,
             user: _,
             began_ms: _,
@@ -125,30 +125,30 @@ impl<'r> RequestKind<'r> {
             match message.action() {
                 UsersAction::Replace => Self::Users(message),
                 UsersAction::Fetch | UsersAction::Announce => {
-                    Self::Question(Question::Users(message))
+                    Self::Question(QuestionKind::Users(message))
                 }
             }
         } else if let Some(upload) = upload {
             Self::Upload(upload)
-        } else if let Some(step) = primary {
-            Self::Primary(step)
-        } else if let Some(step) = step {
-            Self::Shard(step)
+        } else if let Some(entry) = primary {
+            Self::Primary(entry)
+        } else if let Some(shard_command) = shard_command {
+            Self::Shard(shard_command)
         } else if let Some(change) = membership {
             Self::Membership(change)
         } else if !expired.is_empty() || !evicted.is_empty() {
             Self::Removal
         } else {
             let questions = [
-                (about_settings, Question::Settings),
-                (asks_for_report, Question::Report),
-                (about_pubsub, Question::PubSub),
-                (about_clients, Question::Clients),
-                (about_uses, Question::Uses),
-                (about_scripts, Question::Script),
-                (about_region, Question::Region),
-                (gives_up, Question::GivesUp),
-                (&stop_ms.is_some(), Question::Cut),
+                (about_settings, QuestionKind::Settings),
+                (asks_for_report, QuestionKind::Report),
+                (about_pubsub, QuestionKind::PubSub),
+                (about_clients, QuestionKind::Clients),
+                (about_uses, QuestionKind::Uses),
+                (about_scripts, QuestionKind::Script),
+                (about_region, QuestionKind::Region),
+                (gives_up, QuestionKind::GivesUp),
+                (&stop_ms.is_some(), QuestionKind::Cut),
             ];
             let asked = questions.into_iter().find(|(is_asked, _)| **is_asked);
             asked.map_or(Self::Commands, |(_, question)| Self::Question(question))

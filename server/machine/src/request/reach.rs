@@ -18,7 +18,7 @@ const PATTERN: &str = "CROSSSLOT BY or GET may name keys of another slot. The cl
     before the star, as in SORT {a}:ids BY {a}:weight:*";
 const UNDECLARED: &str = "CROSSSLOT Script attempted to access a key outside the slot of its declared keys. The cluster is sharded: \
     declare a key, and give all keys of the script one hash tag";
-const NOT_ONE_STEP: &str = "ERR This command concerns all Regions of a sharded cluster, so it is not allowed in a transaction or a \
+const NOT_ATOMIC: &str = "ERR This command concerns all Regions of a sharded cluster, so it is not allowed in a transaction or a \
     script. Send it by itself";
 const SWAP: &str = "ERR SWAPDB is not allowed in a sharded cluster. Let the clients SELECT the other database, or send RAFT.SHARD OFF";
 
@@ -75,7 +75,7 @@ impl Reach {
             Self::Anywhere => Ok(so_far),
             Self::Slot(slot) if so_far.is_none_or(|other| other == slot) => Ok(Some(slot)),
             Self::Slot(_) | Self::Divided(_) => Err(CROSS_SLOT),
-            Self::Everywhere(_) | Self::Catalog => Err(NOT_ONE_STEP),
+            Self::Everywhere(_) | Self::Catalog => Err(NOT_ATOMIC),
             Self::Refused(text) => Err(text),
         }
     }
@@ -83,9 +83,9 @@ impl Reach {
 
 /// The keys that a script may use in a sharded cluster: those of the slot of its declared keys.
 #[derive(Clone, Copy)]
-pub(crate) struct Fence(Option<Slot>);
+pub(crate) struct KeyScope(Option<Slot>);
 
-impl Fence {
+impl KeyScope {
     pub(crate) fn around(declared: &[&[u8]]) -> Self {
         Self(declared.first().map(|key| slot_of(key)))
     }

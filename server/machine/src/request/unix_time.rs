@@ -13,21 +13,21 @@ use commands::traits::UnixTime;
 use smallvec::SmallVec;
 use storage::skew::ClockSkew;
 
-use crate::request::batch;
+use crate::request::framing;
 
 /// Changed arguments: the position and the new value of each.
-type Changes = SmallVec<[(usize, Vec<u8>); 2]>;
+type ChangedArguments = SmallVec<[(usize, Vec<u8>); 2]>;
 
 /// Rewrites commands to the Region's time. `None` if no time in them changes.
 pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {
-    let differs = |args: storage::Result<batch::Arguments<'_>>| {
+    let differs = |args: storage::Result<framing::Arguments<'_>>| {
         args.is_ok_and(|args| changes(&args, skew).is_some())
     };
-    if !batch::iter(commands).any(differs) {
+    if !framing::iter(commands).any(differs) {
         return None;
     }
-    let mut told = BytesMut::with_capacity(commands.len() + 64);
-    for args in batch::iter(commands) {
+    let mut converted = BytesMut::with_capacity(commands.len() + 64);
+    for args in framing::iter(commands) {
         // A batch that does not decode stays unchanged. Its execution reports the error.
         let args = args.ok()?;
         let changes = changes(&args, skew).unwrap_or_default();
@@ -35,9 +35,9 @@ pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {
         for (place, arg) in &changes {
             changed[*place] = arg;
         }
-        batch::push(&mut told, &changed);
+        framing::push(&mut converted, &changed);
     }
-    Some(told.freeze())
+    Some(converted.freeze())
 }
 
 /// The arguments of a command, rewritten to the Region's time. Empty if no time in them changes.
@@ -48,24 +48,24 @@ pub fn changed<'a>(args: &[&'a [u8]], skew: ClockSkew) -> Vec<Cow<'a, [u8]>> {
     let Some(changes) = changes(args, skew) else {
         return Vec::new();
     };
-    let mut told: Vec<_> = args.iter().map(|arg| Cow::Borrowed(*arg)).collect();
+    let mut converted: Vec<_> = args.iter().map(|arg| Cow::Borrowed(*arg)).collect();
     for (place, arg) in changes {
-        told[place] = Cow::Owned(arg);
+        converted[place] = Cow::Owned(arg);
     }
-    told
+    converted
 }
 
 /// The changes for one command. An invalid command stays unchanged, so the client gets its usual error.
-fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<Changes> {
-    let told = data_commands().by_name(args.first()?)?.traits.unix_time?;
+fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<ChangedArguments> {
+    let converted = data_commands().by_name(args.first()?)?.traits.unix_time?;
     let time = |place: usize, unit_ms: i64| {
-        let told = parse_i64(args.get(place)?).filter(|told| *told > 0)?;
-        let unix_ms = told.checked_mul(unit_ms)? as u64;
+        let converted = parse_i64(args.get(place)?).filter(|converted| *converted > 0)?;
+        let unix_ms = converted.checked_mul(unit_ms)? as u64;
         let region_ms = skew.region_ms(unix_ms);
         (region_ms != unix_ms).then(|| region_ms.to_string().into_bytes())
     };
-    let mut changes = Changes::new();
-    match *told {
+    let mut changes = ChangedArguments::new();
+    match *converted {
         UnixTime::Second(unit_ms, name) => {
             changes.push((2, time(2, unit_ms)?));
             changes.push((0, name.into()));
@@ -93,8 +93,8 @@ fn behind_words(
     words: &[(&str, i64, &str)],
     data_len: impl Fn(usize) -> usize,
     time: impl Fn(usize, i64) -> Option<Vec<u8>>,
-) -> Option<Changes> {
-    let (mut changes, mut unit, mut place) = (Changes::new(), None, 1);
+) -> Option<ChangedArguments> {
+    let (mut changes, mut unit, mut place) = (ChangedArguments::new(), None, 1);
     while let Some(arg) = args.get(place) {
         let is_here = |(word, ..): &&(&str, i64, &str)| arg.eq_ignore_ascii_case(word.as_bytes());
         let passed = data_len(place);
@@ -117,14 +117,14 @@ mod tests {
     /// An hour ahead at 1000000 seconds of Unix time.
     const SKEW: (u64, u64) = (1_003_600_000, 3_600_000);
 
-    fn told(line: &str) -> Option<String> {
+    fn converted(line: &str) -> Option<String> {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &args);
-        batch::push(&mut commands, &[b"GET", b"k"]);
+        framing::push(&mut commands, &args);
+        framing::push(&mut commands, &[b"GET", b"k"]);
         let (now_ms, ahead_ms) = SKEW;
-        let told = in_region_time(&commands, ClockSkew::new(now_ms, ahead_ms))?;
-        let mut lines = batch::iter(&told).map(|args| {
+        let converted = in_region_time(&commands, ClockSkew::new(now_ms, ahead_ms))?;
+        let mut lines = framing::iter(&converted).map(|args| {
             let args = args.expect("whole");
             args.iter()
                 .map(|arg| String::from_utf8_lossy(arg).into_owned())
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn unix_time_is_told_in_the_regions() {
+    fn unix_time_is_reported_in_the_regions() {
         for (said, expected) in [
             ("SET k v EXAT 1000100", "SET k v PXAT 1003699900"),
             (
@@ -185,7 +185,7 @@ mod tests {
                 "XCLAIM s g c 0 1-1 TIME 1002600000",
             ),
         ] {
-            assert_eq!(told(said).as_deref(), Some(expected), "{said}");
+            assert_eq!(converted(said).as_deref(), Some(expected), "{said}");
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
             // By then the two clocks agree.
             "EXPIREAT k 4600000",
         ] {
-            assert_eq!(told(line), None, "{line}");
+            assert_eq!(converted(line), None, "{line}");
         }
     }
 }

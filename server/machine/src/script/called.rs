@@ -5,8 +5,8 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::acl::{Log, Refusal};
-use base::notify::monitor::{Monitors, Origin};
+use base::acl::{AclLog, AclRefusal};
+use base::notify::monitor::{CommandOrigin, Monitors};
 use lua::{Ending, LogLevel};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -58,7 +58,7 @@ pub struct Called {
     /// The command that runs the script, also only for monitors.
     script: Vec<Vec<u8>>,
     /// For ACL LOG.
-    denied: Vec<Refusal>,
+    denied: Vec<AclRefusal>,
     /// The lines of `redis.log`. They are written unless the run is abandoned.
     held_log: Vec<(LogLevel, Vec<u8>)>,
     held_log_bytes: usize,
@@ -119,7 +119,7 @@ impl Called {
     }
 
     /// Notes a command that the user may not run.
-    pub(crate) fn deny(&mut self, refusal: Refusal) {
+    pub(crate) fn deny(&mut self, refusal: AclRefusal) {
         if self.denied.len() < MAX_DENIED {
             self.denied.push(refusal);
         }
@@ -186,12 +186,12 @@ pub(crate) fn write_log(level: LogLevel, text: &[u8]) {
 /// The commands that all scripts have called on this node, since its start or since CONFIG RESETSTAT.
 #[derive(Debug, Default)]
 pub struct AllCalled {
-    totals: Mutex<Totals>,
+    totals: Mutex<CallTotals>,
     monitors: Arc<Monitors>,
 }
 
 #[derive(Debug, Default)]
-struct Totals {
+struct CallTotals {
     commands: BTreeMap<&'static str, Counted>,
     errors: BTreeMap<String, u64>,
 }
@@ -203,7 +203,7 @@ impl AllCalled {
     }
 
     /// Adds the record of one run.
-    pub fn add(&self, mut called: Called, log: &Log) {
+    pub fn add(&self, mut called: Called, log: &AclLog) {
         called.write_held_log();
         for refusal in called.denied {
             // The client may be connected to another node.
@@ -216,7 +216,7 @@ impl AllCalled {
         for Shown { db, name, args } in called.shown.into_iter().flatten() {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             self.monitors
-                .show(Origin::Script(&script), db.get(), name, &args);
+                .show(CommandOrigin::Script(&script), db.get(), name, &args);
         }
         let mut totals = self.totals.lock();
         for (name, counted) in called.commands {
@@ -251,7 +251,7 @@ impl AllCalled {
 
     /// CONFIG RESETSTAT.
     pub fn reset(&self) {
-        *self.totals.lock() = Totals::default();
+        *self.totals.lock() = CallTotals::default();
     }
 }
 
@@ -271,7 +271,7 @@ mod tests {
             is_of_command: true,
         };
         called.end(ending, b"-ERR arity, on line 1\r\n");
-        all.add(called, &Log::default());
+        all.add(called, &AclLog::default());
         let get = CommandFigures {
             calls: 2,
             usec: 1,

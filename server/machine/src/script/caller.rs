@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use base::acl::{Context, Directory, Refusal, User};
+use base::acl::{AclRefusal, CommandContext, CommandDirectory, User};
 use commands::error::CommandError;
 use storage::ids::DbIndex;
 use storage::level::Level;
 
 /// Checks the commands of a script. The default allows all.
 #[derive(Clone, Debug, Default)]
-pub struct Caller(Option<(Arc<Directory>, Arc<User>)>);
+pub struct Caller(Option<(Arc<CommandDirectory>, Arc<User>)>);
 
 impl Caller {
     /// For a script of this user.
     #[inline]
-    pub fn new(directory: &Arc<Directory>, user: &Arc<User>) -> Self {
+    pub fn new(directory: &Arc<CommandDirectory>, user: &Arc<User>) -> Self {
         Self((!user.is_unrestricted()).then(|| (Arc::clone(directory), Arc::clone(user))))
     }
 
@@ -24,7 +24,7 @@ impl Caller {
         args: &[&[u8]],
         db: DbIndex,
         level: Level,
-    ) -> Option<(CommandError, Refusal)> {
+    ) -> Option<(CommandError, AclRefusal)> {
         let (directory, user) = self.0.as_ref()?;
         let command = directory.command_at(args, level)?;
         let denial = user.check(command, args, db).err()?;
@@ -32,7 +32,7 @@ impl Caller {
             "ERR ACL failure in script: {}",
             denial.message(user, command)
         );
-        let refusal = Refusal::of_command(denial, Context::Lua, user, command, args);
+        let refusal = AclRefusal::of_command(denial, CommandContext::Lua, user, command, args);
         Some((CommandError::reply(text), refusal))
     }
 }

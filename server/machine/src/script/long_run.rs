@@ -17,27 +17,27 @@ pub struct LongRun {
     killed: AtomicBool,
     /// The process is stopping: every read-only script is killed, even one that begins later.
     stopping: AtomicBool,
-    now: Mutex<Runs>,
+    now: Mutex<RunningScripts>,
     over: Condvar,
 }
 
 /// A read-only script may wait for the lock while another script writes.
 #[derive(Default)]
-struct Runs {
-    reads: Option<Running>,
-    writes: Option<Running>,
+struct RunningScripts {
+    reads: Option<RunningScript>,
+    writes: Option<RunningScript>,
 }
 
-impl Runs {
+impl RunningScripts {
     /// The script that holds the lock.
-    fn current(&self) -> Option<&Running> {
+    fn current(&self) -> Option<&RunningScript> {
         self.writes.as_ref().or(self.reads.as_ref())
     }
 }
 
 /// A description of a running script.
 #[derive(Clone, Debug)]
-pub struct Running {
+pub struct RunningScript {
     /// When it began.
     pub since: Instant,
     /// The function's name; `None` for a script.
@@ -55,7 +55,7 @@ impl LongRun {
         while now.reads.is_some() {
             self.over.wait(&mut now);
         }
-        now.reads = Some(Running::new(function, command, false));
+        now.reads = Some(RunningScript::new(function, command, false));
         self.killed.store(false, Ordering::Relaxed);
         self.reads.store(true, Ordering::Release);
         LongRead(self)
@@ -63,7 +63,7 @@ impl LongRun {
 
     /// Registers a script that runs in an entry, until [`Self::has_written`].
     pub(crate) fn writes(&self, function: Option<String>, command: &[&[u8]]) {
-        self.now.lock().writes = Some(Running::new(function, command, true));
+        self.now.lock().writes = Some(RunningScript::new(function, command, true));
     }
 
     /// Unregisters the script of [`Self::writes`].
@@ -89,18 +89,18 @@ impl LongRun {
     }
 
     /// The running script, if any.
-    pub fn now(&self) -> Option<Running> {
+    pub fn now(&self) -> Option<RunningScript> {
         self.now.lock().current().cloned()
     }
 
-    /// Returns BUSY while a read-only script has been running for longer than `patience`.
+    /// Returns BUSY while a read-only script has been running for longer than `timeout`.
     #[inline]
-    pub fn check(&self, patience: Duration) -> CommandResult {
+    pub fn check(&self, timeout: Duration) -> CommandResult {
         if !self.reads() {
             return Ok(());
         }
         match &self.now.lock().reads {
-            Some(now) if now.since.elapsed() >= patience => Err(busy(now)),
+            Some(now) if now.since.elapsed() >= timeout => Err(busy(now)),
             _ => Ok(()),
         }
     }
@@ -135,7 +135,7 @@ impl LongRun {
     }
 }
 
-fn busy(now: &Running) -> CommandError {
+fn busy(now: &RunningScript) -> CommandError {
     CommandError::reply(if now.function.is_some() {
         "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
     } else {
@@ -143,7 +143,7 @@ fn busy(now: &Running) -> CommandError {
     })
 }
 
-impl Running {
+impl RunningScript {
     fn new(function: Option<String>, command: &[&[u8]], writes: bool) -> Self {
         Self {
             since: Instant::now(),
@@ -162,9 +162,9 @@ impl LongRead<'_> {
     pub fn goes_on_with(&self, function: Option<String>, command: &[&[u8]]) {
         let mut now = self.0.now.lock();
         if let Some(running) = &mut now.reads {
-            *running = Running {
+            *running = RunningScript {
                 since: running.since,
-                ..Running::new(function, command, false)
+                ..RunningScript::new(function, command, false)
             };
         }
         self.0.killed.store(false, Ordering::Relaxed);

@@ -12,9 +12,9 @@ use storage::level::SCRIPT_WORK;
 
 use crate::call::{ApplyContext, Call};
 use crate::memory::bounds::is_refused;
-use crate::script::most_steps;
+use crate::script::most_fuel;
 
-/// The most keys that [`Meter`] remembers as read from disk. Beyond it, all are forgotten.
+/// The most keys that [`FuelMeter`] remembers as read from disk. Beyond it, all are forgotten.
 const MOST_REMEMBERED: usize = 1024;
 
 /// A refused load may have read as much as memory holds. So a script's fuel lasts for only this many refusals.
@@ -22,12 +22,12 @@ const MOST_REFUSED_LOADS: u64 = 10;
 
 /// Executes the commands of one script.
 #[derive(Default)]
-pub(crate) struct Meter {
+pub(crate) struct FuelMeter {
     /// Keys that were only on disk when a read needed all of them. No cost depends on this.
     read_from_disk: BTreeSet<Vec<u8>>,
 }
 
-impl Meter {
+impl FuelMeter {
     /// Executes a command, and returns the fuel that it used.
     pub(crate) fn apply(
         &mut self,
@@ -44,8 +44,8 @@ impl Meter {
             return Ok(0);
         }
         if is_refused(budget::check_load(txn, call.command, call.args), out)? {
-            let steps = most_steps(txn.level(), txn.limits().script_max_work_ms);
-            return Ok(steps / MOST_REFUSED_LOADS);
+            let fuel = most_fuel(txn.level(), txn.limits().script_max_work_ms);
+            return Ok(fuel / MOST_REFUSED_LOADS);
         }
         if !txn.is_complete() {
             self.preload(call, txn)?;
@@ -54,7 +54,7 @@ impl Meter {
         let estimate = command.estimate(txn.view_of(txn.db()), args)?;
         let start = out.mark();
         call.apply(txn, around, out)?;
-        command.steps_taken(estimate, &txn.view_of(txn.db()), args, out.since(start))
+        command.fuel_used(estimate, &txn.view_of(txn.db()), args, out.since(start))
     }
 
     /// Costs assume data in memory, so a loop must not read the same collection from disk again and again. A read loads the collection the

@@ -38,39 +38,39 @@ use storage::random;
 use storage::skew::ClockSkew;
 
 use crate::call::{ApplyContext, Call, Ran, ReadEffects};
-use crate::notices::Notice;
-use crate::request::reach::Fence;
+use crate::events::RegionEvent;
+use crate::request::reach::KeyScope;
 use crate::request::unix_time;
 use crate::script::called::{Called, write_log};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
-use crate::script::meter::Meter;
+use crate::script::meter::FuelMeter;
 use crate::script::runnable::{Runnable, named};
 
 /// The fuel of a script in an entry, below the level [`SCRIPT_WORK`].
-const FORMER_MOST_STEPS: u64 = 100_000_000;
+const FORMER_MOST_FUEL: u64 = 100_000_000;
 
 /// A long read that EVALSHA does not know yet runs again in an entry if it used at most an entry's fuel divided by this.
 const RUN_AGAIN_UP_TO_ONE_IN: u64 = 10;
 
 /// The fuel of a read on a thread that serves other clients: tens of milliseconds. An entry always allows at least as much.
-const QUICK_STEPS: u64 = 4 << 20;
+const QUICK_FUEL: u64 = 4 << 20;
 
 /// The fuel of a script in an entry of this level, with this `script-max-work-ms`.
-pub fn most_steps(level: Level, work_ms: u64) -> u64 {
+pub fn most_fuel(level: Level, work_ms: u64) -> u64 {
     if level < SCRIPT_WORK {
-        return FORMER_MOST_STEPS;
+        return FORMER_MOST_FUEL;
     }
-    work_ms.saturating_mul(script::edition(level).steps_per_second() / 1000)
+    work_ms.saturating_mul(script::edition(level).fuel_per_second() / 1000)
 }
 
 /// The limits of a long read-only script.
 #[derive(Clone, Copy)]
-pub struct Patience<'r> {
+pub struct LongReadPolicy<'r> {
     /// Signals when the script is killed.
     pub long_run: &'r LongRun,
-    /// The fuel that an entry would allow: see [`most_steps`].
-    pub steps_in_entry: u64,
+    /// The fuel that an entry would allow: see [`most_fuel`].
+    pub fuel_in_entry: u64,
     /// The script ends as [`Ran::TakesLong`] once it has used that fuel.
     pub is_bounded: bool,
 }
@@ -114,12 +114,12 @@ impl Rights {
 enum ScriptCall<'a> {
     Data(Call<'a>),
     /// Handled in this module: it touches no shared data.
-    Own(Own),
+    Own(ConnectionCommands),
 }
 
 /// Connection commands that scripts may call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Own {
+enum ConnectionCommands {
     Select,
     Ping,
     Echo,
@@ -129,7 +129,7 @@ enum Own {
     WaitAof,
 }
 
-impl Own {
+impl ConnectionCommands {
     fn name(self) -> &'static str {
         let row = OWN.iter().find(|(_, _, own)| *own == self);
         row.map_or("", |(name, _, _)| name)
@@ -137,22 +137,26 @@ impl Own {
 }
 
 /// The names and arities of those commands.
-const OWN: [(&str, i32, Own); 8] = [
-    ("select", 2, Own::Select),
-    ("ping", -1, Own::Ping),
-    ("echo", 2, Own::Echo),
-    ("time", 1, Own::Time),
-    ("publish", 3, Own::Publish(Space::Channels)),
-    ("spublish", 3, Own::Publish(Space::ShardChannels)),
-    ("wait", 3, Own::Wait),
-    ("waitaof", 4, Own::WaitAof),
+const OWN: [(&str, i32, ConnectionCommands); 8] = [
+    ("select", 2, ConnectionCommands::Select),
+    ("ping", -1, ConnectionCommands::Ping),
+    ("echo", 2, ConnectionCommands::Echo),
+    ("time", 1, ConnectionCommands::Time),
+    ("publish", 3, ConnectionCommands::Publish(Space::Channels)),
+    (
+        "spublish",
+        3,
+        ConnectionCommands::Publish(Space::ShardChannels),
+    ),
+    ("wait", 3, ConnectionCommands::Wait),
+    ("waitaof", 4, ConnectionCommands::WaitAof),
 ];
 
 /// The state of a script's run, as a read or in an entry.
-struct Running {
+struct RunContext {
     rights: Rights,
     /// Only in a sharded cluster.
-    fence: Option<Fence>,
+    fence: Option<KeyScope>,
     caller: Caller,
     db: DbIndex,
     databases: DbCount,
@@ -165,12 +169,12 @@ struct Running {
     /// The level in force. It decides, for example, whether scripts may publish.
     level: Level,
     /// The messages published, in an entry. A read publishes nothing: its messages could not be taken back if it had to run again.
-    published: Option<Vec<Notice>>,
+    published: Option<Vec<RegionEvent>>,
     /// The cost of its last command.
-    steps_of_command: u64,
+    fuel_of_command: u64,
 }
 
-impl Running {
+impl RunContext {
     /// Runs and counts a command that the script calls. `run` runs a data command in a database, and returns the fuel used. If `run` does
     /// not produce a reply, the script's run is abandoned.
     #[inline]
@@ -185,19 +189,19 @@ impl Running {
         let mut out = Writer::new(reply, protocol);
         let asked = self.ask(args);
         if self.level >= SCRIPT_WORK && !matches!(asked, Ok(ScriptCall::Data(_))) {
-            let publishes = matches!(asked, Ok(ScriptCall::Own(Own::Publish(_))));
-            self.steps_of_command = cost::of_arguments(args, publishes);
+            let publishes = matches!(asked, Ok(ScriptCall::Own(ConnectionCommands::Publish(_))));
+            self.fuel_of_command = cost::of_arguments(args, publishes);
         }
         let name = match asked {
             Ok(ScriptCall::Data(call)) => {
-                let (ran, steps) = run(self.db, call, &mut out)?;
-                self.steps_of_command = steps;
+                let (ran, fuel) = run(self.db, call, &mut out)?;
+                self.fuel_of_command = fuel;
                 if ran != Ran::Answered {
                     return Ok(ran);
                 }
                 call.command.spec.name
             }
-            Ok(ScriptCall::Own(Own::Publish(_))) if self.published.is_none() => {
+            Ok(ScriptCall::Own(ConnectionCommands::Publish(_))) if self.published.is_none() => {
                 return Ok(Ran::MustWrite);
             }
             Ok(ScriptCall::Own(own)) => {
@@ -231,7 +235,7 @@ impl Running {
             CommandError::reply("ERR Wrong number of args calling Redis command from script");
         let own = own.filter(|(_, _, own)| self.may_use(*own));
         if let Some((_, wanted, own)) = own {
-            let publishes = matches!(own, Own::Publish(_));
+            let publishes = matches!(own, ConnectionCommands::Publish(_));
             return match arity(*wanted) {
                 true if publishes && self.rights.reads_only => Err(CommandError::reply(WRITES)),
                 true if publishes && self.has_diverged => Err(CommandError::reply(DIVERGED)),
@@ -291,11 +295,14 @@ impl Running {
     }
 
     /// Whether all members let scripts call `own`.
-    fn may_use(&self, own: Own) -> bool {
+    fn may_use(&self, own: ConnectionCommands) -> bool {
         match own {
-            Own::Select | Own::Ping | Own::Echo | Own::Time => true,
-            Own::Publish(_) => self.level >= PUBLISHING_SCRIPTS,
-            Own::Wait | Own::WaitAof => self.level >= REDIS_8,
+            ConnectionCommands::Select
+            | ConnectionCommands::Ping
+            | ConnectionCommands::Echo
+            | ConnectionCommands::Time => true,
+            ConnectionCommands::Publish(_) => self.level >= PUBLISHING_SCRIPTS,
+            ConnectionCommands::Wait | ConnectionCommands::WaitAof => self.level >= REDIS_8,
         }
     }
 
@@ -315,31 +322,36 @@ impl Running {
         Ok(())
     }
 
-    fn own(&mut self, own: Own, args: &[&[u8]], out: &mut Writer<'_>) -> CommandResult {
+    fn own(
+        &mut self,
+        own: ConnectionCommands,
+        args: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> CommandResult {
         let mut cursor = Args::new(args);
         match own {
-            Own::Select => {
+            ConnectionCommands::Select => {
                 self.databases.check(&DbUse::SELECT, args)?;
                 self.db = db_index(&mut cursor)?;
                 out.ok();
             }
-            Own::Ping => match cursor.rest() {
+            ConnectionCommands::Ping => match cursor.rest() {
                 [] => out.simple("PONG"),
                 [message] => out.bulk(message),
                 _ => return Err(CommandError::arity("ping")),
             },
-            Own::Echo => out.bulk(cursor.bytes()?),
-            Own::Time => {
+            ConnectionCommands::Echo => out.bulk(cursor.bytes()?),
+            ConnectionCommands::Time => {
                 let now_ms = self.skew.unix_now_ms();
                 out.array(2);
                 out.bulk((now_ms / 1000).to_string().as_bytes());
                 out.bulk((now_ms % 1000 * 1000).to_string().as_bytes());
             }
-            Own::Publish(space) => {
+            ConnectionCommands::Publish(space) => {
                 let (channel, text) = (cursor.bytes()?.into(), cursor.bytes()?.into());
                 self.published
                     .get_or_insert_default()
-                    .push(Notice::Message {
+                    .push(RegionEvent::Message {
                         space,
                         channel,
                         text,
@@ -348,11 +360,11 @@ impl Running {
                 out.integer(0);
             }
             // A script never waits, as in Redis. Each node has different counts, so they can agree only on 0.
-            Own::Wait => {
+            ConnectionCommands::Wait => {
                 script::parse_wait(args)?;
                 out.integer(0);
             }
-            Own::WaitAof => {
+            ConnectionCommands::WaitAof => {
                 script::parse_wait_aof(args)?;
                 out.array(2);
                 out.integer(0);
@@ -379,18 +391,18 @@ fn write_error(error: CommandError, out: &mut Writer<'_>) -> storage::Result<()>
 }
 
 /// A run that may only read.
-struct Reading<'v, 'm> {
-    running: Running,
+struct ReadOnlyRun<'v, 'm> {
+    running: RunContext,
     view: View<'v>,
     seed: u64,
     effects: &'m mut ReadEffects,
     /// Set if the run may take long.
-    patience: Option<Patience<'m>>,
+    long_read_policy: Option<LongReadPolicy<'m>>,
     /// Why the run was abandoned.
     stopped: Option<storage::Result<Ran>>,
 }
 
-impl Host for Reading<'_, '_> {
+impl Host for ReadOnlyRun<'_, '_> {
     fn max_bytes(&self) -> usize {
         self.view.command_max_bytes()
     }
@@ -402,21 +414,21 @@ impl Host for Reading<'_, '_> {
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
         self.pause()?;
-        let is_quick = self.patience.is_none();
+        let is_quick = self.long_read_policy.is_none();
         let (view, seed, effects) = (&self.view, &mut self.seed, &mut *self.effects);
         let skew = self.running.skew;
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
-            let mut steps = 0;
+            let mut fuel = 0;
             // A write ends this run, or turns out to change nothing.
             if view.dataset().level() >= SCRIPT_WORK && !call.writes() {
                 let unseen = view.again(db).noting_missed(false);
-                steps = call.command.estimate(unseen, call.args)?.steps;
+                fuel = call.command.estimate(unseen, call.args)?.fuel;
             }
-            if is_quick && steps > QUICK_STEPS {
-                return Ok((Ran::TakesLong, steps));
+            if is_quick && fuel > QUICK_FUEL {
+                return Ok((Ran::TakesLong, fuel));
             }
             let ran = call.read(view.again(db), random::next(seed), skew, effects, out)?;
-            Ok((ran, steps))
+            Ok((ran, fuel))
         });
         match outcome {
             Ok(Ran::Answered) => Ok(()),
@@ -428,14 +440,14 @@ impl Host for Reading<'_, '_> {
     }
 
     fn pause(&mut self) -> Result<(), Stop> {
-        match self.patience {
-            Some(patience) if patience.long_run.is_killed() => Err(Stop),
+        match self.long_read_policy {
+            Some(long_read_policy) if long_read_policy.long_run.is_killed() => Err(Stop),
             _ => Ok(()),
         }
     }
 
-    fn steps_of_command(&mut self) -> u64 {
-        self.running.steps_of_command
+    fn fuel_of_command(&mut self) -> u64 {
+        self.running.fuel_of_command
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
@@ -447,7 +459,7 @@ impl Host for Reading<'_, '_> {
     }
 }
 
-/// Runs a script for as long as it only reads: briefly, or with `patience` until it is killed. A script that the Region does not keep yet
+/// Runs a script for as long as it only reads: briefly, or with `long_read_policy` until it is killed. A script that the Region does not keep yet
 /// must go through the log, so that all nodes know it.
 #[cold]
 #[inline(never)]
@@ -458,7 +470,7 @@ pub(crate) fn read(
     view: View<'_>,
     mut seed: u64,
     skew: ClockSkew,
-    patience: Option<Patience<'_>>,
+    long_read_policy: Option<LongReadPolicy<'_>>,
     effects: &mut ReadEffects,
     out: &mut Writer<'_>,
 ) -> storage::Result<Ran> {
@@ -484,20 +496,20 @@ pub(crate) fn read(
         keys: given.keys,
         args: given.args,
         seed: random::next(&mut seed),
-        steps: match patience {
-            None => QUICK_STEPS,
-            Some(patience) if patience.is_bounded => patience.steps_in_entry,
+        fuel: match long_read_policy {
+            None => QUICK_FUEL,
+            Some(long_read_policy) if long_read_policy.is_bounded => long_read_policy.fuel_in_entry,
             Some(_) => u64::MAX,
         },
     };
-    let mut host = Reading {
-        running: Running {
+    let mut host = ReadOnlyRun {
+        running: RunContext {
             rights,
             fence: view
                 .dataset()
                 .shard()
                 .is_sharded()
-                .then(|| Fence::around(given.keys)),
+                .then(|| KeyScope::around(given.keys)),
             caller: effects.caller.clone(),
             db: view.db(),
             databases: effects.databases,
@@ -509,12 +521,12 @@ pub(crate) fn read(
             called: Called::new(effects.is_monitored, args),
             level: view.dataset().level(),
             published: None,
-            steps_of_command: 0,
+            fuel_of_command: 0,
         },
         view,
         seed,
         effects,
-        patience,
+        long_read_policy,
         stopped: None,
     };
     let (start, missed) = (out.mark(), host.effects.missed.len());
@@ -524,8 +536,9 @@ pub(crate) fn read(
     let mut called = host.running.called;
     let has_ended = matches!(outcome.ending, Ending::Replied | Ending::Failed { .. });
     // The script is now known to end. Running it again in an entry keeps it for EVALSHA on every node.
-    let is_short = |it: Patience<'_>| outcome.steps <= it.steps_in_entry / RUN_AGAIN_UP_TO_ONE_IN;
-    let is_made_known = has_ended && !is_kept && patience.is_none_or(is_short);
+    let is_short =
+        |it: LongReadPolicy<'_>| outcome.fuel <= it.fuel_in_entry / RUN_AGAIN_UP_TO_ONE_IN;
+    let is_made_known = has_ended && !is_kept && long_read_policy.is_none_or(is_short);
     if !has_ended || is_made_known {
         host.effects.missed.truncate(missed);
     }
@@ -552,7 +565,7 @@ pub(crate) fn read(
 
 /// A run in an entry of the log.
 struct Applying<'t, 'a> {
-    running: Running,
+    running: RunContext,
     txn: &'t mut Txn<'a>,
     args: &'t [&'t [u8]],
     function: Option<String>,
@@ -560,7 +573,7 @@ struct Applying<'t, 'a> {
     has_paused: bool,
     /// The entry's seed when the script diverged. Later commands go on with it.
     common_seed: Option<u64>,
-    meter: Meter,
+    meter: FuelMeter,
     /// The engine's error, which ends the process.
     failed: Option<storage::Error>,
 }
@@ -579,14 +592,18 @@ impl Host for Applying<'_, '_> {
         if !self.running.has_diverged
             && let Err(error) = reserve_message(self.txn, args)
         {
-            self.running.steps_of_command = 0;
+            self.running.fuel_of_command = 0;
             Writer::new(reply, protocol).error(&error.to_string());
             return Ok(());
         }
         // Unix times in a client's own commands were translated before they entered the log. A script's are translated here.
-        let told = unix_time::changed(args, self.running.skew);
-        let told: Vec<&[u8]> = told.iter().map(AsRef::as_ref).collect();
-        let args = if told.is_empty() { args } else { &told[..] };
+        let converted = unix_time::changed(args, self.running.skew);
+        let converted: Vec<&[u8]> = converted.iter().map(AsRef::as_ref).collect();
+        let args = if converted.is_empty() {
+            args
+        } else {
+            &converted[..]
+        };
         let txn = &mut *self.txn;
         let around = ApplyContext {
             makes_replies: true,
@@ -619,8 +636,8 @@ impl Host for Applying<'_, '_> {
         Ok(())
     }
 
-    fn steps_of_command(&mut self) -> u64 {
-        self.running.steps_of_command
+    fn fuel_of_command(&mut self) -> u64 {
+        self.running.fuel_of_command
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
@@ -664,17 +681,17 @@ pub(crate) fn apply(
         keys: given.keys,
         args: given.args,
         seed: txn.random(),
-        steps: most_steps(txn.level(), txn.limits().script_max_work_ms),
+        fuel: most_fuel(txn.level(), txn.limits().script_max_work_ms),
     };
     let db = txn.db();
     let mut host = Applying {
-        running: Running {
+        running: RunContext {
             rights: Rights::of(program, &found)?,
             fence: txn
                 .dataset()
                 .shard()
                 .is_sharded()
-                .then(|| Fence::around(given.keys)),
+                .then(|| KeyScope::around(given.keys)),
             caller: Caller::new(
                 around.users,
                 &around.applied_users.load().of_request(around.user),
@@ -691,7 +708,7 @@ pub(crate) fn apply(
             ),
             level: txn.level(),
             published: Some(Vec::new()),
-            steps_of_command: 0,
+            fuel_of_command: 0,
         },
         txn,
         args,
@@ -699,14 +716,14 @@ pub(crate) fn apply(
         around,
         has_paused: false,
         common_seed: None,
-        meter: Meter::default(),
+        meter: FuelMeter::default(),
         failed: None,
     };
     let start = out.mark();
     let outcome = found.run(&run, &mut host, out);
     let failed = host.failed.take();
     around
-        .notices
+        .events
         .publish(host.running.published.take().unwrap_or_default());
     // Count the calls only once, on the node that builds the reply.
     if around.makes_replies {
@@ -735,7 +752,7 @@ fn used_up(txn: &Txn<'_>) -> CommandError {
             "the work that script-max-work-ms allows ({})",
             txn.limits().script_max_work_ms
         ),
-        false => format!("{FORMER_MOST_STEPS} steps"),
+        false => format!("{FORMER_MOST_FUEL} steps"),
     };
     CommandError::reply(format!(
         "ERR the script was ended after {limit}. What it had written until then stays"

@@ -4,10 +4,10 @@
 
 use storage::proto::command::Request;
 
-use super::Take;
-use super::queue::Queue;
+use super::Pop;
+use super::queue::WaitQueue;
 use crate::Call;
-use crate::request::batch;
+use crate::request::framing;
 
 /// The most extra clients that a batch takes along for commands that add an unknown number of elements, such as scripts and RENAME. Each
 /// such command takes one client anyway.
@@ -18,21 +18,21 @@ const MOST_BYTES: usize = 4 << 20;
 
 /// The blocked clients that a request may serve.
 #[derive(Default)]
-pub struct Behind {
+pub struct FollowingPops {
     /// Their requests, to be proposed right after that request.
-    pub takes: Vec<Take>,
+    pub pops: Vec<Pop>,
     /// The request may serve other clients too.
     pub may_serve_others: bool,
 }
 
 #[cold]
-pub(super) fn find(queue: &mut Queue, request: &Request) -> Behind {
-    let mut behind = Behind::default();
+pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
+    let mut behind = FollowingPops::default();
     let (mut spare, mut bytes) = (SPARE_GUESSES, 0);
     let transaction = request.transaction.as_ref();
     let keeps_db = transaction.is_none_or(|it| it.selected.is_empty());
-    let is_one_step = transaction.is_some_and(|it| it.next.is_empty());
-    let mut commands = batch::iter(&request.commands).flatten().peekable();
+    let is_atomic = transaction.is_some_and(|it| it.next.is_empty());
+    let mut commands = framing::iter(&request.commands).flatten().peekable();
     while let Some(args) = commands.next() {
         let Some(call) = Call::find(&args).filter(Call::writes) else {
             continue;
@@ -44,23 +44,23 @@ pub(super) fn find(queue: &mut Queue, request: &Request) -> Behind {
         }
         let brings = call.command.traits.brings;
         let count = brings.filter(|_| keeps_db).map(|count| count(&args));
-        let is_last_step = is_one_step || commands.peek().is_none();
+        let is_last_unit = is_atomic || commands.peek().is_none();
         let keys = call.keys().count();
         for key in call
             .keys()
             .skip(brings.map_or(0, |_| keys.saturating_sub(1)))
         {
             // Unless the count is known, the key may be in any database: MOVE writes it to another one.
-            for line in queue.lines_of_takers(key, count.map(|_| request.db)) {
-                let most = count.unwrap_or(if is_last_step { 1 } else { 1 + spare });
+            for line in queue.lines_of_blocked_clients(key, count.map(|_| request.db)) {
+                let most = count.unwrap_or(if is_last_unit { 1 } else { 1 + spare });
                 let mut sent = 0;
                 while sent < most
                     && bytes < MOST_BYTES
-                    && let Some(take) = queue.send_first(&line)
+                    && let Some(pop) = queue.send_first(&line)
                 {
                     sent += 1;
-                    bytes += take.request.commands.len();
-                    behind.takes.push(take);
+                    bytes += pop.request.commands.len();
+                    behind.pops.push(pop);
                 }
                 if count.is_none() {
                     spare -= sent.saturating_sub(1);

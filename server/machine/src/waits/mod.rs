@@ -3,8 +3,8 @@
 //! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when it may find data. All replicas then
 //! execute it, or find that another client was faster and leave it waiting. There are three ways into the log:
 //!
-//! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `crate::waits::takers`). One fsync serves both.
-//! 2. After an entry has touched its key ([`Waits::look`]). This covers the cases that the first way cannot foresee. The request that
+//! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `crate::waits::blocked_clients`). One fsync serves both.
+//! 2. After an entry has touched its key ([`Waits::check`]). This covers the cases that the first way cannot foresee. The request that
 //!    pushed the element is answered only when the blocked client is served ([`Waits::hold`]).
 //! 3. When a pending entry of a stream becomes idle enough for it (`alarms`).
 //!
@@ -14,7 +14,7 @@
 //!
 //! | what is lost | what happens to the wait |
 //! |---|---|
-//! | the client | the client leaves the queue ([`Waiting::leave`], [`Waits::dismiss`]) |
+//! | the client | the client leaves the queue ([`WaitHandle::leave`], [`Waits::dismiss`]) |
 //! | the client's node, or its link | the wait ends ([`Waits::send_back`]); if that node is alive, it resends the request |
 //! | this node's leadership | the client's node resends the request to the next leader, with the time already waited |
 //!
@@ -22,9 +22,9 @@
 
 mod alarms;
 mod behind;
+pub(crate) mod blocked_clients;
+mod condition;
 mod queue;
-pub(crate) mod takers;
-mod wish;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -37,13 +37,13 @@ use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
-use crate::request::outstanding::Verdict;
-use queue::{Queue, Waiter};
+use crate::request::pending_requests::Outcome;
+use queue::{WaitQueue, Waiter};
 
-pub use behind::Behind;
-pub use queue::Answer;
-pub(crate) use wish::{Wish, ready_in};
-pub use wish::{is_nothing, ready};
+pub use behind::FollowingPops;
+pub(crate) use condition::{WaitCondition, ready_in};
+pub use condition::{is_nothing, ready};
+pub use queue::Responder;
 
 /// The longest sleep before the time to an alarm is computed again, because the Region's time may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
@@ -63,12 +63,12 @@ pub enum Waited {
 
 /// A client's place in the queue, longest wait first: the start of its wait in monotonic milliseconds, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Turn(i64, u64);
+pub struct QueuePosition(i64, u64);
 
 /// A blocked client's pop, to be proposed now. The caller must report its outcome to [`Waits::ended`].
-pub struct Take {
+pub struct Pop {
     /// The client's place in the queue.
-    pub turn: Turn,
+    pub turn: QueuePosition,
     /// The Region, epoch and term that the request is bound to.
     pub header: Option<Box<RequestHeader>>,
     /// The request to propose.
@@ -82,7 +82,7 @@ pub struct Waits {
     count: AtomicUsize,
     has_readers: AtomicBool,
     holds_answers: AtomicBool,
-    queue: Mutex<Queue>,
+    queue: Mutex<WaitQueue>,
     /// Signals that a client can be served, or that a key must be checked again.
     work: Notify,
     /// Signals that a client has left the queue.
@@ -99,19 +99,19 @@ impl Waits {
         header: Option<Box<RequestHeader>>,
         since_ms: i64,
         is_ready: bool,
-    ) -> (Waiting, Option<Take>) {
-        let (told, answer) = oneshot::channel();
-        let waiter = Waiter::new(request, header, told);
-        let (turn, take) = self.change(|queue| {
+    ) -> (WaitHandle, Option<Pop>) {
+        let (sender, answer) = oneshot::channel();
+        let waiter = Waiter::new(request, header, sender);
+        let (turn, pop) = self.change(|queue| {
             let turn = queue.add(dataset, since_ms, waiter);
             (turn, is_ready.then(|| queue.send(turn, None)))
         });
-        let waiting = Waiting {
+        let waiting = WaitHandle {
             waits: Arc::clone(self),
             turn,
             answer,
         };
-        (waiting, take)
+        (waiting, pop)
     }
 
     /// The number of blocked clients.
@@ -138,9 +138,9 @@ impl Waits {
 
     /// The blocked clients that a request may bring data for.
     #[inline]
-    pub fn behind(&self, request: &Request) -> Behind {
+    pub fn behind(&self, request: &Request) -> FollowingPops {
         match self.is_empty() {
-            true => Behind::default(),
+            true => FollowingPops::default(),
             false => behind::find(&mut self.queue.lock(), request),
         }
     }
@@ -151,9 +151,9 @@ impl Waits {
         dataset.record_touches(!self.is_empty());
     }
 
-    /// Holds back a response of the entry being executed, until the clients that [`Self::look`] finds next are served. So the pusher's next
+    /// Holds back a response of the entry being executed, until the clients that [`Self::check`] finds next are served. So the pusher's next
     /// command comes after their pops.
-    pub fn hold(&self, answer: Answer) {
+    pub fn hold(&self, answer: Responder) {
         self.change(|queue| queue.held.push(answer));
     }
 
@@ -169,14 +169,14 @@ impl Waits {
 
     /// Finds the clients that can be served now. Call it after an entry is executed.
     #[inline]
-    pub fn look(&self, dataset: &mut Dataset) -> storage::Result<()> {
+    pub fn check(&self, dataset: &mut Dataset) -> storage::Result<()> {
         if self.is_empty() && !self.holds_answers.load(Ordering::Relaxed) {
             return Ok(());
         }
         let touches = dataset.take_touches();
         self.change(|queue| {
             queue.serve_readers(touches, dataset, dataset.now_ms())?;
-            queue.call_takers(dataset, dataset.now_ms())
+            queue.wake_blocked_clients(dataset, dataset.now_ms())
         })
     }
 
@@ -185,13 +185,13 @@ impl Waits {
         &self,
         lock: impl Fn() -> D,
         now_ms: impl Fn() -> u64,
-    ) -> storage::Result<Vec<Take>> {
+    ) -> storage::Result<Vec<Pop>> {
         loop {
-            if self.change(|queue| queue.take_need_of_look(now_ms())) {
+            if self.change(|queue| queue.take_needs_check(now_ms())) {
                 let dataset = lock();
-                self.change(|queue| queue.call_takers(&dataset, now_ms()))?;
+                self.change(|queue| queue.wake_blocked_clients(&dataset, now_ms()))?;
             }
-            let due = self.change(Queue::take_due);
+            let due = self.change(WaitQueue::take_due);
             if !due.is_empty() {
                 return Ok(due);
             }
@@ -206,8 +206,8 @@ impl Waits {
     }
 
     /// Records the outcome of a proposed pop.
-    pub fn ended(&self, turn: Turn, verdict: Verdict) {
-        self.change(|queue| queue.ended(turn, verdict));
+    pub fn ended(&self, turn: QueuePosition, outcome: Outcome) {
+        self.change(|queue| queue.ended(turn, outcome));
     }
 
     /// Removes another node's client from the queue. Returns when no element is on its way to that client.
@@ -235,7 +235,7 @@ impl Waits {
     }
 
     /// Changes the queue, then updates the counters and wakes the waiting tasks.
-    fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut WaitQueue) -> T) -> T {
         let mut queue = self.queue.lock();
         let alarm_ms = queue.alarms.first_ms();
         let changed = change(&mut queue);
@@ -261,13 +261,13 @@ impl Waits {
 }
 
 /// A client in the queue. It leaves when this is dropped.
-pub struct Waiting {
+pub struct WaitHandle {
     waits: Arc<Waits>,
-    turn: Turn,
+    turn: QueuePosition,
     answer: oneshot::Receiver<Waited>,
 }
 
-impl Waiting {
+impl WaitHandle {
     /// Leaves the queue, unless a pop is under way. [`Self::ended`] returns the outcome.
     pub fn leave(&self) {
         self.waits
@@ -286,7 +286,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaitHandle {
     fn drop(&mut self) {
         self.leave();
     }

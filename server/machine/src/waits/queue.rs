@@ -21,15 +21,15 @@ use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::oneshot;
 
 use super::alarms::Alarms;
-use super::wish::{self, Found, Wish};
-use super::{Take, Turn, Waited};
-use crate::Verdict;
+use super::condition::{self, ReadResult, WaitCondition};
+use super::{Pop, QueuePosition, Waited};
+use crate::Outcome;
 
 /// Sends the response to a request.
-pub type Answer = Box<dyn FnOnce() + Send>;
+pub type Responder = Box<dyn FnOnce() + Send>;
 
 /// The held responses of one entry. They are sent when the last waiter that holds them lets go.
-pub(super) struct HeldAnswers(Mutex<Vec<Answer>>);
+pub(super) struct HeldAnswers(Mutex<Vec<Responder>>);
 
 impl Drop for HeldAnswers {
     fn drop(&mut self) {
@@ -38,7 +38,7 @@ impl Drop for HeldAnswers {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum WaiterState {
     Idle,
     /// A key can serve the waiter.
     Due,
@@ -49,23 +49,23 @@ enum State {
 pub(super) struct Waiter {
     request: Request,
     header: Option<Box<RequestHeader>>,
-    wish: Wish,
-    state: State,
+    condition: WaitCondition,
+    state: WaiterState,
     /// The key for which the waiter was called. `None` while it is idle.
     called_for: Option<Bytes>,
     holds: Option<Arc<HeldAnswers>>,
     /// How its wait ends if its request finds nothing.
     leaves: Option<Waited>,
-    told: oneshot::Sender<Waited>,
+    sender: oneshot::Sender<Waited>,
 }
 
 impl Waiter {
     pub(super) fn new(
         request: Request,
         header: Option<Box<RequestHeader>>,
-        told: oneshot::Sender<Waited>,
+        sender: oneshot::Sender<Waited>,
     ) -> Self {
-        let wish = Wish::of(&request, NEWEST).unwrap_or_else(|| Wish {
+        let condition = WaitCondition::of(&request, NEWEST).unwrap_or_else(|| WaitCondition {
             db: request.db,
             want: Want::List,
             keys: SmallVec::new(),
@@ -73,12 +73,12 @@ impl Waiter {
         Self {
             request,
             header,
-            wish,
-            state: State::Idle,
+            condition,
+            state: WaiterState::Idle,
             called_for: None,
             holds: None,
             leaves: None,
-            told,
+            sender,
         }
     }
 
@@ -91,39 +91,39 @@ impl Waiter {
 /// Names a line: key, database and wait condition.
 pub(super) struct LineName(Bytes, (u32, Want));
 
-struct Line {
+struct WaitLine {
     place: KeyFingerprint,
     waiters: usize,
-    idle: BTreeSet<Turn>,
+    idle: BTreeSet<QueuePosition>,
     /// For readers: the key's supply at the last check. They have nothing new to read until it changes.
     seen: Option<Supply>,
 }
 
 /// The lines at one key, by database and wait condition.
-type Lines = BTreeMap<(u32, Want), Line>;
+type WaitLines = BTreeMap<(u32, Want), WaitLine>;
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct WaitQueue {
     next: u64,
-    waiters: BTreeMap<Turn, Waiter>,
+    waiters: BTreeMap<QueuePosition, Waiter>,
     readers: usize,
-    keys: HashMap<Bytes, Lines>,
+    keys: HashMap<Bytes, WaitLines>,
     /// The key of each line, by fingerprint. Lines share a fingerprint if only their wait conditions differ, and rarely by collision.
     by_place: HashMap<KeyFingerprint, BTreeMap<Bytes, usize>>,
-    by_origin: BTreeMap<(u64, u64), Turn>,
+    by_origin: BTreeMap<(u64, u64), QueuePosition>,
     /// Keys that may be able to serve a blocked pop.
     touched: BTreeSet<Bytes>,
     /// A key was touched outside an entry, so no check after an entry will cover it.
-    pub(super) needs_look: bool,
+    pub(super) needs_check: bool,
     pub(super) alarms: Alarms,
-    due: Vec<Turn>,
+    due: Vec<QueuePosition>,
     /// The held responses of the entry that is being executed.
-    pub(super) held: Vec<Answer>,
+    pub(super) held: Vec<Responder>,
     /// To be dropped without the lock.
     pub(super) released: Vec<Arc<HeldAnswers>>,
 }
 
-impl Queue {
+impl WaitQueue {
     pub(super) fn len(&self) -> usize {
         self.waiters.len()
     }
@@ -137,24 +137,29 @@ impl Queue {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        self.needs_look || !self.due.is_empty()
+        self.needs_check || !self.due.is_empty()
     }
 
-    pub(super) fn turn_of(&self, origin: &Origin) -> Option<Turn> {
+    pub(super) fn turn_of(&self, origin: &Origin) -> Option<QueuePosition> {
         self.by_origin
             .get(&(origin.store_id, origin.number))
             .copied()
     }
 
-    pub(super) fn turns_of(&self, store: StoreId) -> Vec<Turn> {
+    pub(super) fn turns_of(&self, store: StoreId) -> Vec<QueuePosition> {
         let all = (store.get(), 0)..=(store.get(), u64::MAX);
         self.by_origin.range(all).map(|(_, turn)| *turn).collect()
     }
 
-    pub(super) fn add(&mut self, dataset: &Dataset, since_ms: i64, waiter: Waiter) -> Turn {
+    pub(super) fn add(
+        &mut self,
+        dataset: &Dataset,
+        since_ms: i64,
+        waiter: Waiter,
+    ) -> QueuePosition {
         self.next += 1;
-        let turn = Turn(since_ms, self.next);
-        let Wish { db, want, keys } = &waiter.wish;
+        let turn = QueuePosition(since_ms, self.next);
+        let WaitCondition { db, want, keys } = &waiter.condition;
         for key in keys {
             // A copy: the line may outlive the buffer of this request.
             let key = Bytes::copy_from_slice(key);
@@ -167,7 +172,7 @@ impl Queue {
                     .or_default()
                     .entry(key)
                     .or_default() += 1;
-                Line {
+                WaitLine {
                     place,
                     waiters: 0,
                     idle: BTreeSet::new(),
@@ -187,27 +192,27 @@ impl Queue {
     }
 
     /// Call when a waiter becomes idle. If time alone may serve it, the next check of its keys sets their alarms.
-    fn ask_for_alarms(&mut self, turn: Turn) {
-        let wish = &self.waiters[&turn].wish;
-        if wish.want.comes_with_time() {
-            self.touched.extend(wish.keys.iter().cloned());
-            self.needs_look = true;
+    fn ask_for_alarms(&mut self, turn: QueuePosition) {
+        let condition = &self.waiters[&turn].condition;
+        if condition.want.comes_with_time() {
+            self.touched.extend(condition.keys.iter().cloned());
+            self.needs_check = true;
         }
     }
 
     /// Touches the keys whose alarms are due. True if a key must be checked.
-    pub(super) fn take_need_of_look(&mut self, now_ms: u64) -> bool {
+    pub(super) fn take_needs_check(&mut self, now_ms: u64) -> bool {
         while let Some(key) = self.alarms.take(now_ms) {
             self.touched.insert(key);
-            self.needs_look = true;
+            self.needs_check = true;
         }
-        std::mem::take(&mut self.needs_look)
+        std::mem::take(&mut self.needs_check)
     }
 
-    fn remove(&mut self, turn: Turn, waited: Waited) {
+    fn remove(&mut self, turn: QueuePosition, waited: Waited) {
         let waiter = self.waiters.remove(&turn).expect("it is in the queue");
-        let id = (waiter.wish.db, waiter.wish.want.clone());
-        for key in &waiter.wish.keys {
+        let id = (waiter.condition.db, waiter.condition.want.clone());
+        for key in &waiter.condition.keys {
             let lines = self.keys.get_mut(key).expect("its key is there");
             let line = lines.get_mut(&id).expect("its line is there");
             line.idle.remove(&turn);
@@ -229,7 +234,7 @@ impl Queue {
         }
         self.readers -= usize::from(id.1 == Want::Entries);
         // The receiver may be gone.
-        let _ = waiter.told.send(waited);
+        let _ = waiter.sender.send(waited);
     }
 
     fn forget_place(&mut self, place: KeyFingerprint, key: &Bytes) {
@@ -244,12 +249,12 @@ impl Queue {
         }
     }
 
-    fn set_state(&mut self, turn: Turn, state: State) -> &mut Waiter {
+    fn set_state(&mut self, turn: QueuePosition, state: WaiterState) -> &mut Waiter {
         let waiter = self.waiters.get_mut(&turn).expect("it is in the queue");
-        let was_idle = std::mem::replace(&mut waiter.state, state) == State::Idle;
-        if was_idle != (state == State::Idle) {
-            let id = (waiter.wish.db, waiter.wish.want.clone());
-            for key in &waiter.wish.keys {
+        let was_idle = std::mem::replace(&mut waiter.state, state) == WaiterState::Idle;
+        if was_idle != (state == WaiterState::Idle) {
+            let id = (waiter.condition.db, waiter.condition.want.clone());
+            for key in &waiter.condition.keys {
                 let line = self.keys.get_mut(key).and_then(|lines| lines.get_mut(&id));
                 let idle = &mut line.expect("its line is there").idle;
                 let is_moved = match was_idle {
@@ -263,12 +268,12 @@ impl Queue {
     }
 
     /// Marks a waiter as under way, and returns its request to be proposed.
-    pub(super) fn send(&mut self, turn: Turn, called_for: Option<&Bytes>) -> Take {
-        let waiter = self.set_state(turn, State::UnderWay);
+    pub(super) fn send(&mut self, turn: QueuePosition, called_for: Option<&Bytes>) -> Pop {
+        let waiter = self.set_state(turn, WaiterState::UnderWay);
         if let Some(key) = called_for {
             waiter.called_for = Some(key.clone());
         }
-        Take {
+        Pop {
             turn,
             header: waiter.header.clone(),
             request: waiter.request.clone(),
@@ -276,13 +281,17 @@ impl Queue {
     }
 
     /// Marks the first idle waiter of a line as under way, and returns its request.
-    pub(super) fn send_first(&mut self, LineName(key, id): &LineName) -> Option<Take> {
+    pub(super) fn send_first(&mut self, LineName(key, id): &LineName) -> Option<Pop> {
         let first = *self.keys.get(key)?.get(id)?.idle.first()?;
         Some(self.send(first, Some(key)))
     }
 
     /// The lines at a key whose waiters write: in one database, or in all.
-    pub(super) fn lines_of_takers(&self, key: &[u8], db: Option<u32>) -> SmallVec<[LineName; 1]> {
+    pub(super) fn lines_of_blocked_clients(
+        &self,
+        key: &[u8],
+        db: Option<u32>,
+    ) -> SmallVec<[LineName; 1]> {
         let Some((key, lines)) = self.keys.get_key_value(key) else {
             return SmallVec::new();
         };
@@ -292,7 +301,7 @@ impl Queue {
         ids.map(|id| LineName(key.clone(), id.clone())).collect()
     }
 
-    pub(super) fn take_due(&mut self) -> Vec<Take> {
+    pub(super) fn take_due(&mut self) -> Vec<Pop> {
         let mut due = std::mem::take(&mut self.due);
         // Some have left meanwhile.
         due.retain(|turn| self.waiters.contains_key(turn));
@@ -339,10 +348,10 @@ impl Queue {
             }
         }
         for turn in readers {
-            match wish::read(dataset, now_ms, &self.waiters[&turn].request)? {
-                Found::Nothing => {}
-                Found::OnDisk => _ = self.call(turn, key),
-                Found::Reply(replies) => {
+            match condition::read(dataset, now_ms, &self.waiters[&turn].request)? {
+                ReadResult::Nothing => {}
+                ReadResult::OnDisk => _ = self.call(turn, key),
+                ReadResult::Reply(replies) => {
                     let response = RaftCmdResponse {
                         replies,
                         ..RaftCmdResponse::default()
@@ -355,12 +364,16 @@ impl Queue {
     }
 
     /// Makes as many waiters due as the touched keys have elements for. These waiters hold back the entry's responses.
-    pub(super) fn call_takers(&mut self, dataset: &Dataset, now_ms: u64) -> storage::Result<()> {
+    pub(super) fn wake_blocked_clients(
+        &mut self,
+        dataset: &Dataset,
+        now_ms: u64,
+    ) -> storage::Result<()> {
         let held = (!self.held.is_empty()).then(|| std::mem::take(&mut self.held));
         let held = held.map(|answers| Arc::new(HeldAnswers(Mutex::new(answers))));
         for key in std::mem::take(&mut self.touched) {
             let mut alarm_ms: Option<u64> = None;
-            for LineName(_, id) in self.lines_of_takers(&key, None) {
+            for LineName(_, id) in self.lines_of_blocked_clients(&key, None) {
                 let idle = &self.keys[&key][&id].idle;
                 if idle.is_empty() {
                     continue;
@@ -384,15 +397,15 @@ impl Queue {
         Ok(())
     }
 
-    fn call(&mut self, turn: Turn, key: &Bytes) -> &mut Waiter {
+    fn call(&mut self, turn: QueuePosition, key: &Bytes) -> &mut Waiter {
         self.due.push(turn);
-        let waiter = self.set_state(turn, State::Due);
+        let waiter = self.set_state(turn, WaiterState::Due);
         waiter.called_for = Some(key.clone());
         waiter
     }
 
     /// Call when a called waiter returns or leaves. True if its key must be checked again.
-    fn end_call(&mut self, turn: Turn) -> bool {
+    fn end_call(&mut self, turn: QueuePosition) -> bool {
         let waiter = self.waiters.get_mut(&turn).expect("it is in the queue");
         self.released.extend(waiter.holds.take());
         let key = waiter.called_for.take();
@@ -400,37 +413,37 @@ impl Queue {
     }
 
     /// Handles the outcome of a waiter's request.
-    pub(super) fn ended(&mut self, turn: Turn, verdict: Verdict) {
-        assert_eq!(self.waiters[&turn].state, State::UnderWay);
-        self.needs_look |= self.end_call(turn) && !matches!(verdict, Verdict::Executed(_));
+    pub(super) fn ended(&mut self, turn: QueuePosition, outcome: Outcome) {
+        assert_eq!(self.waiters[&turn].state, WaiterState::UnderWay);
+        self.needs_check |= self.end_call(turn) && !matches!(outcome, Outcome::Executed(_));
         let leaves = self.waiters.get_mut(&turn).and_then(|it| it.leaves.take());
-        match (verdict, leaves) {
-            (Verdict::Executed(response), _) if !response.still_waits => {
+        match (outcome, leaves) {
+            (Outcome::Executed(response), _) if !response.still_waits => {
                 self.remove(turn, Waited::Served(response));
             }
-            (Verdict::Unknown, _) => self.remove(turn, Waited::Unknown),
+            (Outcome::Unknown, _) => self.remove(turn, Waited::Unknown),
             (_, Some(waited)) => self.remove(turn, waited),
-            (Verdict::Lost, None) => self.remove(turn, Waited::Lost),
-            (Verdict::Executed(_), None) => {
-                self.set_state(turn, State::Idle);
+            (Outcome::Lost, None) => self.remove(turn, Waited::Lost),
+            (Outcome::Executed(_), None) => {
+                self.set_state(turn, WaiterState::Idle);
                 self.ask_for_alarms(turn);
             }
         }
     }
 
     /// Removes a waiter. False if its request is under way: the waiter is then removed once the outcome is known.
-    pub(super) fn leave(&mut self, turn: Turn, waited: Waited) -> bool {
+    pub(super) fn leave(&mut self, turn: QueuePosition, waited: Waited) -> bool {
         let Some(waiter) = self.waiters.get_mut(&turn) else {
             return true;
         };
-        if waiter.state == State::UnderWay {
+        if waiter.state == WaiterState::UnderWay {
             // A client that has left does not come again.
             if waiter.leaves != Some(Waited::Left) {
                 waiter.leaves = Some(waited);
             }
             return false;
         }
-        self.needs_look |= self.end_call(turn);
+        self.needs_check |= self.end_call(turn);
         self.remove(turn, waited);
         true
     }

@@ -26,14 +26,14 @@ use storage::proto::insight::WriteTimes;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
-use super::builder::Builder;
+use super::builder::BatchBuilder;
 use super::hang_up::{has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
-use super::round::{Passed, Round, note_sent};
-use crate::region::outcome::{self, Failure};
-use crate::region::segment::Segment;
+use super::runner::{Passed, PipelineRunner, note_sent};
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{self, Failure};
 use crate::services::{Shared, users};
 
 /// The fraction of its timeout after which a client gets the null reply. Client libraries give up at the full timeout: redis-py after 5 s,
@@ -41,7 +41,7 @@ use crate::services::{Shared, users};
 const PUNCTUALITY: f64 = 0.999;
 
 /// How long a client that has closed its end gets to refuse a reply: more than a round trip within one part of the world.
-const RESET_PATIENCE: Duration = Duration::from_millis(100);
+const RESET_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a wait ends before its timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ enum Ending {
     Abruptly,
 }
 
-impl<'c> Round<'c> {
+impl<'c> PipelineRunner<'c> {
     /// Runs a command that may wait.
     pub(super) async fn run_blocking(&mut self, shared: &Shared, at: usize, first: Passed<'_, 'c>) {
         let (mark, id) = (self.out.len(), first.entry.id);
@@ -71,11 +71,11 @@ impl<'c> Round<'c> {
             };
             let outcome = waits.wait_beside(self.stream, &first).await;
             match waits.settle(self.stream, &first, outcome).await {
-                Settled::Answer(outcome) => {
+                WaitCleanup::Answer(outcome) => {
                     outcome.map(|reply| reply.ok_or(client.blocked.has_error()))
                 }
-                Settled::Sent(bytes) => return self.count_wait(id, at, bytes, None),
-                Settled::Close => {
+                WaitCleanup::Sent(bytes) => return self.count_wait(id, at, bytes, None),
+                WaitCleanup::Close => {
                     self.session.closing = true;
                     return;
                 }
@@ -96,7 +96,7 @@ impl<'c> Round<'c> {
                 None => out.null_array(),
             },
             Ok(Err(true)) => out.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
-            Err(failure) => outcome::write(&failure, 1, &mut out),
+            Err(failure) => failure::write(&failure, 1, &mut out),
         }
         if self.out[mark..].starts_with(b"-") {
             let error = self.out[mark..].to_vec();
@@ -106,19 +106,19 @@ impl<'c> Round<'c> {
     }
 
     fn count_wait(&mut self, id: usize, at: usize, reply_bytes: usize, times: Option<WriteTimes>) {
-        self.tally.push(id, reply_bytes);
-        let batch = self.tally.lap_of_wait(times);
+        self.batch_stats.push(id, reply_bytes);
+        let batch = self.batch_stats.stop_clock_for_wait(times);
         self.count_from(&batch, at);
     }
 }
 
 /// The reply; `None` if nothing came in time.
-type Outcome = Result<Option<RaftCmdResponse>, Failure>;
+type BlockingResult = Result<Option<RaftCmdResponse>, Failure>;
 
 /// What is left to do when a wait is over.
-enum Settled {
+enum WaitCleanup {
     /// Send this outcome to the client.
-    Answer(Outcome),
+    Answer(BlockingResult),
     /// A reply of this many bytes was sent.
     Sent(usize),
     /// Close the connection without a reply. No element stays popped for the client.
@@ -135,7 +135,11 @@ struct WaitingConnection<'w> {
 impl WaitingConnection<'_> {
     /// Waits for the outcome, and serves the connection meanwhile. If the connection ends, the client leaves the queue. The outcome is
     /// still awaited, because an element may be on its way.
-    async fn wait_beside(&self, stream: &mut dyn ClientStream, first: &Passed<'_, '_>) -> Outcome {
+    async fn wait_beside(
+        &self,
+        stream: &mut dyn ClientStream,
+        first: &Passed<'_, '_>,
+    ) -> BlockingResult {
         let client = &self.session.client;
         let mut outcome = pin!(self.wait(first));
         let ending = loop {
@@ -196,15 +200,15 @@ impl WaitingConnection<'_> {
         &self,
         stream: &mut dyn ClientStream,
         first: &Passed<'_, '_>,
-        outcome: Outcome,
-    ) -> Settled {
+        outcome: BlockingResult,
+    ) -> WaitCleanup {
         let (client, ending) = (&self.session.client, self.ending.get());
         let is_closed = ending == Some(Ending::Abruptly) || client.is_killed();
         let response = match outcome {
             Ok(Some(response)) => response,
-            Ok(None) if ending.is_some() => return Settled::Close,
-            _ if is_closed => return Settled::Close,
-            outcome => return Settled::Answer(outcome),
+            Ok(None) if ending.is_some() => return WaitCleanup::Close,
+            _ if is_closed => return WaitCleanup::Close,
+            outcome => return WaitCleanup::Answer(outcome),
         };
         let is_only_copy = first
             .command
@@ -212,16 +216,16 @@ impl WaitingConnection<'_> {
             .waits
             .is_some_and(|it| it.put_back.is_some());
         if !is_closed && (!is_only_copy || !has_hung_up(stream.socket())) {
-            return Settled::Answer(Ok(Some(response)));
+            return WaitCleanup::Answer(Ok(Some(response)));
         }
         // `echo BLPOP … | nc` closes its sending half, but still reads an immediate reply. If it has to wait, Redis treats it as gone.
         let may_read = !is_closed && response.at_once && self.session.reply == ReplyMode::On;
         if may_read && self.is_accepted(stream, &response.replies).await {
-            return Settled::Sent(response.replies.len());
+            return WaitCleanup::Sent(response.replies.len());
         }
         let taken = self.one(first.call()).request;
         self.shared.regions.put_back(&taken, &response).await;
-        Settled::Close
+        WaitCleanup::Close
     }
 
     /// Sends a reply to a client that has closed its end. False if it refuses the reply.
@@ -234,7 +238,7 @@ impl WaitingConnection<'_> {
         if !sent || was_reset(stream.socket()) {
             return false;
         }
-        sleep(RESET_PATIENCE).await;
+        sleep(RESET_TIMEOUT).await;
         !was_reset(stream.socket())
     }
 
@@ -257,7 +261,7 @@ impl WaitingConnection<'_> {
         self.send(stream, &messages).await
     }
 
-    async fn wait(&self, first: &Passed<'_, '_>) -> Outcome {
+    async fn wait(&self, first: &Passed<'_, '_>) -> BlockingResult {
         let shared = self.shared;
         let mut ids = Vec::new();
         let mut args: RequestArgs<'_> = first.args.iter().copied().collect();
@@ -268,24 +272,24 @@ impl WaitingConnection<'_> {
         let (of_last, of_next): (Vec<_>, Vec<_>) =
             ids.iter().partition(|(at, _)| args[*at] == b"+");
         of_next.iter().for_each(|(at, id)| args[*at] = id);
-        let mut segment = self.one(Call {
+        let mut batch = self.one(Call {
             args: &args,
             ..first.call()
         });
-        if segment.reads_only() {
-            let response = shared.regions.run(&segment, self.session.reads()).await?;
+        if batch.reads_only() {
+            let response = shared.regions.run(&batch, self.session.reads()).await?;
             if !is_nothing(&response.replies) {
                 return Ok(Some(response));
             }
             // A stream without a last entry is waited for as with `$`.
             of_last.iter().for_each(|(at, id)| args[*at] = id);
-            segment = self.one(Call {
+            batch = self.one(Call {
                 args: &args,
                 ..first.call()
             });
         }
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
-        let patience = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
+        let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
         let client = &self.session.client;
         let released = async || {
             tokio::select! {
@@ -295,17 +299,17 @@ impl WaitingConnection<'_> {
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };
-        let found = shared.regions.wait(&segment, patience, released).await?;
-        if found.is_none() || !segment.reads_only() || !segment.request.keeps_copies {
+        let found = shared.regions.wait(&batch, timeout, released).await?;
+        if found.is_none() || !batch.reads_only() || !batch.request.keeps_copies {
             return Ok(found);
         }
         // The leader's queue has answered. Read again, because this node tracks only the keys that it has read itself.
-        let response = shared.regions.run(&segment, self.session.reads()).await?;
+        let response = shared.regions.run(&batch, self.session.reads()).await?;
         Ok(Some(response))
     }
 
-    fn one(&self, call: Call<'_>) -> Segment {
-        let mut builder = Builder::expecting(1, false);
+    fn one(&self, call: Call<'_>) -> CommandBatch {
+        let mut builder = BatchBuilder::expecting(1, false);
         builder.push(call);
         builder.finish(self.session)
     }
@@ -327,21 +331,23 @@ impl WaitingConnection<'_> {
             let Some(call) = Call::find(&asked) else {
                 continue;
             };
-            let segment = self.one(call);
-            let told = self
+            let batch = self.one(call);
+            let reported = self
                 .shared
                 .regions
-                .run(&segment, self.session.reads())
+                .run(&batch, self.session.reads())
                 .await?;
-            ids.push((id_at, last_id(&told.replies)));
+            ids.push((id_at, last_id(&reported.replies)));
         }
         Ok(ids)
     }
 }
 
 /// The last id in a reply of XINFO STREAM, or `0-0` if the reply has no id.
-fn last_id(told: &[u8]) -> Vec<u8> {
-    let mut lines = told.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+fn last_id(reported: &[u8]) -> Vec<u8> {
+    let mut lines = reported
+        .split(|byte| *byte == b'\n')
+        .map(<[u8]>::trim_ascii);
     lines.find(|line| *line == b"last-generated-id");
     // Its length comes first.
     lines.nth(1).map_or_else(|| b"0-0".to_vec(), <[u8]>::to_vec)
@@ -353,8 +359,8 @@ mod tests {
 
     #[test]
     fn the_last_id_is_found() {
-        let told = b"*4\r\n$6\r\nlength\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n5-1\r\n";
-        assert_eq!(last_id(told), b"5-1");
+        let reported = b"*4\r\n$6\r\nlength\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n5-1\r\n";
+        assert_eq!(last_id(reported), b"5-1");
         assert_eq!(last_id(b"-ERR no such key\r\n"), b"0-0");
     }
 }

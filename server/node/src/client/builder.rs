@@ -10,13 +10,13 @@ use bytes::BytesMut;
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{Flags, Group};
-use machine::{Call, batch};
+use machine::{Call, framing};
 use storage::ids::DbIndex;
 use storage::level::{self, Level};
 use storage::proto::command::{Lack, Request};
 
 use crate::region::Region;
-use crate::region::segment::{Facts, MAX_SEGMENT_BYTES, Segment, may_name_database};
+use crate::region::batch::{BatchProperties, CommandBatch, MAX_BATCH_BYTES, may_name_database};
 use crate::route::Regions;
 use crate::services::{Shared, good_replicas};
 
@@ -49,11 +49,11 @@ fn room(bytes: usize) -> BytesMut {
 }
 
 /// Gathers a batch.
-pub(super) struct Builder {
+pub(super) struct BatchBuilder {
     framed: BytesMut,
     /// The most commands that may be added.
     expected: usize,
-    facts: Facts,
+    properties: BatchProperties,
     arguments: usize,
     /// Commands that count for the [`Window`].
     pub(super) in_window: usize,
@@ -64,18 +64,18 @@ pub(super) struct Builder {
     lacks_replicas: bool,
     databases: DbCount,
     /// There are fewer databases than usual, and a command may name one.
-    tells_databases: bool,
+    sends_databases: bool,
     needs_level: Level,
 }
 
-impl Builder {
+impl BatchBuilder {
     /// A builder for up to `commands` commands. On a single node (`is_alone`), no other node waits for the thread that executes a script,
     /// and most scripts are quick.
     pub(super) fn expecting(commands: usize, is_alone: bool) -> Self {
         Self {
             framed: BytesMut::new(),
             expected: commands,
-            facts: Facts::default(),
+            properties: BatchProperties::default(),
             arguments: 0,
             in_window: 0,
             is_sharded: false,
@@ -84,7 +84,7 @@ impl Builder {
             is_alone,
             lacks_replicas: false,
             databases: DbCount::default(),
-            tells_databases: false,
+            sends_databases: false,
             needs_level: level::FIRST,
         }
     }
@@ -106,15 +106,15 @@ impl Builder {
     /// Adds a command.
     pub(super) fn push(&mut self, call: Call<'_>) {
         let Call { command, args, .. } = call;
-        if self.facts.commands == 0 {
-            let bytes = self.expected * batch::size_bytes(args);
+        if self.properties.commands == 0 {
+            let bytes = self.expected * framing::size_bytes(args);
             self.framed = room(bytes.min(ROOM_BYTES));
         }
-        batch::push(&mut self.framed, args);
-        self.facts.add(call);
+        framing::push(&mut self.framed, args);
+        self.properties.add(call);
         self.arguments += args.len();
         self.in_window += usize::from(self.counts_for_window(call));
-        self.tells_databases |= !self.databases.is_all() && may_name_database(call);
+        self.sends_databases |= !self.databases.is_all() && may_name_database(call);
         let is_quick = call.runs_script() && self.is_alone && self.expected <= QUICK_SCRIPTS;
         self.takes_long |= command.takes_long(args) && !is_quick;
         self.needs_level = self.needs_level.max(command.needs_level(args));
@@ -123,9 +123,9 @@ impl Builder {
     /// Whether another command with these arguments would make the batch too large.
     pub(super) fn is_full_for(&self, args: &[&[u8]]) -> bool {
         let is_too_slow =
-            self.may_be_cold && self.arguments + args.len() > batch::MAX_COLD_ARGUMENTS;
-        let is_too_long = self.framed.len() + batch::size_bytes(args) > MAX_SEGMENT_BYTES;
-        self.facts.commands > 0 && (is_too_slow || is_too_long)
+            self.may_be_cold && self.arguments + args.len() > framing::MAX_COLD_ARGUMENTS;
+        let is_too_long = self.framed.len() + framing::size_bytes(args) > MAX_BATCH_BYTES;
+        self.properties.commands > 0 && (is_too_slow || is_too_long)
     }
 
     /// An entry stops when its writes' replies are large. But with several Regions, the connection may need all replies before sending any.
@@ -138,12 +138,12 @@ impl Builder {
     #[inline]
     pub(super) fn exceeds(&self, window: Window, next: Call<'_>) -> bool {
         self.in_window >= window.get()
-            && (self.facts.writes || next.writes())
+            && (self.properties.writes || next.writes())
             && (self.in_window > window.get() || self.counts_for_window(next))
     }
 
     /// Returns the batch, marked with this connection's settings.
-    pub(super) fn finish(self, session: &Session) -> Segment {
+    pub(super) fn finish(self, session: &Session) -> CommandBatch {
         let mut request = Request {
             commands: self.framed.freeze(),
             takes_long: self.takes_long,
@@ -152,41 +152,41 @@ impl Builder {
         };
         session.mark(&mut request);
         let user = session.login.user.name();
-        if self.facts.runs_script && user != DEFAULT_USER {
+        if self.properties.runs_script && user != DEFAULT_USER {
             request.user = user.clone();
         }
-        if self.facts.runs_script && self.lacks_replicas {
+        if self.properties.runs_script && self.lacks_replicas {
             request.set_lack(Lack::Replicas);
             request.needs_level = request.needs_level.max(level::SAFEGUARDS.0);
         }
-        if self.tells_databases {
+        if self.sends_databases {
             request.databases = self.databases.get().into();
             request.needs_level = request.needs_level.max(level::SAFEGUARDS.0);
         }
-        Segment {
+        CommandBatch {
             request,
-            facts: self.facts,
+            properties: self.properties,
         }
     }
 }
 
 /// Refuses a huge write before it enters the log, which holds its arguments even if it fails. Such a batch is one command or transaction.
 #[inline]
-pub(super) fn check_size(shared: &Shared, segment: &Segment) -> CommandResult {
+pub(super) fn check_size(shared: &Shared, batch: &CommandBatch) -> CommandResult {
     /// The request is in the connection's buffer, in its entry, and in the log's engine.
     const COPIES: usize = 3;
-    let commands = &segment.request.commands;
-    if commands.len() <= MAX_SEGMENT_BYTES || segment.reads_only() {
+    let commands = &batch.request.commands;
+    if commands.len() <= MAX_BATCH_BYTES || batch.reads_only() {
         return Ok(());
     }
-    let stored = |args: batch::Arguments<'_>| {
+    let stored = |args: framing::Arguments<'_>| {
         let write = Call::find(&args).filter(Call::writes);
         budget::of_arguments(
             write.map_or(Group::Generic, |it| it.command.spec.group),
             &args,
         )
     };
-    let stored: usize = batch::iter(commands).flatten().map(stored).sum();
+    let stored: usize = framing::iter(commands).flatten().map(stored).sum();
     Budget::new(shared.store.config.load().command_max_bytes())
         .check(COPIES * commands.len() + stored)
 }
@@ -199,7 +199,7 @@ pub(super) struct LongFinder {
 
 /// The batch boundary, relative to the next command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum BatchBoundary {
     /// Not here.
     Later,
     /// Before the command.
@@ -209,7 +209,7 @@ pub(super) enum Cut {
 }
 
 /// How long the finder waits for the lock, once. A follower may be executing a long entry, and its clients need not wait for that.
-const FINDER_PATIENCE: Duration = Duration::from_millis(10);
+const FINDER_TIMEOUT: Duration = Duration::from_millis(10);
 
 impl LongFinder {
     /// For a pipeline of this many commands.
@@ -224,23 +224,23 @@ impl LongFinder {
         &mut self,
         regions: &Regions,
         db: DbIndex,
-        segment: &Builder,
+        batch: &BatchBuilder,
         next: Call<'_>,
-    ) -> Cut {
-        if !self.is_on || !(segment.facts.writes || next.writes()) {
-            return Cut::Later;
+    ) -> BatchBoundary {
+        if !self.is_on || !(batch.properties.writes || next.writes()) {
+            return BatchBoundary::Later;
         }
-        let mut reads = batch::iter(&segment.framed).flatten();
-        let is_long_read = |args: batch::Arguments<'_>| {
+        let mut reads = framing::iter(&batch.framed).flatten();
+        let is_long_read = |args: framing::Arguments<'_>| {
             Call::find(&args).is_some_and(|call| self.is_long(regions, db, call))
         };
-        if !segment.facts.writes && reads.any(is_long_read) {
-            return Cut::Before;
+        if !batch.properties.writes && reads.any(is_long_read) {
+            return BatchBoundary::Before;
         }
-        match (self.is_long(regions, db, next), segment.facts.commands) {
-            (false, _) => Cut::Later,
-            (true, 0) => Cut::Behind,
-            (true, _) => Cut::Before,
+        match (self.is_long(regions, db, next), batch.properties.commands) {
+            (false, _) => BatchBoundary::Later,
+            (true, 0) => BatchBoundary::Behind,
+            (true, _) => BatchBoundary::Before,
         }
     }
 
@@ -253,7 +253,7 @@ impl LongFinder {
         let Some(region) = region.filter(|region| region.may_be_long(call)) else {
             return false;
         };
-        let dataset = region.try_memory(FINDER_PATIENCE);
+        let dataset = region.try_memory(FINDER_TIMEOUT);
         self.is_on = dataset.is_some();
         dataset.is_some_and(|dataset| call.is_long(dataset.view(db, dataset.now_ms())))
     }

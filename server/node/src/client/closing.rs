@@ -13,11 +13,11 @@ use crate::services::Shared;
 const REST_SECONDS: u64 = 2;
 
 /// Checks all clients for idleness and memory use. Call it periodically: both can change while a client sends nothing.
-pub fn look(shared: &Shared) {
+pub fn check(shared: &Shared) {
     let settings = shared.store.config.load();
     for client in shared.clients.all() {
         if !client.is_busy() && !client.is_replica() {
-            look_at_idle(shared, &client, settings.timeout_seconds);
+            check_idle(shared, &client, settings.timeout_seconds);
         }
     }
     if let Some(limit) = settings.clients_limit_bytes() {
@@ -25,7 +25,7 @@ pub fn look(shared: &Shared) {
     }
 }
 
-fn look_at_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
+fn check_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
     let (idle_seconds, buffers) = (client.idle_seconds(), client.buffers());
     let listens = client.listens.load(Ordering::Relaxed) || client.subscribed.is_any();
     let may_close = limit_seconds > 0 && !listens;
@@ -44,7 +44,7 @@ fn look_at_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
 
 /// Records a client's current memory use, and closes clients if the total is too high.
 #[inline]
-pub fn heed_memory(shared: &Shared, settings: &Settings, client: &Client) {
+pub fn enforce_memory_limit(shared: &Shared, settings: &Settings, client: &Client) {
     if let Some(limit) = settings.clients_limit_bytes()
         && shared.clients.count_memory(client) as u64 >= limit
     {

@@ -9,8 +9,8 @@ use storage::proto::store::LinkState;
 
 use super::{pause, redirect};
 use crate::region::Region;
-use crate::region::outcome::{Failure, Refusal};
-use crate::services::registry::{Entry, Found, Registry, Runs, Verb};
+use crate::region::failure::{Failure, Refusal};
+use crate::services::registry::{CommandHandler, Lookup, Registry, RegistryEntry, Verb};
 use crate::services::{Shared, good_replicas, link};
 
 /// The most bytes of a client's input that an error quotes.
@@ -21,13 +21,13 @@ pub fn pass<'r>(
     shared: &'r Shared,
     session: &Session,
     args: &[&[u8]],
-) -> CommandResult<(&'r Entry, usize)> {
+) -> CommandResult<(&'r RegistryEntry, usize)> {
     let (entry, first) = exists(&shared.registry, args)?;
     arity(entry, args)?;
     authenticated(entry, session)?;
     permitted(entry, shared, session, args)?;
     redirect::check(entry, shared, session, args)?;
-    one_step(entry, first, shared, session, args)?;
+    check_atomic(entry, first, shared, session, args)?;
     memory(entry, first, shared, args)?;
     disk(entry, shared)?;
     replicated(entry, shared, session)?;
@@ -49,18 +49,18 @@ pub fn permission(shared: &Shared, session: &Session, name: &str) -> CommandResu
     permitted(entry, shared, session, &args)
 }
 
-fn exists<'r>(registry: &'r Registry, args: &[&[u8]]) -> CommandResult<(&'r Entry, usize)> {
+fn exists<'r>(registry: &'r Registry, args: &[&[u8]]) -> CommandResult<(&'r RegistryEntry, usize)> {
     match registry.find(args) {
-        Found::Command(entry, first) => Ok((entry, first)),
-        Found::Unknown => Err(unknown_command(args)),
-        Found::UnknownSubcommand(container) => Err(unknown_subcommand(
+        Lookup::Command(entry, first) => Ok((entry, first)),
+        Lookup::Unknown => Err(unknown_command(args)),
+        Lookup::UnknownSubcommand(container) => Err(unknown_subcommand(
             container.spec.name,
             args.get(1).copied().unwrap_or_default(),
         )),
     }
 }
 
-fn arity(entry: &Entry, args: &[&[u8]]) -> CommandResult {
+fn arity(entry: &RegistryEntry, args: &[&[u8]]) -> CommandResult {
     // The arity of a container says whether it is a command without a subcommand too, as COMMAND is.
     if entry.spec.accepts(args.len()) {
         Ok(())
@@ -69,7 +69,7 @@ fn arity(entry: &Entry, args: &[&[u8]]) -> CommandResult {
     }
 }
 
-fn authenticated(entry: &Entry, session: &Session) -> CommandResult {
+fn authenticated(entry: &RegistryEntry, session: &Session) -> CommandResult {
     if session.authenticated || entry.spec.flags.has(Flags::NO_AUTH) {
         Ok(())
     } else {
@@ -78,7 +78,12 @@ fn authenticated(entry: &Entry, session: &Session) -> CommandResult {
 }
 
 #[inline]
-fn permitted(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) -> CommandResult {
+fn permitted(
+    entry: &RegistryEntry,
+    shared: &Shared,
+    session: &Session,
+    args: &[&[u8]],
+) -> CommandResult {
     let user = &session.login.user;
     if user.is_unrestricted() {
         return Ok(());
@@ -93,20 +98,22 @@ fn permitted(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) 
     Ok(())
 }
 
-fn runs_script(entry: &Entry) -> bool {
-    matches!(entry.runs, Runs::Data(command) if matches!(command.handler, DataHandler::Program(_)))
+fn runs_script(entry: &RegistryEntry) -> bool {
+    matches!(entry.runs, CommandHandler::Data(command) if matches!(command.handler, DataHandler::Program(_)))
 }
 
 /// Whether this command passes `test`, or is the EXEC of one that does.
 #[inline]
 fn involves(
-    entry: &Entry,
+    entry: &RegistryEntry,
     shared: &Shared,
     session: &Session,
-    test: impl Fn(&Entry) -> bool,
+    test: impl Fn(&RegistryEntry) -> bool,
 ) -> bool {
     match (entry.runs, &session.multi) {
-        (Runs::Transaction(command), Multi::Queueing(queue)) if command.handler == Verb::Exec => {
+        (CommandHandler::Transaction(command), Multi::Queueing(queue))
+            if command.handler == Verb::Exec =>
+        {
             let entries = shared.registry.entries();
             queue.iter().any(|queued| test(&entries[queued.id]))
         }
@@ -116,15 +123,15 @@ fn involves(
 
 /// In a sharded cluster, a command that cannot be part of a transaction discards the transaction at once, as in Redis Cluster.
 #[inline]
-fn one_step(
-    entry: &Entry,
+fn check_atomic(
+    entry: &RegistryEntry,
     first: usize,
     shared: &Shared,
     session: &Session,
     args: &[&[u8]],
 ) -> CommandResult {
     match (entry.runs, &session.multi) {
-        (Runs::Data(command), Multi::Queueing(_)) if shared.regions.is_sharded() => {
+        (CommandHandler::Data(command), Multi::Queueing(_)) if shared.regions.is_sharded() => {
             Reach::of(Call {
                 command,
                 args,
@@ -138,9 +145,9 @@ fn one_step(
     }
 }
 
-fn memory(entry: &Entry, first: usize, shared: &Shared, args: &[&[u8]]) -> CommandResult {
+fn memory(entry: &RegistryEntry, first: usize, shared: &Shared, args: &[&[u8]]) -> CommandResult {
     let is_full = || match entry.runs {
-        Runs::Data(command) => shared.regions.is_out_of_memory_for(Call {
+        CommandHandler::Data(command) => shared.regions.is_out_of_memory_for(Call {
             command,
             args,
             first,
@@ -156,8 +163,8 @@ fn memory(entry: &Entry, first: usize, shared: &Shared, args: &[&[u8]]) -> Comma
 
 /// `min-replicas-to-write`. A script is refused when it writes.
 #[inline]
-fn replicated(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
-    let writes = |entry: &Entry| entry.spec.flags.has(Flags::WRITE);
+fn replicated(entry: &RegistryEntry, shared: &Shared, session: &Session) -> CommandResult {
+    let writes = |entry: &RegistryEntry| entry.spec.flags.has(Flags::WRITE);
     if shared.good_replicas.may_be_too_few()
         && involves(entry, shared, session, writes)
         && good_replicas::are_too_few(shared)
@@ -174,13 +181,13 @@ fn replicated(entry: &Entry, shared: &Shared, session: &Session) -> CommandResul
 /// A refusal here also discards the rest of their transaction, which disconnects all clients.
 #[inline]
 fn unsupervised(
-    entry: &Entry,
+    entry: &RegistryEntry,
     shared: &Shared,
     session: &Session,
     args: &[&[u8]],
 ) -> CommandResult {
-    let is_replicaof =
-        matches!(entry.runs, Runs::Admin(_)) && matches!(entry.spec.name, "replicaof" | "slaveof");
+    let is_replicaof = matches!(entry.runs, CommandHandler::Admin(_))
+        && matches!(entry.spec.name, "replicaof" | "slaveof");
     if !is_replicaof || !session.client.is_redis_sentinel() {
         return Ok(());
     }
@@ -198,8 +205,8 @@ fn unsupervised(
 
 /// `replica-serve-stale-data no`. The commands that run the cluster stay available.
 #[inline]
-fn fresh(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
-    let needs_link = |entry: &Entry| {
+fn fresh(entry: &RegistryEntry, shared: &Shared, session: &Session) -> CommandResult {
+    let needs_link = |entry: &RegistryEntry| {
         runs_script(entry)
             || !(entry.spec.flags.has(Flags::STALE) || entry.spec.name.starts_with("raft."))
     };
@@ -216,7 +223,7 @@ fn fresh(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
 }
 
 /// The state machine refuses such a write too; this keeps it out of the log.
-fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
+fn writable(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::WRITE) && shared.regions.root().has_primary() {
         Err(CommandError::READ_ONLY)
     } else {
@@ -226,8 +233,9 @@ fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
 
 /// A node that was removed reaches no subscriber of the cluster.
 #[inline]
-fn heard(entry: &Entry, shared: &Shared) -> CommandResult {
-    let publishes = matches!(entry.runs, Runs::Admin(command) if command.traits.publishes);
+fn heard(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
+    let publishes =
+        matches!(entry.runs, CommandHandler::Admin(command) if command.traits.publishes);
     if publishes && shared.store.transport().is_some_and(|it| it.is_expelled()) {
         Err(Failure::Refused(Refusal::NoMember).into())
     } else {
@@ -235,9 +243,9 @@ fn heard(entry: &Entry, shared: &Shared) -> CommandResult {
     }
 }
 
-fn subscribed(entry: &Entry, session: &Session) -> CommandResult {
+fn subscribed(entry: &RegistryEntry, session: &Session) -> CommandResult {
     let is_allowed =
-        |runs| matches!(runs, Runs::Session(command) if command.traits.while_subscribed);
+        |runs| matches!(runs, CommandHandler::Session(command) if command.traits.while_subscribed);
     if !session.only_subscribes() || is_allowed(entry.runs) {
         return Ok(());
     }
@@ -249,7 +257,7 @@ fn subscribed(entry: &Entry, session: &Session) -> CommandResult {
 
 /// Clients must not see partial data while a node imports its initial data.
 #[inline]
-fn loading(entry: &Entry, shared: &Shared) -> CommandResult {
+fn loading(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     match shared.imports.progress() {
         Some(progress) if !entry.spec.flags.has(Flags::LOADING) => {
             Err(CommandError::reply(format!("LOADING {progress}")))
@@ -259,7 +267,7 @@ fn loading(entry: &Entry, shared: &Shared) -> CommandResult {
 }
 
 /// Refuses commands while a script has been running for too long.
-fn busy(entry: &Entry, shared: &Shared) -> CommandResult {
+fn busy(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::ALLOW_BUSY) {
         return Ok(());
     }
@@ -267,7 +275,7 @@ fn busy(entry: &Entry, shared: &Shared) -> CommandResult {
 }
 
 /// In Redis a monitor is a kind of replica.
-fn monitoring(entry: &Entry, session: &Session) -> CommandResult {
+fn monitoring(entry: &RegistryEntry, session: &Session) -> CommandResult {
     if session.monitor.is_some() && pause::concerns_data(entry) {
         let text = "ERR Replica can't interact with the keyspace";
         return Err(CommandError::reply(text));
@@ -277,7 +285,7 @@ fn monitoring(entry: &Entry, session: &Session) -> CommandResult {
 
 /// Commands that do not make the data larger may run: deleting is how a user makes room. Redis refuses all writes when it cannot
 /// persist, because it does not know why.
-fn disk(entry: &Entry, shared: &Shared) -> CommandResult {
+fn disk(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {

@@ -25,7 +25,7 @@ struct Watched {
     is_gone: bool,
 }
 
-struct Watcher {
+struct HangUpWatcher {
     epoll: OwnedFd,
     watched: Mutex<Numbered>,
 }
@@ -38,8 +38,8 @@ struct Numbered {
 }
 
 /// The process's watcher. The first call creates it and starts its thread.
-fn watcher() -> io::Result<&'static Watcher> {
-    static WATCHER: OnceLock<Watcher> = OnceLock::new();
+fn watcher() -> io::Result<&'static HangUpWatcher> {
+    static WATCHER: OnceLock<HangUpWatcher> = OnceLock::new();
     if let Some(watcher) = WATCHER.get() {
         return Ok(watcher);
     }
@@ -47,7 +47,7 @@ fn watcher() -> io::Result<&'static Watcher> {
     let mut is_new = false;
     let watcher = WATCHER.get_or_init(|| {
         is_new = true;
-        Watcher {
+        HangUpWatcher {
             epoll,
             watched: Mutex::default(),
         }
@@ -59,7 +59,7 @@ fn watcher() -> io::Result<&'static Watcher> {
     Ok(watcher)
 }
 
-impl Watcher {
+impl HangUpWatcher {
     fn run(&self) {
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS);
         loop {
@@ -82,7 +82,7 @@ impl Watcher {
         }
     }
 
-    fn watch<'s>(&'static self, socket: BorrowedFd<'s>) -> io::Result<Watch<'s>> {
+    fn watch<'s>(&'static self, socket: BorrowedFd<'s>) -> io::Result<HangUpGuard<'s>> {
         let number = {
             let mut watched = self.watched.lock();
             watched.last += 1;
@@ -90,7 +90,7 @@ impl Watcher {
             watched.by_number.insert(number, Watched::default());
             number
         };
-        let watch = Watch {
+        let watch = HangUpGuard {
             watcher: self,
             socket,
             number,
@@ -103,13 +103,13 @@ impl Watcher {
 }
 
 /// A socket that is watched until this is dropped.
-struct Watch<'s> {
-    watcher: &'static Watcher,
+struct HangUpGuard<'s> {
+    watcher: &'static HangUpWatcher,
     socket: BorrowedFd<'s>,
     number: u64,
 }
 
-impl Watch<'_> {
+impl HangUpGuard<'_> {
     async fn gone(&self) {
         poll_fn(|context| {
             let mut watched = self.watcher.watched.lock();
@@ -125,7 +125,7 @@ impl Watch<'_> {
     }
 }
 
-impl Drop for Watch<'_> {
+impl Drop for HangUpGuard<'_> {
     fn drop(&mut self) {
         self.watcher.watched.lock().by_number.remove(&self.number);
         // An error: it could not be added.

@@ -6,12 +6,12 @@
 //! | file | what it does |
 //! |---|---|
 //! | `pipeline`, `read_ahead`, `hang_up` | the parsed requests; reads input while a command waits; detects that the client has gone |
-//! | `round`, `reads`, `builder` | the pipeline runner; runs the leading reads under the lease; builds the batches |
+//! | `runner`, `reads`, `builder` | the pipeline runner; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
 //! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
 //! | [`commands`] | the commands that touch only their connection |
-//! | `tally`, `monitored` | counts the commands that have run; shows them to monitors |
+//! | `batch_stats`, `monitored` | counts the commands that have run; shows them to monitors |
 //! | [`closing`] | closes clients that are idle, or use too much memory |
 
 mod blocking;
@@ -31,7 +31,7 @@ pub mod read_ahead;
 mod reads;
 mod redirect;
 
-pub mod round;
-pub mod tally;
+pub mod batch_stats;
+pub mod runner;
 mod transaction;
 mod upload;

@@ -8,12 +8,12 @@ use commands::spec::{DataHandler, Flags};
 use machine::{counts_as_write, declares_no_writes};
 
 use super::hang_up::hang_up;
-use super::round::{Next, Round, gate};
+use super::runner::{Dispatch, PipelineRunner, gate};
 use crate::services::Shared;
-use crate::services::registry::{Entry, Runs, Verb};
-use crate::store::pause::Mode;
+use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
+use crate::store::pause::PauseMode;
 
-impl Round<'_> {
+impl PipelineRunner<'_> {
     /// Records that these requests of the pipeline begin to write. Returns false if a pause has begun since they passed the gates, and
     /// blocks one of them. They must then pass the gates again.
     pub(super) fn begin_write(&self, mut requests: Range<usize>) -> bool {
@@ -24,7 +24,7 @@ impl Round<'_> {
         let waits = |at| {
             matches!(
                 gate(self.shared, self.session, self.pipeline.args(at)),
-                Next::Paused(..)
+                Dispatch::Paused(..)
             )
         };
         let is_paused = self.shared.store.pause.mode().is_some() && requests.any(waits);
@@ -35,7 +35,7 @@ impl Round<'_> {
     }
 
     /// Waits until a pause of this mode is over, or the client has gone.
-    pub(super) async fn wait_for_pause(&mut self, entry: &Entry, mode: Mode) {
+    pub(super) async fn wait_for_pause(&mut self, entry: &RegistryEntry, mode: PauseMode) {
         let client = &self.session.client;
         client.note_command(entry.id);
         client.is_held.store(true, Ordering::Relaxed);
@@ -53,44 +53,48 @@ impl Round<'_> {
 pub(super) fn holds(
     shared: &Shared,
     session: &Session,
-    entry: &Entry,
+    entry: &RegistryEntry,
     args: &[&[u8]],
-) -> Option<Mode> {
+) -> Option<PauseMode> {
     let mode = shared.store.pause.mode()?;
     if session.monitor.is_some() {
         return None;
     }
-    let waits = mode == Mode::All
-        || (mode == Mode::Data && concerns_data(entry))
+    let waits = mode == PauseMode::All
+        || (mode == PauseMode::Data && concerns_data(entry))
         || may_change(shared, session, entry, args);
     waits.then_some(mode)
 }
 
 /// Whether a command reads or changes data, or counts as one that does.
-pub(super) fn concerns_data(entry: &Entry) -> bool {
+pub(super) fn concerns_data(entry: &RegistryEntry) -> bool {
     let flags = entry.spec.flags;
     match entry.runs {
-        Runs::Data(command) if matches!(command.handler, DataHandler::Program(_)) => true,
-        Runs::Admin(command) if command.traits.publishes => true,
+        CommandHandler::Data(command) if matches!(command.handler, DataHandler::Program(_)) => true,
+        CommandHandler::Admin(command) if command.traits.publishes => true,
         _ => flags.has(Flags::READONLY) || flags.has(Flags::WRITE),
     }
 }
 
 /// Whether a command counts as a write. EXEC does if one of its commands does. So does one that publishes, as in Redis.
-fn may_change(shared: &Shared, session: &Session, entry: &Entry, args: &[&[u8]]) -> bool {
+fn may_change(shared: &Shared, session: &Session, entry: &RegistryEntry, args: &[&[u8]]) -> bool {
     match entry.runs {
-        Runs::Data(command) => counts_as_write(command, |program| {
+        CommandHandler::Data(command) => counts_as_write(command, |program| {
             let dataset = shared.regions.root().memory();
             declares_no_writes(&dataset, program, args[1])
         }),
-        Runs::Transaction(command) if command.handler == Verb::Exec => match &session.multi {
-            Multi::Queueing(queue) => queue.iter().any(|queued| {
-                let entry = &shared.registry.entries()[queued.id];
-                may_change(shared, session, entry, &queued.args)
-            }),
-            Multi::No | Multi::Refused => false,
-        },
-        Runs::Admin(command) => command.traits.publishes || entry.spec.flags.has(Flags::WRITE),
+        CommandHandler::Transaction(command) if command.handler == Verb::Exec => {
+            match &session.multi {
+                Multi::Queueing(queue) => queue.iter().any(|queued| {
+                    let entry = &shared.registry.entries()[queued.id];
+                    may_change(shared, session, entry, &queued.args)
+                }),
+                Multi::No | Multi::Refused => false,
+            }
+        }
+        CommandHandler::Admin(command) => {
+            command.traits.publishes || entry.spec.flags.has(Flags::WRITE)
+        }
         _ => false,
     }
 }

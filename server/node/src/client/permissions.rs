@@ -3,14 +3,14 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
-use base::acl::{Context, Denial, Refusal};
-use base::session::{Multi, Queue, Reads, Session};
+use base::acl::{AclRefusal, CommandContext, Denial};
+use base::session::{Multi, MultiQueue, Reads, Session};
 use commands::error::{CommandError, CommandResult};
 use storage::ids::DbIndex;
 
 use super::plan;
-use super::round::{Next, Passed, Round};
-use crate::services::registry::{Entry, Found, Runs};
+use super::runner::{Dispatch, Passed, PipelineRunner};
+use crate::services::registry::{CommandHandler, Lookup, RegistryEntry};
 use crate::services::{Shared, users};
 
 /// Ready when the users have changed. Poll it together with `Client::until_done`, which wakes the task.
@@ -52,20 +52,20 @@ pub(crate) fn revoked(
     )
 }
 
-impl Round<'_> {
+impl PipelineRunner<'_> {
     /// Whether a command must wait until this node's users are current. It does if it would wait for a leader anyway.
-    pub(crate) fn needs_current_users(&self, next: &Next<'_, '_>) -> bool {
-        matches!(next, Next::Data(data) if self.needs_leader(data.entry, &data.args))
+    pub(crate) fn needs_current_users(&self, next: &Dispatch<'_, '_>) -> bool {
+        matches!(next, Dispatch::Data(data) if self.needs_leader(data.entry, &data.args))
             && matches!(self.session.multi, Multi::No)
     }
 
-    fn needs_leader(&self, entry: &Entry, args: &[&[u8]]) -> bool {
+    fn needs_leader(&self, entry: &RegistryEntry, args: &[&[u8]]) -> bool {
         let may_be_stale = matches!(self.session.reads(), Reads::Stale(_));
-        matches!(entry.runs, Runs::Data(command) if !may_be_stale || command.handler.writes(args))
+        matches!(entry.runs, CommandHandler::Data(command) if !may_be_stale || command.handler.writes(args))
     }
 
     /// Checks the commands of a transaction again, with the users that count at EXEC.
-    pub(crate) async fn check_queue(&mut self, queue: &mut Queue) -> CommandResult {
+    pub(crate) async fn check_queue(&mut self, queue: &mut MultiQueue) -> CommandResult {
         let entries = self.shared.registry.entries();
         if !users::are_current(self.shared)
             && queue
@@ -82,7 +82,7 @@ impl Round<'_> {
             let mut db = self.session.db;
             queue.deny(|queued| {
                 let (entry, args) = (&entries[queued.id], &queued.args);
-                let denial = self.check_and_log(entry, args, db, Context::Multi);
+                let denial = self.check_and_log(entry, args, db, CommandContext::Multi);
                 if denial.is_none() {
                     db = plan::selects(self.shared, entry, args).unwrap_or(db);
                 }
@@ -94,13 +94,13 @@ impl Round<'_> {
 
     /// Records a refused request in ACL LOG, if permissions were the reason. Gates log nothing: a request may pass them several times.
     pub(crate) fn log_if_denied(&self, args: &[&[u8]]) {
-        if let Found::Command(entry, _) = self.shared.registry.find(args)
+        if let Lookup::Command(entry, _) = self.shared.registry.find(args)
             && self.session.authenticated
             && entry.spec.accepts(args.len())
         {
             let context = match self.session.multi {
-                Multi::No => Context::TopLevel,
-                _ => Context::Multi,
+                Multi::No => CommandContext::TopLevel,
+                _ => CommandContext::Multi,
             };
             self.session.client.note_command(entry.id);
             self.check_and_log(entry, args, self.session.next_db(), context);
@@ -109,14 +109,14 @@ impl Round<'_> {
 
     fn check_and_log(
         &self,
-        entry: &Entry,
+        entry: &RegistryEntry,
         args: &[&[u8]],
         db: DbIndex,
-        context: Context,
+        context: CommandContext,
     ) -> Option<Denial> {
         let user = &self.session.login.user;
         let denial = user.check(&entry.profile, args, db).err()?;
-        let refusal = Refusal::of_command(denial, context, user, &entry.profile, args);
+        let refusal = AclRefusal::of_command(denial, context, user, &entry.profile, args);
         users::log(self.shared, self.session, refusal);
         Some(denial)
     }

@@ -24,7 +24,7 @@ const MAX_RESERVE_BYTES: usize = 1 << 20;
 const KEEP_REQUESTS: usize = 256;
 
 /// After a round of more bytes than this, the memory of its parsed requests is freed.
-const GIANT_BYTES: usize = 64 << 10;
+const KEEP_PARSED_BYTES: usize = 64 << 10;
 
 /// The size of an argument's span: its start and its length.
 const SPAN_BYTES: usize = 2 * size_of::<usize>();
@@ -171,7 +171,7 @@ impl Pipeline {
             true => self.buffer.clear(),
             false => self.buffer.advance(self.consumed),
         }
-        if self.consumed > GIANT_BYTES {
+        if self.consumed > KEEP_PARSED_BYTES {
             // An idle connection does not keep what its largest request took.
             let done = self.requests.iter_mut().take(self.count);
             done.for_each(|(_, request)| request.clear());

@@ -3,7 +3,7 @@
 //! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed
 //! atomically ([`machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
 
-use base::session::{Queue, Session};
+use base::session::{MultiQueue, Session};
 use bytes::Bytes;
 use commands::args::Args;
 use commands::error::CommandError;
@@ -14,12 +14,12 @@ use storage::ids::DbIndex;
 use storage::level::{PUBLISHING_TRANSACTIONS, TRANSACTIONS};
 use storage::proto::command::{Published, Selected, Transaction};
 
-use super::builder::Builder;
+use super::builder::BatchBuilder;
 use crate::region::Region;
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
 use crate::route::Regions;
 use crate::services::Shared;
-use crate::services::registry::{Entry, Runs};
+use crate::services::registry::{CommandHandler, RegistryEntry};
 
 /// Combines the data commands of a session's queue into one atomic unit. Its reply is EXEC's reply for these commands alone. Returns `None`
 /// if no command needs data. If the queue has only data commands, and no key is watched, `follow` may add the connection's next whole
@@ -27,17 +27,17 @@ use crate::services::registry::{Entry, Runs};
 pub(super) fn plan(
     shared: &Shared,
     session: &Session,
-    queue: &Queue,
+    queue: &MultiQueue,
     is_watching: bool,
-    mut follow: impl FnMut(&mut Builder) -> Option<usize>,
-) -> Option<Segment> {
+    mut follow: impl FnMut(&mut BatchBuilder) -> Option<usize>,
+) -> Option<CommandBatch> {
     let mut transaction = Transaction::default();
-    let mut builder = Builder::on(shared, queue.len());
+    let mut builder = BatchBuilder::on(shared, queue.len());
     let mut commands = 0;
     for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
         let entry = &shared.registry.entries()[queued.id];
         match entry.runs {
-            Runs::Data(command) => {
+            CommandHandler::Data(command) => {
                 builder.push(Call {
                     command,
                     args: &queued.args,
@@ -45,13 +45,15 @@ pub(super) fn plan(
                 });
                 commands += 1;
             }
-            Runs::Session(_) => {
+            CommandHandler::Session(_) => {
                 if let Some(db) = selects(shared, entry, &queued.args) {
                     let db = db.get().into();
                     transaction.selected.push(Selected { from: commands, db });
                 }
             }
-            Runs::Admin(command) if command.traits.publishes && session.publishes_in_entry => {
+            CommandHandler::Admin(command)
+                if command.traits.publishes && session.publishes_in_entry =>
+            {
                 transaction.published.push(Published {
                     before: commands,
                     is_sharded: !command.spec.keys.is_none(),
@@ -72,19 +74,20 @@ pub(super) fn plan(
             commands += more as u32;
         }
     }
-    let mut segment = builder.finish(session);
-    segment.request.transaction = Some(Box::new(transaction));
-    segment.request.needs_level = segment.request.needs_level.max(TRANSACTIONS.0);
+    let mut batch = builder.finish(session);
+    batch.request.transaction = Some(Box::new(transaction));
+    batch.request.needs_level = batch.request.needs_level.max(TRANSACTIONS.0);
     if publishes {
-        segment.facts.writes = true;
-        segment.request.needs_level = segment.request.needs_level.max(PUBLISHING_TRANSACTIONS.0);
+        batch.properties.writes = true;
+        batch.request.needs_level = batch.request.needs_level.max(PUBLISHING_TRANSACTIONS.0);
     }
-    Some(segment)
+    Some(batch)
 }
 
 /// The database that a queued command will select, if it is a SELECT that succeeds.
-pub(super) fn selects(shared: &Shared, entry: &Entry, args: &[&[u8]]) -> Option<DbIndex> {
-    let is_select = matches!(entry.runs, Runs::Session(command) if command.traits.selects);
+pub(super) fn selects(shared: &Shared, entry: &RegistryEntry, args: &[&[u8]]) -> Option<DbIndex> {
+    let is_select =
+        matches!(entry.runs, CommandHandler::Session(command) if command.traits.selects);
     let exists = || {
         shared
             .store
@@ -97,13 +100,13 @@ pub(super) fn selects(shared: &Shared, entry: &Entry, args: &[&[u8]]) -> Option<
 }
 
 /// Refuses a transaction that needs memory or disk space when that is full.
-pub(super) fn check_room(regions: &Regions, segment: &Segment) -> Result<(), CommandError> {
+pub(super) fn check_room(regions: &Regions, batch: &CommandBatch) -> Result<(), CommandError> {
     let is_full = |call: Call<'_>| {
         call.command.spec.flags.has(Flags::DENYOOM) && regions.is_out_of_memory_for(call)
     };
-    if regions.any(Region::is_out_of_memory) && Call::any(&segment.request, is_full) {
+    if regions.any(Region::is_out_of_memory) && Call::any(&batch.request, is_full) {
         Err(CommandError::OUT_OF_MEMORY)
-    } else if segment.facts.needs_memory && regions.any(Region::is_low_on_disk) {
+    } else if batch.properties.needs_memory && regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {
         Ok(())

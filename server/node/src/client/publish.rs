@@ -2,17 +2,17 @@
 //! only once.
 
 use base::insight::BatchKind;
-use base::notify::pubsub::{Message, Said, Space};
-use base::session::{Multi, Queue, ReplyMode};
+use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
+use base::session::{Multi, MultiQueue, ReplyMode};
 use commands::spec::DataHandler;
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 use storage::level::PUBLISHING_TRANSACTIONS;
 
 use super::pipeline::RequestArgs;
-use super::round::{Next, Round, gate};
+use super::runner::{Dispatch, PipelineRunner, gate};
 use crate::services::pubsub;
-use crate::services::registry::{Entry, Runs, Verb};
+use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
 
 /// A group of messages that are sent together is closed at this many bytes.
 const ROW_BYTES: usize = 256 << 10;
@@ -23,7 +23,7 @@ const ROW_MESSAGES: usize = 128;
 /// The most bytes of messages in a transaction's entry. Larger messages are published after the entry.
 const ENTRY_BYTES: usize = 1 << 20;
 
-impl Round<'_> {
+impl PipelineRunner<'_> {
     /// Finds the start of the subscription at `at` in the pipeline. `last` is where the previous one was.
     pub(super) async fn prepare_subscription(&mut self, at: usize, last: &mut Option<usize>) {
         if last.replace(at).is_none_or(|last| last + 1 != at) {
@@ -32,14 +32,14 @@ impl Round<'_> {
     }
 
     /// If `next` is EXEC: decides how its messages are published, and finds the start of its subscriptions.
-    pub(super) async fn prepare_exec(&mut self, next: &Next<'_, '_>) {
-        let is_exec = matches!(next, Next::Transaction(_, it, _) if it.handler == Verb::Exec);
+    pub(super) async fn prepare_exec(&mut self, next: &Dispatch<'_, '_>) {
+        let is_exec = matches!(next, Dispatch::Transaction(_, it, _) if it.handler == Verb::Exec);
         let (Multi::Queueing(queue), true) = (&self.session.multi, is_exec) else {
             return;
         };
         let entries = self.shared.registry.entries();
         let subscribes = queue.iter().any(
-            |queued| matches!(entries[queued.id].runs, Runs::Session(it) if it.traits.subscribes),
+            |queued| matches!(entries[queued.id].runs, CommandHandler::Session(it) if it.traits.subscribes),
         );
         self.session.publishes_in_entry = self.publishes_in_entry(queue);
         if subscribes {
@@ -49,17 +49,19 @@ impl Round<'_> {
 
     /// Whether a transaction's messages must be part of its entry. Otherwise they are published after the entry, which is too late if a
     /// later command also notifies subscribers.
-    fn publishes_in_entry(&self, queue: &Queue) -> bool {
+    fn publishes_in_entry(&self, queue: &MultiQueue) -> bool {
         let (region, entries) = (self.shared.regions.root(), self.shared.registry.entries());
         let (mut bytes, mut is_overtaken) = (0, false);
         for queued in queue.iter() {
             match entries[queued.id].runs {
-                Runs::Admin(command) if command.traits.publishes => {
+                CommandHandler::Admin(command) if command.traits.publishes => {
                     bytes += queued.args.iter().map(|arg| arg.len()).sum::<usize>();
                 }
-                Runs::Data(command) if bytes > 0 && command.handler.writes(&queued.args) => {
+                CommandHandler::Data(command)
+                    if bytes > 0 && command.handler.writes(&queued.args) =>
+                {
                     is_overtaken |= matches!(command.handler, DataHandler::Program(_))
-                        || region.notices().events_are_wanted();
+                        || region.events().events_are_wanted();
                 }
                 _ => {}
             }
@@ -70,19 +72,19 @@ impl Round<'_> {
     /// Publishes the message of `args`, which is at `at` in the pipeline, and the messages after it. Returns the next position.
     pub(super) async fn run_publish(
         &mut self,
-        entry: &Entry,
+        entry: &RegistryEntry,
         args: &RequestArgs<'_>,
         at: usize,
     ) -> usize {
         let mut ids: SmallVec<[usize; 1]> = smallvec![entry.id];
-        let mut messages: SmallVec<[Message<'_>; 1]> = smallvec![message(entry, args)];
+        let mut messages: SmallVec<[PubSubMessage<'_>; 1]> = smallvec![message(entry, args)];
         let mut bytes = args[2].len();
         // A suppressed reply must be kept apart from the next one. And a client that is subscribed gets each message after its reply.
         let is_alone =
             self.session.reply != ReplyMode::On || !self.session.subscriptions.is_empty();
         let most = if is_alone { 1 } else { ROW_MESSAGES };
         for next in at + 1..self.pipeline.len().min(at + most) {
-            let Next::Admin(entry, command, args) =
+            let Dispatch::Admin(entry, command, args) =
                 gate(self.shared, self.session, self.pipeline.args(next))
             else {
                 break;
@@ -101,23 +103,23 @@ impl Round<'_> {
         for (id, receivers) in ids.iter().zip(receivers) {
             let mark = out.mark();
             out.integer(receivers as i64);
-            self.tally.push(*id, out.since(mark).len());
+            self.batch_stats.push(*id, out.since(mark).len());
         }
-        let batch = self.tally.lap(BatchKind::Other);
+        let batch = self.batch_stats.stop_clock(BatchKind::Other);
         self.count_from(&batch, at);
         at + ids.len()
     }
 }
 
-fn message<'p>(entry: &Entry, args: &RequestArgs<'p>) -> Message<'p> {
+fn message<'p>(entry: &RegistryEntry, args: &RequestArgs<'p>) -> PubSubMessage<'p> {
     let space = match entry.spec.keys.is_none() {
         true => Space::Channels,
         false => Space::ShardChannels,
     };
-    Message {
+    PubSubMessage {
         space,
         channel: args[1],
         text: args[2],
-        said: Said::Now,
+        origin: MessageOrigin::Now,
     }
 }

@@ -44,7 +44,7 @@ pub(crate) const CLOSE_AFTER: Duration = Duration::from_secs(1);
 const UNAUTHENTICATED_BYTES: u64 = 1 << 20;
 
 /// The stage of a blocked socket write.
-enum Stall {
+enum WriteStall {
     /// Reading begins when this timer ends ([`READ_AFTER`]).
     Begun(Pin<Box<Sleep>>),
     Reading,
@@ -67,8 +67,8 @@ pub struct ReadAhead<S> {
     client: Arc<Client>,
     /// Decides the limit of the backlog.
     pub is_authenticated: bool,
-    stall: Option<Stall>,
-    backlog: Backlog,
+    stall: Option<WriteStall>,
+    backlog: ReceiveBuffer,
     /// The end of the input, or its error, which comes behind the backlog.
     end: Option<io::Result<()>>,
 }
@@ -82,7 +82,7 @@ impl<S> ReadAhead<S> {
             client,
             is_authenticated: false,
             stall: None,
-            backlog: Backlog::default(),
+            backlog: ReceiveBuffer::default(),
             end: None,
         }
     }
@@ -133,17 +133,17 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
     #[cold]
     fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         loop {
-            let begin = || Stall::Begun(Box::pin(sleep(READ_AFTER)));
+            let begin = || WriteStall::Begun(Box::pin(sleep(READ_AFTER)));
             let next = match self.stall.get_or_insert_with(begin) {
-                Stall::Begun(timer) => {
+                WriteStall::Begun(timer) => {
                     ready!(timer.as_mut().poll(context));
-                    Stall::Reading
+                    WriteStall::Reading
                 }
-                Stall::Reading => {
+                WriteStall::Reading => {
                     ready!(self.poll_fill(context));
-                    Stall::Full(Box::pin(sleep(CLOSE_AFTER)))
+                    WriteStall::Full(Box::pin(sleep(CLOSE_AFTER)))
                 }
-                Stall::Full(timer) => {
+                WriteStall::Full(timer) => {
                     ready!(timer.as_mut().poll(context));
                     return Poll::Ready(self.over_limit());
                 }
@@ -170,7 +170,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
             Ok(1..) => {
                 self.client.note_activity();
                 self.note_backlog();
-                closing::heed_memory(&self.shared, &settings, &self.client);
+                closing::enforce_memory_limit(&self.shared, &settings, &self.client);
             }
             ended => self.end = Some(ended.map(drop)),
         }
@@ -242,12 +242,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
 
 /// Received bytes, in order. No chunk is empty.
 #[derive(Default)]
-struct Backlog {
+struct ReceiveBuffer {
     chunks: VecDeque<BytesMut>,
     bytes: usize,
 }
 
-impl Backlog {
+impl ReceiveBuffer {
     /// Adds the bytes of one read, and returns their number.
     fn poll_fill(
         &mut self,
@@ -287,7 +287,7 @@ impl Backlog {
     }
 }
 
-impl Drop for Backlog {
+impl Drop for ReceiveBuffer {
     fn drop(&mut self) {
         allocator::note_freed(self.bytes);
     }

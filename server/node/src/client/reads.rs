@@ -1,7 +1,7 @@
 //! The leading reads of a pipeline. They run under the leader's lease, and their replies go straight into the connection's buffer.
 
 use base::insight::BatchKind;
-use base::notify::tracking::Keeper;
+use base::notify::tracking::TrackingClient;
 use base::session::ReplyMode;
 use bytes::BytesMut;
 use machine::{Caller, Ran, Reach};
@@ -9,19 +9,19 @@ use resp::Writer;
 use smallvec::smallvec;
 use storage::dataset::{UnreadKey, WARM_KEYS};
 
-use super::round::{FLUSH_BYTES, Next, Passed, Round, Row, gate};
-use crate::region::{OnDisk, Reader, Region};
+use super::runner::{Dispatch, FLUSH_BYTES, Passed, PipelineRunner, Row, gate};
+use crate::region::{CommandReader, OnDisk, Region};
 use crate::services::Shared;
 use crate::store::unreadable;
 
 /// Commands that run under one acquisition of the shared lock.
 const READS_PER_LOCK: usize = 32;
 
-/// The result of [`Round::run_reads`].
-pub(super) struct Done<'r, 'p> {
+/// The result of [`PipelineRunner::run_reads`].
+pub(super) struct ReadProgress<'r, 'p> {
     /// The number of reads that were answered.
     pub(super) reads: usize,
-    /// Left for `run_segment`: all of them if the lease has failed, or else those from the first real write on.
+    /// Left for `run_batch`: all of them if the lease has failed, or else those from the first real write on.
     pub(super) rest: Row<'r, 'p>,
     /// The next command needs all of this large collection, which is only on disk.
     pub(super) cold: Option<Box<UnreadKey>>,
@@ -43,7 +43,7 @@ struct RanReads {
     cold: Option<Box<UnreadKey>>,
 }
 
-impl<'c> Round<'c> {
+impl<'c> PipelineRunner<'c> {
     /// Runs `first`, which is at `from`, and the reads behind it.
     pub(super) fn run_reads<'r>(
         &mut self,
@@ -52,7 +52,7 @@ impl<'c> Round<'c> {
         first: Passed<'r, 'c>,
         from: usize,
         on_disk: OnDisk<'_>,
-    ) -> Done<'r, 'c> {
+    ) -> ReadProgress<'r, 'c> {
         let (mark, mut reads) = (self.out.len(), smallvec![first]);
         let leased = region.under_lease(|| {
             self.add_reads(shared, &mut reads, from);
@@ -61,8 +61,8 @@ impl<'c> Round<'c> {
         });
         let Some((ran, reader)) = leased else {
             self.out.truncate(mark);
-            self.tally.clear();
-            return Done {
+            self.batch_stats.clear();
+            return ReadProgress {
                 reads: 0,
                 rest: reads,
                 cold: None,
@@ -83,11 +83,11 @@ impl<'c> Round<'c> {
             shared.store.stats.add_error(id, false, &error);
         }
         if !reads.is_empty() {
-            let batch = self.tally.lap(BatchKind::Read);
+            let batch = self.batch_stats.stop_clock(BatchKind::Read);
             self.count_from(&batch, from);
         }
         self.settle_reply(mark);
-        Done {
+        ReadProgress {
             reads: reads.len(),
             rest,
             cold: ran.cold,
@@ -106,7 +106,7 @@ impl<'c> Round<'c> {
         let behind = from + 1..self.pipeline.len().min(from + READS_PER_LOCK);
         reads.reserve_exact(behind.len());
         for at in behind {
-            let Next::Data(next) = gate(shared, self.session, self.pipeline.args(at)) else {
+            let Dispatch::Data(next) = gate(shared, self.session, self.pipeline.args(at)) else {
                 break;
             };
             // A command that counts keys does not run together with reads, which may meet expired keys.
@@ -118,8 +118,13 @@ impl<'c> Round<'c> {
     }
 
     #[inline]
-    fn reader<'r>(&self, region: &'r Region, no_touch: bool, on_disk: OnDisk<'r>) -> Reader<'r> {
-        let mut reader = Reader::new(region, self.session.db, no_touch, on_disk);
+    fn reader<'r>(
+        &self,
+        region: &'r Region,
+        no_touch: bool,
+        on_disk: OnDisk<'r>,
+    ) -> CommandReader<'r> {
+        let mut reader = CommandReader::new(region, self.session.db, no_touch, on_disk);
         reader.effects.caller = Caller::new(&self.shared.store.users, &self.session.login.user);
         reader
     }
@@ -128,13 +133,14 @@ impl<'c> Round<'c> {
     fn read_memory(
         &mut self,
         region: &Region,
-        reader: &mut Reader<'_>,
+        reader: &mut CommandReader<'_>,
         reads: &[Passed<'_, '_>],
     ) -> RanReads {
         let shared = self.shared;
         reader.effects.may_defer = true;
         if self.session.tracks.keeps_copies() {
-            reader.effects.keeper = Keeper::new(&shared.store.tracking, self.session.client.id);
+            reader.effects.keeper =
+                TrackingClient::new(&shared.store.tracking, self.session.client.id);
         }
         let dataset = region.memory();
         let mut ran = RanReads::default();
@@ -179,7 +185,8 @@ impl<'c> Round<'c> {
                     break;
                 }
             }
-            self.tally.push(read.entry.id, self.out.len() - before);
+            self.batch_stats
+                .push(read.entry.id, self.out.len() - before);
             if self.out[before..].starts_with(b"-") {
                 ran.errors.push((nth, self.out[before..].to_vec()));
             }

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use base::notify::pubsub::Space;
-use base::session::{Session, Watch};
+use base::session::{Session, SessionWatch};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataCommand, DataHandler};
 use machine::shuns_cluster;
@@ -19,12 +19,12 @@ use storage::dataset::slot_of;
 use storage::ids::{Slot, StoreId};
 
 use crate::route::Target;
-use crate::services::registry::{Entry, Runs, Verb};
+use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
 use crate::services::{Shared, members};
 
 /// Refuses a command that this node does not run for this client. The error names the node that does.
 pub(super) fn check(
-    entry: &Entry,
+    entry: &RegistryEntry,
     shared: &Shared,
     session: &Session,
     args: &[&[u8]],
@@ -32,7 +32,7 @@ pub(super) fn check(
     match entry.runs {
         _ if shared.store.cluster_enabled => check_slot(entry, shared, session, args),
         // Such a client knows one primary, and a sharded cluster has none.
-        Runs::Data(command) if session.redirects() && !shared.regions.is_sharded() => {
+        CommandHandler::Data(command) if session.redirects() && !shared.regions.is_sharded() => {
             match shared.regions.root().leader() {
                 Some(leader)
                     if leader != shared.store.id && !reads_here(session, command, args) =>
@@ -46,13 +46,18 @@ pub(super) fn check(
     }
 }
 
-fn check_slot(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) -> CommandResult {
+fn check_slot(
+    entry: &RegistryEntry,
+    shared: &Shared,
+    session: &Session,
+    args: &[&[u8]],
+) -> CommandResult {
     let is_any_store_right = match entry.runs {
-        Runs::Data(command) => {
+        CommandHandler::Data(command) => {
             exists_in_cluster(shared, command, args)?;
             reads_here(session, command, args)
         }
-        Runs::Transaction(command) if command.handler == Verb::Watch => {
+        CommandHandler::Transaction(command) if command.handler == Verb::Watch => {
             session.reads.are_local() && has_all_slots(shared)
         }
         // As in Redis, any node takes SUNSUBSCRIBE.
@@ -66,7 +71,7 @@ fn check_slot(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]])
         return Ok(());
     };
     if let Some(region) = shared.regions.of(slot) {
-        shared.regions.doubt(region);
+        shared.regions.refresh_slots(region);
     }
     Err(redirect(shared, session, master, &format!("MOVED {slot}")))
 }
@@ -104,7 +109,7 @@ fn other_master(shared: &Shared, slot: Slot) -> Option<StoreId> {
 }
 
 fn watches(session: &Session, slot: Slot) -> bool {
-    let mut keys = session.watch.iter().flat_map(Watch::keys);
+    let mut keys = session.watch.iter().flat_map(SessionWatch::keys);
     keys.any(|watched| slot_of(&watched.key) == slot)
 }
 
@@ -127,7 +132,7 @@ fn exists_in_cluster(shared: &Shared, command: &DataCommand, args: &[&[u8]]) -> 
 }
 
 /// The slot of all keys; `None` without keys.
-fn one_slot(entry: &Entry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
+fn one_slot(entry: &RegistryEntry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
     let mut positions = entry.spec.keys.positions(args);
     let Some(first) = positions.next() else {
         return Ok(None);

@@ -2,8 +2,8 @@
 
 use std::cell::LazyCell;
 
-use base::insight::{Batch, BatchKind};
-use base::session::{Multi, Queue, ReplyMode, Watch};
+use base::insight::{BatchKind, BatchTime};
+use base::session::{Multi, MultiQueue, ReplyMode, SessionWatch};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
@@ -11,19 +11,19 @@ use machine::Reach;
 use resp::Writer;
 use storage::level::TRANSACTIONS;
 
-use super::builder::{self, Builder};
+use super::builder::{self, BatchBuilder};
 use super::plan;
-use super::round::{Next, Passed, Round, gate};
+use super::runner::{Dispatch, Passed, PipelineRunner, gate};
 use crate::region::Region;
-use crate::region::outcome::{self, Failure};
+use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
-use crate::services::registry::{Entry, Runs, Verb};
+use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
 use crate::services::{Shared, users};
 
 /// The outcome of a transaction's data commands.
-enum Sent {
+enum ExecResult {
     /// EXEC's replies, of all transactions that were sent; empty if none needed data.
-    Answered(Bytes, Batch),
+    Answered(Bytes, BatchTime),
     /// A watched key has changed.
     Off,
     Failed(Failure),
@@ -35,11 +35,11 @@ async fn come_into_force(shared: &Shared) -> Result<(), Failure> {
     shared.regions.require(TRANSACTIONS, "transactions").await
 }
 
-impl Round<'_> {
+impl PipelineRunner<'_> {
     /// Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH, which is at `at` in the pipeline. Returns the next position.
     pub(super) async fn run_transaction(
         &mut self,
-        entry: &Entry,
+        entry: &RegistryEntry,
         verb: Verb,
         args: &[&[u8]],
         at: usize,
@@ -48,7 +48,7 @@ impl Round<'_> {
             return at;
         }
         let mut next = at + 1;
-        let (started_ns, mark) = (self.tally.started_ns, self.out.len());
+        let (started_ns, mark) = (self.batch_stats.started_ns, self.out.len());
         self.session.client.note_command(entry.id);
         let result = match verb {
             Verb::Multi => self.multi().await,
@@ -68,33 +68,35 @@ impl Round<'_> {
         // Whole transactions behind this one.
         self.show_requests(at + 1..next);
         // The time of EXEC includes that of its commands.
-        self.tally.started_ns = started_ns;
+        self.batch_stats.started_ns = started_ns;
         self.finish_command(entry, args, result, mark);
         next
     }
 
     /// Handles a command after MULTI, which is at `at` in the pipeline. Returns the next position.
-    pub(super) async fn in_multi(&mut self, next: Next<'_, '_>, at: usize) -> usize {
+    pub(super) async fn in_multi(&mut self, next: Dispatch<'_, '_>, at: usize) -> usize {
         let refused = matches!(self.session.multi, Multi::Refused);
         let (entry, first, args) = match next {
-            Next::Transaction(entry, command, args) if command.handler != Verb::Unwatch => {
+            Dispatch::Transaction(entry, command, args) if command.handler != Verb::Unwatch => {
                 return self
                     .run_transaction(entry, command.handler, &args, at)
                     .await;
             }
-            Next::Session(entry, command, first, args) if command.traits.never_waits => {
+            Dispatch::Session(entry, command, first, args) if command.traits.never_waits => {
                 self.run_session(entry, command, first, &args);
                 return at + 1;
             }
-            Next::Refused(error, args) => {
+            Dispatch::Refused(error, args) => {
                 self.refuse_at_gate(&args, error);
                 return at + 1;
             }
             // The caller waits for the pause first.
-            Next::Paused(..) => return at,
-            Next::Data(data) => (data.entry, data.first, data.args),
-            Next::Session(entry, _, first, args) => (entry, first, args),
-            Next::Admin(entry, _, args) | Next::Transaction(entry, _, args) => (entry, 1, args),
+            Dispatch::Paused(..) => return at,
+            Dispatch::Data(data) => (data.entry, data.first, data.args),
+            Dispatch::Session(entry, _, first, args) => (entry, first, args),
+            Dispatch::Admin(entry, _, args) | Dispatch::Transaction(entry, _, args) => {
+                (entry, 1, args)
+            }
         };
         if refused {
             self.refuse_at_gate(&args, CommandError::MULTI_REFUSED);
@@ -102,7 +104,7 @@ impl Round<'_> {
         }
         // MIGRATE waits for another server, so it cannot be part of one entry.
         let writes_on_its_own =
-            matches!(entry.runs, Runs::Admin(_)) && entry.spec.flags.has(Flags::WRITE);
+            matches!(entry.runs, CommandHandler::Admin(_)) && entry.spec.flags.has(Flags::WRITE);
         if entry.spec.flags.has(Flags::NO_MULTI) || writes_on_its_own {
             let error = CommandError::reply("ERR Command not allowed inside a transaction");
             self.refuse_at_gate(&args, error);
@@ -135,7 +137,7 @@ impl Round<'_> {
     /// Refuses a command. After MULTI this breaks the transaction, and a refused EXEC discards it.
     pub(super) fn refuse_at_gate(&mut self, args: &[&[u8]], error: CommandError) {
         let ends = self.shared.registry.by_name(args[0]).is_some_and(|entry| {
-            matches!(entry.runs, Runs::Transaction(command) if command.handler == Verb::Exec)
+            matches!(entry.runs, CommandHandler::Transaction(command) if command.handler == Verb::Exec)
         });
         if ends {
             self.leave();
@@ -168,9 +170,9 @@ impl Round<'_> {
         }
         if let Err(failure) = Box::pin(come_into_force(self.shared)).await {
             self.session.multi = Multi::Refused;
-            return Err(CommandError::reply(outcome::text(&failure)));
+            return Err(CommandError::reply(failure::text(&failure)));
         }
-        let queue = Queue::default();
+        let queue = MultiQueue::default();
         self.session.client.note_queue(Some(&queue));
         self.session.multi = Multi::Queueing(queue);
         self.ok()
@@ -201,7 +203,7 @@ impl Round<'_> {
         };
         watched
             .await
-            .map_err(|failure| CommandError::reply(outcome::text(&failure)))?;
+            .map_err(|failure| CommandError::reply(failure::text(&failure)))?;
         self.ok()
     }
 
@@ -219,7 +221,7 @@ impl Round<'_> {
         self.check_queue(&mut queue).await?;
         let (mut others, behind) = (Vec::new(), *next);
         let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
-        if let Sent::Failed(Failure::Refused(_)) | Sent::Refused(_) = &sent
+        if let ExecResult::Failed(Failure::Refused(_)) | ExecResult::Refused(_) = &sent
             && !others.is_empty()
         {
             // Nothing was executed, perhaps because of another transaction. Send this one alone.
@@ -228,22 +230,22 @@ impl Round<'_> {
             sent = self.send(&queue, None, next, None).await;
         }
         let (replies, batch) = match sent {
-            Sent::Off => {
+            ExecResult::Off => {
                 Writer::new(self.out, self.session.protocol).null_array();
                 return Ok(());
             }
-            Sent::Failed(failure) => {
-                let error = CommandError::reply(outcome::text(&failure));
+            ExecResult::Failed(failure) => {
+                let error = CommandError::reply(failure::text(&failure));
                 let mark = self.out.len();
                 self.write_error(&error);
                 let reply = self.out[mark..].to_vec();
-                let batch = self.tally.lap(BatchKind::Other);
+                let batch = self.batch_stats.stop_clock(BatchKind::Other);
                 others.iter().for_each(|ids| self.answer_whole(ids, &reply));
                 self.count_from(&batch, behind);
                 return Ok(());
             }
-            Sent::Refused(error) => return Err(error),
-            Sent::Answered(replies, batch) => (replies, batch),
+            ExecResult::Refused(error) => return Err(error),
+            ExecResult::Answered(replies, batch) => (replies, batch),
         };
         // The rest changes no data, so CLIENT PAUSE need not wait for this client.
         self.session.client.note_writing(false);
@@ -268,13 +270,13 @@ impl Round<'_> {
     /// Sends the queue's data commands. With `others`, it adds the whole transactions that follow, and stores their command ids there.
     async fn send(
         &mut self,
-        queue: &Queue,
-        watch: Option<Watch>,
+        queue: &MultiQueue,
+        watch: Option<SessionWatch>,
         next: &mut usize,
         mut others: Option<&mut Vec<Vec<usize>>>,
-    ) -> Sent {
+    ) -> ExecResult {
         let mut in_window = 0;
-        let follow = |builder: &mut Builder| {
+        let follow = |builder: &mut BatchBuilder| {
             in_window = builder.in_window;
             let others = others.as_mut()?;
             let other = self.whole_transaction(*next, builder)?;
@@ -284,42 +286,49 @@ impl Round<'_> {
         };
         let (shared, reads) = (self.shared, self.session.reads());
         let planned = plan::plan(shared, self.session, queue, watch.is_some(), follow);
-        let Some(mut segment) = planned else {
-            return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other));
+        let Some(mut command_batch) = planned else {
+            return ExecResult::Answered(
+                Bytes::new(),
+                self.batch_stats.stop_clock(BatchKind::Other),
+            );
         };
-        segment.request.may_stop_early = watch.is_none();
-        if let Err(error) = plan::check_room(&shared.regions, &segment)
-            .and_then(|()| builder::check_size(shared, &segment))
+        command_batch.request.may_stop_early = watch.is_none();
+        if let Err(error) = plan::check_room(&shared.regions, &command_batch)
+            .and_then(|()| builder::check_size(shared, &command_batch))
         {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
-            return Sent::Refused(CommandError::reply(text));
+            return ExecResult::Refused(CommandError::reply(text));
         }
-        let reads_only = segment.reads_only();
+        let reads_only = command_batch.reads_only();
         let ran = match &watch {
-            Some(watch) => watch::run_if_unchanged(&shared.regions, segment, watch, reads).await,
-            None => shared.regions.run(&segment, reads).await.map(Some),
+            Some(watch) => {
+                watch::run_if_unchanged(&shared.regions, command_batch, watch, reads).await
+            }
+            None => shared.regions.run(&command_batch, reads).await.map(Some),
         };
         match ran {
             Ok(Some(response)) => {
                 if !reads_only {
                     self.session.window.learn(in_window, response.replies.len());
                 }
-                let batch = self.tally.lap_of_segment(reads_only, response.times);
-                Sent::Answered(response.replies, batch)
+                let batch = self
+                    .batch_stats
+                    .stop_clock_for_batch(reads_only, response.times);
+                ExecResult::Answered(response.replies, batch)
             }
-            Ok(None) => Sent::Off,
-            Err(failure) => Sent::Failed(failure),
+            Ok(None) => ExecResult::Off,
+            Err(failure) => ExecResult::Failed(failure),
         }
     }
 
     /// Adds the transaction that begins at `at` in the pipeline, if it is complete from MULTI to EXEC and has only data commands. Returns
     /// the ids of these commands.
-    fn whole_transaction(&self, at: usize, builder: &mut Builder) -> Option<Vec<usize>> {
+    fn whole_transaction(&self, at: usize, builder: &mut BatchBuilder) -> Option<Vec<usize>> {
         let is = |at: usize, verb: Verb| {
             at < self.pipeline.len()
                 && matches!(
                     gate(self.shared, self.session, self.pipeline.args(at)),
-                    Next::Transaction(_, command, _) if command.handler == verb
+                    Dispatch::Transaction(_, command, _) if command.handler == verb
                 )
         };
         let is_short = self.shared.regions.any(Region::is_out_of_memory)
@@ -333,13 +342,13 @@ impl Round<'_> {
         for at in at + 1..self.pipeline.len() {
             match gate(self.shared, self.session, self.pipeline.args(at)) {
                 // It is refused when it is queued.
-                Next::Data(data)
+                Dispatch::Data(data)
                     if self.shared.regions.is_sharded()
                         && Reach::of(data.call()).within(None).is_err() =>
                 {
                     return None;
                 }
-                Next::Data(data) => commands.push(data),
+                Dispatch::Data(data) => commands.push(data),
                 _ if commands.is_empty() || !is(at, Verb::Exec) => return None,
                 _ => {
                     let has_room = |data: &Passed<'_, '_>| {
@@ -374,19 +383,20 @@ impl Round<'_> {
                 .id
         });
         let mut replies = replies::of_array(reply);
-        self.tally.push(multi, 0);
+        self.batch_stats.push(multi, 0);
         for id in ids {
             self.push_reply(*id, replies.next().unwrap_or_default());
         }
-        self.tally.push(exec, 0);
+        self.batch_stats.push(exec, 0);
     }
 
     /// Counts the data commands of a transaction.
-    fn count_queue(&mut self, queue: &Queue, replies: &[u8], batch: &Batch) {
+    fn count_queue(&mut self, queue: &MultiQueue, replies: &[u8], batch: &BatchTime) {
         let entries = self.shared.registry.entries();
         let executed = || {
             queue.iter().filter(|queued| {
-                queued.denial.is_none() && matches!(entries[queued.id].runs, Runs::Data(_))
+                queued.denial.is_none()
+                    && matches!(entries[queued.id].runs, CommandHandler::Data(_))
             })
         };
         for (queued, reply) in executed().zip(replies::of_array(replies)) {
@@ -397,7 +407,7 @@ impl Round<'_> {
     }
 
     /// Writes EXEC's reply. Data commands take theirs from `replies`, and the other commands run now, in queue order.
-    async fn merge(&mut self, queue: &Queue, replies: &[u8]) {
+    async fn merge(&mut self, queue: &MultiQueue, replies: &[u8]) {
         let shared = self.shared;
         let mut replies = replies::of_array(replies);
         Writer::new(self.out, self.session.protocol).array(queue.len());
@@ -414,17 +424,19 @@ impl Round<'_> {
                 continue;
             }
             match entry.runs {
-                Runs::Data(_) => {
+                CommandHandler::Data(_) => {
                     self.out
                         .extend_from_slice(replies.next().unwrap_or_default());
                     self.show(entry, &queued.args);
                 }
-                Runs::Session(command) => {
+                CommandHandler::Session(command) => {
                     self.run_session(entry, command, queued.first, &queued.args);
                 }
-                Runs::Admin(command) => self.run_admin(entry, command, &queued.args).await,
+                CommandHandler::Admin(command) => {
+                    self.run_admin(entry, command, &queued.args).await
+                }
                 // Only UNWATCH can be queued, and EXEC has already ended the watch.
-                Runs::Transaction(_) => Writer::new(self.out, self.session.protocol).ok(),
+                CommandHandler::Transaction(_) => Writer::new(self.out, self.session.protocol).ok(),
             }
         }
         self.session.subscriptions.is_within_exec = false;

@@ -4,13 +4,13 @@
 //! for example, the command is sent whole.
 
 use base::session::{Reads, Session};
-use machine::{Call, batch};
+use machine::{Call, framing};
 use storage::level::UPLOADS;
 use storage::proto::command::{RaftCmdResponse, Upload};
 
-use super::builder::Builder;
-use crate::region::outcome::Failure;
-use crate::region::segment::Segment;
+use super::builder::BatchBuilder;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::Failure;
 use crate::services::Shared;
 
 /// The size of a part: a whole number of chunks. Other writes wait for one part at most.
@@ -24,7 +24,7 @@ const FROM_BYTES: usize = 8 << 20;
 pub(super) fn position(shared: &Shared, call: Call<'_>) -> Option<usize> {
     call.command.traits.whole_value.filter(|&at| {
         call.args[at].len() >= FROM_BYTES
-            && batch::size_bytes(call.args) <= batch::MAX_BYTES
+            && framing::size_bytes(call.args) <= framing::MAX_BYTES
             && shared.regions.root().level() >= UPLOADS
     })
 }
@@ -39,7 +39,7 @@ pub(super) async fn run(
     let send = async |args: &[&[u8]], upload| {
         shared
             .regions
-            .run(&segment(session, call, args, upload), Reads::Leader)
+            .run(&batch(session, call, args, upload), Reads::Leader)
             .await
     };
     let mut upload = Upload {
@@ -64,13 +64,18 @@ pub(super) async fn run(
     }
 }
 
-fn segment(session: &Session, call: Call<'_>, args: &[&[u8]], upload: Option<Upload>) -> Segment {
-    let mut builder = Builder::expecting(1, false);
+fn batch(
+    session: &Session,
+    call: Call<'_>,
+    args: &[&[u8]],
+    upload: Option<Upload>,
+) -> CommandBatch {
+    let mut builder = BatchBuilder::expecting(1, false);
     builder.push(Call { args, ..call });
-    let mut segment = builder.finish(session);
-    segment.request.needs_level = segment.request.needs_level.max(UPLOADS.0);
+    let mut batch = builder.finish(session);
+    batch.request.needs_level = batch.request.needs_level.max(UPLOADS.0);
     // With GET it answers the old value, which is likely to be large too.
-    segment.request.takes_long = true;
-    segment.request.upload = upload.map(Box::new);
-    segment
+    batch.request.takes_long = true;
+    batch.request.upload = upload.map(Box::new);
+    batch
 }

@@ -1,7 +1,7 @@
 //! On which nodes a Region has its copies, and how each copy is doing: for the status page and RAFT.SHARD STATUS.
 
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::proto::shard::seat;
+use storage::proto::shard::placed_replica;
 
 use super::report::Reports;
 use crate::services::Shared;
@@ -11,7 +11,7 @@ pub(super) const FAR_BEHIND_ENTRIES: u64 = 1_000;
 
 /// How a copy is doing. Greater is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum CopyState {
     /// It keeps up with its leader, or leads.
     Current,
     /// Its node answers, but its Region has no leader to compare it with.
@@ -23,22 +23,22 @@ pub enum State {
 }
 
 /// The copies of one Region.
-pub struct Copies {
+pub struct RegionCopies {
     /// `None` unless the leader and a majority of the voters answer.
     pub leader: Option<StoreId>,
     /// In the order of the nodes' ids.
-    pub all: Vec<(StoreId, State)>,
+    pub all: Vec<(StoreId, CopyState)>,
 }
 
-impl Copies {
+impl RegionCopies {
     /// Returns the copies of a Region, from this node's state and the reports.
     pub fn of(shared: &Shared, reports: &Reports, id: RegionId) -> Self {
         let root = shared.regions.root();
         let (shard, status) = (root.shard(), root.status());
         let (voters, mut stores, joining, leader): (Vec<_>, Vec<_>, Vec<_>, _) =
             if let Some(placement) = shard.map().placement(id) {
-                let seats = placement.seats.iter();
-                let joining = seats.filter(|it| it.state() == seat::State::Joining);
+                let replicas = placement.replicas.iter();
+                let joining = replicas.filter(|it| it.state() == placed_replica::State::Joining);
                 (
                     placement.taken().collect(),
                     placement.taken().collect(),
@@ -60,15 +60,17 @@ impl Copies {
         let has_majority = 2 * answering.count() > voters.len();
         let leader = leader.filter(|store| has_majority && reports.has_answered(*store));
         // A follower that waits for a snapshot is not among the live members, however few entries it lacks.
-        let has_roster = id == FIRST_REGION && !status.roster.is_empty();
+        let has_live_members = id == FIRST_REGION && !status.live_members.is_empty();
         let state = |store: StoreId| match leader {
-            _ if !reports.has_answered(store) => State::Missing,
-            None => State::Leaderless,
-            Some(leader) if leader == store => State::Current,
-            Some(_) if joining.contains(&store) => State::Behind,
-            Some(_) if has_roster && !status.roster.contains(&store) => State::Behind,
-            Some(leader) if is_far_behind(reports, id, store, leader) => State::Behind,
-            Some(_) => State::Current,
+            _ if !reports.has_answered(store) => CopyState::Missing,
+            None => CopyState::Leaderless,
+            Some(leader) if leader == store => CopyState::Current,
+            Some(_) if joining.contains(&store) => CopyState::Behind,
+            Some(_) if has_live_members && !status.live_members.contains(&store) => {
+                CopyState::Behind
+            }
+            Some(leader) if is_far_behind(reports, id, store, leader) => CopyState::Behind,
+            Some(_) => CopyState::Current,
         };
         stores.extend(&joining);
         stores.sort_unstable();
@@ -80,7 +82,7 @@ impl Copies {
 
     /// The nodes whose copies are missing.
     pub fn missing(&self) -> impl Iterator<Item = StoreId> {
-        let missing = self.all.iter().filter(|(_, it)| *it == State::Missing);
+        let missing = self.all.iter().filter(|(_, it)| *it == CopyState::Missing);
         missing.map(|(store, _)| *store)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::insight::hot;
 use base::os::version::TINYKV_VERSION;
-use machine::batch;
+use machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
@@ -18,7 +18,7 @@ use crate::rpc::{self, NoAnswer};
 use crate::services::Shared;
 
 /// A node that takes longer is left out.
-pub const PATIENCE: Duration = Duration::from_millis(500);
+pub const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The most slow log entries in a report. It holds the newest ones.
 const MAX_SLOW_COMMANDS: usize = 128;
@@ -48,7 +48,7 @@ impl Topic {
 
     /// The topic that another node asks for.
     pub fn of(question: &Request) -> Self {
-        let args = batch::iter(&question.commands)
+        let args = framing::iter(&question.commands)
             .flatten()
             .next()
             .unwrap_or_default();
@@ -76,18 +76,18 @@ impl Reports {
 
     /// Asks all nodes.
     pub async fn on(topic: Topic, shared: &Shared) -> Self {
-        Self::within(PATIENCE, topic, shared).await
+        Self::within(TIMEOUT, topic, shared).await
     }
 
     /// Asks all nodes, with the given timeout.
-    pub async fn within(patience: Duration, topic: Topic, shared: &Shared) -> Self {
+    pub async fn within(timeout: Duration, topic: Topic, shared: &Shared) -> Self {
         // The members do not answer a node that was removed, and that is not their fault.
         let others = match shared.regions.was_removed() {
             true => Default::default(),
             false => shared.store.others(),
         };
         let question = GET_REPORT.with(rpc::commands(&[&[topic.word()]]));
-        let asked = question.call_each(&shared.store, &others, Some(patience));
+        let asked = question.call_each(&shared.store, &others, Some(timeout));
         let (own, answers) = tokio::join!(own(topic, shared), asked);
         let (mut answered, mut missing) = (vec![own], Vec::new());
         for (store, answer) in answers {
@@ -185,7 +185,7 @@ fn state(shared: &Shared) -> Report {
         .map(|region| {
             let status = region.status();
             let data = region
-                .has_seats()
+                .is_placed()
                 .then(|| region.try_memory(Duration::ZERO))
                 .flatten();
             let data = data.map(|dataset| dataset.stats());
@@ -194,7 +194,7 @@ fn state(shared: &Shared) -> Report {
                 sizes: None,
                 keys: data.as_ref().map(|it| it.keys.iter().sum()),
                 memory_bytes: data.map(|it| it.memory_bytes),
-                disk_bytes: if region.has_seats() {
+                disk_bytes: if region.is_placed() {
                     region.disk_bytes().0
                 } else {
                     0
@@ -207,7 +207,7 @@ fn state(shared: &Shared) -> Report {
                     copied_keys: it.copied_keys,
                     keys: it.keys,
                     bytes: it.bytes,
-                    brake_ms: it.brake.as_millis() as u64,
+                    throttle_ms: it.throttle.as_millis() as u64,
                 }),
             }
         });

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::notify::monitor::{Observer, Origin};
+use base::notify::monitor::{CommandOrigin, Observer};
 use machine::{Call, Reach};
 use parking_lot::Mutex;
 use storage::dataset::slot_of;
@@ -24,7 +24,7 @@ const MAX_AFFECTED: usize = 1024;
 
 /// Watches for [`DURATION`].
 pub(super) async fn take(shared: &Shared) -> Survey {
-    let recorder = Arc::new(Recorder::default());
+    let recorder = Arc::new(SurveyRecorder::default());
     let observing = shared
         .store
         .called
@@ -35,7 +35,7 @@ pub(super) async fn take(shared: &Shared) -> Survey {
     let seen = std::mem::take(&mut *recorder.0.lock());
     let clients = shared.clients.all();
     let program = |sender| match sender {
-        Sender::Client(address) => match clients
+        CommandSource::Client(address) => match clients
             .iter()
             .find(|client| client.address.remote == address)
         {
@@ -55,8 +55,8 @@ pub(super) async fn take(shared: &Shared) -> Survey {
                     .map_or(address.as_str(), |(host, _)| host)
             ),
         },
-        Sender::Script(name) => name,
-        Sender::Others => "other programs".to_owned(),
+        CommandSource::Script(name) => name,
+        CommandSource::Others => "other programs".to_owned(),
     };
     let affected = seen
         .affected
@@ -82,28 +82,28 @@ pub(super) async fn take(shared: &Shared) -> Survey {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Sender {
+enum CommandSource {
     Client(String),
     Script(String),
     Others,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct SurveyCounts {
     commands: u64,
-    affected: BTreeMap<(Effect, String, Sender), u64>,
+    affected: BTreeMap<(Effect, String, CommandSource), u64>,
     /// The open transactions, by their client's address.
-    transactions: HashMap<String, Transaction>,
+    transactions: HashMap<String, SurveyedTransaction>,
 }
 
 /// A transaction, from WATCH or MULTI on.
 #[derive(Debug, Default)]
-struct Transaction {
+struct SurveyedTransaction {
     is_queueing: bool,
     slot: Option<Slot>,
 }
 
-impl Transaction {
+impl SurveyedTransaction {
     fn add(&mut self, reach: Reach) -> Option<Effect> {
         match reach.within(self.slot) {
             Ok(slot) => {
@@ -118,17 +118,17 @@ impl Transaction {
 /// Why a command cannot be part of an atomic unit.
 fn refusal(reach: Reach) -> Effect {
     match reach {
-        Reach::Everywhere(_) | Reach::Catalog => Effect::NotOneStep,
+        Reach::Everywhere(_) | Reach::Catalog => Effect::NotAtomic,
         Reach::Refused(text) if !text.starts_with("CROSSSLOT") => Effect::Refused,
         _ => Effect::CrossSlot,
     }
 }
 
 #[derive(Debug, Default)]
-struct Recorder(Mutex<Seen>);
+struct SurveyRecorder(Mutex<SurveyCounts>);
 
-impl Observer for Recorder {
-    fn see(&self, origin: Origin<'_>, name: &str, args: &[&[u8]]) {
+impl Observer for SurveyRecorder {
+    fn see(&self, origin: CommandOrigin<'_>, name: &str, args: &[&[u8]]) {
         // The client may have used the name from `rename-command`.
         let own_name = name.split('|').take(1).map(str::as_bytes);
         let args: Vec<_> = own_name.chain(args.iter().skip(1).copied()).collect();
@@ -136,13 +136,13 @@ impl Observer for Recorder {
         let mut seen = self.0.lock();
         seen.commands += 1;
         match origin {
-            Origin::Client(address) => seen.add_of_client(address, name, &args, reach),
-            Origin::Script(script) => seen.add_of_script(script, name, reach),
+            CommandOrigin::Client(address) => seen.add_of_client(address, name, &args, reach),
+            CommandOrigin::Script(script) => seen.add_of_script(script, name, reach),
         }
     }
 }
 
-impl Seen {
+impl SurveyCounts {
     fn add_of_client(&mut self, address: &str, name: &str, args: &[&[u8]], reach: Reach) {
         let queueing = self
             .transactions
@@ -171,7 +171,7 @@ impl Seen {
             self.note(
                 effect,
                 shown(name) + place,
-                Sender::Client(address.to_owned()),
+                CommandSource::Client(address.to_owned()),
             );
         }
     }
@@ -195,13 +195,13 @@ impl Seen {
             "fcall" | "fcall_ro" => format!("function {}", script[1].escape_ascii()),
             _ => format!("script {}", script[1].escape_ascii()),
         };
-        self.note(effect, shown(name), Sender::Script(script));
+        self.note(effect, shown(name), CommandSource::Script(script));
     }
 
-    fn note(&mut self, effect: Effect, command: String, sender: Sender) {
+    fn note(&mut self, effect: Effect, command: String, sender: CommandSource) {
         let mut key = (effect, command, sender);
         if self.affected.len() >= MAX_AFFECTED && !self.affected.contains_key(&key) {
-            key.2 = Sender::Others;
+            key.2 = CommandSource::Others;
         }
         *self.affected.entry(key).or_default() += 1;
     }

@@ -41,7 +41,7 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
             beat::SLOW
         })
         .await;
-        let leads = region.is_in_office();
+        let leads = region.has_leader_duties();
         if !leads || !region.store.active_expire.load(Ordering::Relaxed) {
             continue;
         }
@@ -66,16 +66,16 @@ async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
     for _ in 0..REMOVALS_PER_HASH {
         region.lazy_expiry.settled().await;
         let (looking, key) = (Arc::clone(region), key.clone());
-        let look = move || {
+        let check = move || {
             let now_ms = looking.store.time.now_ms();
             let dataset = looking.memory();
             let found = dataset.expired_fields_on_disk(&key, now_ms);
             found.unwrap_or_else(unreadable)
         };
-        let Ok(Some(found)) = tokio::task::spawn_blocking(look).await else {
+        let Ok(Some(found)) = tokio::task::spawn_blocking(check).await else {
             return;
         };
-        if !region.is_in_office() {
+        if !region.has_leader_duties() {
             return;
         }
         region.lazy_expiry.remove(&region.router, vec![found]);

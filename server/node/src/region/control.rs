@@ -7,12 +7,12 @@ use storage::ids::{LogIndex, StoreId};
 use storage::peer_storage::read::stored_entries;
 use storage::snapshot::SnapshotSource;
 
-use super::{Pending, Region};
+use super::{Region, ResponseFuture};
 
 impl Region {
     /// Makes everything applied so far durable in the kv engine. Returns the index of the checkpoint.
-    pub fn checkpoint(&self) -> Pending<LogIndex> {
-        Pending::of(Error::Stopped, |done| self.router.checkpoint(done))
+    pub fn checkpoint(&self) -> ResponseFuture<LogIndex> {
+        ResponseFuture::of(Error::Stopped, |done| self.router.checkpoint(done))
     }
 
     /// The data as of the last checkpoint.
@@ -50,7 +50,7 @@ impl Region {
         let mut dataset = self.machine.change_unless_busy()?;
         let result = change(&mut dataset);
         self.machine.note_cold(&dataset);
-        self.machine.pressure().look(&dataset);
+        self.machine.pressure().check(&dataset);
         drop(dataset);
         self.rouse_eviction();
         Ok(result)

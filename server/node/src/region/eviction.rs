@@ -23,10 +23,10 @@ use crate::store::stats::Stats;
 const SAMPLES_PER_ENTRY: usize = 64;
 
 /// How long a check waits for a writer that holds the lock.
-const LOCK_PATIENCE: Duration = Duration::from_millis(5);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The longest that a write waits for evictions. A stalled disk delays them too, and causes its own refusals.
-const WRITE_PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's state between evictions.
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub struct Exceeded {
 
 impl Exceeded {
     /// Counts the time since the last check, if memory exceeded its limit then and does so now.
-    pub fn look(&mut self, over: bool, now: Instant, stats: &Stats) {
+    pub fn check(&mut self, over: bool, now: Instant, stats: &Stats) {
         if let (true, Some(last)) = (over, self.last) {
             let us = now.duration_since(last).as_micros() as u64;
             stats.eviction_exceeded_us.fetch_add(us, Ordering::Relaxed);
@@ -54,7 +54,7 @@ impl Exceeded {
 }
 
 /// Whether the data is a cache, and why.
-pub struct Stand {
+pub struct CacheStatus {
     /// The limit and the policy configure a cache.
     pub is_meant_as_cache: bool,
     /// Its keys may be evicted.
@@ -69,7 +69,7 @@ pub struct Stand {
     pub may_declare: bool,
 }
 
-impl Stand {
+impl CacheStatus {
     fn of(dataset: &Dataset) -> Self {
         Self {
             is_meant_as_cache: dataset.is_meant_as_cache(),
@@ -85,9 +85,9 @@ impl Stand {
 impl Region {
     /// Makes a write that needs memory wait until eviction has caught up with earlier writes.
     pub async fn until_room(&self) {
-        if self.machine.pressure().is_high() && self.is_in_office() {
+        if self.machine.pressure().is_high() && self.has_leader_duties() {
             // After the timeout, the write proceeds anyway.
-            let _ = tokio::time::timeout(WRITE_PATIENCE, self.machine.pressure().relieved()).await;
+            let _ = tokio::time::timeout(WRITE_TIMEOUT, self.machine.pressure().relieved()).await;
         }
     }
 
@@ -103,14 +103,14 @@ impl Region {
 
     /// The bytes that the leader should evict for this follower.
     pub fn excess(&self) -> Option<Excess> {
-        let (executed, pressure) = (self.notices().executed().get(), self.machine.pressure());
+        let (executed, pressure) = (self.events().executed().get(), self.machine.pressure());
         let bytes = pressure.bytes_to_evict();
-        (bytes > 0 && pressure.is_far_over() && self.has_seats())
+        (bytes > 0 && pressure.is_far_over() && self.is_placed())
             .then_some(Excess { bytes, executed })
     }
 
     /// Handles the [`Self::excess`] that a follower has reported.
-    pub fn heed_excess(&self, excess: Excess) {
+    pub fn on_excess(&self, excess: Excess) {
         let mut asked = self.machine.pressure().asked();
         if LogIndex(excess.executed) >= asked.evicted_at {
             asked.bytes = asked.bytes.max(excess.bytes);
@@ -132,7 +132,7 @@ impl Region {
         };
         if let (Some(own), Some(wanted)) = (limit(self), limit(root))
             && own != wanted
-            && let Some(mut dataset) = self.machine.try_change(LOCK_PATIENCE)
+            && let Some(mut dataset) = self.machine.try_change(LOCK_TIMEOUT)
         {
             dataset.set_maxmemory(wanted.0);
             dataset.set_eviction_policy(wanted.1);
@@ -146,27 +146,27 @@ impl Region {
     }
 
     /// Sets whether this node chooses the keys to evict, and whether other nodes dispute its policy. `None` if the lock is busy.
-    pub fn choose_victims(&self, leads: bool, is_disputed: Option<bool>) -> Option<Stand> {
-        let dataset = self.machine.dataset().try_read_for(LOCK_PATIENCE)?;
-        let stand = Stand::of(&dataset);
+    pub fn choose_victims(&self, leads: bool, is_disputed: Option<bool>) -> Option<CacheStatus> {
+        let dataset = self.machine.dataset().try_read_for(LOCK_TIMEOUT)?;
+        let cache_status = CacheStatus::of(&dataset);
         let is_disputed = is_disputed.unwrap_or(dataset.is_disputed_cache());
         let is_undecided = leads
-            && stand.is_meant_as_cache
-            && !stand.is_cache
+            && cache_status.is_meant_as_cache
+            && !cache_status.is_cache
             && !is_disputed
             && !self.is_sharded();
         let has_news = dataset.chooses_victims() != leads
             || dataset.is_disputed_cache() != is_disputed
             || dataset.has_void_presumption();
         if !is_undecided && !has_news {
-            return Some(stand);
+            return Some(cache_status);
         }
         drop(dataset);
-        let mut dataset = self.machine.try_change(LOCK_PATIENCE)?;
+        let mut dataset = self.machine.try_change(LOCK_TIMEOUT)?;
         dataset.dispute_cache(is_disputed);
         dataset.choose_victims(leads);
-        self.machine.pressure().look(&dataset);
-        Some(Stand::of(&dataset))
+        self.machine.pressure().check(&dataset);
+        Some(CacheStatus::of(&dataset))
     }
 }
 
@@ -209,17 +209,17 @@ impl Evictor {
         let mut asked = asked();
         if is_done && asked.bytes > 0 {
             (asked.bytes, asked.evicted_at) =
-                (asked.bytes.saturating_sub(freed), region.notices().begun());
+                (asked.bytes.saturating_sub(freed), region.events().begun());
         }
         is_done
     }
 
     /// Returns whether memory is full, the keys to evict, and their bytes. `None` while a writer holds the lock: the next check retries.
     fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>, u64)> {
-        let dataset = || region.machine.dataset().try_read_for(LOCK_PATIENCE);
+        let dataset = || region.machine.dataset().try_read_for(LOCK_TIMEOUT);
         let pressure = region.machine.pressure();
         // Keys are also loaded without an entry.
-        pressure.look(&*dataset()?);
+        pressure.check(&*dataset()?);
         let over = pressure.bytes_to_evict().max(pressure.asked().bytes);
         if over == 0 {
             return Some((false, Vec::new(), 0));
@@ -257,11 +257,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_time_between_two_looks_at_full_memory_counts() {
+    fn only_time_between_two_checks_of_full_memory_counts() {
         let (stats, mut exceeded) = (Stats::default(), Exceeded::default());
         let start = Instant::now();
         for (at_us, over) in [(0, true), (5, true), (7, true), (9, false), (20, true)] {
-            exceeded.look(over, start + Duration::from_micros(at_us), &stats);
+            exceeded.check(over, start + Duration::from_micros(at_us), &stats);
         }
         assert_eq!(stats.eviction_exceeded_us.load(Ordering::Relaxed), 7);
     }

@@ -7,7 +7,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use raftstore::{Gathered, Proposal, RaftRouter};
+use raftstore::{GatheredProposals, Proposal, RaftRouter};
 
 /// At this many bytes of commands (about a hundred small ones), proposals go to the store thread without waiting for more. It then pays
 /// that one thread persists while the other parses, unless nothing waits for the disk. If this thread becomes idle with fewer bytes, it
@@ -31,14 +31,14 @@ const ENOUGH_BYTES_OF_FEW: usize = 64 << 10;
 const MOST_SHARES: usize = 4;
 
 #[derive(Default)]
-struct Lap {
-    gathered: Gathered,
+struct EventLoopTurn {
+    gathered: GatheredProposals,
     proposals: usize,
     commands: usize,
     bytes: usize,
 }
 
-impl Lap {
+impl EventLoopTurn {
     fn has_enough(&self) -> bool {
         let shares = self.gathered.regions().min(MOST_SHARES);
         let has_pipeline = self.commands > self.proposals;
@@ -54,50 +54,50 @@ impl Lap {
 }
 
 thread_local! {
-    static GATHERED: RefCell<Lap> = RefCell::default();
+    static GATHERED: RefCell<EventLoopTurn> = RefCell::default();
     /// Whether the task that hands over at the end of this turn of the event loop is spawned.
-    static LAP: Cell<bool> = const { Cell::new(false) };
+    static TURN: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Keeps a proposal until [`hand_over`], until this turn of the event loop ends, or until enough are gathered. Needs a `LocalSet`.
 pub(super) fn propose(router: &RaftRouter, proposal: Proposal, commands: usize) {
-    let enough = GATHERED.with_borrow_mut(|lap| {
-        lap.bytes += proposal.request.commands.len();
-        lap.proposals += 1;
-        lap.commands += commands;
-        lap.gathered.push(router, proposal);
-        lap.has_enough()
+    let enough = GATHERED.with_borrow_mut(|turn| {
+        turn.bytes += proposal.request.commands.len();
+        turn.proposals += 1;
+        turn.commands += commands;
+        turn.gathered.push(router, proposal);
+        turn.has_enough()
     });
     if enough && let Some(gathered) = take() {
         gathered.propose_and_drive(false);
     }
-    hand_over_after_this_lap();
+    hand_over_after_this_turn();
 }
 
 /// Hands over after all ready tasks have run, including the tasks that one more network poll wakes. So writes that arrive meanwhile share
 /// the fsync. Without this, a thread that is never idle would keep a write for as long as other clients read: 795 ms at worst with 400
 /// readers at -P 16.
-fn hand_over_after_this_lap() {
-    if !LAP.replace(true) {
+fn hand_over_after_this_turn() {
+    if !TURN.replace(true) {
         tokio::task::spawn_local(async {
             tokio::task::yield_now().await;
-            LAP.set(false);
+            TURN.set(false);
             hand_over();
         });
     }
 }
 
 /// Hands over this thread's proposals. Its runtime calls this before it parks. They are few, so this thread persists and executes them
-/// before the call returns (see [`Gathered::propose_and_drive`]).
+/// before the call returns (see [`GatheredProposals::propose_and_drive`]).
 pub fn hand_over() {
     if let Some(gathered) = take() {
         gathered.propose_and_drive(true);
     }
 }
 
-fn take() -> Option<Gathered> {
-    GATHERED.with_borrow_mut(|lap| {
-        (lap.proposals, lap.commands, lap.bytes) = (0, 0, 0);
-        lap.gathered.take()
+fn take() -> Option<GatheredProposals> {
+    GATHERED.with_borrow_mut(|turn| {
+        (turn.proposals, turn.commands, turn.bytes) = (0, 0, 0);
+        turn.gathered.take()
     })
 }

@@ -42,13 +42,13 @@ struct UnderWay {
 }
 
 /// One proposed removal. Dropping it records its end, whatever the outcome.
-struct Removal {
+struct RemovalGuard {
     lazy_expiry: Arc<LazyExpiry>,
     number: u64,
     keys: Vec<(u32, Bytes)>,
 }
 
-impl Drop for Removal {
+impl Drop for RemovalGuard {
     fn drop(&mut self) {
         let mut under_way = self.lazy_expiry.under_way.lock();
         under_way.proposals.remove(&self.number);
@@ -80,7 +80,7 @@ impl LazyExpiry {
         }
     }
 
-    fn begin(self: &Arc<Self>, met: Vec<ExpiredKey>) -> Option<(Removal, Vec<ExpiredKey>)> {
+    fn begin(self: &Arc<Self>, met: Vec<ExpiredKey>) -> Option<(RemovalGuard, Vec<ExpiredKey>)> {
         let mut under_way = self.under_way.lock();
         let mut keys = Vec::new();
         let mut expired = Vec::new();
@@ -99,7 +99,7 @@ impl LazyExpiry {
         under_way.proposals.insert(number);
         self.count
             .store(under_way.proposals.len(), Ordering::Release);
-        let removal = Removal {
+        let removal = RemovalGuard {
             lazy_expiry: Arc::clone(self),
             number,
             keys,

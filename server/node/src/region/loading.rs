@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use commands::budget::TOO_LARGE_TO_LOAD;
 use commands::spec::DataCommand;
 use machine::clearing::Clearing;
-use machine::{Call, Machine, batch};
+use machine::{Call, Machine, framing};
 use storage::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
@@ -23,7 +23,7 @@ const TRIES: usize = 3;
 const MAX_PER_READ: usize = 8;
 
 /// Collections that are loaded for one batch; further ones are loaded under the lock.
-const MAX_PER_SEGMENT: usize = 64;
+const MAX_PER_BATCH: usize = 64;
 
 /// The most keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
 const KEYS_READ_HERE: usize = 4;
@@ -34,7 +34,7 @@ pub(super) struct LoadTurn(Mutex<()>);
 
 /// The result of loading a collection that a read needs.
 #[derive(Default)]
-struct ReadAhead {
+struct PreloadState {
     /// A part that was fetched for this read alone, because memory has no room for the whole.
     fetched: Option<Fetched>,
     /// Room for a reply that holds all that was read.
@@ -45,7 +45,7 @@ struct ReadAhead {
     gave_up: bool,
 }
 
-impl ReadAhead {
+impl PreloadState {
     fn given_up() -> Self {
         Self {
             gave_up: true,
@@ -56,7 +56,7 @@ impl ReadAhead {
 
 /// The collections and parts that were loaded for the tries of one read.
 #[derive(Default)]
-pub struct Loads {
+pub struct ReadLoads {
     tries: usize,
     gave_up: bool,
     fetched: Vec<Fetched>,
@@ -66,7 +66,7 @@ pub struct Loads {
     headroom: Option<Headroom>,
 }
 
-impl Loads {
+impl ReadLoads {
     /// How the next try sees the disk. For `as_of_fetch` see [`OnDisk`].
     #[inline]
     pub fn on_disk(&self, as_of_fetch: bool) -> OnDisk<'_> {
@@ -118,7 +118,7 @@ pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Res
     let needed = |dataset: &Dataset| needed_by(dataset, request).unwrap_or_else(unreadable);
     let limits = region.store.config.load().entry_limits();
     let mut footprints = BTreeMap::new();
-    for _ in 0..MAX_PER_SEGMENT {
+    for _ in 0..MAX_PER_BATCH {
         if needed(&region.memory()).is_none() {
             return Ok(());
         }
@@ -172,7 +172,7 @@ fn read_ahead(
     machine: &Machine,
     unread: &UnreadKey,
     measured: Option<u64>,
-) -> storage::Result<ReadAhead> {
+) -> storage::Result<PreloadState> {
     if let Some(fetched) = fetch(machine, unread)? {
         return Ok(fetched);
     }
@@ -180,14 +180,14 @@ fn read_ahead(
     let most_bytes = machine.dataset().read().read_load_max_bytes();
     match measured {
         // A script finds that out for itself, and gets the error for one call.
-        Some(bytes) if bytes > most_bytes => Ok(ReadAhead::given_up()),
+        Some(bytes) if bytes > most_bytes => Ok(PreloadState::given_up()),
         Some(_) => load(machine, db, key),
         // Measuring takes nearly as long as loading. A read's loads fit together if each takes only its share.
         None => match try_load(machine, db, key, most_bytes / MAX_PER_READ as u64)? {
             Some(loaded) => Ok(loaded),
-            None => Ok(ReadAhead {
+            None => Ok(PreloadState {
                 footprint: Some(footprint(machine, db, key, most_bytes)?),
-                ..ReadAhead::default()
+                ..PreloadState::default()
             }),
         },
     }
@@ -217,20 +217,20 @@ async fn may_load(region: &Region, request: &Request) -> bool {
 }
 
 /// Turns a failed load into giving up. If the disk is at fault, the command itself meets the error.
-fn settled(read: Result<storage::Result<ReadAhead>, tokio::task::JoinError>) -> ReadAhead {
+fn settled(read: Result<storage::Result<PreloadState>, tokio::task::JoinError>) -> PreloadState {
     match read {
         Ok(Ok(read)) => read,
         Ok(Err(error)) => {
             tracing::debug!("a collection is not loaded: {error}");
-            ReadAhead::given_up()
+            PreloadState::given_up()
         }
         // The runtime is about to stop.
-        Err(_) => ReadAhead::given_up(),
+        Err(_) => PreloadState::given_up(),
     }
 }
 
 /// Reads a part without taking it into memory, if that is what is needed.
-fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<ReadAhead>> {
+fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<PreloadState>> {
     let Some(fetch) = machine.dataset().read().fetch(unread)? else {
         return Ok(None);
     };
@@ -238,22 +238,22 @@ fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<ReadAh
     let fetched = fetch.read()?;
     Ok(fetched.map(|(fetched, bytes)| {
         clearing.has_read(bytes);
-        ReadAhead {
+        PreloadState {
             fetched: Some(fetched),
             headroom: Some(clearing.for_all()),
-            ..ReadAhead::default()
+            ..PreloadState::default()
         }
     }))
 }
 
 /// Loads a collection into memory. Other values are dropped in time to make room.
-fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<ReadAhead> {
+fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<PreloadState> {
     for _ in 0..TRIES {
         if let Some(loaded) = try_load(machine, db, key, u64::MAX)? {
             return Ok(loaded);
         }
     }
-    Ok(ReadAhead::given_up())
+    Ok(PreloadState::given_up())
 }
 
 /// Tries one load. `None` if the collection has changed too much meanwhile, or takes more than `most_bytes`.
@@ -262,14 +262,14 @@ fn try_load(
     db: DbIndex,
     key: &[u8],
     most_bytes: u64,
-) -> storage::Result<Option<ReadAhead>> {
+) -> storage::Result<Option<PreloadState>> {
     let Some(load) = machine.change().begin_load(db, key)? else {
-        return Ok(Some(ReadAhead::default()));
+        return Ok(Some(PreloadState::default()));
     };
     let clearing = machine.load(load.within(most_bytes))?;
-    Ok(clearing.map(|clearing| ReadAhead {
+    Ok(clearing.map(|clearing| PreloadState {
         headroom: Some(clearing.for_reply()),
-        ..ReadAhead::default()
+        ..PreloadState::default()
     }))
 }
 
@@ -292,7 +292,7 @@ fn find_key(
     request: &Request,
     mut is_it: impl FnMut(&[u8], Option<&KeyNeed<'_>>) -> storage::Result<bool>,
 ) -> storage::Result<Option<Needed>> {
-    for args in batch::iter(&request.commands) {
+    for args in framing::iter(&request.commands) {
         let args = args?;
         let Some(Call { command, .. }) = Call::find(&args) else {
             continue;

@@ -1,15 +1,15 @@
 //! Runs a read of many elements on a read snapshot of its keys, on a thread of its own. Only its client waits for it. See
-//! [`storage::dataset::Excerpt`].
+//! [`storage::dataset::ReadSnapshot`].
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use machine::{Call, batch};
+use machine::{Call, framing};
 use storage::proto::command::Request;
 use tokio::sync::Semaphore;
 
-use super::read::{self, Proof};
-use super::{OnDisk, Reader, Region};
+use super::read::{self, ReadProof};
+use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
 /// Long reads that run at once; further ones wait. Each takes a core, and memory for its reply.
@@ -53,9 +53,9 @@ impl Region {
 pub(super) async fn run(
     region: &Arc<Region>,
     request: &Request,
-    proof: Proof,
+    proof: ReadProof,
 ) -> Option<Result<Bytes, NoReply>> {
-    if !fits_an_excerpt(request) {
+    if !fits_a_read_snapshot(request) {
         return Some(Err(NoReply::NeedsLock));
     }
     let turn = Arc::clone(&region.long_reads.0).acquire_owned().await;
@@ -70,7 +70,7 @@ pub(super) async fn run(
 }
 
 /// Whether a request reads only the keys that it names.
-fn fits_an_excerpt(request: &Request) -> bool {
+fn fits_a_read_snapshot(request: &Request) -> bool {
     let asked = request.transaction.as_ref();
     asked.is_none_or(|asked| asked.watched.is_empty() && asked.selected.is_empty())
         && !Call::any(request, |call| !call.command.stays_within_keys(call.args))
@@ -78,7 +78,7 @@ fn fits_an_excerpt(request: &Request) -> bool {
 
 fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoReply>> {
     let mut keys = Vec::new();
-    for args in batch::iter(&request.commands) {
+    for args in framing::iter(&request.commands) {
         let args = args?;
         let positions = Call::of(&args)?.command.spec.keys.positions(&args);
         keys.extend(positions.filter_map(|at| args.get(at).copied()));
@@ -87,10 +87,10 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
     if !dataset.shard().accepts(request) {
         return Ok(Err(NoReply::NeedsLock));
     }
-    let mut reader = Reader::of(region, request, OnDisk::REFUSED);
+    let mut reader = CommandReader::of(region, request, OnDisk::REFUSED);
     // Uses of keys in the read snapshot do not reach the memory.
     reader.notes_used = true;
-    let Some(excerpt) = dataset.excerpt(machine::database(request.db)?, &keys)? else {
+    let Some(read_snapshot) = dataset.read_snapshot(machine::database(request.db)?, &keys)? else {
         return Ok(Err(NoReply::NotLoaded));
     };
     // Track the keys while still under the lock: the next change invalidates the client's copies, even before the reply is ready.
@@ -100,6 +100,6 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
     }
     drop(dataset);
     let buffer = BytesMut::with_capacity(REPLY_BYTES);
-    let replies = read::run(|| Some(excerpt.dataset()), request, reader, buffer)?;
+    let replies = read::run(|| Some(read_snapshot.dataset()), request, reader, buffer)?;
     Ok(replies.and_then(Result::ok).ok_or(NoReply::NotLoaded))
 }

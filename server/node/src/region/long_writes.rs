@@ -56,12 +56,12 @@ impl HeldKeys {
 }
 
 /// Holds keys until it is dropped.
-struct Hold {
+struct KeyGuard {
     held: Arc<HeldKeys>,
     _turn: OwnedMutexGuard<()>,
 }
 
-impl Drop for Hold {
+impl Drop for KeyGuard {
     fn drop(&mut self) {
         self.held.set(Sources::default());
     }
@@ -73,7 +73,7 @@ pub(super) struct Preparations {
     seed: u64,
     began_ms: u64,
     background: Handle,
-    _hold: Option<Hold>,
+    _hold: Option<KeyGuard>,
 }
 
 impl Preparations {
@@ -113,7 +113,7 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
         let _turn = Arc::clone(turn).lock_owned().await;
         held.set(sources);
         let held = Arc::clone(held);
-        hold = Some(Hold { held, _turn });
+        hold = Some(KeyGuard { held, _turn });
         // An empty entry waits for all earlier proposals. It fails if this node no longer leads.
         region.propose(Request::default()).await.ok()?;
     }

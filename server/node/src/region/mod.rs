@@ -2,7 +2,7 @@
 //!
 //! | to | call | file |
 //! |---|---|---|
-//! | read | [`Region::read`] and its variants, or [`Region::under_lease`] with a [`Reader`] | `read`: the checks for linearizable reads |
+//! | read | [`Region::read`] and its variants, or [`Region::under_lease`] with a [`CommandReader`] | `read`: the checks for linearizable reads |
 //! | try a script as a read | [`Region::read_script`] | `script` |
 //! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write`: the only admission |
 //! | wait for an element | [`Region::wait`] | `wait` |
@@ -15,7 +15,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | [`segment`], [`outcome`] | a batch of commands; the only place where an error of the Raft core or of forwarding becomes a reply |
+//! | [`batch`], [`failure`] | a batch of commands; the only place where an error of the Raft core or of forwarding becomes a reply |
 //! | `reader`, `freshness` | runs reads on the memory; bounds the memory's age for stale reads |
 //! | `loading` | large collections that are only on disk, loaded without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
@@ -23,23 +23,23 @@
 //! | [`gather`], `pending` | proposals of one I/O thread, handed over together; results that other callers await |
 //! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of expired keys; eviction, and the key uses that guide it |
 
+pub mod batch;
 pub mod cold_expiry;
 mod control;
 pub mod eviction;
+pub mod failure;
 mod freshness;
 pub mod gather;
 mod lazy_expiry;
 mod loading;
 mod long_reads;
 mod long_writes;
-pub mod outcome;
 mod pending;
 mod read;
 mod reader;
 mod root;
 mod script;
 mod script_in_multi;
-pub mod segment;
 mod shard;
 mod status;
 mod uses;
@@ -56,12 +56,12 @@ use tokio::sync::watch;
 
 use crate::store::{Store, pause};
 
-pub use loading::Loads;
-pub use pending::Pending;
-pub use reader::{OnDisk, Reader};
+pub use loading::ReadLoads;
+pub use pending::ResponseFuture;
+pub use reader::{CommandReader, OnDisk};
 pub use root::Root;
-pub use shard::Progress;
-pub use wait::{Served, Wait};
+pub use shard::MoveProgress;
+pub use wait::{Served, WaitTimes};
 pub use write::header_of;
 
 /// A Region's replica on this node. It owns the router, the state machine and the engines.
@@ -78,7 +78,7 @@ pub struct Region {
     long_writes: long_writes::LongWrites,
     uses: uses::Uses,
 
-    outgoing: shard::Outgoing,
+    outgoing: shard::OutgoingMove,
     has_ended: watch::Sender<bool>,
 }
 

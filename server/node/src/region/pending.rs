@@ -8,13 +8,13 @@ use tokio::sync::oneshot;
 
 /// The result of an operation that is under way. The operation runs whether or not this is awaited.
 #[must_use]
-pub struct Pending<T> {
+pub struct ResponseFuture<T> {
     answer: oneshot::Receiver<Result<T>>,
     /// The error to return if the responding thread is gone.
     lost: Error,
 }
 
-impl<T: Send + 'static> Pending<T> {
+impl<T: Send + 'static> ResponseFuture<T> {
     /// Starts an operation. `ask` gets the callback that delivers the result.
     pub(super) fn of(lost: Error, ask: impl FnOnce(Box<dyn FnOnce(Result<T>) + Send>)) -> Self {
         let (done, answer) = oneshot::channel();
@@ -28,7 +28,7 @@ impl<T: Send + 'static> Pending<T> {
     }
 }
 
-impl<T> Future for Pending<T> {
+impl<T> Future for ResponseFuture<T> {
     type Output = Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {

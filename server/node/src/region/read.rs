@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
-use machine::{Call, Ran, batch, transaction};
+use machine::{Call, Ran, framing, transaction};
 use prost::Message;
 use raftstore::{Error, Result};
 use resp::Writer;
@@ -18,9 +18,9 @@ use storage::dataset::{Dataset, UnreadKey, WARM_KEYS};
 use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction, WatchedKey};
 
+use super::batch::{CommandBatch, ENOUGH_REPLY_BYTES};
 use super::long_reads::{self, NoReply};
-use super::segment::{ENOUGH_REPLY_BYTES, Segment};
-use super::{Loads, OnDisk, Pending, Reader, Region, freshness};
+use super::{CommandReader, OnDisk, ReadLoads, Region, ResponseFuture, freshness};
 use crate::store::unreadable;
 
 /// The most tries of a stale read, if the memory becomes too old while it runs.
@@ -28,7 +28,7 @@ const STALE_TRIES: usize = 3;
 
 /// The proof that the memory is new enough for a read.
 #[derive(Clone, Copy)]
-pub(super) enum Proof {
+pub(super) enum ReadProof {
     /// The lease, if it holds.
     Lease,
     /// The caller has already ensured it.
@@ -48,8 +48,8 @@ impl Region {
     }
 
     /// Ready when the memory reflects everything that was acknowledged anywhere before this call. It takes a round of heartbeats.
-    pub fn barrier(&self) -> Pending<()> {
-        Pending::of(Error::Stopped, |done| self.router.read_index(done))
+    pub fn barrier(&self) -> ResponseFuture<()> {
+        ResponseFuture::of(Error::Stopped, |done| self.router.read_index(done))
     }
 
     /// Runs `read` under the lease, or else after a barrier. It may run twice.
@@ -62,24 +62,35 @@ impl Region {
     }
 
     /// Answers a batch of reads, linearizably.
-    pub async fn read(self: &Arc<Self>, segment: &Segment) -> Result<Bytes> {
-        let (request, may_be_older) = (&segment.request, segment.facts.is_of_one_key);
-        if segment.facts.counts_keys {
+    pub async fn read(self: &Arc<Self>, batch: &CommandBatch) -> Result<Bytes> {
+        let (request, may_be_older) = (&batch.request, batch.properties.is_of_one_key);
+        if batch.properties.counts_keys {
             self.until_counts_are_exact().await;
         }
-        if let Some(replies) = self.read_memory(request, may_be_older, Proof::Lease).await {
+        if let Some(replies) = self
+            .read_memory(request, may_be_older, ReadProof::Lease)
+            .await
+        {
             return replies;
         }
         self.barrier().await?;
-        let replies = self.read_memory(request, may_be_older, Proof::Given).await;
+        let replies = self
+            .read_memory(request, may_be_older, ReadProof::Given)
+            .await;
         replies.unwrap_or(Ok(Bytes::new()))
     }
 
     /// Like [`Self::read`], without waiting. `None` unless the lease holds, the lock is free, and the reads are quick and in memory.
-    pub fn read_at_once(&self, Segment { request, facts }: &Segment) -> Option<Bytes> {
+    pub fn read_at_once(
+        &self,
+        CommandBatch {
+            request,
+            properties,
+        }: &CommandBatch,
+    ) -> Option<Bytes> {
         if request.takes_long
             || self.may_be_cold()
-            || (facts.counts_keys && !self.lazy_expiry.is_idle())
+            || (properties.counts_keys && !self.lazy_expiry.is_idle())
         {
             return None;
         }
@@ -105,7 +116,7 @@ impl Region {
             if !freshness::within(self, bound).await {
                 break;
             }
-            let replies = self.read_memory(request, false, Proof::Given).await;
+            let replies = self.read_memory(request, false, ReadProof::Given).await;
             // The memory may have grown too old during the read.
             if self.freshness.is_within(bound) {
                 return replies;
@@ -125,18 +136,18 @@ impl Region {
         self: &Arc<Self>,
         request: &Request,
         may_be_older: bool,
-        proof: Proof,
+        proof: ReadProof,
     ) -> Option<Result<Bytes>> {
-        let (mut loads, mut may_defer) = (Loads::default(), true);
+        let (mut loads, mut may_defer) = (ReadLoads::default(), true);
         loop {
             let on_disk = loads.on_disk(may_be_older);
             let reader = || self.deferring(request, on_disk, may_defer && on_disk.refuse);
             let read = || run(|| Some(self.memory()), request, reader(), BytesMut::new());
             match self.with_proof(proof, read)?.unwrap_or_else(unreadable)? {
                 Ok(replies) => return Some(Ok(replies)),
-                Err(Unanswered::Elsewhere) => return Some(Err(Error::Elsewhere)),
-                Err(Unanswered::Needs(key)) => loads.load(self, &key).await,
-                Err(Unanswered::TakesLong) => {
+                Err(DeferredRead::Elsewhere) => return Some(Err(Error::Elsewhere)),
+                Err(DeferredRead::Needs(key)) => loads.load(self, &key).await,
+                Err(DeferredRead::TakesLong) => {
                     match Box::pin(long_reads::run(self, request, proof)).await? {
                         Ok(replies) => return Some(Ok(replies)),
                         Err(NoReply::NeedsLock) => may_defer = false,
@@ -147,10 +158,10 @@ impl Region {
         }
     }
 
-    pub(super) fn with_proof<T>(&self, proof: Proof, read: impl FnOnce() -> T) -> Option<T> {
+    pub(super) fn with_proof<T>(&self, proof: ReadProof, read: impl FnOnce() -> T) -> Option<T> {
         match proof {
-            Proof::Lease => self.under_lease(read),
-            Proof::Given => Some(read()),
+            ReadProof::Lease => self.under_lease(read),
+            ReadProof::Given => Some(read()),
         }
     }
 
@@ -160,15 +171,15 @@ impl Region {
         request: &Request,
         on_disk: OnDisk<'r>,
         may_defer: bool,
-    ) -> Reader<'r> {
-        let mut reader = Reader::of(self, request, on_disk);
+    ) -> CommandReader<'r> {
+        let mut reader = CommandReader::of(self, request, on_disk);
         reader.effects.may_defer = may_defer;
         reader
     }
 }
 
 /// Why reads have no replies yet.
-pub(super) enum Unanswered {
+pub(super) enum DeferredRead {
     /// A collection has to be loaded first.
     Needs(Box<UnreadKey>),
     /// The Region does not serve their slots.
@@ -178,7 +189,7 @@ pub(super) enum Unanswered {
 }
 
 /// The replies to reads.
-type Replies = std::result::Result<Bytes, Unanswered>;
+type Replies = std::result::Result<Bytes, DeferredRead>;
 
 /// Whether the replies are large enough to stop early. The sender then resends the remaining reads.
 #[inline]
@@ -188,16 +199,16 @@ fn has_enough(request: &Request, replies: &[u8]) -> bool {
 
 /// Runs one read; `None` if it is answered.
 fn run_one(
-    reader: &mut Reader<'_>,
+    reader: &mut CommandReader<'_>,
     dataset: &Dataset,
     args: &[&[u8]],
     out: &mut Writer<'_>,
-) -> storage::Result<Option<Unanswered>> {
+) -> storage::Result<Option<DeferredRead>> {
     let call = Call::of(args)?;
     Ok(match reader.run(dataset, call, out)? {
         Ran::Answered => None,
-        Ran::Needs(key) => Some(Unanswered::Needs(key)),
-        Ran::TakesLong => Some(Unanswered::TakesLong),
+        Ran::Needs(key) => Some(DeferredRead::Needs(key)),
+        Ran::TakesLong => Some(DeferredRead::TakesLong),
         Ran::MustWrite => unreachable!("a write among reads"),
     })
 }
@@ -206,20 +217,20 @@ fn run_one(
 pub(super) fn run<D: Deref<Target = Dataset>>(
     lock: impl Fn() -> Option<D>,
     request: &Request,
-    mut reader: Reader<'_>,
+    mut reader: CommandReader<'_>,
     mut replies: BytesMut,
 ) -> storage::Result<Option<Replies>> {
     if let Some(asked) = &request.transaction {
         let read = |dataset: D| run_transaction(&dataset, reader, request, asked);
         return lock().map(read).transpose();
     }
-    let mut commands = batch::iter(&request.commands).peekable();
+    let mut commands = framing::iter(&request.commands).peekable();
     while commands.peek().is_some() && !has_enough(request, &replies) {
         let Some(dataset) = lock() else {
             return Ok(None);
         };
         if !dataset.shard().accepts(request) {
-            return Ok(Some(Err(Unanswered::Elsewhere)));
+            return Ok(Some(Err(DeferredRead::Elsewhere)));
         }
         let mut window: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for args in commands.by_ref().take(WARM_KEYS) {
@@ -243,28 +254,28 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
 /// Runs a transaction that only reads, or answers WATCH.
 fn run_transaction(
     dataset: &Dataset,
-    reader: Reader<'_>,
+    reader: CommandReader<'_>,
     request: &Request,
     asked: &Transaction,
 ) -> storage::Result<Replies> {
     if !dataset.shard().accepts(request) {
-        return Ok(Err(Unanswered::Elsewhere));
+        return Ok(Err(DeferredRead::Elsewhere));
     }
     let mut replies = BytesMut::new();
     if asked.begins {
-        let look =
+        let check =
             |key: &WatchedKey| dataset.watched(machine::database(key.db)?, &key.key, reader.now_ms);
-        let told = Transaction {
+        let reported = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
             last_commit: dataset.shard().last_commit(),
             watched: asked
                 .watched
                 .iter()
-                .map(look)
+                .map(check)
                 .collect::<storage::Result<_>>()?,
             ..Transaction::default()
         };
-        return Ok(Ok(told.encode_to_vec().into()));
+        return Ok(Ok(reported.encode_to_vec().into()));
     }
     let protocol = machine::protocol(request.protocol);
     let since = LogIndex(asked.unchanged_up_to);
@@ -275,7 +286,7 @@ fn run_transaction(
         return Ok(Ok(replies.freeze()));
     }
     let (budget, has_stopped) = (Budget::new(dataset.replies_max_bytes()), Cell::new(false));
-    let head = |(_, replies, _): &mut (Reader<'_>, BytesMut, Option<_>), commands| {
+    let head = |(_, replies, _): &mut (CommandReader<'_>, BytesMut, Option<_>), commands| {
         has_stopped.set(has_enough(request, replies));
         if !has_stopped.get() {
             Writer::new(replies, protocol).array(commands);

@@ -1,9 +1,9 @@
 //! How the reads of a connection see the Region's memory.
 
 use base::acl::databases::DbCount;
-use base::notify::tracking::Keeper;
+use base::notify::tracking::TrackingClient;
 use commands::budget;
-use machine::{Call, Caller, Patience, Ran, ReadEffects, WARM_FROM};
+use machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
 use resp::Writer;
 use storage::dataset::{Dataset, Fetched, UnreadKey, View};
 use storage::ids::DbIndex;
@@ -36,7 +36,7 @@ impl OnDisk<'_> {
 }
 
 /// Runs commands that change nothing, at one moment, in one database.
-pub struct Reader<'l> {
+pub struct CommandReader<'l> {
     /// The time at which the commands run.
     pub now_ms: u64,
     /// The database.
@@ -52,14 +52,14 @@ pub struct Reader<'l> {
     no_touch: bool,
 }
 
-impl<'l> Reader<'l> {
+impl<'l> CommandReader<'l> {
     /// A reader for the commands of a request, which run now.
     pub fn of(region: &'l Region, request: &Request, on_disk: OnDisk<'l>) -> Self {
         let db = DbIndex(request.db as u8);
         let mut reader = Self::new(region, db, request.no_touch, on_disk);
         reader.effects.databases = DbCount::of(request);
         if request.keeps_copies {
-            reader.effects.keeper = Keeper::new(&region.store.tracking, request.client);
+            reader.effects.keeper = TrackingClient::new(&region.store.tracking, request.client);
         }
         let users = &region.store.users;
         if users.version() > 0 {
@@ -91,7 +91,7 @@ impl<'l> Reader<'l> {
     fn view<'d>(&self, dataset: &'d Dataset) -> View<'d> {
         let view = dataset
             .view(self.db, self.now_ms)
-            .noting_missed(self.region.notices().misses_are_wanted())
+            .noting_missed(self.region.events().misses_are_wanted())
             .noting_used(self.notes_used);
         match self.no_touch {
             true => view.without_touching(),
@@ -118,7 +118,7 @@ impl<'l> Reader<'l> {
         &mut self,
         dataset: &Dataset,
         call: Call<'_>,
-        patience: Patience<'_>,
+        long_read_policy: LongReadPolicy<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
         let view = self.view(dataset);
@@ -126,7 +126,7 @@ impl<'l> Reader<'l> {
             view,
             self.region.store.random(),
             self.skew,
-            patience,
+            long_read_policy,
             &mut self.effects,
             out,
         )
@@ -178,7 +178,7 @@ impl<'l> Reader<'l> {
         if region.store.pause.mode().is_none() {
             region.lazy_expiry.remove(&region.router, effects.expired);
         }
-        region.notices().keep(effects.missed);
+        region.events().keep(effects.missed);
         if !effects.used.is_empty() {
             region.uses.note(effects.used);
         }

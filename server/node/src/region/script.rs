@@ -9,12 +9,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
-use machine::{Call, Patience, Ran, batch};
+use machine::{Call, LongReadPolicy, Ran, framing};
 use raftstore::{Error, Result};
 use resp::Writer;
 use storage::proto::command::Request;
 
-use super::{OnDisk, Reader, Region};
+use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
 impl Region {
@@ -32,8 +32,9 @@ impl Region {
     pub async fn read_long_script(self: &Arc<Self>, request: &Request) -> Result<Option<Bytes>> {
         self.barrier().await?;
         let (region, request) = (Arc::clone(self), request.clone());
-        let ran =
-            tokio::task::spawn_blocking(move || run(&region, &request, Some(patience(&region))));
+        let ran = tokio::task::spawn_blocking(move || {
+            run(&region, &request, Some(long_read_policy(&region)))
+        });
         // An error means that the runtime is about to stop.
         let (ran, replies) = ran.await.map_err(|_| Error::Stopped)?;
         Ok((ran == Ran::Answered).then_some(replies))
@@ -47,11 +48,11 @@ pub(super) const LOADING: OnDisk<'static> = OnDisk {
 };
 
 /// The limits for a script that reads until it ends or is killed. This may take the lock, so the caller must not hold it.
-pub(super) fn patience(region: &Region) -> Patience<'_> {
+pub(super) fn long_read_policy(region: &Region) -> LongReadPolicy<'_> {
     let work_ms = region.store.config.load().limits.script_max_work_ms;
-    Patience {
+    LongReadPolicy {
         long_run: region.machine.long_run(),
-        steps_in_entry: machine::most_steps(region.machine.level(), work_ms),
+        fuel_in_entry: machine::most_fuel(region.machine.level(), work_ms),
         is_bounded: false,
     }
 }
@@ -66,26 +67,30 @@ pub(super) fn function_name(call: Call<'_>) -> Option<String> {
     }
 }
 
-/// Runs the one script of a request as a read: for a moment, or with `patience` until it ends, writes or is killed.
-fn run(region: &Region, request: &Request, patience: Option<Patience<'_>>) -> (Ran, Bytes) {
-    let args = batch::iter(&request.commands)
+/// Runs the one script of a request as a read: for a moment, or with `long_read_policy` until it ends, writes or is killed.
+fn run(
+    region: &Region,
+    request: &Request,
+    long_read_policy: Option<LongReadPolicy<'_>>,
+) -> (Ran, Bytes) {
+    let args = framing::iter(&request.commands)
         .flatten()
         .next()
         .unwrap_or_default();
     let Some(call) = Call::find(&args) else {
         return (Ran::MustWrite, Bytes::new());
     };
-    let _run = patience.map(|it| it.long_run.read(function_name(call), &args));
+    let _run = long_read_policy.map(|it| it.long_run.read(function_name(call), &args));
     let dataset = region.memory();
     if !dataset.shard().accepts(request) {
         // The write path refuses the request.
         return (Ran::MustWrite, Bytes::new());
     }
-    let on_disk = patience.map_or(OnDisk::REFUSED, |_| LOADING);
-    let (mut reader, mut replies) = (Reader::of(region, request, on_disk), BytesMut::new());
+    let on_disk = long_read_policy.map_or(OnDisk::REFUSED, |_| LOADING);
+    let (mut reader, mut replies) = (CommandReader::of(region, request, on_disk), BytesMut::new());
     let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-    let ran = match patience {
-        Some(patience) => reader.run_for_long(&dataset, call, patience, &mut out),
+    let ran = match long_read_policy {
+        Some(long_read_policy) => reader.run_for_long(&dataset, call, long_read_policy, &mut out),
         None => reader.run(&dataset, call, &mut out),
     };
     drop(dataset);

@@ -16,21 +16,21 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
-use machine::{Call, LongRead, Patience, Ran, transaction};
+use machine::{Call, LongRead, LongReadPolicy, Ran, transaction};
 use resp::Writer;
 use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::level::SCRIPT_WORK;
 use storage::proto::command::{Request, Transaction};
 
-use super::segment::Facts;
-use super::{OnDisk, Reader, Region, script};
+use super::batch::BatchProperties;
+use super::{CommandReader, OnDisk, Region, script};
 use crate::store::unreadable;
 
 /// Whether a request is a transaction with scripts, and all members could leave out a killed one.
 #[inline]
-pub(super) fn applies_to(region: &Region, facts: Facts, request: &Request) -> bool {
-    request.transaction.is_some() && facts.runs_script && region.machine.level() >= SCRIPT_WORK
+pub(super) fn applies_to(region: &Region, properties: BatchProperties, request: &Request) -> bool {
+    request.transaction.is_some() && properties.runs_script && region.machine.level() >= SCRIPT_WORK
 }
 
 /// Tries a transaction with scripts. Returns its replies if the trial has answered it; otherwise it is ready for the log.
@@ -59,8 +59,10 @@ fn has_long_script(region: &Region, request: &Request) -> storage::Result<bool> 
     let Some(asked) = &request.transaction else {
         return Ok(false);
     };
-    let mut reader = Reader::new(region, machine::database(0)?, true, OnDisk::REFUSED);
-    reader.effects.caller = Reader::of(region, request, OnDisk::REFUSED).effects.caller;
+    let mut reader = CommandReader::new(region, machine::database(0)?, true, OnDisk::REFUSED);
+    reader.effects.caller = CommandReader::of(region, request, OnDisk::REFUSED)
+        .effects
+        .caller;
     let mut reply = BytesMut::new();
     for command in transaction::commands(request, asked) {
         let (db, args) = command?;
@@ -87,8 +89,8 @@ enum Tried {
 struct Trial<'t, 'r> {
     dataset: &'t Dataset,
     run: &'t LongRead<'t>,
-    patience: Patience<'t>,
-    reader: Reader<'r>,
+    long_read_policy: LongReadPolicy<'t>,
+    reader: CommandReader<'r>,
     replies: BytesMut,
     protocol: resp::Protocol,
     /// A command so far has something to write: the replies are void, and later commands see data without that write.
@@ -114,12 +116,12 @@ impl Trial<'_, '_> {
         let mut out = Writer::new(&mut self.replies, self.protocol);
         if call.runs_script() {
             self.run.goes_on_with(script::function_name(call), args);
-            let patience = Patience {
+            let long_read_policy = LongReadPolicy {
                 is_bounded: self.must_write,
-                ..self.patience
+                ..self.long_read_policy
             };
             let reader = &mut self.reader;
-            let ran = reader.run_for_long(dataset, call, patience, &mut out)?;
+            let ran = reader.run_for_long(dataset, call, long_read_policy, &mut out)?;
             self.must_write |= ran != Ran::Answered;
             if std::mem::take(&mut reader.effects.was_killed) {
                 self.killed.push(self.position);
@@ -135,14 +137,14 @@ impl Trial<'_, '_> {
 
 fn run_apart(region: &Region, request: &Request) -> storage::Result<Tried> {
     let asked: &Transaction = request.transaction.as_ref().expect("checked by the caller");
-    let patience = script::patience(region);
-    let run = patience.long_run.read(None, &[b"EXEC"]);
+    let long_read_policy = script::long_read_policy(region);
+    let run = long_read_policy.long_run.read(None, &[b"EXEC"]);
     let dataset = region.memory();
     let mut trial = Trial {
         dataset: &dataset,
         run: &run,
-        patience,
-        reader: Reader::of(region, request, script::LOADING),
+        long_read_policy,
+        reader: CommandReader::of(region, request, script::LOADING),
         replies: BytesMut::new(),
         protocol: machine::protocol(request.protocol),
         must_write: false,

@@ -13,7 +13,7 @@ use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
 use storage::proto::insight::SlotSizes;
-use storage::proto::remote::Remains;
+use storage::proto::remote::ReplicaState;
 use storage::proto::shard::SlotRange;
 use storage::shard::{Shard, Slots, survivor};
 use tokio::sync::watch;
@@ -33,7 +33,7 @@ const LEAST_SLOTS: usize = 64;
 
 /// How far a move is, on the node that copies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct MoveProgress {
     /// The move.
     pub id: u64,
     /// The keys that were copied once.
@@ -43,14 +43,14 @@ pub struct Progress {
     /// The bytes sent so far.
     pub bytes: u64,
     /// The throttle: writes to the moving slots wait this long, because they come faster than the target takes them.
-    pub brake: Duration,
+    pub throttle: Duration,
 }
 
 /// The move that this node copies.
 #[derive(Default)]
-pub(super) struct Outgoing {
-    progress: Mutex<Option<Progress>>,
-    brake_ms: AtomicU64,
+pub(super) struct OutgoingMove {
+    progress: Mutex<Option<MoveProgress>>,
+    throttle_ms: AtomicU64,
 }
 
 impl Region {
@@ -82,8 +82,8 @@ impl Region {
     }
 
     /// Whether the Region is placed: only some nodes have a replica.
-    pub fn has_seats(&self) -> bool {
-        self.notices().history().is_some()
+    pub fn is_placed(&self) -> bool {
+        self.events().history().is_some()
     }
 
     /// How many of these slots fit into `bytes`, if their keys are as large as the Region's average. Takes the lock.
@@ -145,14 +145,14 @@ impl Region {
         );
         drop(memory);
         for entry in self.entries(applied.next(), last.max(applied).next()) {
-            survivor::foresee(&mut shard, &entry?)?;
+            survivor::apply_to_slots(&mut shard, &entry?)?;
         }
         Ok(shard)
     }
 
     /// The state of this replica, for recovering its Region. `None` if it has no data yet, or cannot read its log.
-    pub async fn remains(self: Arc<Self>) -> Option<Remains> {
-        let look = move || {
+    pub async fn replica_state(self: Arc<Self>) -> Option<ReplicaState> {
+        let check = move || {
             let status = self.status();
             let last = status.last_index;
             let term = match self.entries(last, last.next()).next() {
@@ -160,8 +160,8 @@ impl Region {
                 None => self.memory().apply_state().applied_term,
             };
             let voters = status.members.list.iter().filter(|it| it.voter);
-            Some(Remains {
-                seat: status.members.get(self.store.id)?.seat,
+            Some(ReplicaState {
+                replica_id: status.members.get(self.store.id)?.replica_id,
                 last_term: term,
                 last_index: last.get(),
                 state: Some(self.last_shard(last).ok()?.to_state()),
@@ -169,7 +169,7 @@ impl Region {
                 voters: voters.map(|it| it.store.get()).collect(),
             })
         };
-        tokio::task::spawn_blocking(look).await.ok()?
+        tokio::task::spawn_blocking(check).await.ok()?
     }
 
     /// The seed of the order of keys, which all Regions of a cluster share.
@@ -183,23 +183,23 @@ impl Region {
     }
 
     /// The progress of the outgoing move, if this node copies one.
-    pub fn progress(&self) -> Option<Progress> {
+    pub fn progress(&self) -> Option<MoveProgress> {
         *self.outgoing.progress.lock()
     }
 
     /// Sets the progress of the outgoing move, and its throttle.
-    pub fn set_progress(&self, progress: Option<Progress>) {
+    pub fn set_progress(&self, progress: Option<MoveProgress>) {
         *self.outgoing.progress.lock() = progress;
-        self.outgoing.brake_ms.store(
-            progress.map_or(0, |it| it.brake.as_millis() as u64),
+        self.outgoing.throttle_ms.store(
+            progress.map_or(0, |it| it.throttle.as_millis() as u64),
             Ordering::Relaxed,
         );
     }
 
     /// How long a write has to wait for the outgoing move.
     #[inline]
-    pub(super) fn brake_for(&self, request: &Request) -> Option<Duration> {
-        let ms = Some(self.outgoing.brake_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)?;
+    pub(super) fn throttle_delay_for(&self, request: &Request) -> Option<Duration> {
+        let ms = Some(self.outgoing.throttle_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)?;
         let moving = Slots::of(&self.shard().outgoing()?.slots);
         let mut slots = request.slots.iter().flat_map(|range| range.slots());
         slots
@@ -210,7 +210,7 @@ impl Region {
     /// Marks the Region as removed from this node, which ends its tasks.
     pub fn end(&self) {
         self.has_ended.send_replace(true);
-        self.outstanding().forget();
+        self.pending_requests().forget();
     }
 
     /// Whether it was removed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{LongRun, Notices, Outstanding};
+use machine::{EventQueue, LongRun, PendingRequests};
 use parking_lot::RwLockReadGuard;
 use raftstore::{Leadership, Status};
 use storage::dataset::Dataset;
@@ -48,8 +48,8 @@ impl Region {
     }
 
     /// Whether it has the duties of a leader, such as eviction. Unlike the lease, that outlasts a transfer that fails.
-    pub fn is_in_office(&self) -> bool {
-        self.router.lease().is_in_office()
+    pub fn has_leader_duties(&self) -> bool {
+        self.router.lease().has_leader_duties()
     }
 
     /// Whether no other node expects messages from this one.
@@ -113,8 +113,8 @@ impl Region {
     }
 
     /// Like [`Self::memory`], but returns `None` if a writer holds the lock for longer than the timeout.
-    pub fn try_memory(&self, patience: Duration) -> Option<RwLockReadGuard<'_, Dataset>> {
-        self.machine.dataset().try_read_for(patience)
+    pub fn try_memory(&self, timeout: Duration) -> Option<RwLockReadGuard<'_, Dataset>> {
+        self.machine.dataset().try_read_for(timeout)
     }
 
     /// The numbers of blocked clients, and of the keys that they wait for.
@@ -138,20 +138,20 @@ impl Region {
     }
 
     /// The events of its entries, for subscribers.
-    pub fn notices(&self) -> &Notices {
-        self.machine.notices()
+    pub fn events(&self) -> &EventQueue {
+        self.machine.events()
     }
 
     /// The pending requests: writes that this node has forwarded, and watches for in the log.
-    pub fn outstanding(&self) -> &Arc<Outstanding> {
-        self.machine.outstanding()
+    pub fn pending_requests(&self) -> &Arc<PendingRequests> {
+        self.machine.pending_requests()
     }
 
     /// Records the leader's response to a write of this node's client.
     #[inline]
     pub fn note_answer(&self, response: &RaftCmdResponse) {
-        if response.notices_index > 0 {
-            self.notices().note_newest(LogIndex(response.notices_index));
+        if response.events_index > 0 {
+            self.events().note_newest(LogIndex(response.events_index));
         }
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use base::os::beat;
 use base::os::logging::Recurring;
 use bytes::{Bytes, BytesMut};
-use machine::batch;
+use machine::framing;
 use parking_lot::Mutex;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
@@ -31,7 +31,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for the leader's response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// At this many gathered bytes, the uses are sent without waiting for the interval.
 const SEND_BYTES: usize = 256 << 10;
@@ -57,12 +57,12 @@ pub(super) type UsedKey = (DbIndex, Box<[u8]>);
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     are_wanted: AtomicBool,
-    gathered: Mutex<Gathered>,
+    gathered: Mutex<GatheredUses>,
     are_many: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Gathered {
+struct GatheredUses {
     times: HashMap<UsedKey, u16>,
     bytes: usize,
     dropped: u64,
@@ -131,7 +131,7 @@ pub(super) async fn serve(region: Arc<Region>) {
                 }
                 let report = REPORT_USES.with(request);
                 let sent = report.call(&region.store, leader);
-                if let Ok(Ok(evicts)) = tokio::time::timeout(PATIENCE, sent).await {
+                if let Ok(Ok(evicts)) = tokio::time::timeout(TIMEOUT, sent).await {
                     leader_evicts = evicts;
                 }
             }
@@ -148,11 +148,11 @@ fn evicts(region: &Region) -> bool {
 }
 
 /// [`USES`], then one command for each key: its database, its uses as `u16` in little endian, and its name.
-fn request(gathered: &Gathered) -> Request {
+fn request(gathered: &GatheredUses) -> Request {
     let mut commands = BytesMut::with_capacity(gathered.bytes);
-    batch::push(&mut commands, &[USES]);
+    framing::push(&mut commands, &[USES]);
     for ((db, key), times) in &gathered.times {
-        batch::push(&mut commands, &[&[db.get()], &times.to_le_bytes(), key]);
+        framing::push(&mut commands, &[&[db.get()], &times.to_le_bytes(), key]);
     }
     Request {
         commands: commands.freeze(),
@@ -169,13 +169,13 @@ impl Region {
 }
 
 async fn count(region: &Arc<Region>, commands: Bytes) {
-    if batch::iter(&commands).nth(1).is_none() {
+    if framing::iter(&commands).nth(1).is_none() {
         return;
     }
     let region = Arc::clone(region);
     // It waits for the lock.
     let counted = tokio::task::spawn_blocking(move || {
-        let mut commands = batch::iter(&commands).map_while(Result::ok).peekable();
+        let mut commands = framing::iter(&commands).map_while(Result::ok).peekable();
         while commands.peek().is_some() {
             let (dataset, now_ms) = (region.memory(), region.store.time.now_ms());
             for args in commands.by_ref().take(KEYS_PER_LOCK) {
@@ -195,7 +195,7 @@ async fn count(region: &Arc<Region>, commands: Bytes) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::segment::Facts;
+    use crate::region::batch::BatchProperties;
 
     fn key(name: &[u8]) -> UsedKey {
         (DbIndex(0), name.into())
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn an_older_version_refuses_them() {
-        assert!(Facts::of(&request(&Gathered::default())).is_err());
+        assert!(BatchProperties::of(&request(&GatheredUses::default())).is_err());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commands::waiting::Ready;
-use machine::waits::{self, Take, Waited};
+use machine::waits::{self, Pop, Waited};
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
 use storage::ids::StoreId;
@@ -14,9 +14,9 @@ use storage::proto::command::{Origin, RaftCmdResponse, RequestHeader, Waiting};
 use tokio::time::{Instant, sleep_until, timeout};
 use transport::{ForwardError, ForwardReply};
 
-use super::outcome::{AGAIN, Failure};
-use super::segment::{Facts, Segment, response_of};
-use super::{Pending, Region, gather, header_of};
+use super::batch::{BatchProperties, CommandBatch, response_of};
+use super::failure::{AGAIN, Failure};
+use super::{Region, ResponseFuture, gather, header_of};
 use crate::rpc::marks::GIVE_UP;
 use crate::store::unreadable;
 
@@ -28,7 +28,7 @@ pub type Served = Result<Option<RaftCmdResponse>, Failure>;
 
 /// The times of a blocked client.
 #[derive(Clone, Copy)]
-pub struct Wait {
+pub struct WaitTimes {
     /// How long the client has waited so far.
     pub waited: Duration,
     /// It has been in a queue before.
@@ -37,7 +37,7 @@ pub struct Wait {
     pub left: Option<Duration>,
 }
 
-impl Wait {
+impl WaitTimes {
     /// When the client began to wait, in milliseconds of a clock that shows `now_ns`.
     pub fn since_ms(self, now_ns: u64) -> i64 {
         (now_ns / 1_000_000) as i64 - self.waited.as_millis() as i64
@@ -69,8 +69,11 @@ impl Region {
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     pub async fn wait(
         self: &Arc<Self>,
-        Segment { mut request, facts }: Segment,
-        wait: Wait,
+        CommandBatch {
+            mut request,
+            properties,
+        }: CommandBatch,
+        wait: WaitTimes,
         released: impl Future<Output = ()>,
     ) -> Served {
         let header = header_of(&mut request);
@@ -89,7 +92,7 @@ impl Region {
             // Only a newly arrived client gets an error. And a read needs no log entry.
             let runs_now = is_refused
                 || (ready == Ready::Wrong && !wait.goes_on)
-                || (ready != Ready::Nothing && !facts.writes);
+                || (ready != Ready::Nothing && !properties.writes);
             (!runs_now).then(|| {
                 request.waiting = Some(Waiting::default());
                 let is_ready = ready == Ready::Something;
@@ -103,15 +106,23 @@ impl Region {
                 )
             })
         };
-        let Some((mut waiting, take)) = entered else {
-            let response = self.run_now(Segment { request, facts }, header).await?;
+        let Some((mut waiting, pop)) = entered else {
+            let response = self
+                .run_now(
+                    CommandBatch {
+                        request,
+                        properties,
+                    },
+                    header,
+                )
+                .await?;
             // If nothing was found, another client was faster, or the level has just risen.
             let found = !waits::is_nothing(&response.replies);
             return found.then_some(Some(response)).ok_or(AGAIN);
         };
-        let at_once = take.is_some() && !wait.goes_on;
-        if let Some(take) = take {
-            self.propose_take(facts, take);
+        let at_once = pop.is_some() && !wait.goes_on;
+        if let Some(pop) = pop {
+            self.propose_pop(properties, pop);
         }
         let deadline = wait.left.map(|left| Instant::now() + left);
         let lost = async {
@@ -174,26 +185,29 @@ impl Region {
     /// Runs a command that need not wait, like an ordinary command.
     async fn run_now(
         self: &Arc<Self>,
-        mut segment: Segment,
+        mut batch: CommandBatch,
         header: Option<Box<RequestHeader>>,
     ) -> Result<RaftCmdResponse, Error> {
-        segment.request.waiting = None;
-        if segment.reads_only() {
-            return self.read(&segment).await.map(response_of);
+        batch.request.waiting = None;
+        if batch.reads_only() {
+            return self.read(&batch).await.map(response_of);
         }
-        let Segment { request, facts } = segment;
-        let submit = |callback| self.submit(facts, Proposal::new(header, request, callback));
-        Pending::of(Error::StaleCommand, submit).await
+        let CommandBatch {
+            request,
+            properties,
+        } = batch;
+        let submit = |callback| self.submit(properties, Proposal::new(header, request, callback));
+        ResponseFuture::of(Error::StaleCommand, submit).await
     }
 
     /// Proposes a blocked client's pop. The client stays in the queue meanwhile, and cannot leave.
-    fn propose_take(self: &Arc<Self>, facts: Facts, take: Take) {
-        let proposal = Proposal::of_take(take, self.machine.waits());
-        if proposal.header.is_none() && !self.may_delay(facts, &proposal.request) {
+    fn propose_pop(self: &Arc<Self>, properties: BatchProperties, pop: Pop) {
+        let proposal = Proposal::of_pop(pop, self.machine.waits());
+        if proposal.header.is_none() && !self.may_delay(properties, &proposal.request) {
             // The client belongs to this thread, so its pop shares an entry with other writes.
             gather::propose(&self.router, proposal, 1);
         } else {
-            self.submit(facts, proposal);
+            self.submit(properties, proposal);
         }
     }
 }
@@ -216,7 +230,7 @@ pub(super) async fn serve_due(region: Arc<Region>) {
             .take_due(|| region.memory(), || region.store.time.now_ms())
             .await;
         let due = due.unwrap_or_else(unreadable);
-        let proposals = due.into_iter().map(|take| Proposal::of_take(take, waits));
+        let proposals = due.into_iter().map(|pop| Proposal::of_pop(pop, waits));
         region.router.propose_all(proposals.collect());
     }
 }

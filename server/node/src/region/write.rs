@@ -6,14 +6,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::os::mailbox::{Expected, Mailbox};
+use base::os::mailbox::{Mailbox, ReplyReceiver};
 use bytes::Bytes;
 use raftstore::{Error, Proposal, Result};
 use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 
+use super::batch::{self, BatchProperties, CommandBatch, response_of};
 use super::long_writes::{self, Preparations};
-use super::segment::{self, Facts, Segment, response_of};
-use super::{Pending, Region, gather, loading, script_in_multi};
+use super::{Region, ResponseFuture, gather, loading, script_in_multi};
 
 thread_local! {
     /// If the responding thread is gone, the proposal's outcome is unknown.
@@ -30,32 +30,35 @@ enum Admitted {
 
 impl Region {
     /// Executes a write of a client of this thread. It shares an entry with others of the thread.
-    pub async fn write(self: &Arc<Self>, segment: &Segment) -> Result<RaftCmdResponse> {
-        if self.may_delay(segment.facts, &segment.request) {
-            return Box::pin(self.write_admitted(segment)).await;
+    pub async fn write(self: &Arc<Self>, batch: &CommandBatch) -> Result<RaftCmdResponse> {
+        if self.may_delay(batch.properties, &batch.request) {
+            return Box::pin(self.write_admitted(batch)).await;
         }
-        self.write_at_once(segment.clone()).await
+        self.write_at_once(batch.clone()).await
     }
 
     /// Whether a batch writes, this node leads, and the admission has nothing to do.
     #[inline]
-    pub fn takes_at_once(&self, segment: &Segment) -> bool {
-        !segment.reads_only() && self.leads() && !self.may_delay(segment.facts, &segment.request)
+    pub fn can_write_at_once(&self, batch: &CommandBatch) -> bool {
+        !batch.reads_only() && self.leads() && !self.may_delay(batch.properties, &batch.request)
     }
 
-    /// [`Self::write`] for a batch that it [takes at once](Self::takes_at_once). It is on its way before it is awaited.
+    /// [`Self::write`] for a batch that it [takes at once](Self::can_write_at_once). It is on its way before it is awaited.
     #[inline]
     pub fn write_at_once(
         &self,
-        segment: Segment,
+        batch: CommandBatch,
     ) -> impl Future<Output = Result<RaftCmdResponse>> + use<> {
-        self.gather(segment.facts, None, of_client(segment.request))
+        self.gather(batch.properties, None, of_client(batch.request))
     }
 
-    async fn write_admitted(self: &Arc<Self>, segment: &Segment) -> Result<RaftCmdResponse> {
-        let (mut request, mut header) = (of_client(segment.request.clone()), None);
-        match self.admit(segment.facts, &mut request, &mut header).await? {
-            Admitted::Ready(_preparations) => self.gather(segment.facts, header, request).await,
+    async fn write_admitted(self: &Arc<Self>, batch: &CommandBatch) -> Result<RaftCmdResponse> {
+        let (mut request, mut header) = (of_client(batch.request.clone()), None);
+        match self
+            .admit(batch.properties, &mut request, &mut header)
+            .await?
+        {
+            Admitted::Ready(_preparations) => self.gather(batch.properties, header, request).await,
             Admitted::Answered(replies) => Ok(response_of(replies)),
         }
     }
@@ -64,25 +67,25 @@ impl Region {
     #[inline]
     fn gather(
         &self,
-        facts: Facts,
+        properties: BatchProperties,
         header: Option<Box<RequestHeader>>,
         mut request: Request,
-    ) -> Expected<Result<RaftCmdResponse>> {
-        self.note_lack(facts, &mut request);
-        let (letter, answer) = ANSWERS.with(Mailbox::expect);
-        let callback = Box::new(move |outcome| letter.send(outcome));
+    ) -> ReplyReceiver<Result<RaftCmdResponse>> {
+        self.note_lack(properties, &mut request);
+        let (reply_sender, answer) = ANSWERS.with(Mailbox::expect);
+        let callback = Box::new(move |outcome| reply_sender.send(outcome));
         gather::propose(
             &self.router,
             Proposal::new(header, request, callback),
-            facts.commands,
+            properties.commands,
         );
         answer
     }
 
     /// Admits and proposes a write from any thread, without waiting. The callback gets the outcome, even if the client has gone.
-    pub fn submit(self: &Arc<Self>, facts: Facts, mut proposal: Proposal) {
-        if !self.may_delay(facts, &proposal.request) {
-            self.note_lack(facts, &mut proposal.request);
+    pub fn submit(self: &Arc<Self>, properties: BatchProperties, mut proposal: Proposal) {
+        if !self.may_delay(properties, &proposal.request) {
+            self.note_lack(properties, &mut proposal.request);
             return self.router.propose(proposal);
         }
         let region = Arc::clone(self);
@@ -92,12 +95,12 @@ impl Region {
                 mut request,
                 callback,
             } = proposal;
-            let preparations = match region.admit(facts, &mut request, &mut header).await {
+            let preparations = match region.admit(properties, &mut request, &mut header).await {
                 Ok(Admitted::Ready(preparations)) => preparations,
                 Ok(Admitted::Answered(replies)) => return callback(Ok(response_of(replies))),
                 Err(error) => return callback(Err(error)),
             };
-            region.note_lack(facts, &mut request);
+            region.note_lack(properties, &mut request);
             let callback = Box::new(move |result| {
                 drop(preparations);
                 callback(result);
@@ -109,9 +112,9 @@ impl Region {
     }
 
     /// Proposes the server's own request, after earlier proposals and without admission.
-    pub fn propose(&self, mut request: Request) -> Pending<RaftCmdResponse> {
+    pub fn propose(&self, mut request: Request) -> ResponseFuture<RaftCmdResponse> {
         let header = header_of(&mut request);
-        Pending::of(Error::StaleCommand, |callback| {
+        ResponseFuture::of(Error::StaleCommand, |callback| {
             self.router
                 .propose(Proposal::new(header, request, callback));
         })
@@ -119,37 +122,37 @@ impl Region {
 
     /// False if [`Self::admit`] certainly has nothing to do. Takes no lock on the memory.
     #[inline]
-    pub(super) fn may_delay(&self, facts: Facts, request: &Request) -> bool {
-        facts.commands > 0
-            && (segment::may_be_too_long(request)
+    pub(super) fn may_delay(&self, properties: BatchProperties, request: &Request) -> bool {
+        properties.commands > 0
+            && (batch::may_be_too_long(request)
                 || self.may_be_cold()
                 || !self.accepts(request)
-                || self.brake_for(request).is_some()
-                || script_in_multi::applies_to(self, facts, request)
+                || self.throttle_delay_for(request).is_some()
+                || script_in_multi::applies_to(self, properties, request)
                 || self.machine.pressure().is_high()
                 || long_writes::may_wait(self, request))
     }
 
     async fn admit(
         self: &Arc<Self>,
-        facts: Facts,
+        properties: BatchProperties,
         request: &mut Request,
         header: &mut Option<Box<RequestHeader>>,
     ) -> Result<Admitted> {
-        if let Some(delay) = self.brake_for(request) {
+        if let Some(delay) = self.throttle_delay_for(request) {
             tokio::time::sleep(delay).await;
         }
         if !self.accepts(request) {
             return Err(Error::Elsewhere);
         }
-        segment::check_length(request).await?;
+        batch::check_length(request).await?;
         loading::settle(self, request).await?;
-        if script_in_multi::applies_to(self, facts, request)
+        if script_in_multi::applies_to(self, properties, request)
             && let Some(replies) = script_in_multi::try_first(self, request).await?
         {
             return Ok(Admitted::Answered(replies));
         }
-        if facts.needs_memory || facts.runs_script {
+        if properties.needs_memory || properties.runs_script {
             self.until_room().await;
         }
         let preparations = long_writes::prepare(self, request).await;
@@ -161,8 +164,8 @@ impl Region {
 
     /// Records in the request whether memory or disk is short, for its scripts.
     #[inline]
-    fn note_lack(&self, facts: Facts, request: &mut Request) {
-        if !facts.runs_script || request.lack() == Lack::Replicas {
+    fn note_lack(&self, properties: BatchProperties, request: &mut Request) {
+        if !properties.runs_script || request.lack() == Lack::Replicas {
             return;
         }
         if self.is_out_of_memory() {
@@ -175,7 +178,7 @@ impl Region {
 
 #[inline]
 fn of_client(mut request: Request) -> Request {
-    request.heeds_pause.get_or_insert(true);
+    request.respects_pause.get_or_insert(true);
     request
 }
 

@@ -13,38 +13,38 @@ use bytes::Bytes;
 use commands::script::{self, NamedBy};
 use commands::spec::DataHandler;
 use futures_util::future::join_all;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use parking_lot::RwLock;
 use storage::dataset::Digest;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::Request;
 use storage::proto::remote::SyncedCatalog;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Catalog, Empty};
 
-use super::{Answer, Regions, Target};
+use super::{Regions, RouteResult, Target};
 use crate::region::Region;
-use crate::region::outcome::Failure;
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::Failure;
 use crate::rpc::remote::{get_scripts, sync_catalog};
 
 /// [`KeptScripts`] is cleared when it reaches this size.
 const MOST_KEPT: usize = 16 << 10;
 
 /// A script that a Region was seen to have, with the version of the catalog.
-type Mark = (RegionId, u64, Digest);
+type KeptScript = (RegionId, u64, Digest);
 
 /// A cache of the scripts that Regions have. It saves EVALSHA the Region's lock, or a question to its leader.
-pub(super) type KeptScripts = RwLock<HashSet<Mark>>;
+pub(super) type KeptScripts = RwLock<HashSet<KeptScript>>;
 
 impl Regions {
     /// Runs a command in the Root, and passes the catalog on.
-    pub(super) async fn change_catalog(&self, segment: &Segment) -> Answer {
-        let mut response = self.run_part(segment, Reads::Leader).await?;
+    pub(super) async fn change_catalog(&self, batch: &CommandBatch) -> RouteResult {
+        let mut response = self.run_part(batch, Reads::Leader).await?;
         self.pass_change_on().await?;
         // A client of Redis Cluster sends the change to every master, and the first has made it for all.
         if self.store.cluster_enabled
-            && let Some(Ok(args)) = batch::iter(&segment.request.commands).next()
+            && let Some(Ok(args)) = framing::iter(&batch.request.commands).next()
             && let Some(reply) =
                 script::reply_if_done(&self.root.memory(), &args, &response.replies)
         {
@@ -77,7 +77,7 @@ impl Regions {
         let whole = &self.root.memory().catalog();
         let name = name_of(whole);
         // This command syncs the Root's log, so a power cut cannot undo this version.
-        self.step_surely(FIRST_REGION, Action::Look(Empty {}))
+        self.propose_idempotent(FIRST_REGION, Action::GetState(Empty {}))
             .await?;
         let send = |target| async move {
             match &target {
@@ -86,7 +86,7 @@ impl Regions {
                 Target::Remote(_) => self.ask_leader_of(&target, sync_catalog, name).await,
             }
         };
-        let sent = join_all(regions.iter().map(|it| self.by_any_way(it.id(), send))).await;
+        let sent = join_all(regions.iter().map(|it| self.with_target(it.id(), send))).await;
         // A Region that has ended needs no catalog.
         sent.into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
@@ -119,9 +119,9 @@ impl Regions {
         loop {
             let lacking = region.memory().lacking_of(whole.clone());
             if self
-                .step_surely(region.id(), Action::Catalog(lacking))
+                .propose_idempotent(region.id(), Action::Catalog(lacking))
                 .await?
-                .has_counted
+                .took_effect
             {
                 return Ok(());
             }
@@ -142,7 +142,7 @@ impl Regions {
         has_it
     }
 
-    fn note_kept(&self, mark: Mark) {
+    fn note_kept(&self, mark: KeptScript) {
         let mut kept = self.kept_scripts.write();
         if kept.len() >= MOST_KEPT {
             kept.clear();
@@ -162,7 +162,7 @@ impl Regions {
             Target::Remote(_) => !self.kept_scripts.read().contains(&mark(*digest)),
         };
         let mut lacked = HashSet::new();
-        for args in batch::iter(&request.commands).flatten() {
+        for args in framing::iter(&request.commands).flatten() {
             let digests = Call::find(&args).into_iter().flat_map(digests_of);
             lacked.extend(digests.filter(is_lacked));
         }
@@ -182,7 +182,7 @@ impl Regions {
             if is_lacked(&digest)
                 && let Some(source) = self.find_script(digest).await
             {
-                self.step_surely(target.id(), Action::Script(source))
+                self.propose_idempotent(target.id(), Action::Script(source))
                     .await?;
             }
         }
@@ -221,9 +221,9 @@ impl Regions {
     /// Copies to the Root the scripts of a Region that is about to end.
     pub async fn inherit_scripts(&self, id: RegionId) -> Result<(), Failure> {
         let kept = |target| async move { self.sources(&target, None).await };
-        for source in self.by_any_way(id, kept).await? {
+        for source in self.with_target(id, kept).await? {
             if sources_in(&self.root, Some(script::digest(&source))).is_empty() {
-                self.step_surely(FIRST_REGION, Action::Script(source))
+                self.propose_idempotent(FIRST_REGION, Action::Script(source))
                     .await?;
             }
         }

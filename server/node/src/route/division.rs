@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
-use machine::{Reach, batch};
+use machine::{Reach, framing};
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 use storage::dataset::slot_of;
@@ -22,21 +22,21 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::Owners;
 
+use super::routed_command::{self, RoutedCommand};
 use super::sender::{NodeView, SlotRetry};
-use super::unit::{self, Unit};
-use super::{Answer, replies};
-use crate::region::outcome::{self, Failure, Refusal};
-use crate::region::segment::ENOUGH_REPLY_BYTES;
-use crate::region::segment::{Facts, Segment};
+use super::{RouteResult, replies};
+use crate::region::batch::ENOUGH_REPLY_BYTES;
+use crate::region::batch::{BatchProperties, CommandBatch};
+use crate::region::failure::{self, Failure, Refusal};
 
 /// The caller's next action for a batch.
-pub enum Next {
-    /// Run these parts in parallel, and pass each result to [`Division::answer`].
-    Parts(Vec<Part>),
-    /// Run this command in all Regions, and pass the result to [`Division::answer`].
-    Everywhere(Cover, Part),
-    /// Run this command in the Root, spread the catalog, and pass the result to [`Division::answer`].
-    Catalog(Part),
+pub enum SplitAction {
+    /// Run these parts in parallel, and pass each result to [`BatchSplit::answer`].
+    Parts(Vec<RegionBatch>),
+    /// Run this command in all Regions, and pass the result to [`BatchSplit::answer`].
+    Everywhere(Cover, RegionBatch),
+    /// Run this command in the Root, spread the catalog, and pass the result to [`BatchSplit::answer`].
+    Catalog(RegionBatch),
     /// A Region has refused a part. Wait until the owners of the slots change, but no longer than this.
     WaitForOwners(Duration),
     /// All commands have their replies.
@@ -44,11 +44,11 @@ pub enum Next {
 }
 
 /// One Region's part of a fan-out.
-pub struct Part {
+pub struct RegionBatch {
     /// The Region.
     pub region: RegionId,
     /// The part's commands. Their request names the Region and its slots.
-    pub segment: Segment,
+    pub batch: CommandBatch,
     /// The items of the fan-out that this part holds.
     pub items: Items,
 }
@@ -57,26 +57,26 @@ pub struct Part {
 pub type Items = SmallVec<[usize; 8]>;
 
 /// A command or transaction of the current fan-out, or one key of a divided command.
-struct Item {
-    unit: usize,
+struct FanOutItem {
+    command: usize,
     /// The key's position among the command's keys.
     key: usize,
     slot: Option<Slot>,
     /// A copy of the command's `join`: the command has left the processor's cache when the replies come.
     join: Option<Join>,
-    /// An index into [`Division::answers`], and a range in that buffer. A `Bytes` of its own would cost each command two atomic operations.
+    /// An index into [`BatchSplit::answers`], and a range in that buffer. A `Bytes` of its own would cost each command two atomic operations.
     reply: Option<(usize, Range<usize>)>,
 }
 
 /// The state machine that divides one batch among the Regions, and joins the replies.
-pub struct Division {
+pub struct BatchSplit {
     /// The batch's request, without its commands.
     request: Request,
     commands: Bytes,
-    units: Vec<Unit>,
+    routed_commands: Vec<RoutedCommand>,
     /// The commands of the current fan-out.
-    wave: Range<usize>,
-    items: Vec<Item>,
+    fan_out: Range<usize>,
+    items: Vec<FanOutItem>,
     /// One Region at a time (`ordered-pipelines`).
     is_ordered: bool,
     /// A leader has refused several transactions together, perhaps because of only one.
@@ -90,15 +90,15 @@ pub struct Division {
     response: RaftCmdResponse,
 }
 
-impl Division {
+impl BatchSplit {
     /// The state before the first fan-out.
-    pub fn new(segment: &Segment, is_ordered: bool, node: &impl NodeView) -> Self {
-        let mut request = segment.request.clone();
+    pub fn new(batch: &CommandBatch, is_ordered: bool, node: &impl NodeView) -> Self {
+        let mut request = batch.request.clone();
         Self {
             commands: std::mem::take(&mut request.commands),
             request,
-            units: unit::all(segment),
-            wave: 0..0,
+            routed_commands: routed_command::all(batch),
+            fan_out: 0..0,
             items: Vec::new(),
             is_ordered,
             is_one_by_one: false,
@@ -111,33 +111,33 @@ impl Division {
     }
 
     /// Returns the next action. No part from the last call may still be under way.
-    pub fn next(&mut self, node: &impl NodeView) -> Next {
+    pub fn next(&mut self, node: &impl NodeView) -> SplitAction {
         if std::mem::take(&mut self.was_refused) {
             match self.retry.refused(node) {
-                Ok(delay) => return Next::WaitForOwners(delay),
+                Ok(delay) => return SplitAction::WaitForOwners(delay),
                 Err(failure) => self.give_up(&failure),
             }
         } else if !self.retry.resume(node) {
             self.retry.reset();
         }
         while self.items.iter().all(|item| item.reply.is_some()) {
-            self.end_wave();
-            if self.wave.end == self.units.len() {
+            self.end_fan_out();
+            if self.fan_out.end == self.routed_commands.len() {
                 return self.done();
             }
-            self.begin_wave();
+            self.begin_fan_out();
         }
         if let Some(answered) = self.early_end() {
             self.items.truncate(answered);
-            self.end_wave();
+            self.end_fan_out();
             return self.done();
         }
         match self.reach() {
             Reach::Everywhere(cover) => {
-                Next::Everywhere(cover, self.part(FIRST_REGION, smallvec![0]))
+                SplitAction::Everywhere(cover, self.part(FIRST_REGION, smallvec![0]))
             }
-            Reach::Catalog => Next::Catalog(self.part(FIRST_REGION, smallvec![0])),
-            _ => Next::Parts(
+            Reach::Catalog => SplitAction::Catalog(self.part(FIRST_REGION, smallvec![0])),
+            _ => SplitAction::Parts(
                 self.group(&self.retry.owners)
                     .into_iter()
                     .map(|(region, items)| self.part(region, items))
@@ -146,8 +146,8 @@ impl Division {
         }
     }
 
-    fn done(&mut self) -> Next {
-        Next::Done(RaftCmdResponse {
+    fn done(&mut self) -> SplitAction {
+        SplitAction::Done(RaftCmdResponse {
             replies: std::mem::take(&mut self.replies).freeze(),
             ..std::mem::take(&mut self.response)
         })
@@ -159,14 +159,16 @@ impl Division {
         if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
             return None;
         }
-        let open = self.items.iter().find(|item| item.reply.is_none())?.unit;
-        let answered = self.items.partition_point(|item| item.unit < open);
-        let has_written = |item: &Item| item.reply.is_some() && self.units[item.unit].facts.writes;
+        let open = self.items.iter().find(|item| item.reply.is_none())?.command;
+        let answered = self.items.partition_point(|item| item.command < open);
+        let has_written = |item: &FanOutItem| {
+            item.reply.is_some() && self.routed_commands[item.command].properties.writes
+        };
         (open > 0 && !self.items[answered..].iter().any(has_written)).then_some(answered)
     }
 
     /// Records the result of the part with these items. Without a result, or after [`Failure::Elsewhere`], its commands are sent again.
-    pub fn answer(&mut self, items: &Items, answer: Answer) {
+    pub fn answer(&mut self, items: &Items, answer: RouteResult) {
         let are_transactions = self.request.transaction.is_some() && items.len() > 1;
         match answer {
             Err(Failure::Elsewhere) => self.was_refused = true,
@@ -181,7 +183,7 @@ impl Division {
             }
             Ok(response) => {
                 self.response.times = response.times.or(self.response.times);
-                self.share_out(items, response.replies);
+                self.distribute_replies(items, response.replies);
             }
         }
     }
@@ -196,44 +198,45 @@ impl Division {
 
     /// The reach of the fan-out's first command.
     fn reach(&self) -> Reach {
-        self.units[self.wave.start].reach
+        self.routed_commands[self.fan_out.start].reach
     }
 
     /// The framed bytes of a command or transaction.
-    fn commands(&self, unit: usize) -> &[u8] {
-        &self.commands[self.units[unit].bytes.clone()]
+    fn commands(&self, command: usize) -> &[u8] {
+        &self.commands[self.routed_commands[command].bytes.clone()]
     }
 
     /// The arguments of a single command.
-    fn args(&self, unit: usize) -> batch::Arguments<'_> {
-        batch::iter(self.commands(unit))
+    fn args(&self, command: usize) -> framing::Arguments<'_> {
+        framing::iter(self.commands(command))
             .flatten()
             .next()
             .unwrap_or_default()
     }
 
-    fn begin_wave(&mut self) {
-        let start = self.wave.end;
-        self.wave = start..start + unit::wave_len(&self.units[start..], self.is_ordered);
-        let mut items = Vec::with_capacity(self.wave.len());
-        for unit in self.wave.clone() {
-            let open = |(key, slot)| Item {
-                unit,
+    fn begin_fan_out(&mut self) {
+        let start = self.fan_out.end;
+        self.fan_out = start
+            ..start + routed_command::fan_out_len(&self.routed_commands[start..], self.is_ordered);
+        let mut items = Vec::with_capacity(self.fan_out.len());
+        for command in self.fan_out.clone() {
+            let open = |(key, slot)| FanOutItem {
+                command,
                 key,
                 slot,
-                join: self.units[unit].join(),
+                join: self.routed_commands[command].join(),
                 reply: None,
             };
-            match self.units[unit].reach {
+            match self.routed_commands[command].reach {
                 Reach::Divided(join) => {
                     let keys = self
-                        .args(unit)
+                        .args(command)
                         .into_iter()
                         .skip(1)
                         .step_by(join.args_per_key());
                     items.extend(keys.map(|key| Some(slot_of(key))).enumerate().map(open));
                 }
-                _ => items.push(open((0, self.units[unit].slot()))),
+                _ => items.push(open((0, self.routed_commands[command].slot()))),
             }
         }
         self.items = items;
@@ -252,7 +255,7 @@ impl Division {
             .filter(|(_, item)| item.reply.is_none());
         let mut groups: SmallVec<[(RegionId, Items); 4]> = SmallVec::new();
         for (at, item) in open.take(if self.is_one_by_one { 1 } else { usize::MAX }) {
-            let region = unit::region_of(item.slot, owners);
+            let region = routed_command::region_of(item.slot, owners);
             match groups.iter().position(|(other, _)| *other == region) {
                 Some(group) => groups[group].1.push(at),
                 None if is_ordered && !groups.is_empty() => break,
@@ -262,9 +265,9 @@ impl Division {
         groups
     }
 
-    fn part(&self, region: RegionId, items: Items) -> Part {
-        let mut segment = self.segment(&items);
-        let request = &mut segment.request;
+    fn part(&self, region: RegionId, items: Items) -> RegionBatch {
+        let mut batch = self.batch(&items);
+        let request = &mut batch.request;
         request.region = region.get();
         request.slots = Vec::with_capacity(items.len());
         request.slots.extend(
@@ -274,44 +277,48 @@ impl Division {
                 .map(SlotRange::of),
         );
         request.slots.dedup();
-        Part {
+        RegionBatch {
             region,
-            segment,
+            batch,
             items,
         }
     }
 
-    fn segment(&self, items: &[usize]) -> Segment {
-        let by_unit = || {
+    fn batch(&self, items: &[usize]) -> CommandBatch {
+        let by_command = || {
             items
-                .chunk_by(|a, b| self.items[*a].unit == self.items[*b].unit)
-                .map(|own| (self.items[own[0]].unit, own))
+                .chunk_by(|a, b| self.items[*a].command == self.items[*b].command)
+                .map(|own| (self.items[own[0]].command, own))
         };
-        let whole = by_unit().filter(|(unit, _)| self.units[*unit].join().is_none());
+        let whole =
+            by_command().filter(|(command, _)| self.routed_commands[*command].join().is_none());
         let mut commands =
-            BytesMut::with_capacity(whole.map(|(unit, _)| self.commands(unit).len()).sum());
-        let (mut request, mut facts, mut next) =
-            (self.request.clone(), Facts::default(), Vec::new());
-        for (unit, own) in by_unit() {
-            if request.transaction.is_some() && facts.commands > 0 {
-                next.push(facts.commands as u32);
+            BytesMut::with_capacity(whole.map(|(command, _)| self.commands(command).len()).sum());
+        let (mut request, mut properties, mut next) =
+            (self.request.clone(), BatchProperties::default(), Vec::new());
+        for (command, own) in by_command() {
+            if request.transaction.is_some() && properties.commands > 0 {
+                next.push(properties.commands as u32);
             }
-            match self.units[unit].join() {
-                Some(join) => batch::push(&mut commands, &self.with_only(unit, join, own)),
-                None => commands.extend_from_slice(self.commands(unit)),
+            match self.routed_commands[command].join() {
+                Some(join) => framing::push(&mut commands, &self.with_only(command, join, own)),
+                None => commands.extend_from_slice(self.commands(command)),
             }
-            facts.extend(self.units[unit].facts);
+            properties.extend(self.routed_commands[command].properties);
         }
         if let Some(transaction) = &mut request.transaction {
             transaction.next = next;
         }
         request.commands = commands.freeze();
-        Segment { request, facts }
+        CommandBatch {
+            request,
+            properties,
+        }
     }
 
     /// A command that is divided, with only the keys of these items.
-    fn with_only(&self, unit: usize, join: Join, items: &[usize]) -> batch::Arguments<'_> {
-        let (args, width) = (self.args(unit), join.args_per_key());
+    fn with_only(&self, command: usize, join: Join, items: &[usize]) -> framing::Arguments<'_> {
+        let (args, width) = (self.args(command), join.args_per_key());
         let own = items
             .iter()
             .flat_map(|at| &args[1 + self.items[*at].key * width..][..width]);
@@ -319,16 +326,16 @@ impl Division {
     }
 
     /// Gives each item its reply. Where several keys have one reply, the first gets it.
-    fn share_out(&mut self, items: &[usize], all: Bytes) {
+    fn distribute_replies(&mut self, items: &[usize], all: Bytes) {
         let answer = self.answers.len();
         self.answers.push(all);
         let all = &self.answers[answer];
-        let (mut of_units, mut elements, mut last_unit) = (replies::iter(all), None, None);
+        let (mut of_commands, mut elements, mut last_command) = (replies::iter(all), None, None);
         for at in items {
             let item = &mut self.items[*at];
             let mut reply = None;
-            if last_unit.replace(item.unit) != Some(item.unit) {
-                reply = of_units.next();
+            if last_command.replace(item.command) != Some(item.command) {
+                reply = of_commands.next();
                 if reply.is_none() && self.request.may_stop_early {
                     return;
                 }
@@ -346,20 +353,23 @@ impl Division {
         }
     }
 
-    fn end_wave(&mut self) {
+    fn end_fan_out(&mut self) {
         self.replies
             .reserve(self.answers.iter().map(Bytes::len).sum());
         let mut out = Writer::new(&mut self.replies, machine::protocol(self.request.protocol));
-        for items in self.items.chunk_by(|a, b| a.unit == b.unit) {
+        for items in self.items.chunk_by(|a, b| a.command == b.command) {
             let own = items
                 .iter()
                 .filter_map(|item| item.reply.clone())
                 .map(|(answer, place)| &self.answers[answer][place])
                 .filter(|reply| !reply.is_empty());
             match items[0].join {
-                Some(join) => {
-                    write_joined(join, self.units[items[0].unit].facts.writes, own, &mut out)
-                }
+                Some(join) => write_joined(
+                    join,
+                    self.routed_commands[items[0].command].properties.writes,
+                    own,
+                    &mut out,
+                ),
                 None => own.for_each(|reply| out.raw(reply)),
             }
         }
@@ -369,7 +379,7 @@ impl Division {
     /// Adds an error to the answers, and returns its position.
     fn error(&mut self, failure: &Failure) -> (usize, Range<usize>) {
         let mut error = BytesMut::new();
-        outcome::write(
+        failure::write(
             failure,
             1,
             &mut Writer::new(&mut error, machine::protocol(self.request.protocol)),
@@ -406,14 +416,14 @@ pub(super) fn write_joined<'r>(
 
 #[cfg(test)]
 mod tests {
-    use super::{BytesMut, Division, Next, NodeView, Request, Segment, batch};
-    use crate::region::outcome::{Failure, Refusal};
-    use crate::region::segment::response_of;
+    use super::{BatchSplit, BytesMut, CommandBatch, NodeView, Request, SplitAction, framing};
+    use crate::region::batch::response_of;
+    use crate::region::failure::{Failure, Refusal};
     use crate::route::sender::tests::Node;
     use storage::proto::shard::Owner;
 
     #[test]
-    fn divided_commands_share_a_wave_and_a_write_done_in_part_is_uncertain() {
+    fn divided_commands_share_a_fan_out_and_a_write_done_in_part_is_uncertain() {
         let (mut commands, node) = (BytesMut::new(), Node::follower());
         // It has `a`, and the Root has `b`.
         node.learn(&[Owner {
@@ -423,20 +433,20 @@ mod tests {
             version: 1,
         }]);
         for line in ["MSET a 1 b 2", "INCR a", "MGET b a", "DEL a b"] {
-            batch::push(
+            framing::push(
                 &mut commands,
                 &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
             );
         }
-        let mut division = Division::new(
-            &Segment::own(Request {
+        let mut division = BatchSplit::new(
+            &CommandBatch::own(Request {
                 commands: commands.freeze(),
                 ..Request::default()
             }),
             false,
             &node,
         );
-        let Next::Parts(parts) = division.next(&node) else {
+        let SplitAction::Parts(parts) = division.next(&node) else {
             panic!("no parts")
         };
         division.answer(
@@ -444,7 +454,7 @@ mod tests {
             Ok(response_of("+OK\r\n:2\r\n*1\r\n$1\r\n2\r\n:1\r\n".into())),
         );
         division.answer(&parts[1].items, Err(Failure::Refused(Refusal::Busy)));
-        let Next::Done(response) = division.next(&node) else {
+        let SplitAction::Done(response) = division.next(&node) else {
             panic!("a second wave")
         };
         let replies = String::from_utf8_lossy(&response.replies);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::session::Reads;
 use futures_util::future::OptionFuture;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
@@ -20,13 +20,13 @@ use transport::{ForwardResult, Transport};
 
 use super::sender::{
     Action, Destination, Event, ForwardEvent, Forwarded, LeaderRetry, Listen, NodeView, Purpose,
-    RequestSender, Route, Sent,
+    RequestSender, Route, SentRequest,
 };
-use super::{Answer, Regions, Target};
+use super::{Regions, RouteResult, Target};
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure, Refusal};
-use crate::region::segment::{self, Segment, response_of};
-use crate::store::{Stop, pause};
+use crate::region::batch::{self, CommandBatch, response_of};
+use crate::region::failure::{AGAIN, Failure, Refusal};
+use crate::store::{StopMode, pause};
 
 /// The delay between two attempts of a write while the pause is over by this node's clock, but not yet by the leader's.
 const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -77,13 +77,11 @@ impl NodeView for Regions {
 
 impl Regions {
     /// Drives a client's commands to their result.
-    pub(super) async fn send_commands(&self, sender: &mut Sender<'_>, reads: Reads) -> Answer {
+    pub(super) async fn send_commands(&self, sender: &mut Sender<'_>, reads: Reads) -> RouteResult {
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, self) {
-                Action::Prepare
-                    if sender.is_retry() || !needs_preparing(sender.segment(), reads) =>
-                {
+                Action::Prepare if sender.is_retry() || !needs_preparing(sender.batch(), reads) => {
                     Event::Ready
                 }
                 Action::Prepare => Box::pin(self.prepare(sender, reads))
@@ -105,18 +103,22 @@ impl Regions {
     }
 
     /// Puts a request without data commands into a Region's log.
-    pub(super) async fn send_internal(&self, region: RegionId, mut request: Request) -> Answer {
+    pub(super) async fn send_internal(
+        &self,
+        region: RegionId,
+        mut request: Request,
+    ) -> RouteResult {
         if region != FIRST_REGION {
             request.region = region.get();
         }
-        let (segment, to) = (Segment::step(request), Destination::Region(region));
-        let mut sender = Sender::new(Cow::Owned(segment), Purpose::Internal, to, self);
+        let (batch, to) = (CommandBatch::admin(request), Destination::Region(region));
+        let mut sender = Sender::new(Cow::Owned(batch), Purpose::Internal, to, self);
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, self) {
                 Action::Prepare => Event::Ready,
                 Action::RunHere => {
-                    let proposed = replica_of(&sender).propose(sender.segment().request.clone());
+                    let proposed = replica_of(&sender).propose(sender.batch().request.clone());
                     Event::Answer(proposed.await.map_err(Failure::from))
                 }
                 Action::Forward(attempt, request) => {
@@ -129,16 +131,17 @@ impl Regions {
     }
 
     /// Repeats a question until the Root's leader answers it, for `election-hold-ms` at most.
-    pub async fn held<T, F: Future<Output = Result<T, Failure>>>(
+    pub async fn retry_at_root_leader<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         reads_only: bool,
         attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
-        self.held_in(&self.to_root, reads_only, attempt).await
+        self.retry_at_leader(&self.to_root, reads_only, attempt)
+            .await
     }
 
     /// Repeats a question until the leader of any Region answers it. [`Failure::Elsewhere`] if the Region has another route by now.
-    pub(super) async fn held_in<T, F: Future<Output = Result<T, Failure>>>(
+    pub(super) async fn retry_at_leader<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         target: &Target,
         reads_only: bool,
@@ -162,26 +165,29 @@ impl Regions {
 
     /// Answers a stale read from this node's replica, or brings the Region what a script or a transaction needs.
     async fn prepare(&self, sender: &mut Sender<'_>, reads: Reads) -> Result<Event, Failure> {
-        let (target, segment) = (sender.route(), sender.segment());
-        let Segment { request, facts } = segment;
+        let (target, batch) = (sender.route(), sender.batch());
+        let CommandBatch {
+            request,
+            properties,
+        } = batch;
         let is_addressed = request.region != 0;
-        if is_addressed && (facts.runs_script || facts.finds_scripts) {
+        if is_addressed && (properties.runs_script || properties.finds_scripts) {
             let brought = self.bring_scripts(target, request).await;
             // SCRIPT EXISTS answers without the Regions that are down.
-            if facts.runs_script {
+            if properties.runs_script {
                 brought?;
             }
         }
         if let (Reads::Stale(bound), Target::Replica(region)) = (reads, target)
-            && segment.reads_only()
+            && batch.reads_only()
             && !region.has_lease()
         {
             let replies = region.read_stale(request, bound).await;
             let replies = replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??;
             return Ok(Event::Answer(Ok(response_of(replies))));
         }
-        if is_addressed && may_publish(segment) {
-            let behind = self.root.notices().newest_of_all().numbers();
+        if is_addressed && may_publish(batch) {
+            let behind = self.root.events().newest_of_all().numbers();
             if !behind.is_empty() {
                 sender.request_mut().behind = behind;
             }
@@ -195,10 +201,10 @@ impl Regions {
         mut attempt: Forwarded<Target>,
         request: Request,
         send: fn(&'s Transport, StoreId, Request) -> F,
-    ) -> Answer {
-        if attempt.sent.origin.is_some() && segment::may_be_too_long(&request) {
+    ) -> RouteResult {
+        if attempt.sent.origin.is_some() && batch::may_be_too_long(&request) {
             // It would not fit a frame.
-            Box::pin(segment::check_length(&request)).await?;
+            Box::pin(batch::check_length(&request)).await?;
         }
         let answer = send(
             self.store.transport().ok_or(AGAIN)?,
@@ -221,14 +227,14 @@ impl Regions {
         answer: impl Future<Output = ForwardResult>,
         released: impl Future<Output = ()>,
         renewal: impl Future<Output = ()>,
-    ) -> Answer {
+    ) -> RouteResult {
         let (mut answer, mut released, mut renewal) = (pin!(answer), pin!(released), pin!(renewal));
         let (sent, mut question, mut asked) = (attempt.sent.clone(), None, None);
         loop {
             let listen = attempt.listen(self);
             // Other events must not cancel a question whose answer is on its way.
             if std::mem::replace(&mut question, listen.replicas) != question {
-                let ask = |(remote, question)| Box::pin(self.ask_for_verdict(remote, question));
+                let ask = |(remote, question)| Box::pin(self.ask_for_outcome(remote, question));
                 asked = sent.route.remote().map(Arc::as_ref).zip(question).map(ask);
             }
             let has_rare = !listen.answer || listen.dismissal.is_some();
@@ -250,7 +256,7 @@ impl Regions {
     }
 
     /// Waits for a barrier, a dismissal or a timeout. Few attempts need them.
-    async fn next_rare_event(&self, sent: &Sent<Target>, listen: &Listen) -> ForwardEvent {
+    async fn next_rare_event(&self, sent: &SentRequest<Target>, listen: &Listen) -> ForwardEvent {
         let target = &sent.route;
         let barrier = async {
             let region = target.replica().filter(|_| listen.barrier)?;
@@ -295,7 +301,7 @@ impl Regions {
         if self.is_outdated(target) {
             return;
         }
-        self.look_for_leader(target);
+        self.find_leader(target);
         tokio::select! {
             () = target.until_other_leader(tried) => {}
             _ = changes.changed(), if target.id() != FIRST_REGION => {}
@@ -320,18 +326,18 @@ impl Regions {
         let mut stop = self.store.stop.subscribe();
         tokio::select! {
             () = over => true,
-            _ = stop.wait_for(|stop| *stop != Stop::No) => false,
+            _ = stop.wait_for(|stop| *stop != StopMode::No) => false,
         }
     }
 
     /// Records the keys that a tracking client reads in a remote Region. Of a script, those are the declared keys.
     #[inline]
     fn track_remote_reads(&self, sender: &Sender<'_>) {
-        let request = &sender.segment().request;
+        let request = &sender.batch().request;
         if !request.keeps_copies || sender.route().replica().is_some() {
             return;
         }
-        for args in batch::iter(&request.commands).flatten() {
+        for args in framing::iter(&request.commands).flatten() {
             if let Some(call) = Call::find(&args).filter(|it| it.is_tracked() || it.runs_script()) {
                 self.store.tracking.has_read(request.client, call.keys());
             }
@@ -339,11 +345,11 @@ impl Regions {
     }
 }
 
-async fn run_here(sender: &Sender<'_>) -> Answer {
-    let (region, segment) = (replica_of(sender), sender.segment());
-    Ok(match segment.reads_only() {
-        true => response_of(region.read(segment).await?),
-        false => region.write(segment).await?,
+async fn run_here(sender: &Sender<'_>) -> RouteResult {
+    let (region, batch) = (replica_of(sender), sender.batch());
+    Ok(match batch.reads_only() {
+        true => response_of(region.read(batch).await?),
+        false => region.write(batch).await?,
     })
 }
 
@@ -355,13 +361,13 @@ pub(super) fn replica_of<'s>(sender: &'s Sender<'_>) -> &'s Arc<Region> {
 
 /// False if [`Regions::prepare`] certainly has nothing to do.
 #[inline]
-fn needs_preparing(segment: &Segment, reads: Reads) -> bool {
-    (segment.reads_only() && matches!(reads, Reads::Stale(_)))
-        || (segment.request.region != 0 && (segment.facts.finds_scripts || may_publish(segment)))
+fn needs_preparing(batch: &CommandBatch, reads: Reads) -> bool {
+    (batch.reads_only() && matches!(reads, Reads::Stale(_)))
+        || (batch.request.region != 0 && (batch.properties.finds_scripts || may_publish(batch)))
 }
 
 /// Whether a batch may publish messages. They must not overtake earlier ones in other Regions.
-pub(super) fn may_publish(segment: &Segment) -> bool {
-    let transaction = segment.request.transaction.as_ref();
-    segment.facts.runs_script || transaction.is_some_and(|it| !it.begins)
+pub(super) fn may_publish(batch: &CommandBatch) -> bool {
+    let transaction = batch.request.transaction.as_ref();
+    batch.properties.runs_script || transaction.is_some_and(|it| !it.begins)
 }

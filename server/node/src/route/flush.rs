@@ -10,26 +10,26 @@ use bytes::{Bytes, BytesMut};
 use commands::spread::Join;
 use resp::Writer;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{SlotRange, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{ShardCommandResult, SlotRange};
 use storage::shard::Slots;
 
-use super::Answer;
+use super::RouteResult;
+use super::broadcast::{by_region, whole};
 use super::division::write_joined;
-use super::everywhere::{by_region, whole};
 use super::sender::{NodeView, SlotRetry};
-use crate::region::outcome::{self, Failure};
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{self, Failure};
 
 /// No move is planned for this many milliseconds after a flush begins.
 const REST_MS: u64 = 1_000;
 
 /// What is to be done next for a flush.
-pub enum Next {
-    /// Put this shard command into the Region's log, and pass its result to [`Flush::answer_step`]. It may be applied twice.
-    Step(RegionId, Action),
+pub enum FlushAction {
+    /// Put this shard command into the Region's log, and pass its result to [`Flush::answer_shard_command`]. It may be applied twice.
+    ShardCommand(RegionId, Action),
     /// Run these batches side by side, and pass each answer to [`Flush::answer_part`].
-    Parts(Vec<Segment>),
+    Parts(Vec<CommandBatch>),
     /// A Region has refused its part. Wait until the owners of the slots change, but no longer than this.
     WaitForOwners(Duration),
     /// The flush has this reply.
@@ -48,7 +48,7 @@ enum Phase {
 
 /// One flush on its way through the Regions.
 pub struct Flush<'s> {
-    segment: &'s Segment,
+    batch: &'s CommandBatch,
     phase: Phase,
     /// The slots that are not flushed yet.
     left: Slots,
@@ -58,9 +58,9 @@ pub struct Flush<'s> {
 
 impl<'s> Flush<'s> {
     /// The flush that is the only command of this batch.
-    pub fn new(segment: &'s Segment, node: &impl NodeView) -> Self {
+    pub fn new(batch: &'s CommandBatch, node: &impl NodeView) -> Self {
         Self {
-            segment,
+            batch,
             phase: Phase::Rest,
             left: Slots::of(&[SlotRange::ALL]),
             retry: SlotRetry::new(node),
@@ -69,18 +69,21 @@ impl<'s> Flush<'s> {
     }
 
     /// What is to be done next. Everything that the last call asked for must be answered.
-    pub fn next(&mut self, node: &impl NodeView) -> Next {
+    pub fn next(&mut self, node: &impl NodeView) -> FlushAction {
         self.retry.resume(node);
         let next = match &mut self.phase {
-            Phase::Rest => Ok(Next::Step(FIRST_REGION, Action::RestMs(REST_MS))),
+            Phase::Rest => Ok(FlushAction::ShardCommand(
+                FIRST_REGION,
+                Action::RestMs(REST_MS),
+            )),
             Phase::Abort(moves) => match moves.pop_front() {
-                Some((source, id)) => Ok(Next::Step(source, Action::Abort(id))),
+                Some((source, id)) => Ok(FlushAction::ShardCommand(source, Action::Abort(id))),
                 None => self.parts(node),
             },
             Phase::Flushed if self.left.is_empty() => Ok(self.done()),
             Phase::Flushed => {
                 self.phase = Phase::Rest;
-                self.retry.refused(node).map(Next::WaitForOwners)
+                self.retry.refused(node).map(FlushAction::WaitForOwners)
             }
             Phase::Failed(failure) => Err(failure.clone()),
         };
@@ -91,7 +94,7 @@ impl<'s> Flush<'s> {
     }
 
     /// Takes the result of a shard command.
-    pub fn answer_step(&mut self, result: Result<StepOutcome, Failure>) {
+    pub fn answer_shard_command(&mut self, result: Result<ShardCommandResult, Failure>) {
         match (result, &self.phase) {
             (Err(failure), _) => self.phase = Phase::Failed(failure),
             (Ok(rest), Phase::Rest) => {
@@ -104,7 +107,7 @@ impl<'s> Flush<'s> {
     }
 
     /// Takes a Region's answer. The slots of a part that was refused are flushed later.
-    pub fn answer_part(&mut self, part: &Segment, answer: Answer) {
+    pub fn answer_part(&mut self, part: &CommandBatch, answer: RouteResult) {
         self.replies.push(match answer {
             Err(Failure::Elsewhere) => return,
             Err(failure) => error_of(&failure),
@@ -115,31 +118,31 @@ impl<'s> Flush<'s> {
         }
     }
 
-    fn parts(&mut self, node: &impl NodeView) -> Result<Next, Failure> {
+    fn parts(&mut self, node: &impl NodeView) -> Result<FlushAction, Failure> {
         (self.phase, self.retry.owners) = (Phase::Flushed, node.owners());
         let owners = &self.retry.owners;
         let part = |(region, left): (RegionId, Slots)| match owners.slots_of(region) == left {
-            true => Ok(whole(self.segment, region, owners)),
+            true => Ok(whole(self.batch, region, owners)),
             // The balancer has rested too briefly: this Region has slots that are flushed already.
             false => Err(Failure::Elsewhere),
         };
         let parts = by_region(owners, &self.left).into_iter().map(part);
-        parts.collect::<Result<_, _>>().map(Next::Parts)
+        parts.collect::<Result<_, _>>().map(FlushAction::Parts)
     }
 
-    fn done(&self) -> Next {
+    fn done(&self) -> FlushAction {
         let mut reply = BytesMut::new();
-        let out = &mut Writer::new(&mut reply, machine::protocol(self.segment.request.protocol));
+        let out = &mut Writer::new(&mut reply, machine::protocol(self.batch.request.protocol));
         write_joined(
             Join::Pairs,
             true,
             self.replies.iter().map(|it| &it[..]),
             out,
         );
-        Next::Done(reply.freeze())
+        FlushAction::Done(reply.freeze())
     }
 }
 
 fn error_of(failure: &Failure) -> Bytes {
-    format!("-{}\r\n", outcome::text(failure)).into()
+    format!("-{}\r\n", failure::text(failure)).into()
 }

@@ -6,30 +6,30 @@
 //! | [`sender`], `driver` | the state machine that takes one request to its leader, without I/O; the I/O for it |
 //! | `table`, `target`, `remote` | the Region of each slot; the route to a Region; the route without a replica |
 //! | [`division`], `sharded` | divides a batch among the Regions and joins the replies, without I/O; the I/O for it |
-//! | `unit`, `replies` | the slot of each command; the bounds of encoded replies |
-//! | `everywhere`, [`flush`] | commands about all keys |
-//! | `catalog`, `steps` | users, functions and scripts for all Regions; shard commands |
+//! | `routed_command`, `replies` | the slot of each command; the bounds of encoded replies |
+//! | `broadcast`, [`flush`] | commands about all keys |
+//! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
 //! | `serve` | the leader's end: batches that another node forwards |
 //! | `wait`, [`watch`] | blocking commands; WATCH, and the transactions that depend on it |
 //! | `running_script` | SCRIPT KILL and related commands, through any node |
 
+mod broadcast;
 mod catalog;
 pub mod division;
 mod driver;
-mod everywhere;
 pub mod flush;
 mod remote;
 pub(crate) mod replies;
+mod routed_command;
 mod running_script;
 pub mod sender;
 mod serve;
+mod shard_commands;
 mod sharded;
 mod share;
-mod steps;
 mod table;
 mod target;
-mod unit;
 mod wait;
 pub mod watch;
 
@@ -40,29 +40,29 @@ use std::time::Duration;
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use machine::{RequestKind, batch};
+use machine::{RequestKind, framing};
 use resp::Writer;
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
-use crate::region::outcome::{self, AGAIN, Failure, Refusal};
-use crate::region::segment::{Segment, response_of};
+use crate::region::batch::{CommandBatch, response_of};
+use crate::region::failure::{self, AGAIN, Failure, Refusal};
 use crate::region::{Region, Root};
 use crate::store::{Store, unreadable};
 use driver::Sender;
 use sender::{Destination, Purpose};
 
-pub use remote::Remote;
-pub use steps::step_request;
+pub use remote::RemoteRegion;
+pub use shard_commands::shard_request;
 pub use target::Target;
 
 /// The result of a batch. The response has one reply for each command, in order. If the request `may_stop_early`, the last commands may
 /// have no reply. They then have had no effect.
-pub type Answer = Result<RaftCmdResponse, Failure>;
+pub type RouteResult = Result<RaftCmdResponse, Failure>;
 
 /// How long a check of a Region's data waits for a writer.
-const LOCK_PATIENCE: Duration = Duration::from_millis(10);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// The Regions of a node. Clones share them.
 #[derive(Clone)]
@@ -70,10 +70,10 @@ pub struct Regions {
     store: Arc<Store>,
     root: Root,
     to_root: Target,
-    table: Arc<table::Table>,
-    lodgings: Arc<watch::Lodgings>,
+    table: Arc<table::RegionTable>,
+    hosted_watches: Arc<watch::HostedWatches>,
     kept_scripts: Arc<catalog::KeptScripts>,
-    abroad: Arc<wait::Abroad>,
+    remote_waiters: Arc<wait::RemoteWaiters>,
     shares: Arc<share::Shares>,
 }
 
@@ -85,9 +85,9 @@ impl Regions {
             root: Root::new(Arc::clone(&root)),
             to_root: Target::Replica(Arc::clone(&root)),
             table: Arc::default(),
-            lodgings: Arc::default(),
+            hosted_watches: Arc::default(),
             kept_scripts: Arc::default(),
-            abroad: Arc::default(),
+            remote_waiters: Arc::default(),
             shares: Arc::default(),
         };
         regions.add(root);
@@ -101,26 +101,26 @@ impl Regions {
     }
 
     /// Runs a batch of a client's commands, on whichever nodes lead their Regions.
-    pub async fn run(&self, segment: &Segment, reads: Reads) -> Answer {
+    pub async fn run(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         if !self.is_sharded() {
             // Nearly all writes need only this attempt, so the rest is boxed: a small future stays in the cache.
-            if self.root.takes_at_once(segment)
-                && let Some(answer) = self.if_final(self.root.write_at_once(segment.clone()).await)
+            if self.root.can_write_at_once(batch)
+                && let Some(answer) = self.if_final(self.root.write_at_once(batch.clone()).await)
             {
                 return answer;
             }
-            match Box::pin(self.send(segment, Destination::Region(FIRST_REGION), reads)).await {
+            match Box::pin(self.send(batch, Destination::Region(FIRST_REGION), reads)).await {
                 // The leader knows that the cluster is sharded.
                 Err(Failure::Elsewhere) => {}
                 answer => return answer,
             }
         }
-        Box::pin(self.run_sharded(segment, reads)).await
+        Box::pin(self.run_sharded(batch, reads)).await
     }
 
     /// The result of a write that its Region took at once. `None` if the write had no effect, and another attempt may succeed.
     #[inline]
-    fn if_final(&self, outcome: raftstore::Result<RaftCmdResponse>) -> Option<Answer> {
+    fn if_final(&self, outcome: raftstore::Result<RaftCmdResponse>) -> Option<RouteResult> {
         match outcome.map_err(Failure::from) {
             Ok(RaftCmdResponse {
                 elsewhere: Some(refusal),
@@ -137,19 +137,19 @@ impl Regions {
     }
 
     /// Runs a batch in one Region, with as many attempts as it takes.
-    async fn send(&self, segment: &Segment, to: Destination, reads: Reads) -> Answer {
-        let mut sender = Sender::new(Cow::Borrowed(segment), Purpose::Commands(reads), to, self);
+    async fn send(&self, batch: &CommandBatch, to: Destination, reads: Reads) -> RouteResult {
+        let mut sender = Sender::new(Cow::Borrowed(batch), Purpose::Commands(reads), to, self);
         match self.send_commands(&mut sender, reads).await {
             // The leader has refused the whole batch. Its commands are sent singly, because some may fit.
-            Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, segment) => {
-                Ok(response_of(Box::pin(self.run_each(segment)).await))
+            Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, batch) => {
+                Ok(response_of(Box::pin(self.run_each(batch)).await))
             }
             answer => answer,
         }
     }
 
     /// Puts a request without data commands into the Root's log, from any node. A change of users or settings reaches all Regions.
-    pub async fn log(&self, request: Request) -> Answer {
+    pub async fn log(&self, request: Request) -> RouteResult {
         let changes_catalog = matches!(
             RequestKind::of(&request),
             RequestKind::Users(_) | RequestKind::Settings(_)
@@ -162,7 +162,7 @@ impl Regions {
     }
 
     /// Tries once to have `leader` propose the server's own request. See [`Region::propose`].
-    pub async fn propose_at(&self, leader: Option<StoreId>, request: Request) -> Answer {
+    pub async fn propose_at(&self, leader: Option<StoreId>, request: Request) -> RouteResult {
         let leader = leader.ok_or(AGAIN)?;
         if leader == self.store.id {
             return Ok(self.root.propose(request).await?);
@@ -195,7 +195,7 @@ impl Regions {
     /// Like [`Self::catch_up`], for one Region.
     pub async fn catch_up_in(&self, region: &Arc<Region>) -> Result<(), Failure> {
         let target = Target::Replica(Arc::clone(region));
-        self.held_in(&target, true, |_| async { Ok(region.barrier().await?) })
+        self.retry_at_leader(&target, true, |_| async { Ok(region.barrier().await?) })
             .await
     }
 
@@ -203,7 +203,7 @@ impl Regions {
     pub async fn data_fits(&self, limit: u64) -> bool {
         let bytes = |region: &Arc<Region>| {
             let dataset = region
-                .try_memory(LOCK_PATIENCE)
+                .try_memory(LOCK_TIMEOUT)
                 .filter(|it| !it.has_cold_keys())?;
             Some(if dataset.is_empty() {
                 0
@@ -276,10 +276,10 @@ impl Regions {
     }
 
     /// Runs the commands of a batch one after the other; each gets its own outcome.
-    async fn run_each(&self, segment: &Segment) -> Bytes {
+    async fn run_each(&self, batch: &CommandBatch) -> Bytes {
         let mut replies = BytesMut::new();
-        for args in batch::iter(&segment.request.commands) {
-            let single = segment.only(&args.unwrap_or_else(unreadable));
+        for args in framing::iter(&batch.request.commands) {
+            let single = batch.only(&args.unwrap_or_else(unreadable));
             let reads = match single.reads_only() && single.request.keeps_copies {
                 true => Reads::Here,
                 false => Reads::Leader,
@@ -287,8 +287,8 @@ impl Regions {
             match Box::pin(self.run(&single, reads)).await {
                 Ok(response) => replies.extend_from_slice(&response.replies),
                 Err(failure) => {
-                    let protocol = machine::protocol(segment.request.protocol);
-                    outcome::write(&failure, 1, &mut Writer::new(&mut replies, protocol));
+                    let protocol = machine::protocol(batch.request.protocol);
+                    failure::write(&failure, 1, &mut Writer::new(&mut replies, protocol));
                 }
             }
         }
@@ -297,8 +297,14 @@ impl Regions {
 }
 
 /// Whether a batch may have been refused for some of its commands, while others can be executed.
-fn is_of_some_commands(refusal: &Refusal, Segment { request, facts }: &Segment) -> bool {
-    let is_divisible = facts.commands > 1 && request.transaction.is_none();
+fn is_of_some_commands(
+    refusal: &Refusal,
+    CommandBatch {
+        request,
+        properties,
+    }: &CommandBatch,
+) -> bool {
+    let is_divisible = properties.commands > 1 && request.transaction.is_none();
     match refusal {
         Refusal::OutOfMemory | Refusal::DiskFull | Refusal::TooLargeToLoad => is_divisible,
         Refusal::Remote(_) => is_divisible && request.needs_level > 0,

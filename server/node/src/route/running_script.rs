@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use commands::error::CommandResult;
 use commands::script::Kept;
-use machine::batch;
+use machine::framing;
 use resp::Writer;
 use storage::proto::command::Request;
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use crate::rpc;
 use crate::rpc::marks::RUNNING_SCRIPT;
 
 /// The timeout for asking a leader. After it, this node answers by itself.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Regions {
     /// An error if a script has been running for longer than `busy-reply-threshold`.
@@ -30,10 +30,10 @@ impl Regions {
         if !self.any(|region| region.long_run().reads()) {
             return Ok(());
         }
-        let patience_ms = self.store.config.load().busy_reply_threshold_ms;
+        let timeout_ms = self.store.config.load().busy_reply_threshold_ms;
         self.each()
             .iter()
-            .try_for_each(|region| region.long_run().check(Duration::from_millis(patience_ms)))
+            .try_for_each(|region| region.long_run().check(Duration::from_millis(timeout_ms)))
     }
 
     /// The Region in which a script runs for long on this node. One that can be killed comes first.
@@ -57,7 +57,7 @@ impl Regions {
         let question = RUNNING_SCRIPT.with(request);
         for leader in leaders {
             if leader != self.store.id
-                && let Ok(Ok(reply)) = timeout(PATIENCE, question.call(&self.store, leader)).await
+                && let Ok(Ok(reply)) = timeout(TIMEOUT, question.call(&self.store, leader)).await
                 && reply != without_script
             {
                 return reply.into();
@@ -77,7 +77,7 @@ impl Regions {
 fn answer_here(region: &Region, request: &Request) -> BytesMut {
     let mut reply = BytesMut::new();
     let mut out = Writer::new(&mut reply, machine::protocol(request.protocol));
-    let args = batch::iter(&request.commands).next();
+    let args = framing::iter(&request.commands).next();
     let Some(Ok(args)) = args else {
         return reply;
     };

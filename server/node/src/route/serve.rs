@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use machine::batch;
+use machine::framing;
 use raftstore::Proposal;
 use raftstore::clock::monotonic_ns;
 use resp::Writer;
@@ -17,9 +17,9 @@ use transport::{ForwardError, ForwardReply};
 
 use super::Regions;
 use super::wait::still_waiting;
-use crate::region::outcome::{Failure, to_forward_error};
-use crate::region::segment::{Facts, Segment};
-use crate::region::{Region, Wait, header_of};
+use crate::region::batch::{BatchProperties, CommandBatch};
+use crate::region::failure::{Failure, to_forward_error};
+use crate::region::{Region, WaitTimes, header_of};
 
 /// How long a write is held back during a pause, before it is sent again. The other node waits longer for an answer, and gives up after
 /// tries that are shorter than its `election-hold-ms`.
@@ -27,9 +27,9 @@ const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
 impl Regions {
     /// Proposes a request without data commands.
-    pub fn serve_step(&self, request: Request, reply: ForwardReply) {
+    pub fn serve_admin(&self, request: Request, reply: ForwardReply) {
         match self.named_by(&request) {
-            Some(region) => submit(&region, Segment::step(request), monotonic_ns(), reply),
+            Some(region) => submit(&region, CommandBatch::admin(request), monotonic_ns(), reply),
             None => reply(Err(ForwardError::NotLeader { leader: None })),
         }
     }
@@ -49,18 +49,18 @@ impl Regions {
             return reply(Ok(refusal(region, &request)));
         }
         let (arrived_ns, db) = (monotonic_ns(), request.db);
-        let mut facts = match Facts::of(&request) {
-            Ok(facts) => facts,
+        let mut properties = match BatchProperties::of(&request) {
+            Ok(properties) => properties,
             Err(reason) if Level(request.needs_level) <= region.level() => {
                 return reply(Err(ForwardError::Refused { reason }));
             }
-            Err(_) => Facts::STEP,
+            Err(_) => BatchProperties::ADMIN,
         };
         if let Some(replies) = self.refuse_if_busy(&request) {
             return reply(Ok(response(replies, db)));
         }
         // Hold back the writes of a node that is unaware of a pause, because the pause is not logged.
-        let origin = request.origin.as_ref().filter(|_| facts.writes);
+        let origin = request.origin.as_ref().filter(|_| properties.writes);
         if let Some(mode) = origin.and_then(|it| self.store.pause.holds_back(StoreId(it.store_id)))
         {
             let store = Arc::clone(&self.store);
@@ -72,43 +72,57 @@ impl Regions {
             return;
         }
         if let Some(waiting) = request.waiting {
-            let (region, wait) = (Arc::clone(region), Wait::of_message(&waiting));
-            let served =
-                async move { reply(serve_wait(&region, Segment { request, facts }, wait).await) };
+            let (region, wait) = (Arc::clone(region), WaitTimes::of_message(&waiting));
+            let served = async move {
+                reply(
+                    serve_wait(
+                        &region,
+                        CommandBatch {
+                            request,
+                            properties,
+                        },
+                        wait,
+                    )
+                    .await,
+                )
+            };
             self.store.background.spawn(served);
             return;
         }
         // A request above the current level takes the write path, which refuses it.
-        facts.writes |= Level(request.needs_level) > region.level();
-        let segment = Segment { request, facts };
+        properties.writes |= Level(request.needs_level) > region.level();
+        let batch = CommandBatch {
+            request,
+            properties,
+        };
         // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
-            facts.writes && segment.is_one_script() && !segment.request.keeps_copies;
-        if region.is_out_of_memory() && is_refused_when_full(&segment) {
+            properties.writes && batch.is_one_script() && !batch.request.keeps_copies;
+        if region.is_out_of_memory() && is_refused_when_full(&batch) {
             reply(Err(ForwardError::OutOfMemory));
-        } else if region.is_low_on_disk() && facts.needs_memory {
+        } else if region.is_low_on_disk() && properties.needs_memory {
             reply(Err(ForwardError::Full));
         } else if may_only_read && region.has_lease() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
-                match region.read_script(&segment.request).await {
-                    Ok(None) => submit(&region, segment, arrived_ns, reply),
+                match region.read_script(&batch.request).await {
+                    Ok(None) => submit(&region, batch, arrived_ns, reply),
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
                     Err(error) => reply(Err(to_forward_error(error))),
                 }
             });
-        } else if facts.writes {
-            submit(region, segment, arrived_ns, reply);
+        } else if properties.writes {
+            submit(region, batch, arrived_ns, reply);
         } else if !region.leads() {
             reply(Err(ForwardError::NotLeader {
                 leader: region.leader(),
             }));
-        } else if let Some(replies) = region.read_at_once(&segment) {
+        } else if let Some(replies) = region.read_at_once(&batch) {
             reply(Ok(response(replies, db)));
         } else {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
-                let replies = region.read(&segment).await.map_err(to_forward_error);
+                let replies = region.read(&batch).await.map_err(to_forward_error);
                 reply(replies.map(|replies| response(replies, db)));
             });
         }
@@ -121,7 +135,7 @@ impl Regions {
             // WATCH reads beside the script; EXEC is refused.
             Some(transaction) if transaction.begins => return None,
             Some(transaction) => 1 + transaction.next.len(),
-            None => batch::iter(&request.commands).count(),
+            None => framing::iter(&request.commands).count(),
         };
         let mut refused = BytesMut::new();
         let mut out = Writer::new(&mut refused, machine::protocol(request.protocol));
@@ -132,17 +146,25 @@ impl Regions {
 
 /// Whether a leader with full memory refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
 /// pipeline need that too, because an earlier command may free memory.
-fn is_refused_when_full(Segment { request, facts }: &Segment) -> bool {
+fn is_refused_when_full(
+    CommandBatch {
+        request,
+        properties,
+    }: &CommandBatch,
+) -> bool {
     let has_several = match &request.transaction {
         Some(transaction) => !transaction.next.is_empty(),
-        None => facts.commands > 1,
+        None => properties.commands > 1,
     };
-    facts.needs_memory || (has_several && facts.runs_script)
+    properties.needs_memory || (has_several && properties.runs_script)
 }
 
 fn submit(
     region: &Arc<Region>,
-    Segment { mut request, facts }: Segment,
+    CommandBatch {
+        mut request,
+        properties,
+    }: CommandBatch,
     arrived_ns: u64,
     reply: ForwardReply,
 ) {
@@ -154,15 +176,15 @@ fn submit(
         reply(result.map_err(to_forward_error));
     });
     let header = header_of(&mut request);
-    region.submit(facts, Proposal::new(header, request, callback));
+    region.submit(properties, Proposal::new(header, request, callback));
 }
 
 async fn serve_wait(
     region: &Arc<Region>,
-    segment: Segment,
-    wait: Wait,
+    batch: CommandBatch,
+    wait: WaitTimes,
 ) -> Result<RaftCmdResponse, ForwardError> {
-    match region.wait(segment, wait, std::future::pending()).await {
+    match region.wait(batch, wait, std::future::pending()).await {
         Ok(Some(response)) => Ok(response),
         Ok(None) => Ok(still_waiting()),
         Err(Failure::TryAgain { leader }) => Err(ForwardError::NotLeader { leader }),

@@ -12,13 +12,13 @@ use storage::ids::{RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
 
-use super::division::{Division, Next, Part};
+use super::division::{BatchSplit, RegionBatch, SplitAction};
 use super::driver::may_publish;
 use super::sender::{self, Destination, SlotRetry};
-use super::{Answer, Regions, Target, catalog, unit};
+use super::{Regions, RouteResult, Target, catalog, routed_command};
 use crate::region::Region;
-use crate::region::outcome::{Failure, Refusal};
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{Failure, Refusal};
 
 /// One for each Region of a pipeline.
 type Few<T> = SmallVec<[T; 4]>;
@@ -73,46 +73,49 @@ impl Regions {
     }
 
     /// Tries the only script of a batch as a read, if this node is a follower. `None` if it has to go through [`Self::run`].
-    pub async fn read_script_here(&self, segment: &Segment) -> Option<Bytes> {
-        let read = async |target: &Target, segment: &Segment| {
+    pub async fn read_script_here(&self, batch: &CommandBatch) -> Option<Bytes> {
+        let read = async |target: &Target, batch: &CommandBatch| {
             let Some(region) = target.replica().filter(|it| !it.leads()) else {
                 return Ok(None);
             };
             if self.is_sharded() {
-                self.bring_scripts(target, &segment.request).await?;
+                self.bring_scripts(target, &batch.request).await?;
             }
-            Ok(region.read_script(&segment.request).await?)
+            Ok(region.read_script(&batch.request).await?)
         };
-        self.read_in_owner(segment, read).await.ok()?
+        self.read_in_owner(batch, read).await.ok()?
     }
 
     /// Tries the only script of a batch as a long read, on a leader or a follower. `None` if it has to go through [`Self::run`].
-    pub async fn read_long_script(&self, segment: &Segment) -> Option<Bytes> {
-        let read = async |target: &Target, segment: &Segment| match target {
-            Target::Replica(region) => Ok(region.read_long_script(&segment.request).await?),
+    pub async fn read_long_script(&self, batch: &CommandBatch) -> Option<Bytes> {
+        let read = async |target: &Target, batch: &CommandBatch| match target {
+            Target::Replica(region) => Ok(region.read_long_script(&batch.request).await?),
             Target::Remote(_) => Ok(None),
         };
-        self.read_in_owner(segment, read).await.ok()?
+        self.read_in_owner(batch, read).await.ok()?
     }
 
     /// Repeats `read` with the Region of a batch's only command, until that is the right one. It needs no leader.
     async fn read_in_owner<T>(
         &self,
-        segment: &Segment,
-        read: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
+        batch: &CommandBatch,
+        read: impl AsyncFn(&Target, &CommandBatch) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         if !self.is_sharded() {
-            match read(&self.to_root, segment).await {
+            match read(&self.to_root, batch).await {
                 Err(Failure::Elsewhere) => {}
                 outcome => return outcome,
             }
         }
-        let (slot, mut retry) = (unit::slot_of_only(segment)?, SlotRetry::new(self));
+        let (slot, mut retry) = (routed_command::slot_of_only(batch)?, SlotRetry::new(self));
         loop {
-            let (region, mut segment) = (unit::region_of(slot, &retry.owners), segment.clone());
-            sender::address(&mut segment.request, region, slot);
+            let (region, mut batch) = (
+                routed_command::region_of(slot, &retry.owners),
+                batch.clone(),
+            );
+            sender::address(&mut batch.request, region, slot);
             if let Some(target) = self.target(region) {
-                match read(&target, &segment).await {
+                match read(&target, &batch).await {
                     Err(Failure::Elsewhere) => {}
                     outcome => return outcome,
                 }
@@ -129,81 +132,81 @@ impl Regions {
     }
 
     /// Where a request with one command or transaction goes.
-    pub(super) fn destination_of(&self, segment: &Segment) -> Result<Destination, Failure> {
+    pub(super) fn destination_of(&self, batch: &CommandBatch) -> Result<Destination, Failure> {
         match self.is_sharded() {
-            true => unit::slot_of_only(segment).map(Destination::Slot),
+            true => routed_command::slot_of_only(batch).map(Destination::Slot),
             false => Ok(Destination::Unsharded),
         }
     }
 
-    pub(super) async fn run_sharded(&self, segment: &Segment, reads: Reads) -> Answer {
-        let slot = match unit::only(segment).map(|unit| unit.reach) {
+    pub(super) async fn run_sharded(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+        let slot = match routed_command::only(batch).map(|command| command.reach) {
             Some(Reach::Slot(slot)) => Some(slot),
             Some(Reach::Anywhere) => None,
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
-            _ => return Box::pin(self.run_divided(segment, reads)).await,
+            _ => return Box::pin(self.run_divided(batch, reads)).await,
         };
-        if let Some(write) = self.write_at_once(segment, slot)
+        if let Some(write) = self.write_at_once(batch, slot)
             && let Some(answer) = self.if_final(write.await)
         {
             return answer;
         }
-        Box::pin(self.send(segment, Destination::Slot(slot), reads)).await
+        Box::pin(self.send(batch, Destination::Slot(slot), reads)).await
     }
 
-    /// Proposes a plain write, if this node leads the Region of its slot and [takes it at once](Region::takes_at_once).
+    /// Proposes a plain write, if this node leads the Region of its slot and [takes it at once](Region::can_write_at_once).
     fn write_at_once(
         &self,
-        segment: &Segment,
+        batch: &CommandBatch,
         slot: Option<Slot>,
     ) -> Option<impl Future<Output = raftstore::Result<RaftCmdResponse>> + use<>> {
-        if segment.reads_only() || segment.facts.finds_scripts || may_publish(segment) {
+        if batch.reads_only() || batch.properties.finds_scripts || may_publish(batch) {
             return None;
         }
         let target = self.of(slot?)?;
-        let (region, mut segment) = (target.replica().filter(|it| it.leads())?, segment.clone());
-        sender::address(&mut segment.request, region.id(), slot);
-        let is_taken = region.takes_at_once(&segment);
-        is_taken.then(|| region.write_at_once(segment))
+        let (region, mut batch) = (target.replica().filter(|it| it.leads())?, batch.clone());
+        sender::address(&mut batch.request, region.id(), slot);
+        let is_taken = region.can_write_at_once(&batch);
+        is_taken.then(|| region.write_at_once(batch))
     }
 
-    async fn run_divided(&self, segment: &Segment, reads: Reads) -> Answer {
+    async fn run_divided(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let is_ordered = self.store.config.load().ordered_pipelines;
-        let mut division = Division::new(segment, is_ordered, self);
+        let mut division = BatchSplit::new(batch, is_ordered, self);
         // Reads behind a write of their pipeline see it, as if they were in its entry.
         let reads = match reads {
-            Reads::Stale(_) if !segment.reads_only() => Reads::Here,
+            Reads::Stale(_) if !batch.reads_only() => Reads::Here,
             reads => reads,
         };
         // Scripts and transactions must be prepared, and a second attempt must wait for a leader.
-        let mut may_go_at_once = !may_publish(segment);
+        let mut may_go_at_once = !may_publish(batch);
         loop {
             let (part, answer) = match division.next(self) {
-                Next::Done(response) => return Ok(response),
-                Next::WaitForOwners(delay) => {
+                SplitAction::Done(response) => return Ok(response),
+                SplitAction::WaitForOwners(delay) => {
                     Box::pin(self.wait_for_owners(delay)).await;
                     continue;
                 }
-                Next::Parts(parts) => {
+                SplitAction::Parts(parts) => {
                     if std::mem::take(&mut may_go_at_once)
-                        && let Some(regions) = self.all_take_at_once(&parts)
+                        && let Some(regions) = self.all_can_write_at_once(&parts)
                     {
                         self.write_parts_at_once(&mut division, parts, regions)
                             .await;
                     } else {
-                        let run = parts.iter().map(|part| self.run_part(&part.segment, reads));
+                        let run = parts.iter().map(|part| self.run_part(&part.batch, reads));
                         for (part, answer) in parts.iter().zip(join_all(run).await) {
                             division.answer(&part.items, answer);
                         }
                     }
                     continue;
                 }
-                Next::Everywhere(cover, part) => {
-                    let answer = Box::pin(self.run_everywhere(cover, &part.segment, reads)).await;
+                SplitAction::Everywhere(cover, part) => {
+                    let answer = Box::pin(self.run_broadcast(cover, &part.batch, reads)).await;
                     (part, answer)
                 }
-                Next::Catalog(part) => {
-                    let answer = Box::pin(self.change_catalog(&part.segment)).await;
+                SplitAction::Catalog(part) => {
+                    let answer = Box::pin(self.change_catalog(&part.batch)).await;
                     (part, answer)
                 }
             };
@@ -214,11 +217,11 @@ impl Regions {
         }
     }
 
-    /// The Region of each part, if all of them [take theirs at once](Region::takes_at_once).
-    fn all_take_at_once(&self, parts: &[Part]) -> Option<Few<Arc<Region>>> {
-        let of = |part: &Part| {
+    /// The Region of each part, if all of them [take theirs at once](Region::can_write_at_once).
+    fn all_can_write_at_once(&self, parts: &[RegionBatch]) -> Option<Few<Arc<Region>>> {
+        let of = |part: &RegionBatch| {
             self.get(part.region)
-                .filter(|region| region.takes_at_once(&part.segment))
+                .filter(|region| region.can_write_at_once(&part.batch))
         };
         parts.iter().map(of).collect()
     }
@@ -226,12 +229,12 @@ impl Regions {
     /// Tries each part once, without a copy and without a future of its own. The division retries the parts that had no effect.
     async fn write_parts_at_once(
         &self,
-        division: &mut Division,
-        parts: Vec<Part>,
+        division: &mut BatchSplit,
+        parts: Vec<RegionBatch>,
         regions: Few<Arc<Region>>,
     ) {
         let mut under_way: Few<_> = std::iter::zip(parts, regions)
-            .map(|(part, region)| (part.items, region.write_at_once(part.segment)))
+            .map(|(part, region)| (part.items, region.write_at_once(part.batch)))
             .collect();
         while let Some((items, outcome)) = under_way.pop() {
             if let Some(answer) = self.if_final(outcome.await) {
@@ -241,8 +244,8 @@ impl Regions {
     }
 
     /// Runs a batch in the Region that it names.
-    pub(super) async fn run_part(&self, segment: &Segment, reads: Reads) -> Answer {
-        let to = Destination::Region(RegionId(segment.request.region));
-        self.send(segment, to, reads).await
+    pub(super) async fn run_part(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+        let to = Destination::Region(RegionId(batch.request.region));
+        self.send(batch, to, reads).await
     }
 }

@@ -31,7 +31,7 @@ use storage::shard::Slots;
 
 use super::{Regions, Target};
 use crate::region::Region;
-use crate::region::outcome::Failure;
+use crate::region::failure::Failure;
 
 /// The cursor that begins a scan of all slots, and its digits. It is the first one above all positions.
 pub(super) const ALL_SLOTS: u64 = 1 << 46;
@@ -52,7 +52,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// A node's state for the scans of its share.
 #[derive(Default)]
 pub(super) struct Shares {
-    seen: Mutex<Seen>,
+    seen: Mutex<ShareSnapshot>,
     /// When this node last lost slots, and when it last lost slots with keys.
     lost_at: Mutex<Option<Instant>>,
     lost_keys_at: Mutex<Option<Instant>>,
@@ -60,7 +60,7 @@ pub(super) struct Shares {
 
 /// All shares at the last call of [`Regions::share`], and the scan positions since they last changed.
 #[derive(Default)]
-struct Seen {
+struct ShareSnapshot {
     /// The term reveals a leader that has gone and come back.
     masters: Vec<(Owner, Option<(StoreId, Term)>)>,
     /// Counts the changes of the masters.
@@ -84,7 +84,7 @@ impl Shares {
     }
 
     /// The cursor of a position in a share.
-    pub(super) fn cursor(&self, share: &Share, position: u64) -> u64 {
+    pub(super) fn cursor(&self, share: &SlotShare, position: u64) -> u64 {
         let seen = &mut *self.seen.lock();
         if seen.version != share.version {
             return ALL_SLOTS;
@@ -97,7 +97,7 @@ impl Shares {
         seen.first + seen.positions.len() as u64 - 1
     }
 
-    fn position(&self, share: &Share, cursor: u64) -> Option<u64> {
+    fn position(&self, share: &SlotShare, cursor: u64) -> Option<u64> {
         let seen = self.seen.lock();
         let nth = usize::try_from(cursor.checked_sub(seen.first)?).ok()?;
         let position = seen.positions.get(nth).copied();
@@ -106,7 +106,7 @@ impl Shares {
 }
 
 /// This node's share at one moment.
-pub(super) struct Share {
+pub(super) struct SlotShare {
     pub(super) slots: Slots,
     pub(super) version: u64,
 }
@@ -131,7 +131,7 @@ impl Regions {
         region.leader().filter(|leader| {
             self.store.reaches(*leader)
                 || !self.is_sharded()
-                || (self.reaches_root() && self.root.status().roster.contains(leader))
+                || (self.reaches_root() && self.root.status().live_members.contains(leader))
         })
     }
 
@@ -149,20 +149,20 @@ impl Regions {
                 Target::Remote(remote) => self.confirm(remote, false).await.map(drop),
             }
         };
-        match self.by_any_way(id, confirm).await {
+        match self.with_target(id, confirm).await {
             Err(Failure::Elsewhere) => Ok(()),
             outcome => outcome,
         }
     }
 
     /// This node's share, after all leaders are confirmed. Fails if a Region has no leader: no node would return its keys.
-    pub(super) async fn confirmed_share(&self) -> Result<Share, Failure> {
+    pub(super) async fn confirmed_share(&self) -> Result<SlotShare, Failure> {
         let serving = self.serving();
         try_join_all(serving.iter().map(|it| self.confirm_leader(it.id()))).await?;
         Ok(self.share())
     }
 
-    fn share(&self) -> Share {
+    fn share(&self) -> SlotShare {
         let master = |owner: &Owner| {
             let target = self.target(RegionId(owner.region))?;
             Some((target.leader()?, target.leadership().term))
@@ -175,7 +175,7 @@ impl Regions {
             .map(|(owner, _)| owner.range())
             .collect();
         if seen.masters != masters {
-            *seen = Seen {
+            *seen = ShareSnapshot {
                 masters,
                 version: seen.version + 1,
                 positions: VecDeque::new(),
@@ -183,11 +183,14 @@ impl Regions {
             };
         }
         let version = seen.version;
-        Share { slots, version }
+        SlotShare { slots, version }
     }
 
     /// The position at which a scan goes on, and its share unless it covers all slots.
-    pub(super) async fn resume_scan(&self, cursor: u64) -> Result<(u64, Option<Share>), Failure> {
+    pub(super) async fn resume_scan(
+        &self,
+        cursor: u64,
+    ) -> Result<(u64, Option<SlotShare>), Failure> {
         if !self.store.cluster_enabled || !(cursor == 0 || is_of_share(cursor)) {
             return Ok((cursor, None));
         }

@@ -17,22 +17,22 @@ use storage::proto::shard::{Map, Owner, SlotRange};
 use storage::shard::{Owners, Shard};
 use tokio::sync::watch;
 
-use super::remote::Remote;
+use super::remote::RemoteRegion;
 use super::{Regions, Target};
 use crate::region::{Region, Root};
 
 /// The routing table: local replicas, placed Regions and slot owners.
 #[derive(Default)]
-pub(super) struct Table {
+pub(super) struct RegionTable {
     /// Ascending, so the Root is the first.
     regions: ArcSwap<Vec<Arc<Region>>>,
     /// All placed Regions, whether or not this node has a replica.
-    remotes: ArcSwap<BTreeMap<RegionId, Arc<Remote>>>,
+    remotes: ArcSwap<BTreeMap<RegionId, Arc<RemoteRegion>>>,
     owners: ArcSwap<Owners>,
     /// Signals when a Region comes, goes, executes a shard command or changes its leader. Its lock serializes changes of the table.
     changes: watch::Sender<()>,
-    /// Whether a question of [`Regions::doubt`] is under way.
-    is_doubting: AtomicBool,
+    /// Whether a question of [`Regions::refresh_slots`] is under way.
+    is_refreshing: AtomicBool,
 }
 
 impl Regions {
@@ -58,7 +58,7 @@ impl Regions {
     }
 
     /// A placed Region, as any node knows it.
-    pub fn remote(&self, id: RegionId) -> Option<Arc<Remote>> {
+    pub fn remote(&self, id: RegionId) -> Option<Arc<RemoteRegion>> {
         self.table.remotes.load().get(&id).cloned()
     }
 
@@ -134,21 +134,21 @@ impl Regions {
     fn follow_shard(&self, shard: &Shard) {
         self.learn(shard.owners().ranges());
         if shard.region() == FIRST_REGION {
-            self.follow_seats(shard.map());
+            self.follow_placement(shard.map());
         }
     }
 
-    fn follow_seats(&self, map: &Map) {
+    fn follow_placement(&self, map: &Map) {
         let (mut ended, mut listed) =
             (BTreeMap::clone(&self.table.remotes.load()), BTreeMap::new());
         for (id, placement) in &map.placements {
             let id = RegionId(*id);
             let remote = ended.remove(&id).unwrap_or_else(|| {
-                Arc::new(Remote::new(
+                Arc::new(RemoteRegion::new(
                     id,
                     self.store.id,
                     self.store.random(),
-                    self.root.notices(),
+                    self.root.events(),
                 ))
             });
             remote.follow(placement, self.store.id);
@@ -173,7 +173,10 @@ impl Regions {
     }
 
     /// Runs `work` for every placed Region, also for later ones.
-    pub async fn for_each_remote<F: Future>(&self, work: impl Fn(Arc<Remote>) -> F) -> Infallible {
+    pub async fn for_each_remote<F: Future>(
+        &self,
+        work: impl Fn(Arc<RemoteRegion>) -> F,
+    ) -> Infallible {
         let all = || self.table.remotes.load().values().cloned().collect();
         self.for_each(all, work).await
     }
@@ -204,16 +207,16 @@ impl Regions {
     }
 
     /// Asks the leader of a Region for its slots, in the background. A node that redirects its clients gets no refusals to learn from.
-    pub fn doubt(&self, target: Target) {
-        self.look_for_leader(&target);
+    pub fn refresh_slots(&self, target: Target) {
+        self.find_leader(&target);
         if let Target::Replica(region) = target
             && self.is_sharded()
-            && !self.table.is_doubting.swap(true, Ordering::Relaxed)
+            && !self.table.is_refreshing.swap(true, Ordering::Relaxed)
         {
             let regions = self.clone();
             tokio::spawn(async move {
                 regions.ask_leader(&region).await;
-                regions.table.is_doubting.store(false, Ordering::Relaxed);
+                regions.table.is_refreshing.store(false, Ordering::Relaxed);
             });
         }
     }
@@ -226,7 +229,7 @@ impl Regions {
                 self.shares.note_loss(&region, &[SlotRange::ALL]);
             }
             self.note_change();
-            if region.has_seats() && region.leads() {
+            if region.is_placed() && region.leads() {
                 self.announce(&region);
             } else if region.is_sharded() {
                 // A leader that is frozen must not hold up the announcement of the next one.
@@ -253,12 +256,12 @@ impl Regions {
     }
 
     /// Adopts the reported owners that are newer than the known ones.
-    pub(super) fn learn(&self, told: &[Owner]) {
-        if self.table.owners.load().lacks(told) {
+    pub(super) fn learn(&self, reported: &[Owner]) {
+        if self.table.owners.load().lacks(reported) {
             self.table.changes.send_modify(|()| {
                 let before = self.owners();
                 let mut owners = Owners::clone(&before);
-                owners.learn(told);
+                owners.learn(reported);
                 for region in self.each().iter().filter(|it| it.leads()) {
                     let id = region.id();
                     let lost = before.slots_of(id).without(&owners.slots_of(id));

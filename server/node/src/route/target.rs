@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use machine::Outstanding;
+use machine::PendingRequests;
 use raftstore::Leadership;
 use storage::ids::{RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 
 use super::Regions;
-use super::remote::Remote;
+use super::remote::RemoteRegion;
 use super::sender::{NodeView, Route};
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure};
+use crate::region::failure::{AGAIN, Failure};
 
 /// This node's route to a Region.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub enum Target {
     /// Through the local replica, which follows the log.
     Replica(Arc<Region>),
     /// Through other nodes: this node has no replica, or its replica is joining or leaving.
-    Remote(Arc<Remote>),
+    Remote(Arc<RemoteRegion>),
 }
 
 impl Target {
@@ -120,14 +120,14 @@ impl Route for Target {
         Self::leadership(self)
     }
 
-    fn outstanding(&self) -> &Arc<Outstanding> {
+    fn pending_requests(&self) -> &Arc<PendingRequests> {
         match self {
-            Self::Replica(region) => region.outstanding(),
-            Self::Remote(remote) => remote.outstanding(),
+            Self::Replica(region) => region.pending_requests(),
+            Self::Remote(remote) => remote.pending_requests(),
         }
     }
 
-    fn remote(&self) -> Option<&Arc<Remote>> {
+    fn remote(&self) -> Option<&Arc<RemoteRegion>> {
         match self {
             Self::Replica(_) => None,
             Self::Remote(remote) => Some(remote),
@@ -169,7 +169,7 @@ impl Regions {
     }
 
     /// Runs `work` with the route to a Region, and again if the route changes. [`Failure::Elsewhere`] if there is no route.
-    pub(super) async fn by_any_way<T, F: Future<Output = Result<T, Failure>>>(
+    pub(super) async fn with_target<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         id: RegionId,
         work: impl Fn(Target) -> F,

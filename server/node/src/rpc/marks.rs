@@ -4,7 +4,7 @@
 //! [`raftstore::cut`] makes and answers.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use machine::batch;
+use machine::framing;
 use prost::Message;
 use smallvec::SmallVec;
 use storage::dataset::StoredUsers;
@@ -67,11 +67,11 @@ pub const PUBSUB_NAMES: Method<Vec<Vec<u8>>> = Method {
     mark: PUBSUB.mark,
     encode: |names| match Vec::from_iter(names.iter().map(Vec::as_slice))[..] {
         [] => framed(|_| {}),
-        ref names => framed(|out| batch::push(out, names)),
+        ref names => framed(|out| framing::push(out, names)),
     },
     decode: |response| {
         let bytes = open(response)?;
-        let names = batch::iter(&bytes).next().into_iter().flatten().flatten();
+        let names = framing::iter(&bytes).next().into_iter().flatten().flatten();
         Ok(names.map(<[u8]>::to_vec).collect())
     },
 };

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use machine::batch;
+use machine::framing;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -122,7 +122,9 @@ impl<R> Rpc<R> {
 /// Builds a request with these commands. The first must not be a data command, so that a version without the mark refuses it.
 pub fn commands(commands: &[&[&[u8]]]) -> Request {
     let mut out = BytesMut::new();
-    commands.iter().for_each(|args| batch::push(&mut out, args));
+    commands
+        .iter()
+        .for_each(|args| framing::push(&mut out, args));
     Request {
         commands: out.freeze(),
         ..Request::default()

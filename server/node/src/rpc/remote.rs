@@ -4,8 +4,8 @@ use bytes::Bytes;
 use prost::Message;
 use storage::ids::RegionId;
 use storage::proto::command::Request;
-use storage::proto::remote::loan::Of;
 use storage::proto::remote::question::About;
+use storage::proto::remote::remote_snapshot_query::Of;
 use storage::proto::remote::{self as pb, Question};
 use storage::proto::shard::Empty;
 use storage::proto::store::SnapshotHeader;
@@ -42,28 +42,28 @@ macro_rules! questions {
 }
 
 questions!(RegionCall from About in std::convert::identity, {
-    Look => get_leader(pb::Look) -> pb::Sight,
-    Elected => announce_leader(pb::Sight) -> (),
-    Outcome => get_outcome(pb::Outcome) -> pb::Verdict,
-    Lodge => add_watch(pb::Lodge) -> pb::WatchState,
+    LeaderQuery => get_leader(pb::LeaderQuery) -> pb::LeaderInfo,
+    Elected => announce_leader(pb::LeaderInfo) -> (),
+    Outcome => get_outcome(pb::OutcomeQuery) -> pb::OutcomeReply,
+    RemoteWatch => add_watch(pb::RemoteWatchRequest) -> pb::WatchState,
     CheckWatch => check_watch(u64) -> pb::WatchState,
     EndWatch => end_watch(u64) -> (),
-    Poll => poll_feed(pb::Poll) -> pb::News,
+    Poll => poll_feed(pb::Poll) -> pb::FeedUpdate,
     Scripts => get_scripts(Bytes) -> pb::Scripts,
     Catalog => sync_catalog(pb::SyncedCatalog) -> (),
-    Batch => fit_slots(pb::Batch) -> pb::Batch,
+    SlotBatch => fit_slots(pb::SlotBatch) -> pb::SlotBatch,
     Excess => report_excess(pb::Excess) -> (),
     Fits => data_fits(u64) -> bool,
-    Link => get_link(Empty) -> pb::Link,
-    Remains => get_replica_state(Empty) -> pb::Remains,
-    ..Loan
+    Link => get_link(Empty) -> pb::PrimaryInfo,
+    ReplicaState => get_replica_state(Empty) -> pb::ReplicaState,
+    ..RemoteSnapshotQuery
 });
 
-questions!(BackupCall from Of in |of| About::Loan(pb::Loan { of: Some(of) }), {
-    Stand => get_log_status(bool) -> pb::Stand,
+questions!(BackupCall from Of in |of| About::RemoteSnapshotQuery(pb::RemoteSnapshotQuery { of: Some(of) }), {
+    LogStatus => get_log_status(bool) -> pb::LogStatus,
     Entries => read_entries(pb::Span) -> pb::Entries,
     Open => open_snapshot(u64) -> SnapshotHeader,
-    Records => read_records(pb::Cursor) -> pb::Records,
+    Records => read_records(pb::Cursor) -> pb::RawRecords,
     Close => close_snapshot(u64) -> (),
     Save => save_logs(Empty) -> (),
 });

@@ -43,7 +43,7 @@ impl fmt::Display for Warning {
 
 /// The result of the last scan of all series below `backup-url`.
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct BackupSurvey {
     /// Spans of time between this cluster's series, which cannot be restored.
     pub gaps: usize,
     /// Series that this cluster cannot prove to be its own, and never deletes.
@@ -72,7 +72,7 @@ pub struct BackupState {
     /// Why this node's last cut does not count.
     pub cut_error: Option<String>,
     /// The result of the last scan of all series.
-    pub survey: Survey,
+    pub survey: BackupSurvey,
     /// A warning about objects that could not be read.
     pub damage: Option<Warning>,
     /// Why old objects were not deleted.

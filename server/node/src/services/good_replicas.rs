@@ -1,6 +1,6 @@
 //! The replicas that count for `min-replicas-to-write`: the members other than the leader, and this node's Redis replicas.
 //!
-//! Every node counts for its own clients, from the live members that the leader reports (`raftstore::membership::roster`). So the count
+//! Every node counts for its own clients, from the live members that the leader reports (`raftstore::membership::live_members`). So the count
 //! survives a change of leader. A process starts at zero, until it hears from a leader.
 //!
 //! | a member | counts |
@@ -42,7 +42,7 @@ impl GoodReplicas {
     }
 
     /// Applies the directives.
-    pub fn heed(&self, settings: &Settings) {
+    pub fn apply_settings(&self, settings: &Settings) {
         let wanted = settings.replication.wanted_replicas();
         self.counted.store(0, Ordering::Relaxed);
         self.wanted.store(wanted, Ordering::Relaxed);
@@ -63,16 +63,16 @@ pub fn count_too_few(shared: &Shared) -> bool {
 }
 
 /// The members that are live in all Regions that are not placed. A new Region counts only once its first leader reports live members.
-fn roster(shared: &Shared) -> BTreeSet<StoreId> {
-    let rosters = shared
+fn live_members(shared: &Shared) -> BTreeSet<StoreId> {
+    let live_member_lists = shared
         .regions
         .each()
         .into_iter()
-        .filter(|region| !region.has_seats())
-        .map(|region| region.status().roster);
-    rosters
-        .filter(|roster| !roster.is_empty())
-        .reduce(|common, roster| &common & &roster)
+        .filter(|region| !region.is_placed())
+        .map(|region| region.status().live_members);
+    live_member_lists
+        .filter(|live_members| !live_members.is_empty())
+        .reduce(|common, live_members| &common & &live_members)
         .unwrap_or_default()
 }
 
@@ -93,12 +93,12 @@ pub fn count(shared: &Shared) -> Option<u64> {
 
     let mut seen = good.seen.lock();
     let status = shared.regions.root().status();
-    let roster = roster(shared);
-    seen.extend(roster.iter().map(|store| (*store, Instant::now())));
+    let live_members = live_members(shared);
+    seen.extend(live_members.iter().map(|store| (*store, Instant::now())));
     seen.retain(|store, at| {
         let has_ended = || at.elapsed() < ENDED_WITHIN && !is_linked(shared, *store);
         let is_waited_for = || is_recent(*at) && !has_ended();
-        status.members.get(*store).is_some() && (roster.contains(store) || is_waited_for())
+        status.members.get(*store).is_some() && (live_members.contains(store) || is_waited_for())
     });
     let root = shared.regions.root().shard();
     let placements = root.map().placements.values();

@@ -17,14 +17,14 @@ pub struct Imports {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportsFacts {
     /// The import under way.
-    pub current: Option<Progress>,
+    pub current: Option<ImportProgress>,
     /// The result of the last import; `None` before the first one.
-    pub last: Option<Result<Totals, String>>,
+    pub last: Option<Result<ImportTotals, String>>,
 }
 
 /// The progress of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct ImportProgress {
     /// The file.
     pub file: String,
     /// Bytes of the file.
@@ -37,7 +37,7 @@ pub struct Progress {
 
 /// The result of importing a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct ImportTotals {
     /// Keys that were imported.
     pub keys: u64,
     /// Keys that had expired, and were left out.
@@ -61,9 +61,9 @@ impl Imports {
         if facts.current.is_some() {
             return None;
         }
-        facts.current = Some(Progress {
+        facts.current = Some(ImportProgress {
             file: file.to_owned(),
-            ..Progress::default()
+            ..ImportProgress::default()
         });
         Some(Importing {
             imports: Arc::clone(self),
@@ -113,12 +113,12 @@ impl Importing {
     }
 
     /// Records the result.
-    pub fn end(self, result: &anyhow::Result<Totals>) {
+    pub fn end(self, result: &anyhow::Result<ImportTotals>) {
         let result = result.as_ref();
         self.note(result.copied().map_err(|error| format!("{error:#}")));
     }
 
-    fn note(&self, result: Result<Totals, String>) {
+    fn note(&self, result: Result<ImportTotals, String>) {
         let mut facts = self.imports.facts.lock();
         if facts.current.take().is_some() {
             facts.last = Some(result);
@@ -147,9 +147,9 @@ mod tests {
         assert_eq!(importing.advance(60, 4), 7);
         let progress = imports.facts().current.expect("it is under way");
         assert_eq!((progress.loaded_bytes, progress.total_bytes), (60, 100));
-        let totals = Totals {
+        let totals = ImportTotals {
             keys: 7,
-            ..Totals::default()
+            ..ImportTotals::default()
         };
         importing.end(&Ok(totals));
         let facts = imports.facts();

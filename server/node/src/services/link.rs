@@ -1,7 +1,7 @@
 //! The state of REPLICAOF as this node saw it last. Findings read it without a Region's lock.
 //!
 //! It is only a copy of replicated state: a node that starts or catches up has it again after one check. Operators change that state
-//! through [`take_step`].
+//! through [`propose_entry`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -11,34 +11,34 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use storage::ids::RegionId;
 use storage::level::Level;
-use storage::proto::command::{PrimaryStep, Request};
+use storage::proto::command::{ReplicationEntry, Request};
 use storage::proto::shard::Master;
 use storage::proto::store::{LinkState, Primary, StreamPosition};
 
 use super::Shared;
 use crate::region::Region;
-use crate::region::outcome::Failure;
+use crate::region::failure::Failure;
 
 /// The time between two queries for the links of Regions that this node lacks, and the timeout of a query.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
-const ASK_PATIENCE: Duration = Duration::from_secs(1);
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's copy of each Region's REPLICAOF state.
 #[derive(Default)]
-pub struct Link {
-    seen: Mutex<BTreeMap<RegionId, Seen>>,
+pub struct PrimaryLink {
+    seen: Mutex<BTreeMap<RegionId, LinkSnapshot>>,
 }
 
 /// The state of one Region's link at the last check.
 #[derive(Clone)]
-pub struct Seen {
+pub struct LinkSnapshot {
     /// The replicated record.
     pub primary: Primary,
     /// When this node first saw the record's handover.
     handover_since: Instant,
 }
 
-impl Seen {
+impl LinkSnapshot {
     /// Whether a RAFT.SWITCH has passed its time limit without being finished or undone.
     pub fn has_broken_switch(&self) -> bool {
         let limit_ms = self.primary.handover.map(|handover| handover.limit_ms);
@@ -46,14 +46,14 @@ impl Seen {
     }
 }
 
-impl Link {
+impl PrimaryLink {
     /// The last seen state of a Region's link; `None` without REPLICAOF.
-    pub fn seen(&self, region: RegionId) -> Option<Seen> {
+    pub fn seen(&self, region: RegionId) -> Option<LinkSnapshot> {
         self.seen.lock().get(&region).cloned()
     }
 
     /// Copies the record unless the Region's lock is taken.
-    pub fn look(&self, region: &Region) {
+    pub fn check(&self, region: &Region) {
         // The next call shares this lock.
         if let Some(_free) = region.try_memory(Duration::ZERO) {
             self.note(region.id(), region.link());
@@ -79,7 +79,7 @@ impl Link {
         }
         let id = |of: &Primary| of.handover.map(|handover| handover.id);
         let same = before.filter(|before| id(&before.primary) == id(&primary));
-        let now = Seen {
+        let now = LinkSnapshot {
             handover_since: same.map_or_else(Instant::now, |same| same.handover_since),
             primary,
         };
@@ -97,7 +97,7 @@ impl Link {
 /// Asks for the links of the Regions that this node lacks, for as long as it is polled.
 pub async fn ask_others(shared: &Shared) -> Infallible {
     let ask =
-        async |id: RegionId| match tokio::time::timeout(ASK_PATIENCE, shared.regions.link_of(id))
+        async |id: RegionId| match tokio::time::timeout(ASK_TIMEOUT, shared.regions.link_of(id))
             .await
         {
             Ok(Ok(primary)) => shared.link.note(id, primary),
@@ -204,10 +204,14 @@ pub fn describe_stop(primary: &Primary) -> String {
 }
 
 /// Logs a replication entry that needs `level`, from any node. Returns true if it changed the record.
-pub async fn take_step(shared: &Shared, step: PrimaryStep, level: Level) -> Result<bool, Failure> {
+pub async fn propose_entry(
+    shared: &Shared,
+    entry: ReplicationEntry,
+    level: Level,
+) -> Result<bool, Failure> {
     let request = Request {
         needs_level: level.0,
-        primary: Some(Box::new(step)),
+        primary: Some(Box::new(entry)),
         ..Request::default()
     };
     let response = shared.regions.log(request).await?;

@@ -2,7 +2,7 @@
 //!
 //! Redirects, CLUSTER, ROLE, INFO and the Sentinel port all get these facts from here.
 //!
-//! The leader decides which nodes are lost, and reports that in its heartbeats (`raftstore::membership::roster`). A node without a leader,
+//! The leader decides which nodes are lost, and reports that in its heartbeats (`raftstore::membership::live_members`). A node without a leader,
 //! or with a leader of an older version, goes by its own links.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberInfo {
     /// Its id.
     pub store: StoreId,
     /// Forty hexadecimal digits that never change: Redis Cluster's node id, Sentinel's run id.
@@ -48,7 +48,7 @@ pub struct Member {
     pub offset: u64,
 }
 
-impl Member {
+impl MemberInfo {
     /// Returns the port for a client with or without TLS.
     pub fn port_for(&self, is_tls: bool) -> u16 {
         match self.tls_port {
@@ -71,7 +71,7 @@ impl Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     /// In order of id.
-    pub all: Vec<Member>,
+    pub all: Vec<MemberInfo>,
     /// The leader, if one is known.
     pub leader: Option<StoreId>,
     /// The term in which it leads.
@@ -85,7 +85,7 @@ impl Topology {
     pub fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
         let settings = shared.store.config.load();
-        let mut all: Vec<Member> = status
+        let mut all: Vec<MemberInfo> = status
             .members
             .list
             .iter()
@@ -93,7 +93,7 @@ impl Topology {
                 let is_own = member.store == shared.store.id;
                 let own = is_own.then(|| as_configured(member, &settings));
                 let member = own.as_ref().unwrap_or(member);
-                Member {
+                MemberInfo {
                     store: member.store,
                     name: name(shared, "node", member.store.get()),
                     host: member.client_host().to_owned(),
@@ -133,34 +133,34 @@ impl Topology {
     }
 
     /// The host to which clients of Redis Cluster are sent; `None` means the host that they connected to.
-    pub fn endpoint<'m>(&self, member: &'m Member) -> Option<&'m str> {
+    pub fn endpoint<'m>(&self, member: &'m MemberInfo) -> Option<&'m str> {
         self.endpoint_type.choose(&member.host, &member.hostname)
     }
 
     /// The leader's row.
-    pub fn leader(&self) -> Option<&Member> {
+    pub fn leader(&self) -> Option<&MemberInfo> {
         self.all
             .iter()
             .find(|member| Some(member.store) == self.leader)
     }
 
     /// All members except the leader.
-    pub fn replicas(&self) -> impl Iterator<Item = &Member> {
+    pub fn replicas(&self) -> impl Iterator<Item = &MemberInfo> {
         self.all
             .iter()
             .filter(|member| Some(member.store) != self.leader)
     }
 
     /// This node's row.
-    pub fn own(&self) -> Option<&Member> {
+    pub fn own(&self) -> Option<&MemberInfo> {
         self.all.iter().find(|member| member.is_own)
     }
 }
 
 /// The nodes that are lost, and have no link to this one. Either sign alone may be out of date.
-pub struct Absent(BTreeSet<StoreId>);
+pub struct AbsentNodes(BTreeSet<StoreId>);
 
-impl Absent {
+impl AbsentNodes {
     /// Returns the absent nodes as this node knows them now.
     pub fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
@@ -225,11 +225,11 @@ async fn until_confirmed(shared: &Shared, region: &Region) {
 }
 
 fn is_lost(shared: &Shared, status: &Status, store: StoreId) -> bool {
-    let has_roster = !status.roster.is_empty();
-    let is_struck = has_roster && !status.roster.contains(&store);
+    let has_live_members = !status.live_members.is_empty();
+    let is_struck = has_live_members && !status.live_members.contains(&store);
     match status.leader {
         Some(leader) if leader == store => false,
-        Some(_) if has_roster => is_struck,
+        Some(_) if has_live_members => is_struck,
         _ => store != shared.store.id && (is_struck || !is_linked(shared, store)),
     }
 }

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | [`registry`], `handlers` | every command by name; the kinds of handlers |
 //! | [`users`], [`settings`] | changes of users and of the cluster's settings, on all nodes |
-//! | [`pubsub`], [`notices`] | messages to subscribers on all nodes; keyspace notifications |
+//! | [`pubsub`], [`events`] | messages to subscribers on all nodes; keyspace notifications |
 //! | [`feeds`] | keyspace notifications and invalidations from placed Regions |
-//! | [`loans`] | the logs and checkpoints of such Regions, for the node that makes backups |
+//! | [`remote_snapshots`] | the logs and checkpoints of such Regions, for the node that makes backups |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
 //! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
 //! | [`cache`] | whether keys may be evicted |
@@ -16,17 +16,17 @@
 pub mod backups;
 pub mod cache;
 pub mod clients;
+pub mod events;
 pub mod feeds;
 pub mod good_replicas;
 mod handlers;
 pub mod imports;
 pub mod known_scripts;
 pub mod link;
-pub mod loans;
 pub mod members;
-pub mod notices;
 pub mod pubsub;
 pub mod registry;
+pub mod remote_snapshots;
 pub mod saves;
 pub mod settings;
 pub mod users;
@@ -64,7 +64,7 @@ pub struct Shared {
     /// The leader may not evict, though the data exceeds the limit.
     pub eviction_is_held_back: AtomicBool,
     /// The settings of all nodes.
-    pub settings: settings::Comparison,
+    pub settings: settings::SettingsComparison,
     /// For `min-replicas-to-write`.
     pub good_replicas: good_replicas::GoodReplicas,
     /// Until when the users that this node knows are current.
@@ -76,9 +76,9 @@ pub struct Shared {
     /// How backups are doing.
     pub backups: backups::Backups,
     /// The checkpoints that other nodes read for a backup.
-    pub loans: loans::Loans,
+    pub remote_snapshots: remote_snapshots::RemoteSnapshots,
     /// How REPLICAOF is doing.
-    pub link: link::Link,
+    pub link: link::PrimaryLink,
     /// RDB files that are loaded.
     pub imports: Arc<imports::Imports>,
     /// Whether clients can connect: not yet while a file is imported, and no more once the process stops.
@@ -96,7 +96,7 @@ impl Shared {
         Self {
             clients: ClientRegistry::new(store.id),
             feeds: feeds::Feeds::default(),
-            loans: loans::Loans::default(),
+            remote_snapshots: remote_snapshots::RemoteSnapshots::default(),
             store,
             regions,
             registry,

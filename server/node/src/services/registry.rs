@@ -52,7 +52,7 @@ pub static TRANSACTION_COMMANDS: &[TransactionCommand] = &[
 
 /// The kind of a command, with its table row.
 #[derive(Clone, Copy)]
-pub enum Runs {
+pub enum CommandHandler {
     /// Runs on the Region's memory.
     Data(&'static DataCommand),
     /// Runs on the connection.
@@ -63,7 +63,7 @@ pub enum Runs {
     Transaction(&'static TransactionCommand),
 }
 
-impl Runs {
+impl CommandHandler {
     /// The command's specification.
     pub fn spec(self) -> &'static Spec {
         match self {
@@ -76,13 +76,13 @@ impl Runs {
 }
 
 /// A command or subcommand.
-pub struct Entry {
+pub struct RegistryEntry {
     /// Its specification.
     pub spec: &'static Spec,
     /// The facts that permission checks need.
     pub profile: Profile,
     /// Its kind and handler.
-    pub runs: Runs,
+    pub runs: CommandHandler,
     /// Its position among all entries, for statistics.
     pub id: usize,
     /// The ids of its subcommands, if it is a container.
@@ -91,18 +91,18 @@ pub struct Entry {
 
 /// The result of a lookup.
 #[derive(Clone, Copy)]
-pub enum Found<'r> {
+pub enum Lookup<'r> {
     /// The command or subcommand, and the position of its first argument.
-    Command(&'r Entry, usize),
+    Command(&'r RegistryEntry, usize),
     /// This container has no such subcommand.
-    UnknownSubcommand(&'r Entry),
+    UnknownSubcommand(&'r RegistryEntry),
     /// No such command.
     Unknown,
 }
 
 /// All commands.
 pub struct Registry {
-    entries: Vec<Entry>,
+    entries: Vec<RegistryEntry>,
     /// Open addressing into `entries` (containers and plain commands only), at most a quarter full.
     slots: Vec<Option<u32>>,
     /// `rename-command`: the ids of renamed commands, each with its new name. `None` disables the command.
@@ -124,28 +124,32 @@ impl Registry {
             renamed: Vec::new(),
         };
         for row in FAMILIES.iter().flat_map(|family| family.iter()) {
-            registry.add(row, Runs::Data);
+            registry.add(row, CommandHandler::Data);
             registry.attach_all(row.spec.name, admin);
         }
         for row in session.iter().flat_map(|family| family.iter()) {
-            registry.add(row, Runs::Session);
+            registry.add(row, CommandHandler::Session);
             registry.attach_all(row.spec.name, admin);
         }
         let admin = admin.iter().flat_map(|family| family.iter());
         for row in admin.filter(|row| !row.spec.name.contains('|')) {
-            registry.add(row, Runs::Admin);
+            registry.add(row, CommandHandler::Admin);
         }
         for row in TRANSACTION_COMMANDS {
-            registry.add(row, Runs::Transaction);
+            registry.add(row, CommandHandler::Transaction);
         }
         registry.index();
         registry
     }
 
-    fn add<H>(&mut self, row: &'static Command<H>, runs: impl Fn(&'static Command<H>) -> Runs) {
+    fn add<H>(
+        &mut self,
+        row: &'static Command<H>,
+        runs: impl Fn(&'static Command<H>) -> CommandHandler,
+    ) {
         let id = self.entries.len();
         let subcommands = id + 1..id + 1 + row.subcommands.len();
-        self.entries.push(Entry {
+        self.entries.push(RegistryEntry {
             spec: &row.spec,
             profile: Profile::of(&row.spec),
             runs: runs(row),
@@ -154,7 +158,7 @@ impl Registry {
         });
         for sub in row.subcommands {
             let id = self.entries.len();
-            self.entries.push(Entry {
+            self.entries.push(RegistryEntry {
                 spec: &sub.spec,
                 profile: Profile::of(&sub.spec),
                 runs: runs(sub),
@@ -177,10 +181,10 @@ impl Registry {
     /// Adds a subcommand to the container that was added last.
     fn attach(&mut self, row: &'static AdminCommand) {
         let id = self.entries.len();
-        self.entries.push(Entry {
+        self.entries.push(RegistryEntry {
             spec: &row.spec,
             profile: Profile::of(&row.spec),
-            runs: Runs::Admin(row),
+            runs: CommandHandler::Admin(row),
             id,
             subcommands: id..id,
         });
@@ -244,7 +248,7 @@ impl Registry {
     }
 
     /// The command of this name.
-    pub fn by_name(&self, name: &[u8]) -> Option<&Entry> {
+    pub fn by_name(&self, name: &[u8]) -> Option<&RegistryEntry> {
         let entry = self.by_own_name(name);
         if self.renamed.is_empty() {
             return entry;
@@ -261,7 +265,7 @@ impl Registry {
     }
 
     /// The command of this name, whatever `rename-command` says.
-    pub fn by_own_name(&self, name: &[u8]) -> Option<&Entry> {
+    pub fn by_own_name(&self, name: &[u8]) -> Option<&RegistryEntry> {
         if name.len() > MAX_NAME_LEN {
             return None;
         }
@@ -277,7 +281,7 @@ impl Registry {
     }
 
     /// The command or `container|subcommand` of this full name.
-    pub fn by_full_name(&self, name: &[u8]) -> Option<&Entry> {
+    pub fn by_full_name(&self, name: &[u8]) -> Option<&RegistryEntry> {
         match name.iter().position(|byte| *byte == b'|') {
             None => self.by_name(name),
             Some(bar) => self.subcommand(self.by_name(&name[..bar])?, &name[bar + 1..]),
@@ -285,37 +289,37 @@ impl Registry {
     }
 
     /// The subcommand of `container` of this name.
-    pub fn subcommand(&self, container: &Entry, name: &[u8]) -> Option<&Entry> {
+    pub fn subcommand(&self, container: &RegistryEntry, name: &[u8]) -> Option<&RegistryEntry> {
         self.subcommands(container)
             .find(|sub| sub.spec.last_name().as_bytes().eq_ignore_ascii_case(name))
     }
 
     /// The subcommands of a container. Empty for a plain command.
-    pub fn subcommands(&self, container: &Entry) -> impl Iterator<Item = &Entry> {
+    pub fn subcommands(&self, container: &RegistryEntry) -> impl Iterator<Item = &RegistryEntry> {
         self.entries[container.subcommands.clone()].iter()
     }
 
     /// Finds the command or subcommand that these arguments name.
-    pub fn find(&self, args: &[&[u8]]) -> Found<'_> {
+    pub fn find(&self, args: &[&[u8]]) -> Lookup<'_> {
         let Some(entry) = args.first().and_then(|name| self.by_name(name)) else {
-            return Found::Unknown;
+            return Lookup::Unknown;
         };
         match args.get(1) {
             Some(name) if !entry.subcommands.is_empty() => match self.subcommand(entry, name) {
-                Some(sub) => Found::Command(sub, 2),
-                None => Found::UnknownSubcommand(entry),
+                Some(sub) => Lookup::Command(sub, 2),
+                None => Lookup::UnknownSubcommand(entry),
             },
-            _ => Found::Command(entry, 1),
+            _ => Lookup::Command(entry, 1),
         }
     }
 
     /// Every command and subcommand.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[RegistryEntry] {
         &self.entries
     }
 
     /// The top-level commands, except the ones that `rename-command` hides.
-    pub fn commands(&self) -> impl Iterator<Item = &Entry> {
+    pub fn commands(&self) -> impl Iterator<Item = &RegistryEntry> {
         self.entries.iter().filter(|entry| {
             !entry.spec.name.contains('|') && self.renamed.iter().all(|(id, _)| *id != entry.id)
         })
@@ -324,19 +328,19 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use super::{Found, Registry};
+    use super::{Lookup, Registry};
 
     #[test]
     fn finds_commands_and_subcommands() {
         let registry = Registry::new(&crate::client::commands::FAMILIES, &[]);
         assert!(
-            matches!(registry.find(&[b"gEt", b"k"]), Found::Command(entry, 1) if entry.spec.name == "get")
+            matches!(registry.find(&[b"gEt", b"k"]), Lookup::Command(entry, 1) if entry.spec.name == "get")
         );
         assert!(
-            matches!(registry.find(&[b"PING"]), Found::Command(entry, 1) if entry.spec.name == "ping")
+            matches!(registry.find(&[b"PING"]), Lookup::Command(entry, 1) if entry.spec.name == "ping")
         );
-        assert!(matches!(registry.find(&[b"nosuch"]), Found::Unknown));
-        assert!(matches!(registry.find(&[]), Found::Unknown));
+        assert!(matches!(registry.find(&[b"nosuch"]), Lookup::Unknown));
+        assert!(matches!(registry.find(&[]), Lookup::Unknown));
         for entry in registry.entries() {
             let found = registry
                 .by_full_name(entry.spec.name.as_bytes())

@@ -1,7 +1,7 @@
 //! How the settings of the cluster reach all nodes, and how nodes find out that they differ.
 //!
 //! **A change** is an entry of the log, so a node that restarts, lags or joins gets it with the data. Each node then adopts it as its
-//! configuration ([`follow`]). The change is acknowledged when every node has done so, or has been silent for `PATIENCE`.
+//! configuration ([`follow`]). The change is acknowledged when every node has done so, or has been silent for `TIMEOUT`.
 //!
 //! **A comparison** is made by each node: it asks the others for their values ([`compare`]). Only the last round counts, so a node that is
 //! silent, behind or of an older version shows no difference. A node with new values says so when it asks, and the others ask in return. So
@@ -16,7 +16,7 @@ use base::config::directives::{self, Directive};
 use base::config::key_events;
 use base::os::beat;
 use bytes::Buf;
-use machine::batch;
+use machine::framing;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use storage::level::{REDIS_8, SETTINGS};
@@ -25,18 +25,18 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Shared;
-use crate::region::outcome::Failure;
+use crate::region::failure::Failure;
 use crate::rpc::marks::GET_SETTINGS;
 use crate::rpc::{self, Fallback, NoAnswer, Rpc};
 
 /// A node that takes longer to adopt the settings and answer is left out.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time between two checks whether a comparison is due.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this many checks a comparison is due anyway.
-const MOST_LOOKS: usize = 5;
+const MOST_POLLS: usize = 5;
 
 /// The time between two attempts to adopt the settings while a long script holds the lock.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -49,42 +49,42 @@ const CHANGED: &[u8] = b"changed";
 
 /// What this node knows of its own settings and those of the others.
 #[derive(Default)]
-pub struct Comparison {
+pub struct SettingsComparison {
     /// The version that is in force here.
     adopted: watch::Sender<u64>,
-    last: Mutex<Round>,
+    last: Mutex<ComparisonRound>,
     /// Another node has new values since the last round began.
     is_outdated: AtomicBool,
 }
 
 /// The other nodes that have answered for one version of the settings.
 #[derive(Clone, Default)]
-pub(super) struct Round {
+pub(super) struct ComparisonRound {
     version: u64,
     pub(super) answers: Vec<(StoreId, StoreSettings)>,
     /// The nodes whose version cannot report its settings.
     pub(super) older: Vec<StoreId>,
 }
 
-impl Comparison {
+impl SettingsComparison {
     /// The version of the cluster's settings that is in force here.
     pub(super) fn adopted(&self) -> u64 {
         *self.adopted.borrow()
     }
 
     /// The last round, or an empty one if that was about another version.
-    pub(super) fn round(&self, version: u64) -> Round {
+    pub(super) fn round(&self, version: u64) -> ComparisonRound {
         let last = self.last.lock();
         match last.version == version {
             true => last.clone(),
-            false => Round::default(),
+            false => ComparisonRound::default(),
         }
     }
 
-    /// Waits until `version` is in force here, for [`PATIENCE`] at most.
+    /// Waits until `version` is in force here, for [`TIMEOUT`] at most.
     async fn until_adopted(&self, version: u64) {
         let mut adopted = self.adopted.subscribe();
-        let _ = timeout(PATIENCE, adopted.wait_for(|adopted| *adopted >= version)).await;
+        let _ = timeout(TIMEOUT, adopted.wait_for(|adopted| *adopted >= version)).await;
     }
 }
 
@@ -106,7 +106,7 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
     let change = question(version, false);
     tokio::join!(
         shared.settings.until_adopted(version),
-        change.until_all_have(&shared.store, Fallback::Log(PATIENCE))
+        change.until_all_have(&shared.store, Fallback::Log(TIMEOUT))
     );
     Ok(())
 }
@@ -150,19 +150,19 @@ pub async fn compare(shared: Arc<Shared>) {
     let mut adopted = shared.settings.adopted.subscribe();
     let (comparison, config) = (&shared.settings, &shared.store.config);
     // This node's settings, as of the last round that all have answered.
-    let mut told = None;
+    let mut reported = None;
     loop {
         let (version, own) = (*adopted.borrow_and_update(), config.snapshot());
         leaders.mark_unchanged();
         comparison.is_outdated.store(false, Ordering::Relaxed);
-        let has_changed = told.as_ref().is_none_or(|it| !Arc::ptr_eq(it, &own));
+        let has_changed = reported.as_ref().is_none_or(|it| !Arc::ptr_eq(it, &own));
         let round = ask(&shared, version, has_changed).await;
         let is_whole = round.answers.len() == shared.store.others().len();
-        told = is_whole.then(|| Arc::clone(&own)).or(told);
+        reported = is_whole.then(|| Arc::clone(&own)).or(reported);
         *comparison.last.lock() = round;
         let due = async {
-            for _ in 0..MOST_LOOKS {
-                beat::next(LOOK_INTERVAL).await;
+            for _ in 0..MOST_POLLS {
+                beat::next(POLL_INTERVAL).await;
                 let is_outdated = comparison.is_outdated.load(Ordering::Relaxed);
                 if !is_whole || is_outdated || !Arc::ptr_eq(&own, &config.snapshot()) {
                     return;
@@ -184,16 +184,16 @@ fn question(version: u64, has_changed: bool) -> Rpc<StoreSettings> {
 }
 
 /// One round of the comparison.
-async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
-    let mut round = Round {
+async fn ask(shared: &Shared, version: u64, has_changed: bool) -> ComparisonRound {
+    let mut round = ComparisonRound {
         version,
-        ..Round::default()
+        ..ComparisonRound::default()
     };
     let (question, others) = (question(version, has_changed), shared.store.others());
-    let answers = question.call_each(&shared.store, &others, Some(PATIENCE));
+    let answers = question.call_each(&shared.store, &others, Some(TIMEOUT));
     for (store, answer) in answers.await {
         match answer {
-            Ok(told) if told.version == version => round.answers.push((store, told)),
+            Ok(reported) if reported.version == version => round.answers.push((store, reported)),
             Err(NoAnswer::Older) => round.older.push(store),
             _ => {}
         }
@@ -203,7 +203,7 @@ async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
 
 /// Answers another node.
 pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
-    let args = batch::iter(&question.commands).flatten().next();
+    let args = framing::iter(&question.commands).flatten().next();
     let arg = |at: usize| args.as_ref()?.get(at).copied();
     let version = arg(1).and_then(|mut it| it.try_get_u64().ok());
     if arg(2) == Some(CHANGED) {
@@ -235,8 +235,8 @@ pub fn differences(shared: &Shared) -> Vec<Difference> {
     stores.sort_unstable_by_key(|(store, _)| *store);
     let difference = |row: &'static Directive| {
         let mut values = BTreeMap::<String, Vec<StoreId>>::new();
-        for (store, told) in &stores {
-            if let Some(value) = told.values.get(row.name) {
+        for (store, reported) in &stores {
+            if let Some(value) = reported.values.get(row.name) {
                 values.entry(value.clone()).or_default().push(*store);
             }
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use base::acl::Directory;
+use base::acl::CommandDirectory;
 use base::acl::databases::DbCount;
 use base::config::Config;
 use base::insight::Insight;
@@ -25,7 +25,7 @@ use transport::Transport;
 
 /// How the node is to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopMode {
     /// Keep running.
     No,
     /// With a last checkpoint.
@@ -61,7 +61,7 @@ pub struct Store {
     /// Knows the free space of the disk.
     pub reserve: Arc<Reserve>,
     /// The users that it knows.
-    pub users: Arc<Directory>,
+    pub users: Arc<CommandDirectory>,
     /// The keys that its tracking clients cache.
     pub tracking: Arc<Tracking>,
     /// Its latencies, slow log and hot keys.
@@ -71,11 +71,11 @@ pub struct Store {
     /// Counters for INFO.
     pub stats: stats::Stats,
     /// CLIENT PAUSE.
-    pub pause: pause::Pause,
+    pub pause: pause::ClientPause,
     /// Whether a leader removes expired keys on its own.
     pub active_expire: Arc<AtomicBool>,
     /// Tells the process to stop.
-    pub stop: watch::Sender<Stop>,
+    pub stop: watch::Sender<StopMode>,
     /// The main thread's runtime, for work that must not delay the I/O threads or the links' thread.
     pub background: Handle,
     /// The links to other nodes, set once they are started. Read it through [`Self::transport`].

@@ -23,12 +23,12 @@ use super::Store;
 /// Longest single sleep; a pause may be longer.
 const LONGEST_SLEEP: Duration = Duration::from_secs(24 * 3600);
 
-/// A version for [`Pause::begin`] that no logged change overrides.
+/// A version for [`ClientPause::begin`] that no logged change overrides.
 pub const ANY_VERSION: u64 = u64::MAX;
 
 /// Which commands wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mode {
+pub enum PauseMode {
     /// Commands that may change data.
     Write,
     /// Commands that read or change data. An ALL pause becomes this on a node that started during it, so that CLIENT UNPAUSE gets through.
@@ -37,7 +37,7 @@ pub enum Mode {
     All,
 }
 
-impl Mode {
+impl PauseMode {
     /// As CLIENT PAUSE names it.
     pub fn name(self) -> &'static str {
         match self {
@@ -48,43 +48,46 @@ impl Mode {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Told {
-    mode: Mode,
+struct AnnouncedPause {
+    mode: PauseMode,
     until: Instant,
     /// The nodes that do not know of this pause.
-    untold: BTreeSet<StoreId>,
+    unnotified: BTreeSet<StoreId>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    told: Option<Told>,
+struct PauseState {
+    announced: Option<AnnouncedPause>,
     /// The newest change in the log that this node knows.
     known: Logged,
     /// The pause in `known`, with its end on this node's clock, while it lasts.
-    logged: Option<(Mode, Instant)>,
+    logged: Option<(PauseMode, Instant)>,
 }
 
-impl State {
+impl PauseState {
     /// The strictest mode that is in force, and its end.
-    fn present(&self) -> Option<(Mode, Instant)> {
-        let told = self.told.as_ref().map(|told| (told.mode, told.until));
-        let (both, now) = (told.into_iter().chain(self.logged), Instant::now());
+    fn present(&self) -> Option<(PauseMode, Instant)> {
+        let announced = self
+            .announced
+            .as_ref()
+            .map(|announced| (announced.mode, announced.until));
+        let (both, now) = (announced.into_iter().chain(self.logged), Instant::now());
         both.filter(|(_, until)| *until > now).max()
     }
 
     fn forget_what_is_over(&mut self) {
         let now = Instant::now();
-        self.told.take_if(|told| told.until <= now);
+        self.announced.take_if(|announced| announced.until <= now);
         self.logged.take_if(|(_, until)| *until <= now);
     }
 }
 
 /// The pause of a node's clients, if there is one.
 #[derive(Default)]
-pub struct Pause {
+pub struct ClientPause {
     /// Checked before every command. It may still be set after the pause has expired.
     is_on: AtomicBool,
-    state: watch::Sender<State>,
+    state: watch::Sender<PauseState>,
 }
 
 /// The end of a pause that begins now. An end that overflows the clock is treated as practically for ever.
@@ -94,37 +97,37 @@ fn end_of(length: Duration) -> Instant {
     end.unwrap_or_else(|| now + 365 * LONGEST_SLEEP)
 }
 
-impl Pause {
-    /// Begins a pause that this node was notified of, and the `untold` nodes were not. Of two pauses, the later end and the stricter mode
+impl ClientPause {
+    /// Begins a pause that this node was notified of, and the `unnotified` nodes were not. Of two pauses, the later end and the stricter mode
     /// count. The sender knew the logged changes up to `version`. If this node knows a newer one, the call does nothing.
-    pub fn begin(&self, mode: Mode, length: Duration, untold: &[StoreId], version: u64) {
+    pub fn begin(&self, mode: PauseMode, length: Duration, unnotified: &[StoreId], version: u64) {
         let until = end_of(length);
         self.change(|state| {
             if version < state.known.version {
                 return;
             }
-            let both = state.told.get_or_insert_with(|| Told {
+            let both = state.announced.get_or_insert_with(|| AnnouncedPause {
                 mode,
                 until,
-                untold: BTreeSet::new(),
+                unnotified: BTreeSet::new(),
             });
             both.mode = both.mode.max(mode);
             both.until = both.until.max(until);
-            both.untold.extend(untold);
+            both.unnotified.extend(unnotified);
         });
     }
 
     /// Ends the pause that this node was notified of directly. Only the log ends a logged pause.
     pub fn end(&self) {
-        self.change(|state| state.told = None);
+        self.change(|state| state.announced = None);
     }
 
     /// Applies a logged change, unless this node knows a newer one.
-    fn learn(&self, logged: &Logged, mode: Mode, left: Duration) {
+    fn learn(&self, logged: &Logged, mode: PauseMode, left: Duration) {
         self.change(|state| {
             if logged.version > state.known.version {
-                *state = State {
-                    told: None,
+                *state = PauseState {
+                    announced: None,
                     known: *logged,
                     logged: Some((mode, end_of(left))),
                 };
@@ -137,7 +140,7 @@ impl Pause {
         self.state.borrow().known
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut PauseState)) {
         self.state.send_modify(|state| {
             state.forget_what_is_over();
             change(state);
@@ -148,15 +151,15 @@ impl Pause {
 
     /// The mode of the current pause; `None` if there is no pause.
     #[inline]
-    pub fn mode(&self) -> Option<Mode> {
+    pub fn mode(&self) -> Option<PauseMode> {
         if self.is_on.load(Ordering::Acquire) {
-            self.look()
+            self.check()
         } else {
             None
         }
     }
 
-    fn look(&self) -> Option<Mode> {
+    fn check(&self) -> Option<PauseMode> {
         let present = self.present();
         if present.is_none() {
             self.change(|_| {});
@@ -165,20 +168,20 @@ impl Pause {
     }
 
     /// The mode and the end of the current pause.
-    pub fn present(&self) -> Option<(Mode, Instant)> {
+    pub fn present(&self) -> Option<(PauseMode, Instant)> {
         self.state.borrow().present()
     }
 
     /// Returns the pause mode for requests that the node `store` forwards, if that node missed the pause; otherwise `None`.
-    pub fn holds_back(&self, store: StoreId) -> Option<Mode> {
+    pub fn holds_back(&self, store: StoreId) -> Option<PauseMode> {
         let mode = self.mode()?;
         let state = self.state.borrow();
-        let is_untold = state.told.as_ref()?.untold.contains(&store);
-        is_untold.then_some(mode)
+        let is_unnotified = state.announced.as_ref()?.unnotified.contains(&store);
+        is_unnotified.then_some(mode)
     }
 
     /// Waits until this mode is no longer in force.
-    pub async fn over(&self, mode: Mode) {
+    pub async fn over(&self, mode: PauseMode) {
         let mut news = self.state.subscribe();
         loop {
             let present = news.borrow_and_update().present();
@@ -199,9 +202,15 @@ impl Pause {
     }
 }
 
-/// Begins a pause that this node was notified of: see [`Pause::begin`]. Writes that the `untold` nodes forward wait, too.
-pub fn begin(store: &Arc<Store>, mode: Mode, length: Duration, untold: &[StoreId], version: u64) {
-    store.pause.begin(mode, length, untold, version);
+/// Begins a pause that this node was notified of: see [`ClientPause::begin`]. Writes that the `unnotified` nodes forward wait, too.
+pub fn begin(
+    store: &Arc<Store>,
+    mode: PauseMode,
+    length: Duration,
+    unnotified: &[StoreId],
+    version: u64,
+) {
+    store.pause.begin(mode, length, unnotified, version);
     stop_expiry(store);
 }
 
@@ -213,9 +222,9 @@ pub fn learn(store: &Arc<Store>, logged: &Logged) {
     let now_ms = store.time.now_ms();
     let age = Duration::from_millis(now_ms.saturating_sub(logged.since_ms));
     let mode = match logged.all {
-        true if age > store.started.elapsed() => Mode::Data,
-        true => Mode::All,
-        false => Mode::Write,
+        true if age > store.started.elapsed() => PauseMode::Data,
+        true => PauseMode::All,
+        false => PauseMode::Write,
     };
     let left = Duration::from_millis(logged.until_ms.saturating_sub(now_ms));
     store.pause.learn(logged, mode, left);
@@ -254,73 +263,73 @@ mod tests {
 
     #[test]
     fn the_later_end_and_the_stricter_mode_count() {
-        let pause = Pause::default();
+        let pause = ClientPause::default();
         assert_eq!(pause.mode(), None);
-        pause.begin(Mode::Write, Duration::ZERO, &[], 0);
+        pause.begin(PauseMode::Write, Duration::ZERO, &[], 0);
         assert_eq!(pause.mode(), None, "no time at all");
-        pause.begin(Mode::Write, LONG, &[], 0);
-        assert_eq!(pause.mode(), Some(Mode::Write));
-        pause.begin(Mode::All, Duration::ZERO, &[], 0);
-        assert_eq!(pause.mode(), Some(Mode::All));
-        pause.begin(Mode::Write, Duration::from_nanos(1), &[], 0);
-        assert_eq!(pause.mode(), Some(Mode::All));
+        pause.begin(PauseMode::Write, LONG, &[], 0);
+        assert_eq!(pause.mode(), Some(PauseMode::Write));
+        pause.begin(PauseMode::All, Duration::ZERO, &[], 0);
+        assert_eq!(pause.mode(), Some(PauseMode::All));
+        pause.begin(PauseMode::Write, Duration::from_nanos(1), &[], 0);
+        assert_eq!(pause.mode(), Some(PauseMode::All));
         pause.end();
         assert_eq!(pause.mode(), None);
-        pause.begin(Mode::Write, Duration::MAX, &[], 0);
-        assert_eq!(pause.mode(), Some(Mode::Write));
+        pause.begin(PauseMode::Write, Duration::MAX, &[], 0);
+        assert_eq!(pause.mode(), Some(PauseMode::Write));
     }
 
     #[test]
     fn stores_that_were_not_told_are_held_back() {
-        let pause = Pause::default();
-        pause.begin(Mode::Write, LONG, &[], 0);
+        let pause = ClientPause::default();
+        pause.begin(PauseMode::Write, LONG, &[], 0);
         assert_eq!(pause.holds_back(StoreId(2)), None, "its own clients wait");
-        pause.begin(Mode::Write, LONG, &[StoreId(2)], 0);
-        pause.begin(Mode::Write, LONG, &[StoreId(3)], 0);
+        pause.begin(PauseMode::Write, LONG, &[StoreId(2)], 0);
+        pause.begin(PauseMode::Write, LONG, &[StoreId(3)], 0);
         let held = [1, 2, 3].map(|store| pause.holds_back(StoreId(store)).is_some());
         assert_eq!(held, [false, true, true]);
         pause.end();
-        pause.begin(Mode::All, LONG, &[], 0);
+        pause.begin(PauseMode::All, LONG, &[], 0);
         assert_eq!(pause.holds_back(StoreId(2)), None);
     }
 
     #[test]
     fn a_change_in_the_log_replaces_what_is_older() {
-        let pause = Pause::default();
+        let pause = ClientPause::default();
         let learn = |version, left| {
             let logged = Logged {
                 version,
                 ..Logged::default()
             };
-            pause.learn(&logged, Mode::Write, left);
+            pause.learn(&logged, PauseMode::Write, left);
             pause.mode()
         };
-        pause.begin(Mode::All, LONG, &[], 0);
-        assert_eq!(learn(1, LONG), Some(Mode::Write));
+        pause.begin(PauseMode::All, LONG, &[], 0);
+        assert_eq!(learn(1, LONG), Some(PauseMode::Write));
         pause.end();
-        assert_eq!(pause.mode(), Some(Mode::Write), "only the log ends it");
+        assert_eq!(pause.mode(), Some(PauseMode::Write), "only the log ends it");
         assert_eq!(learn(3, Duration::ZERO), None);
         assert_eq!(learn(2, LONG), None, "an entry that is executed late");
-        pause.begin(Mode::All, LONG, &[], 2);
+        pause.begin(PauseMode::All, LONG, &[], 2);
         assert_eq!(pause.mode(), None, "a word that arrives late");
-        pause.begin(Mode::All, LONG, &[], 3);
-        assert_eq!(learn(3, Duration::ZERO), Some(Mode::All));
+        pause.begin(PauseMode::All, LONG, &[], 3);
+        assert_eq!(learn(3, Duration::ZERO), Some(PauseMode::All));
     }
 
     #[tokio::test]
     async fn who_waits_goes_on_at_the_end() {
-        let pause = Arc::new(Pause::default());
-        pause.over(Mode::All).await;
+        let pause = Arc::new(ClientPause::default());
+        pause.over(PauseMode::All).await;
         // By itself.
-        pause.begin(Mode::All, Duration::from_millis(2), &[], 0);
-        pause.over(Mode::All).await;
+        pause.begin(PauseMode::All, Duration::from_millis(2), &[], 0);
+        pause.over(PauseMode::All).await;
         assert_eq!(pause.mode(), None);
         // By command.
-        pause.begin(Mode::Write, LONG, &[], 0);
-        pause.over(Mode::All).await;
+        pause.begin(PauseMode::Write, LONG, &[], 0);
+        pause.over(PauseMode::All).await;
         let waits = tokio::spawn({
             let pause = Arc::clone(&pause);
-            async move { pause.over(Mode::Write).await }
+            async move { pause.over(PauseMode::Write).await }
         });
         tokio::task::yield_now().await;
         assert!(!waits.is_finished());

@@ -31,7 +31,7 @@ pub struct Rates {
 
 /// The last sample of [`Rates`].
 #[derive(Debug)]
-struct Sample {
+struct RateSample {
     at: Instant,
     totals: Rates,
     rates: Rates,
@@ -45,7 +45,7 @@ const MAX_ERROR_CODES: usize = 128;
 pub struct Stats {
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
-    sample: Mutex<Option<Sample>>,
+    sample: Mutex<Option<RateSample>>,
     /// The final counters of Regions that have ended. It is locked while a Region ends, so that sums never decrease.
     pub ended_regions: Mutex<DatasetStats>,
     /// Connections accepted.
@@ -158,7 +158,7 @@ impl Stats {
             }
             None => Rates::default(),
         };
-        *sample = Some(Sample {
+        *sample = Some(RateSample {
             at: now,
             totals,
             rates,

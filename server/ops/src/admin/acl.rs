@@ -9,7 +9,7 @@ use commands::args::Args;
 use commands::docs;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
-use node::services::registry::Found;
+use node::services::registry::Lookup;
 use node::services::{AdminCall, AdminCommand, AdminHandler, Shared, users};
 use resp::Writer;
 
@@ -97,7 +97,7 @@ fn dryrun(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
     let user = users
         .get(name)
         .ok_or_else(|| CommandError::quoting([b"ERR User '", name, b"' not found"]))?;
-    let Found::Command(entry, _) = call.shared.registry.find(request) else {
+    let Lookup::Command(entry, _) = call.shared.registry.find(request) else {
         return Err(CommandError::quoting([
             b"ERR Command '",
             request[0],

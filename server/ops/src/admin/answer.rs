@@ -39,20 +39,20 @@ pub fn encode(
 }
 
 /// Writes a map whose fields are counted as they are added.
-pub fn map(out: &mut Writer<'_>, write: impl FnOnce(&mut Fields<'_, '_>)) {
+pub fn map(out: &mut Writer<'_>, write: impl FnOnce(&mut MapFields<'_, '_>)) {
     let mark = out.mark();
-    let mut fields = Fields { out, count: 0 };
+    let mut fields = MapFields { out, count: 0 };
     write(&mut fields);
     fields.out.map_since(mark, fields.count);
 }
 
 /// Writes and counts the fields of a [`map`].
-pub struct Fields<'f, 'w> {
+pub struct MapFields<'f, 'w> {
     out: &'f mut Writer<'w>,
     count: usize,
 }
 
-impl<'w> Fields<'_, 'w> {
+impl<'w> MapFields<'_, 'w> {
     /// Writes a name. The caller writes its value.
     pub fn field(&mut self, name: &str) -> &mut Writer<'w> {
         self.count += 1;

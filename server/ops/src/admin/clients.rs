@@ -4,7 +4,7 @@
 use bytes::BytesMut;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
-use node::services::clients::{self, ClientsCommand, Errand, Filter};
+use node::services::clients::{self, ClientCommand, ClientFilter, ClientsCommand};
 use node::services::{AdminCall, AdminCommand, Shared};
 use storage::level::REDIS_8;
 
@@ -33,7 +33,8 @@ const fn row(name: &'static str, arity: i32) -> AdminCommand {
 
 /// Valkey's filters wait for their level. An older node would refuse them, and its clients would be missed.
 async fn run_at_level(call: AdminCall) -> CommandResult<BytesMut> {
-    if let Errand::List(filter) | Errand::Kill(filter) = Errand::parse(&call.slices())?
+    if let ClientCommand::List(filter) | ClientCommand::Kill(filter) =
+        ClientCommand::parse(&call.slices())?
         && filter.is_of_valkey
     {
         call.shared
@@ -54,8 +55,8 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         by: call.client_id,
         args: &args,
     };
-    match Errand::parse(&args)? {
-        Errand::List(filter) => {
+    match ClientCommand::parse(&args)? {
+        ClientCommand::List(filter) => {
             check_users(&call.shared, &filter)?;
             let lines = clients::list(asked, &filter).await;
             return encode(&call, |out| {
@@ -63,7 +64,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
                 Ok(())
             });
         }
-        Errand::Kill(filter) => {
+        ClientCommand::Kill(filter) => {
             check_users(&call.shared, &filter)?;
             let closed = clients::kill(asked, &filter).await;
             // CLIENT KILL ip:port returns no count.
@@ -74,14 +75,14 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
                 return Err(CommandError::reply("ERR No such client"));
             }
         }
-        Errand::Unblock { id, with_error } => {
+        ClientCommand::Unblock { id, with_error } => {
             let is_released = clients::unblock(asked, id, with_error).await;
             return integer(&call, is_released.into());
         }
-        Errand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
-        Errand::Unpause => clients::unpause(asked).await?,
+        ClientCommand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
+        ClientCommand::Unpause => clients::unpause(asked).await?,
         // There is no such row.
-        Errand::HoldBack(..) | Errand::Learn => return Err(CommandError::SYNTAX),
+        ClientCommand::HoldBack(..) | ClientCommand::Learn => return Err(CommandError::SYNTAX),
     }
     encode(&call, |out| {
         out.ok();
@@ -89,7 +90,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
     })
 }
 
-fn check_users(shared: &Shared, filter: &Filter) -> CommandResult {
+fn check_users(shared: &Shared, filter: &ClientFilter) -> CommandResult {
     let users = shared.store.users.newest();
     match filter.users().find(|user| users.get(user).is_none()) {
         Some(user) => Err(CommandError::quoting([b"ERR No such user '", user, b"'"])),

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node::health::report::{PATIENCE, Reports, Topic};
+use node::health::report::{Reports, TIMEOUT, Topic};
 use node::route::Target;
 use node::services::Shared;
 use raftstore::Role;
@@ -18,12 +18,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::replicas::Replicas;
 
 /// Time between two checks of the voters' progress, which is published once a tick.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A position in the log of each Region.
-pub(super) struct Written(Vec<(RegionId, LogIndex)>);
+pub(super) struct WrittenPositions(Vec<(RegionId, LogIndex)>);
 
-impl Written {
+impl WrittenPositions {
     /// The positions that this node has executed, or has seen in responses.
     pub(super) fn applied(shared: &Shared) -> Self {
         let place = |target: &Target| match target {
@@ -57,7 +57,7 @@ impl Written {
                 if !is_left(deadline) {
                     return None;
                 }
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let reached = join_all(shared.regions.targets().iter().map(Target::id).map(reach)).await;
@@ -70,7 +70,7 @@ impl Written {
     /// How many voters besides the leader have these writes in their logs.
     pub(super) fn holding(&self, shared: &Shared, reports: &[Report]) -> u64 {
         self.least(shared, |target, index| {
-            let told = followers(target, reports).filter(|it| it.commit_index >= index.get());
+            let reported = followers(target, reports).filter(|it| it.commit_index >= index.get());
             let known = match target {
                 Target::Replica(region) => {
                     let status = region.status();
@@ -78,7 +78,7 @@ impl Written {
                 }
                 Target::Remote(remote) => remote.placement().taken().count() as u64 / 2,
             };
-            known.max(told.count() as u64)
+            known.max(reported.count() as u64)
         })
     }
 
@@ -96,10 +96,10 @@ impl Written {
             })
         });
         let others = self.least(shared, |target, index| {
-            let told = followers(target, reports).filter(|it| has_synced(it, index));
+            let reported = followers(target, reports).filter(|it| has_synced(it, index));
             let status = target.replica().map(|region| region.status());
             let known = status.map_or(0, |status| Replicas::of(&status).synced(index, &status));
-            known.max(told.count() as u64)
+            known.max(reported.count() as u64)
         });
         (local, others)
     }
@@ -169,10 +169,10 @@ pub(super) async fn ask_all(shared: &Shared, deadline: Option<Instant>) -> Vec<R
     if !shared.regions.is_sharded() {
         return Vec::new();
     }
-    let left = deadline.map_or(PATIENCE, |deadline| {
+    let left = deadline.map_or(TIMEOUT, |deadline| {
         deadline.saturating_duration_since(Instant::now())
     });
-    Reports::within(left.clamp(LOOK_INTERVAL, PATIENCE), Topic::State, shared)
+    Reports::within(left.clamp(POLL_INTERVAL, TIMEOUT), Topic::State, shared)
         .await
         .answered
 }

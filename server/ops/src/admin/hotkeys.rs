@@ -18,7 +18,7 @@ use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
 use super::ANY_TIME;
-use super::answer::{self, Fields, subcommand_now};
+use super::answer::{self, MapFields, subcommand_now};
 
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
@@ -170,7 +170,7 @@ async fn get(call: AdminCall) -> CommandResult<BytesMut> {
     Ok(reply)
 }
 
-fn write_recorded(recorded: &Recorded, map: &mut Fields<'_, '_>) {
+fn write_recorded(recorded: &Recorded, map: &mut MapFields<'_, '_>) {
     let options = &recorded.options;
     map.number("tracking-active", recorded.is_active.into());
     map.number("sample-ratio", options.sample_ratio);
@@ -205,7 +205,7 @@ fn write_recorded(recorded: &Recorded, map: &mut Fields<'_, '_>) {
     }
 }
 
-fn write_sampled(spots: &HotSpots, map: &mut Fields<'_, '_>) {
+fn write_sampled(spots: &HotSpots, map: &mut MapFields<'_, '_>) {
     let total = spots.total.clone().unwrap_or_default();
     map.number("tracking-active", 0);
     // The figures are scaled up already.
@@ -227,7 +227,7 @@ fn write_sampled(spots: &HotSpots, map: &mut Fields<'_, '_>) {
     }
 }
 
-fn write_total(name: &str, load: &Load, map: &mut Fields<'_, '_>) {
+fn write_total(name: &str, load: &Load, map: &mut MapFields<'_, '_>) {
     map.number(&format!("{name}-us"), load.time_ns / 1000);
     map.number(&format!("net-bytes-{name}"), load.bytes);
 }
@@ -237,7 +237,7 @@ fn write_heaviest(
     loads: &[Load],
     measure: Measure,
     count: usize,
-    map: &mut Fields<'_, '_>,
+    map: &mut MapFields<'_, '_>,
 ) {
     let (name, unit) = match measure {
         Measure::Requests => ("requests", 1),

@@ -6,7 +6,7 @@ use commands::docs;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
 use commands::spec::{Flags, Group, Spec};
-use node::services::registry::{Entry, Found, Registry};
+use node::services::registry::{Lookup, Registry, RegistryEntry};
 use node::services::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
 use resp::Writer;
 
@@ -66,7 +66,7 @@ fn info(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
     Ok(())
 }
 
-fn subcommands<'r>(registry: &'r Registry, entry: &Entry) -> Vec<&'r Spec> {
+fn subcommands<'r>(registry: &'r Registry, entry: &RegistryEntry) -> Vec<&'r Spec> {
     let subcommands = registry.subcommands(entry);
     subcommands.map(|subcommand| subcommand.spec).collect()
 }
@@ -79,7 +79,7 @@ fn count(registry: &Registry, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
 
 /// COMMAND DOCS [name ...]: unknown names are ignored.
 fn command_docs(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let entries: Vec<&Entry> = match args.rest() {
+    let entries: Vec<&RegistryEntry> = match args.rest() {
         [] => registry.commands().collect(),
         names => names
             .iter()
@@ -110,26 +110,26 @@ fn list(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
 }
 
 /// What COMMAND LIST is restricted to.
-enum Filter {
+enum CommandFilter {
     All,
     Module(Vec<u8>),
     Category(Vec<u8>),
     Pattern(Vec<u8>),
 }
 
-fn filter(args: &mut Args<'_>) -> CommandResult<Filter> {
+fn filter(args: &mut Args<'_>) -> CommandResult<CommandFilter> {
     if args.is_empty() {
-        return Ok(Filter::All);
+        return Ok(CommandFilter::All);
     }
     if !args.flag("FILTERBY") {
         return Err(CommandError::SYNTAX);
     }
     let filter = if args.flag("MODULE") {
-        Filter::Module(args.bytes()?.to_vec())
+        CommandFilter::Module(args.bytes()?.to_vec())
     } else if args.flag("ACLCAT") {
-        Filter::Category(args.bytes()?.to_ascii_lowercase())
+        CommandFilter::Category(args.bytes()?.to_ascii_lowercase())
     } else if args.flag("PATTERN") {
-        Filter::Pattern(args.bytes()?.to_ascii_lowercase())
+        CommandFilter::Pattern(args.bytes()?.to_ascii_lowercase())
     } else {
         return Err(CommandError::SYNTAX);
     };
@@ -137,8 +137,8 @@ fn filter(args: &mut Args<'_>) -> CommandResult<Filter> {
     Ok(filter)
 }
 
-impl Filter {
-    fn accepts(&self, entry: &Entry) -> bool {
+impl CommandFilter {
+    fn accepts(&self, entry: &RegistryEntry) -> bool {
         match self {
             Self::All => true,
             Self::Module(name) => entry.spec.group.module().map(str::as_bytes) == Some(name),
@@ -185,8 +185,8 @@ fn getkeysandflags(
 fn keys_of<'r>(
     registry: &'r Registry,
     request: &[&[u8]],
-) -> CommandResult<(&'r Entry, Vec<usize>)> {
-    let Found::Command(entry, _) = registry.find(request) else {
+) -> CommandResult<(&'r RegistryEntry, Vec<usize>)> {
+    let Lookup::Command(entry, _) = registry.find(request) else {
         return Err(CommandError::reply("ERR Invalid command specified"));
     };
     if entry.spec.keys.is_none() {

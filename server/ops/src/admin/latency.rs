@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::insight::events::Spikes;
-use base::insight::{Event, Histogram};
+use base::insight::{Histogram, LatencyEvent};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -60,7 +60,7 @@ pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("latency", -2, Group:
 /// LATENCY LATEST
 fn latest(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let (mark, mut count) = (out.mark(), 0);
-    for event in Event::ALL {
+    for event in LatencyEvent::ALL {
         let spikes = call.shared.store.insight.events.spikes(event);
         if let Some(last) = spikes.recent.back() {
             count += 1;
@@ -77,7 +77,7 @@ fn latest(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
 
 fn spikes_of(call: &AdminCall, name: &[u8]) -> Spikes {
     let events = &call.shared.store.insight.events;
-    Event::named(name)
+    LatencyEvent::named(name)
         .map(|event| events.spikes(event))
         .unwrap_or_default()
 }
@@ -97,7 +97,7 @@ fn history(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
 /// LATENCY RESET [event ...]
 fn reset(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let (names, events) = (args.rest(), &call.shared.store.insight.events);
-    let named = Event::ALL
+    let named = LatencyEvent::ALL
         .into_iter()
         .filter(|event| names.is_empty() || names.contains(&event.name().as_bytes()));
     out.integer(named.map(|event| i64::from(events.reset(event))).sum());
@@ -134,7 +134,7 @@ async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
     let mut found = findings::of_cluster(&call.shared, &Reports::collect(&call.shared).await);
     found.extend(findings::of_size(&call.shared));
     let mut text = findings::describe(&found);
-    for event in Event::ALL {
+    for event in LatencyEvent::ALL {
         let Spikes { recent, max_ms } = call.shared.store.insight.events.spikes(event);
         if !recent.is_empty() {
             let (name, count, advice) = (event.name(), recent.len(), event.advice());

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use base::os::outbound::Outbound;
 use base::os::tls::Tls;
-use base::session::{Reads, Watch};
+use base::session::{Reads, SessionWatch};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{KeySpec, Place, TAKE};
 use commands::spec::{Flags, Group};
-use machine::batch;
-use node::region::segment::Segment;
+use machine::framing;
+use node::region::batch::CommandBatch;
 use node::route::watch;
 use node::services::{AdminCall, AdminCommand, AdminFuture};
 use resp::{Frame, FrameDecoder};
@@ -173,7 +173,7 @@ impl Migration {
         ))
     }
 
-    async fn watch(&self, call: &AdminCall) -> CommandResult<Option<Watch>> {
+    async fn watch(&self, call: &AdminCall) -> CommandResult<Option<SessionWatch>> {
         let (keys, mut watch): (Vec<_>, _) =
             (self.keys.iter().map(|key| &key.name[..]).collect(), None);
         watch::begin(&call.shared.regions, call.db, &mut watch, &keys).await?;
@@ -183,8 +183,8 @@ impl Migration {
     async fn read(&mut self, call: &AdminCall) -> CommandResult {
         let mut commands = BytesMut::new();
         for key in &self.keys {
-            batch::push(&mut commands, &[b"DUMP", &key.name]);
-            batch::push(&mut commands, &[b"PTTL", &key.name]);
+            framing::push(&mut commands, &[b"DUMP", &key.name]);
+            framing::push(&mut commands, &[b"PTTL", &key.name]);
         }
         let replies = execute(call, commands, None).await?.unwrap_or_default();
         for (key, replies) in self.keys.iter_mut().zip(replies.chunks(2)) {
@@ -253,10 +253,10 @@ impl Migration {
     }
 
     /// Deletes the keys that have arrived. False if a key has changed.
-    async fn delete(&self, call: &AdminCall, watch: &Watch) -> CommandResult<bool> {
+    async fn delete(&self, call: &AdminCall, watch: &SessionWatch) -> CommandResult<bool> {
         let mut commands = BytesMut::new();
         for key in self.keys.iter().filter(|key| key.has_arrived) {
-            batch::push(&mut commands, &[b"DEL", &key.name]);
+            framing::push(&mut commands, &[b"DEL", &key.name]);
         }
         if commands.is_empty() {
             return Ok(true);
@@ -269,7 +269,7 @@ impl Migration {
 async fn execute(
     call: &AdminCall,
     commands: BytesMut,
-    watch: Option<&Watch>,
+    watch: Option<&SessionWatch>,
 ) -> CommandResult<Option<Vec<Frame>>> {
     let request = Request {
         db: call.db.get().into(),
@@ -278,12 +278,12 @@ async fn execute(
         transaction: Some(Box::default()),
         ..Request::default()
     };
-    let segment = Segment::own(request);
+    let batch = CommandBatch::own(request);
     let response = match watch {
         Some(watch) => {
-            watch::run_if_unchanged(&call.shared.regions, segment, watch, Reads::Leader).await?
+            watch::run_if_unchanged(&call.shared.regions, batch, watch, Reads::Leader).await?
         }
-        None => Some(call.shared.regions.run(&segment, Reads::Leader).await?),
+        None => Some(call.shared.regions.run(&batch, Reads::Leader).await?),
     };
     let Some(response) = response else {
         return Ok(None);

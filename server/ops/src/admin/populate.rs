@@ -4,8 +4,8 @@ use base::session::Reads;
 use bytes::BytesMut;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
-use machine::batch;
-use node::region::segment::Segment;
+use machine::framing;
+use node::region::batch::CommandBatch;
 use node::services::AdminCall;
 use storage::proto::command::Request;
 
@@ -31,7 +31,7 @@ pub(super) async fn populate(call: &AdminCall, args: &[&[u8]]) -> CommandResult 
         if let Some(size) = size.filter(|size| *size > 0) {
             value.resize(size as usize, 0);
         }
-        batch::push(&mut commands, &[b"SET", &key, &value, b"NX"]);
+        framing::push(&mut commands, &[b"SET", &key, &value, b"NX"]);
         if commands.len() >= BATCH_BYTES {
             propose(call, commands.split()).await?;
         }
@@ -56,13 +56,13 @@ async fn propose(call: &AdminCall, commands: BytesMut) -> CommandResult {
         protocol: 2,
         commands: commands.freeze(),
         takes_long: true,
-        heeds_pause: Some(false),
+        respects_pause: Some(false),
         ..Request::default()
     };
     let response = call
         .shared
         .regions
-        .run(&Segment::own(request), Reads::Leader)
+        .run(&CommandBatch::own(request), Reads::Leader)
         .await?;
     // Each reply is one line. A Region that has failed answers errors for its part.
     let mut lines = response.replies.split(|byte| *byte == b'\n');

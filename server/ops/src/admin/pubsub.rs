@@ -2,7 +2,7 @@
 //!
 //! With `cluster-enabled`, PUBSUB reports only this node, because Redis Cluster clients add up the replies of the nodes.
 
-use base::notify::pubsub::{Message, Said, Space};
+use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -50,11 +50,11 @@ const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminComm
 /// Outside of a transaction, the messages of a pipeline are published together: see `client::publish`.
 fn publish(space: Space, call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let message = Message {
+        let message = PubSubMessage {
             space,
             channel: &call.args[1],
             text: &call.args[2],
-            said: Said::Now,
+            origin: MessageOrigin::Now,
         };
         let receivers = match call.is_published {
             true => pubsub::receivers(&call.shared, &message).await,

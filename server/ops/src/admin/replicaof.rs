@@ -9,24 +9,24 @@ use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use commands::spec::{Flags, Group};
 use node::health::report::Reports;
-use node::region::outcome::Failure;
+use node::region::failure::Failure;
 use node::services::{AdminCall, AdminCommand, AdminFuture, Shared, link};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::{CLUSTER_COPIES, EXACT_LINK, REPLICATION};
-use storage::proto::command::{PrimaryAction, PrimaryStep};
-use storage::proto::shard::step::Action;
+use storage::proto::command::{PrimaryAction, ReplicationEntry};
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Address, Master, Source};
 use storage::proto::store::Primary;
 use tokio::time::{sleep, timeout};
 
 use super::answer::encode;
 use crate::sharding::balancer;
-use crate::transfer::replicaof::cluster::{self, NoCluster, Survey};
-use crate::transfer::replicaof::switch::{self, Wishes};
+use crate::transfer::replicaof::cluster::{self, ClusterSurvey, NoCluster};
+use crate::transfer::replicaof::switch::{self, SwitchOptions};
 
 /// How long the reply waits for nodes that are behind.
 const SPREAD_LIMIT: Duration = Duration::from_millis(500);
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The most tries of the shard command that begins the copy of a Redis Cluster.
 const MOST_TRIES: usize = 100;
@@ -52,13 +52,13 @@ pub static COMMANDS: &[AdminCommand] = &[
 /// REPLICAOF host port | NO ONE
 fn replicaof(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let (shared, step) = (&call.shared, parse(&call.args[1], &call.args[2])?);
+        let (shared, entry) = (&call.shared, parse(&call.args[1], &call.args[2])?);
         shared
             .regions
             .require(REPLICATION, "copies of Redis")
             .await?;
         let (wanted, stopped) = (
-            step.told.clone(),
+            entry.reported.clone(),
             link::primary(shared).filter(Primary::is_stopped),
         );
         let follows = wanted.is_some();
@@ -67,7 +67,7 @@ fn replicaof(call: AdminCall) -> AdminFuture {
                 "ERR the link is stopped. Until all nodes are updated, a new copy needs REPLICAOF NO ONE first",
             ));
         }
-        let mut is_news = link::take_step(shared, step, REPLICATION).await?;
+        let mut is_news = link::propose_entry(shared, entry, REPLICATION).await?;
         if let Some(Primary { host, port, .. }) = wanted.filter(|_| !is_news) {
             // The log has decided, so RAFT.SHARD ON cannot come in between.
             shared.regions.catch_up_in(shared.regions.root()).await?;
@@ -108,7 +108,8 @@ fn replicaof(call: AdminCall) -> AdminFuture {
 async fn follow_cluster(shared: &Arc<Shared>, address: Address) -> CommandResult<bool> {
     let own = Arc::clone(shared);
     let survey = tokio::task::spawn_blocking(move || cluster::survey(&own, address)).await;
-    let Survey { masters, functions } = survey.map_err(|_| Failure::Unknown)?.map_err(refusal)?;
+    let ClusterSurvey { masters, functions } =
+        survey.map_err(|_| Failure::Unknown)?.map_err(refusal)?;
     if is_copied(shared, &masters).await? {
         return Ok(false);
     }
@@ -184,8 +185,10 @@ async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<
             copy: 0,
             masters: masters.clone(),
         });
-        let outcome = regions.step_at(FIRST_REGION, follow, map.revision).await?;
-        if outcome.has_counted {
+        let outcome = regions
+            .propose_at_revision(FIRST_REGION, follow, map.revision)
+            .await?;
+        if outcome.took_effect {
             return Ok(outcome
                 .state
                 .and_then(|it| it.map)
@@ -197,11 +200,11 @@ async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<
     ))
 }
 
-fn parse(host: &[u8], port: &[u8]) -> CommandResult<PrimaryStep> {
+fn parse(host: &[u8], port: &[u8]) -> CommandResult<ReplicationEntry> {
     if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
-        return Ok(PrimaryStep {
+        return Ok(ReplicationEntry {
             action: PrimaryAction::Leave.into(),
-            ..PrimaryStep::default()
+            ..ReplicationEntry::default()
         });
     }
     let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
@@ -209,24 +212,24 @@ fn parse(host: &[u8], port: &[u8]) -> CommandResult<PrimaryStep> {
     if host.is_empty() || !host.iter().all(u8::is_ascii_graphic) {
         return Err(CommandError::reply("ERR Invalid master host"));
     }
-    let told = Primary {
+    let reported = Primary {
         host: String::from_utf8_lossy(host).into_owned(),
         port: port.into(),
         ..Primary::default()
     };
-    Ok(PrimaryStep {
+    Ok(ReplicationEntry {
         action: PrimaryAction::Follow.into(),
-        told: Some(told),
-        ..PrimaryStep::default()
+        reported: Some(reported),
+        ..ReplicationEntry::default()
     })
 }
 
 /// RAFT.SWITCH [TIMEOUT milliseconds] [WRITERS-STOPPED]
 fn raft_switch(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let (shared, wishes) = (&call.shared, parse_wishes(&call.slices())?);
+        let (shared, options) = (&call.shared, parse_switch_options(&call.slices())?);
         shared.regions.require(EXACT_LINK, "switches").await?;
-        switch::run(shared, wishes).await?;
+        switch::run(shared, options).await?;
         let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
         encode(&call, |out| {
             out.ok();
@@ -235,27 +238,27 @@ fn raft_switch(call: AdminCall) -> AdminFuture {
     })
 }
 
-fn parse_wishes(args: &[&[u8]]) -> CommandResult<Wishes> {
+fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
     let mut args = Args::new(args);
-    let mut wishes = Wishes {
+    let mut options = SwitchOptions {
         timeout: DEFAULT_PAUSE,
         writers_are_stopped: false,
     };
     while !args.is_empty() {
         if args.flag("WRITERS-STOPPED") {
-            wishes.writers_are_stopped = true;
+            options.writers_are_stopped = true;
         } else if args.flag("TIMEOUT") && !args.is_empty() {
             let timeout_ms = args.int()?;
             if !(1..=MAX_PAUSE_MS).contains(&timeout_ms) {
                 let error = format!("ERR TIMEOUT must be from 1 to {MAX_PAUSE_MS} milliseconds");
                 return Err(CommandError::reply(error));
             }
-            wishes.timeout = Duration::from_millis(timeout_ms as u64);
+            options.timeout = Duration::from_millis(timeout_ms as u64);
         } else {
             return Err(CommandError::SYNTAX);
         }
     }
-    Ok(wishes)
+    Ok(options)
 }
 
 async fn until_all_know(shared: &Shared) -> CommandResult {
@@ -269,6 +272,6 @@ async fn until_all_know(shared: &Shared) -> CommandResult {
         {
             return Ok(());
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -15,12 +15,12 @@ pub struct Replicas {
     /// How many there are for certain.
     pub connected: u64,
     /// The voters that the leader knows to be reachable; empty on another node.
-    pub online: Vec<Replica>,
+    pub online: Vec<ReplicaInfo>,
 }
 
 /// One voter that answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replica {
+pub struct ReplicaInfo {
     /// Its node id.
     pub store: StoreId,
     /// Its host for clients.
@@ -50,7 +50,7 @@ impl Replicas {
             .filter(|peer| peer.voter && peer.active && Some(peer.store) != status.leader);
         let online = others.map(|peer| {
             let member = status.members.get(peer.store);
-            Replica {
+            ReplicaInfo {
                 store: peer.store,
                 host: member
                     .map(|member| member.client_host().to_owned())
@@ -96,7 +96,7 @@ impl Replicas {
         }
     }
 
-    fn count(&self, holds: impl Fn(&Replica) -> bool) -> u64 {
+    fn count(&self, holds: impl Fn(&ReplicaInfo) -> bool) -> u64 {
         self.online.iter().filter(|replica| holds(replica)).count() as u64
     }
 }
@@ -121,7 +121,7 @@ pub(super) mod tests {
     /// Three nodes: the first one leads, the second one answers.
     pub(crate) fn three() -> Status {
         let member = |id: u64| Member {
-            seat: 0,
+            replica_id: 0,
             store: StoreId(id),
             host: format!("10.0.0.{id}"),
             port: 6378 + id as u16,

@@ -6,7 +6,7 @@ use commands::args::Args;
 use commands::error::CommandResult;
 use commands::script::{parse_wait, parse_wait_aof};
 use commands::spec::{Flags, Group};
-use machine::backlog::Mark;
+use machine::backlog::StreamMark;
 use node::services::link::primary;
 use node::services::members::Topology;
 use node::services::{AdminCall, AdminCommand, AdminFuture, Shared};
@@ -15,7 +15,7 @@ use storage::proto::store::LinkState;
 use tokio::time::Instant;
 
 use super::answer::{encode, now};
-use super::copies::{LOOK_INTERVAL, Written, ask_all, is_left};
+use super::copies::{POLL_INTERVAL, WrittenPositions, ask_all, is_left};
 use super::replicas::Replicas;
 
 /// How long ROLE and INFO wait for this node to catch up.
@@ -132,14 +132,14 @@ fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut 
 fn wait(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let (wanted, timeout) = parse_wait(&call.slices())?;
-        let written = Written::applied(&call.shared);
+        let written = WrittenPositions::applied(&call.shared);
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         let (mut mark, mut current) = (None, None);
         let held = loop {
             let mut held = written.holding(&call.shared, &[]);
             if (held as i64) < wanted && call.shared.regions.is_sharded() {
                 if current.is_none() {
-                    current = Written::acknowledged(&call.shared, deadline).await;
+                    current = WrittenPositions::acknowledged(&call.shared, deadline).await;
                 }
                 if let Some(current) = &current {
                     held = current.holding(&call.shared, &ask_all(&call.shared, deadline).await);
@@ -152,7 +152,7 @@ fn wait(call: AdminCall) -> AdminFuture {
             if held as i64 >= wanted || !is_left(deadline) {
                 break held;
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         encode(&call, |out| {
             out.integer(held as i64);
@@ -172,15 +172,15 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
         let shared = &call.shared;
         let mut found = (0, 0);
         let written = match (local, wanted) {
-            (0, 0) => Some(Written::applied(shared)),
-            _ => Written::acknowledged(shared, deadline).await,
+            (0, 0) => Some(WrittenPositions::applied(shared)),
+            _ => WrittenPositions::acknowledged(shared, deadline).await,
         };
         if let Some(written) = written {
             found = written.synced(shared, &[]);
             let is_enough = |found: (u64, u64)| found.0 >= local && found.1 as i64 >= wanted;
             while !is_enough(found) && is_left(deadline) {
                 written.want_synced(shared, deadline).await;
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 found = written.synced(shared, &ask_all(shared, deadline).await);
             }
         }
@@ -197,13 +197,13 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
 /// a stream or a leader.
 async fn acknowledging(
     shared: &Shared,
-    mark: &mut Option<Mark>,
+    mark: &mut Option<StreamMark>,
     deadline: Option<Instant>,
 ) -> Option<u64> {
     let backlog = shared.regions.root().backlog();
-    let count = |mark: &Option<Mark>| backlog.count_acknowledgements(mark.as_ref()?);
+    let count = |mark: &Option<StreamMark>| backlog.count_acknowledgements(mark.as_ref()?);
     if count(mark).is_none() && backlog.facts().is_some() {
-        Written::acknowledged(shared, deadline).await?;
+        WrittenPositions::acknowledged(shared, deadline).await?;
         *mark = backlog.ask_for_acknowledgements();
     }
     count(mark)

@@ -23,7 +23,7 @@ use resp::Writer;
 use storage::dataset::Dataset;
 use storage::paced::PacedFile;
 use storage::rdb::Dialect;
-use storage::rdb::file::{self, FileError, SaveFacts, Saved};
+use storage::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use tokio::sync::oneshot;
 
 use super::answer::{encode, now};
@@ -211,7 +211,7 @@ impl WholeSave {
         }
     }
 
-    fn write_in_place(&self) -> Result<(Saved, PathBuf), String> {
+    fn write_in_place(&self) -> Result<(SavedFile, PathBuf), String> {
         let settings = self.shared.store.config.snapshot();
         let place = || dump_file::place(&settings, self.shared.store.birth);
         let path = place()?;
@@ -236,7 +236,7 @@ impl WholeSave {
         moved.map(|saved| (saved, path))
     }
 
-    pub(super) fn write(&self, part: &Path) -> Result<Saved, FileError> {
+    pub(super) fn write(&self, part: &Path) -> Result<SavedFile, FileError> {
         let out =
             BufWriter::with_capacity(BUFFER_BYTES, PacedFile::new(privacy::create_file(part)?));
         let (out, saved) = file::save_as(self.dialect, &self.dataset, &self.facts, out)?;

@@ -8,7 +8,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::hyperloglog::self_test;
 use commands::spec::{Flags, Group};
 use node::services::{AdminCall, AdminCommand, AdminFuture};
-use node::store::Stop;
+use node::store::StopMode;
 use resp::Writer;
 
 use super::ANY_TIME;
@@ -68,7 +68,7 @@ fn shutdown(call: AdminCall) -> AdminFuture {
         let wanted = parse_shutdown(&call.slices())?;
         let Some(how) = wanted else {
             return Err(CommandError::reply(
-                if *call.shared.store.stop.borrow() == Stop::No {
+                if *call.shared.store.stop.borrow() == StopMode::No {
                     "ERR No shutdown in progress."
                 } else {
                     "ERR The shutdown is under way and cannot be aborted any more."
@@ -79,7 +79,7 @@ fn shutdown(call: AdminCall) -> AdminFuture {
         call.shared.store.stop.send_replace(how);
         // There is no reply: the connection closes with the server.
         let mut stop = call.shared.store.stop.subscribe();
-        let stopping = stop.wait_for(|stop| *stop == Stop::Now).await.is_ok();
+        let stopping = stop.wait_for(|stop| *stop == StopMode::Now).await.is_ok();
         if let Some(client) = call.shared.clients.get(call.client_id).filter(|_| stopping) {
             call.shared.clients.kill(&client);
         }
@@ -88,7 +88,7 @@ fn shutdown(call: AdminCall) -> AdminFuture {
 }
 
 /// How to stop; `None` for ABORT.
-fn parse_shutdown(args: &[&[u8]]) -> CommandResult<Option<Stop>> {
+fn parse_shutdown(args: &[&[u8]]) -> CommandResult<Option<StopMode>> {
     let mut args = Args::new(args);
     let (mut save, mut nosave, mut abort, mut others) = (false, false, false, false);
     while !args.is_empty() {
@@ -109,8 +109,8 @@ fn parse_shutdown(args: &[&[u8]]) -> CommandResult<Option<Stop>> {
     }
     Ok(match (abort, nosave) {
         (true, _) => None,
-        (false, true) => Some(Stop::Now),
-        (false, false) => Some(Stop::Checkpoint),
+        (false, true) => Some(StopMode::Now),
+        (false, false) => Some(StopMode::Checkpoint),
     })
 }
 
@@ -161,7 +161,7 @@ fn pfselftest(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
 mod tests {
     use super::*;
 
-    fn parsed(words: &[&str]) -> CommandResult<Option<Stop>> {
+    fn parsed(words: &[&str]) -> CommandResult<Option<StopMode>> {
         let mut args: Vec<&[u8]> = vec![b"shutdown"];
         args.extend(words.iter().map(|word| word.as_bytes()));
         parse_shutdown(&args)
@@ -169,14 +169,14 @@ mod tests {
 
     #[test]
     fn options_of_shutdown() {
-        assert_eq!(parsed(&[]).expect("parsed"), Some(Stop::Checkpoint));
+        assert_eq!(parsed(&[]).expect("parsed"), Some(StopMode::Checkpoint));
         assert_eq!(
             parsed(&["save", "now"]).expect("parsed"),
-            Some(Stop::Checkpoint)
+            Some(StopMode::Checkpoint)
         );
         assert_eq!(
             parsed(&["NOSAVE", "FORCE"]).expect("parsed"),
-            Some(Stop::Now)
+            Some(StopMode::Now)
         );
         assert_eq!(parsed(&["abort"]).expect("parsed"), None);
         for wrong in [&["save", "nosave"][..], &["abort", "now"], &["foo"]] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use commands::error::{CommandError, CommandResult};
-use node::region::outcome::Failure;
+use node::region::failure::Failure;
 use node::route::Target;
 use node::services::Shared;
 use storage::dataset::Dataset;
@@ -11,7 +11,7 @@ use storage::ids::{RegionId, SLOT_COUNT, Slot};
 use tokio::time::{Instant, sleep};
 
 /// Time between two checks whether slots have arrived in their new Region.
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Waits until this node's memory has all acknowledged writes.
 pub(super) async fn barrier(shared: &Shared) -> CommandResult {
@@ -67,7 +67,7 @@ impl Whole<'_> {
                     "TRYAGAIN Some slots are between two Regions, or this node still lacks a Region",
                 ));
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

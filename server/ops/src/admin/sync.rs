@@ -13,7 +13,7 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use commands::spec::{Flags, Group};
-use machine::backlog::{BacklogReader, Replica};
+use machine::backlog::{BacklogReader, RedisReplica};
 use node::services::link::primary;
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
@@ -52,7 +52,7 @@ fn client(call: &AdminCall) -> CommandResult<Arc<Client>> {
 /// REPLCONF [option value ...]
 fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let client = client(call)?;
-    let mut wishes = client.replica.lock();
+    let mut options = client.replica.lock();
     while !args.is_empty() {
         let option = args.bytes()?.to_ascii_lowercase();
         let value = args.bytes().map_err(|_| CommandError::SYNTAX)?;
@@ -60,13 +60,13 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
             (b"capa", _) if value == own_capability(&call.shared).as_bytes() => {
                 return Err(CommandError::reply("ERR a cluster cannot copy itself"));
             }
-            (b"capa", _) if value == READS_REDIS_8.as_bytes() => wishes.dialect = Dialect::Redis,
+            (b"capa", _) if value == READS_REDIS_8.as_bytes() => options.dialect = Dialect::Redis,
             (b"capa", _) | (b"rdb-filter-only", b"") => {}
             // Valkey sends its version, and so does TinyKV. Redis does not.
-            (b"version", _) => wishes.dialect = Dialect::Valkey,
-            (b"rdb-only", b"0" | b"1") => wishes.file_only = value == b"1",
+            (b"version", _) => options.dialect = Dialect::Valkey,
+            (b"rdb-only", b"0" | b"1") => options.file_only = value == b"1",
             (b"rdb-filter-only", _) if value.eq_ignore_ascii_case(b"functions") => {
-                wishes.functions_only = true
+                options.functions_only = true
             }
             (b"rdb-filter-only", _) => {
                 return Err(CommandError::quoting([
@@ -76,9 +76,9 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
             }
             (b"listening-port", _) => {
                 let port = parse_i64(value).and_then(|port| port.try_into().ok());
-                wishes.port = port.ok_or(CommandError::NOT_INTEGER)?;
+                options.port = port.ok_or(CommandError::NOT_INTEGER)?;
             }
-            (b"ip-address", _) => wishes.host = Some(value.escape_ascii().to_string()),
+            (b"ip-address", _) => options.host = Some(value.escape_ascii().to_string()),
             _ => {
                 return Err(CommandError::quoting([
                     b"ERR Unrecognized REPLCONF option: ",
@@ -105,17 +105,17 @@ fn sync(call: &AdminCall, args: &mut Args<'_>, _: &mut Writer<'_>) -> CommandRes
         ));
     }
     let client = client(call)?;
-    let mut wishes = client.replica.lock();
-    if wishes.functions_only && !wishes.file_only {
+    let mut options = client.replica.lock();
+    if options.functions_only && !options.file_only {
         return Err(CommandError::reply("ERR Filtered replica must be rdb-only"));
     }
-    wishes.resumes = resumes;
+    options.resumes = resumes;
     client.is_replica.store(true, Ordering::Relaxed);
     Ok(())
 }
 
 /// What a replica gets, in this order.
-pub struct Transfer {
+pub struct SyncTransfer {
     /// The reply, up to the length of the file.
     pub head: String,
     /// Its copy of the data.
@@ -125,22 +125,22 @@ pub struct Transfer {
 }
 
 /// Prepares the answer to SYNC or PSYNC, which may take as long as SAVE.
-pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<Transfer> {
-    let (wishes, backlog) = (
+pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncTransfer> {
+    let (options, backlog) = (
         client.replica.lock().clone(),
         shared.regions.root().backlog(),
     );
     let remote = client.address.remote.rsplit_once(':').unwrap_or_default().0;
-    let host = wishes
+    let host = options
         .host
         .unwrap_or_else(|| remote.trim_matches(['[', ']']).to_owned());
-    let replica = Replica::new(host, wishes.port, wishes.resumes.is_some());
-    if let Some((id, next)) = wishes.resumes.as_ref().filter(|(id, _)| id != b"?") {
+    let replica = RedisReplica::new(host, options.port, options.resumes.is_some());
+    if let Some((id, next)) = options.resumes.as_ref().filter(|(id, _)| id != b"?") {
         let stream = backlog.resume(client.id, replica.clone(), id, next.wrapping_sub(1) as u64);
         if stream.is_some() {
             let stats = &shared.store.stats;
             stats.partial_syncs.fetch_add(1, Ordering::Relaxed);
-            return Ok(Transfer {
+            return Ok(SyncTransfer {
                 head: "+CONTINUE\r\n".to_owned(),
                 file: None,
                 stream,
@@ -154,11 +154,11 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<Trans
     let new_id = random_hex().map_err(|error| CommandError::reply(format!("ERR {error}")))?;
     let mut position = (new_id.clone(), 0);
     // Before the checkpoint, so that every entry is in the file or in the stream.
-    let stream = (!wishes.file_only)
+    let stream = (!options.file_only)
         .then(|| backlog.attach(client.id, replica, new_id, shared.store.config.snapshot()));
     let mut save = prepare(shared).await?;
-    save.facts.with_keys = !wishes.functions_only;
-    save.dialect = wishes.dialect;
+    save.facts.with_keys = !options.functions_only;
+    save.dialect = options.dialect;
     if let Some(stream) = &stream {
         // The stream deletes expired keys, or prolongs them.
         save.facts.expiry_ms = 0;
@@ -168,11 +168,11 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<Trans
         ))?;
     }
     let (file, len) = write_file(shared, save, client.id).await?;
-    let head = match (wishes.resumes, position) {
+    let head = match (options.resumes, position) {
         (Some(_), (id, offset)) => format!("+FULLRESYNC {id} {offset}\r\n${len}\r\n"),
         (None, _) => format!("${len}\r\n"),
     };
-    Ok(Transfer {
+    Ok(SyncTransfer {
         head,
         file: Some(file),
         stream,
@@ -189,7 +189,7 @@ async fn write_file(shared: &Shared, save: WholeSave, client: u64) -> CommandRes
     let (done, wait) = oneshot::channel();
     spawn(move || {
         // The connection may be gone by now.
-        let _ = done.send(nameless(&save, &path));
+        let _ = done.send(write_unlinked(&save, &path));
     })?;
     let written = wait
         .await
@@ -198,7 +198,7 @@ async fn write_file(shared: &Shared, save: WholeSave, client: u64) -> CommandRes
 }
 
 /// Writes the file and unlinks it, so that it is gone when the connection is. Also returns its length in bytes.
-fn nameless(write: &WholeSave, path: &Path) -> Result<(File, u64), String> {
+fn write_unlinked(write: &WholeSave, path: &Path) -> Result<(File, u64), String> {
     let opened = write
         .write(path)
         .map_err(|error| error.to_string())

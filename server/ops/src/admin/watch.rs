@@ -20,13 +20,13 @@ pub async fn run(shared: &Shared) -> Infallible {
     let dataset_bytes = Cell::new(0);
     tokio::select! {
         biased;
-        never = look_often(shared, &dataset_bytes) => never,
+        never = check_often(shared, &dataset_bytes) => never,
         never = tidy(shared) => never,
-        never = look_each_second(shared, &dataset_bytes) => never,
+        never = check_each_second(shared, &dataset_bytes) => never,
     }
 }
 
-async fn look_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
     let (insight, stats) = (&shared.store.insight, &shared.store.stats);
     loop {
         insight.recorder.stop_if_due();
@@ -53,11 +53,11 @@ async fn tidy(shared: &Shared) -> Infallible {
     loop {
         beat::next(beat::SLOW).await;
         allocator::ask_for_freed();
-        closing::look(shared);
+        closing::check(shared);
     }
 }
 
-async fn look_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
     let insight = &shared.store.insight;
     loop {
         beat::next(Duration::from_secs(1)).await;

@@ -31,7 +31,7 @@ pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
                 address.host,
                 address.port
             );
-            tell(shared, address).await;
+            report(shared, address).await;
         }
     }
 }
@@ -44,7 +44,7 @@ fn introduce(shared: &Shared) {
         return;
     };
     let peer = |store: StoreId| Peer {
-        seat: 0,
+        replica_id: 0,
         id: store.get(),
         store_id: store.get(),
     };
@@ -87,9 +87,9 @@ fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
 }
 
 /// Proposes the address. The next check shows whether that worked.
-async fn tell(shared: &Arc<Shared>, address: StoreAddress) {
+async fn report(shared: &Arc<Shared>, address: StoreAddress) {
     let step = MemberStep {
-        seat: 0,
+        replica_id: 0,
         action: MemberAction::SetAddress.into(),
         store: Some(address),
     };

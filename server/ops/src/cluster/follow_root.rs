@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 use base::os::beat;
 use node::health::report::{Reports, Topic};
 use node::region::Region;
-use node::region::outcome::Failure;
-use node::route::{Regions, step_request};
-use node::services::{Shared, loans};
+use node::region::failure::Failure;
+use node::route::{Regions, shard_request};
+use node::services::{Shared, remote_snapshots};
 use raftstore::{Member, Members, Role, Status};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{MemberAction, Request};
-use storage::proto::shard::seat::State;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::placed_replica::State;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
 use storage::shard::Shard;
 
@@ -38,13 +38,13 @@ const DEPARTURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum MembershipAction {
     /// Add this node as a learner, with its replica id.
     Add(StoreId, u64),
     /// Report that the Peer with this replica id votes.
-    Seated(u64),
+    ReplicaAdded(u64),
     /// Report that the Peer with this replica id is not a member.
-    Unseated(u64),
+    ReplicaRemoved(u64),
     /// Remove this member.
     Remove(StoreId),
     /// The leader itself is to leave, so it transfers leadership.
@@ -56,14 +56,18 @@ pub enum Next {
 }
 
 /// For the leader of a Region besides the Root.
-fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> Option<Next> {
+fn next_in_region(
+    status: &Status,
+    root: &Members,
+    leaving: Option<StoreId>,
+) -> Option<MembershipAction> {
     let belongs = |store: StoreId| !root.excludes(store) && Some(store) != leaving;
     if let Some(new) = root
         .list
         .iter()
         .find(|it| belongs(it.store) && status.members.excludes(it.store))
     {
-        return Some(Next::Add(new.store, 0));
+        return Some(MembershipAction::Add(new.store, 0));
     }
     removal(
         status,
@@ -77,26 +81,34 @@ fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> 
 }
 
 /// For the leader of a placed Region.
-fn next_by_seats(status: &Status, placement: &Placement) -> Option<Next> {
+fn next_by_placement(status: &Status, placement: &Placement) -> Option<MembershipAction> {
     let belongs = |member: &&Member| {
-        let seat = placement.seat_of(member.store);
-        seat.is_some_and(|seat| seat.id == member.seat && seat.state() != State::Leaving)
+        let replica = placement.replica_of(member.store);
+        replica.is_some_and(|replica| {
+            replica.id == member.replica_id && replica.state() != State::Leaving
+        })
     };
     if let Some(member) = status.members.list.iter().find(|it| !belongs(it)) {
         return removal(status, member.store);
     }
-    placement.seats.iter().find_map(|seat| {
-        match (seat.state(), status.members.get(StoreId(seat.store))) {
-            (State::Leaving, _) => Some(Next::Unseated(seat.id)),
-            (_, None) => Some(Next::Add(StoreId(seat.store), seat.id)),
-            (State::Joining, Some(member)) if member.voter => Some(Next::Seated(seat.id)),
+    placement.replicas.iter().find_map(|replica| {
+        match (replica.state(), status.members.get(StoreId(replica.store))) {
+            (State::Leaving, _) => Some(MembershipAction::ReplicaRemoved(replica.id)),
+            (_, None) => Some(MembershipAction::Add(StoreId(replica.store), replica.id)),
+            (State::Joining, Some(member)) if member.voter => {
+                Some(MembershipAction::ReplicaAdded(replica.id))
+            }
             _ => None,
         }
     })
 }
 
 /// For the Root's leader.
-fn next_in_root(status: &Status, leaving: StoreId, has_left_others: bool) -> Option<Next> {
+fn next_in_root(
+    status: &Status,
+    leaving: StoreId,
+    has_left_others: bool,
+) -> Option<MembershipAction> {
     let rest = || {
         status
             .peers
@@ -104,23 +116,23 @@ fn next_in_root(status: &Status, leaving: StoreId, has_left_others: bool) -> Opt
             .filter(|peer| peer.voter && peer.store != leaving)
     };
     if status.members.excludes(leaving) {
-        Some(Next::Finish(leaving))
+        Some(MembershipAction::Finish(leaving))
     } else if rest().filter(|peer| peer.active).count() <= rest().count() / 2 {
-        Some(Next::GiveUp(leaving))
+        Some(MembershipAction::GiveUp(leaving))
     } else {
         removal(status, leaving).filter(|_| has_left_others)
     }
 }
 
-fn removal(status: &Status, store: StoreId) -> Option<Next> {
+fn removal(status: &Status, store: StoreId) -> Option<MembershipAction> {
     match status.leader == Some(store) {
-        true => status.successor().map(Next::HandOver),
-        false => Some(Next::Remove(store)),
+        true => status.successor().map(MembershipAction::HandOver),
+        false => Some(MembershipAction::Remove(store)),
     }
 }
 
 /// The next action, from this node's current state.
-fn next(regions: &Regions, status: &Status) -> Option<Next> {
+fn next(regions: &Regions, status: &Status) -> Option<MembershipAction> {
     let members_of = |id| regions.get(id).map(|region| region.status().members);
     next_step(&regions.root().shard(), status, members_of)
 }
@@ -130,13 +142,13 @@ pub fn next_step(
     shard: &Shard,
     status: &Status,
     members_of: impl Fn(RegionId) -> Option<Arc<Members>>,
-) -> Option<Next> {
+) -> Option<MembershipAction> {
     if status.role != Role::Leader {
         return None;
     }
     let leaving = shard.map().leaving.first().copied().map(StoreId);
     if let Some(placement) = shard.map().placement(status.region) {
-        return next_by_seats(status, placement);
+        return next_by_placement(status, placement);
     }
     if status.region != FIRST_REGION {
         let root = members_of(FIRST_REGION)?;
@@ -144,7 +156,7 @@ pub fn next_step(
     }
     let leaving = leaving?;
     let has_left = |id| match shard.map().placement(id) {
-        Some(placement) => placement.seat_of(leaving).is_none(),
+        Some(placement) => placement.replica_of(leaving).is_none(),
         None => members_of(id).is_some_and(|members| members.excludes(leaving)),
     };
     // A node is not notified of its own removal from a Region, so only another leader can see it.
@@ -176,7 +188,7 @@ async fn lead(shared: &Shared, region: Arc<Region>) -> Infallible {
             });
         let status = region.status();
         let step = next(regions, &status);
-        let gives_up = matches!(step, Some(Next::GiveUp(_)));
+        let gives_up = matches!(step, Some(MembershipAction::GiveUp(_)));
         if !gives_up {
             hopeful_at = Instant::now();
         }
@@ -204,15 +216,15 @@ async fn take(
     shared: &Shared,
     region: &Region,
     status: &Status,
-    step: Next,
+    step: MembershipAction,
 ) -> Result<(), Failure> {
     let regions = &shared.regions;
-    if let (FIRST_REGION, Next::Remove(store)) = (region.id(), step) {
+    if let (FIRST_REGION, MembershipAction::Remove(store)) = (region.id(), step) {
         if regions.is_placed() {
             let _ =
                 tokio::time::timeout(DEPARTURE_LIMIT, until_ready_to_depart(shared, store)).await;
         }
-        for other in regions.each()[1..].iter().filter(|it| !it.has_seats()) {
+        for other in regions.each()[1..].iter().filter(|it| !it.is_placed()) {
             other.barrier().await?;
             // Otherwise a start would begin with the former voters, and might need the vote of the node that is gone.
             other.checkpoint().await?;
@@ -222,20 +234,22 @@ async fn take(
     if next(regions, status) != Some(step) {
         return Ok(());
     }
-    let (action, store, seat) = match step {
-        Next::Add(store, seat) => (MemberAction::AddLearner, store, seat),
-        Next::Remove(store) => (MemberAction::Remove, store, 0),
-        Next::Seated(seat) => return report(regions, region, status, Action::Seated(seat)).await,
-        Next::Unseated(seat) => {
-            loans::until_log_is_saved(shared).await;
-            return report(regions, region, status, Action::Unseated(seat)).await;
+    let (action, store, replica_id) = match step {
+        MembershipAction::Add(store, replica_id) => (MemberAction::AddLearner, store, replica_id),
+        MembershipAction::Remove(store) => (MemberAction::Remove, store, 0),
+        MembershipAction::ReplicaAdded(replica_id) => {
+            return report(regions, region, status, Action::ReplicaAdded(replica_id)).await;
         }
-        Next::HandOver(to) => {
+        MembershipAction::ReplicaRemoved(replica_id) => {
+            remote_snapshots::until_log_is_saved(shared).await;
+            return report(regions, region, status, Action::ReplicaRemoved(replica_id)).await;
+        }
+        MembershipAction::HandOver(to) => {
             region.transfer_leader(to);
             return Ok(());
         }
-        Next::Finish(store) | Next::GiveUp(store) => {
-            if step == Next::GiveUp(store) {
+        MembershipAction::Finish(store) | MembershipAction::GiveUp(store) => {
+            if step == MembershipAction::GiveUp(store) {
                 tracing::warn!(
                     "node {store} stays, because too few voters would answer without it. Bring one back, then remove it again"
                 );
@@ -245,12 +259,12 @@ async fn take(
                 is_over: true,
             });
             return Ok(region
-                .propose(step_request(FIRST_REGION, over, 0))
+                .propose(shard_request(FIRST_REGION, over, 0))
                 .await
                 .map(drop)?);
         }
     };
-    let request = status.change_request(action, store, seat);
+    let request = status.change_request(action, store, replica_id);
     Ok(region.propose(request).await.map(drop)?)
 }
 
@@ -276,14 +290,17 @@ async fn report(
     news: Action,
 ) -> Result<(), Failure> {
     // A shard command is synced on a majority, and with it all earlier entries.
-    let look = Request {
+    let get_state = Request {
         made_for: Some(Box::new(status.leadership().made_for(true))),
-        ..step_request(region.id(), Action::Look(Empty {}), 0)
+        ..shard_request(region.id(), Action::GetState(Empty {}), 0)
     };
-    region.propose(look).await?;
+    region.propose(get_state).await?;
     // Otherwise a start would begin with the former voters, and might need the vote of a Peer that is deleted.
     region.checkpoint().await?;
-    regions.step(FIRST_REGION, news).await.map(drop)
+    regions
+        .propose_shard_command(FIRST_REGION, news)
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]
@@ -292,7 +309,7 @@ mod tests {
 
     use super::*;
     use raftstore::PeerProgress;
-    use storage::proto::shard::Seat;
+    use storage::proto::shard::PlacedReplica;
 
     /// Node 1 leads these voters.
     fn led(stores: &[u64]) -> Status {
@@ -305,7 +322,7 @@ mod tests {
             bus_port: 0,
             voter: true,
             observer: false,
-            seat: id,
+            replica_id: id,
         };
         let progress = |&id| PeerProgress {
             peer: PeerId(id),
@@ -335,46 +352,64 @@ mod tests {
             next_in_region(&led(stores), &root, leaving.map(StoreId))
         };
         assert_eq!(next(&[1, 2], None), None);
-        assert_eq!(next(&[1], Some(1)), Some(Next::Add(StoreId(2), 0)));
+        assert_eq!(
+            next(&[1], Some(1)),
+            Some(MembershipAction::Add(StoreId(2), 0))
+        );
         assert_eq!(next(&[1], Some(2)), None);
-        assert_eq!(next(&[1, 2], Some(2)), Some(Next::Remove(StoreId(2))));
-        assert_eq!(next(&[1, 2], Some(1)), Some(Next::HandOver(StoreId(2))));
-        assert_eq!(next(&[1, 2, 3], None), Some(Next::Remove(StoreId(3))));
+        assert_eq!(
+            next(&[1, 2], Some(2)),
+            Some(MembershipAction::Remove(StoreId(2)))
+        );
+        assert_eq!(
+            next(&[1, 2], Some(1)),
+            Some(MembershipAction::HandOver(StoreId(2)))
+        );
+        assert_eq!(
+            next(&[1, 2, 3], None),
+            Some(MembershipAction::Remove(StoreId(3)))
+        );
     }
 
     #[test]
-    fn a_region_with_seats_gets_their_peers_and_reports_them() {
+    fn a_placed_region_gets_its_peers_and_reports_them() {
         let next = |stores: &[u64], id: u64, state: State| {
-            let seat = |id, store, state: State| Seat {
+            let replica = |id, store, state: State| PlacedReplica {
                 id,
                 store,
                 state: state.into(),
-                ..Seat::default()
+                ..PlacedReplica::default()
             };
-            let seats = vec![seat(1, 1, State::Taken), seat(id, 2, state)];
-            next_by_seats(
+            let replicas = vec![replica(1, 1, State::Taken), replica(id, 2, state)];
+            next_by_placement(
                 &led(stores),
                 &Placement {
-                    seats,
+                    replicas,
                     ..Placement::default()
                 },
             )
         };
         assert_eq!(
             next(&[1], 2, State::Joining),
-            Some(Next::Add(StoreId(2), 2))
+            Some(MembershipAction::Add(StoreId(2), 2))
         );
-        assert_eq!(next(&[1, 2], 2, State::Joining), Some(Next::Seated(2)));
+        assert_eq!(
+            next(&[1, 2], 2, State::Joining),
+            Some(MembershipAction::ReplicaAdded(2))
+        );
         assert_eq!(next(&[1, 2], 2, State::Taken), None);
         assert_eq!(
             next(&[1, 2], 2, State::Leaving),
-            Some(Next::Remove(StoreId(2)))
+            Some(MembershipAction::Remove(StoreId(2)))
         );
-        assert_eq!(next(&[1], 2, State::Leaving), Some(Next::Unseated(2)));
+        assert_eq!(
+            next(&[1], 2, State::Leaving),
+            Some(MembershipAction::ReplicaRemoved(2))
+        );
         // The member is a former Peer of that node.
         assert_eq!(
             next(&[1, 2], 9, State::Joining),
-            Some(Next::Remove(StoreId(2)))
+            Some(MembershipAction::Remove(StoreId(2)))
         );
     }
 
@@ -384,16 +419,16 @@ mod tests {
         assert_eq!(next_in_root(&status, third, false), None);
         assert_eq!(
             next_in_root(&status, third, true),
-            Some(Next::Remove(third))
+            Some(MembershipAction::Remove(third))
         );
         assert_eq!(
             next_in_root(&led(&[1, 2]), third, true),
-            Some(Next::Finish(third))
+            Some(MembershipAction::Finish(third))
         );
         status.peers[1].active = false;
         assert_eq!(
             next_in_root(&status, third, true),
-            Some(Next::GiveUp(third))
+            Some(MembershipAction::GiveUp(third))
         );
     }
 }

@@ -42,7 +42,7 @@ pub struct Identity {
 ///
 /// A single node draws its cluster id and hash seed at random. The initial members of a cluster start without having talked to each other,
 /// so they all derive both from the secret and the list of peers. Later they ask each other whether they may take part
-/// (`raftstore::membership::founding`).
+/// (`raftstore::membership::bootstrap`).
 pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<Identity> {
     let store = settings.store_id();
     if let Some(ident) = PeerStorage::store_ident(engines)? {
@@ -75,7 +75,7 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
     let (cluster_id, hash_seed) = match settings.cluster_peers.as_slice() {
         [] | [_] if is_restored => (random()?, hash_seed(engines)?),
         [] | [_] => (random()?, random()?),
-        _ => founded(settings, engines)?,
+        _ => bootstrap_identity(settings, engines)?,
     };
     let ident = StoreIdent {
         format: 0,
@@ -114,7 +114,7 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
         store: StoreId(ident.store_id),
         birth: ident.birth,
         is_new_and_alone: false,
-        is_vacant: vacant::is_new_founder(engines)?,
+        is_vacant: vacant::is_new_initial_member(engines)?,
         is_restarted: true,
     };
     if !settings.join.is_empty() {
@@ -137,8 +137,8 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
         peers => peers.iter().map(|peer| peer.store_id.get()).collect(),
     };
     if !configured.iter().all(|id| members.contains(id)) || configured.len() != members.len() {
-        let is_founding = region.epoch.is_none_or(|epoch| epoch.conf_ver == 1);
-        if is_founding {
+        let is_bootstrapping = region.epoch.is_none_or(|epoch| epoch.conf_ver == 1);
+        if is_bootstrapping {
             anyhow::bail!(
                 "the data directory {} belongs to a cluster of nodes {}, and cluster-peers has nodes {}: correct \
                  cluster-peers, or use another dir",
@@ -158,12 +158,18 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
 }
 
 /// The id of the cluster that the nodes of `cluster-peers` bootstrap.
-pub(crate) fn founded_id(settings: &Settings, engines: &Engines) -> anyhow::Result<[u8; 16]> {
-    Ok(founded(settings, engines)?.0)
+pub(crate) fn bootstrap_cluster_id(
+    settings: &Settings,
+    engines: &Engines,
+) -> anyhow::Result<[u8; 16]> {
+    Ok(bootstrap_identity(settings, engines)?.0)
 }
 
 /// The id and the hash seed of the cluster that the nodes of `cluster-peers` bootstrap.
-fn founded(settings: &Settings, engines: &Engines) -> anyhow::Result<([u8; 16], [u8; 16])> {
+fn bootstrap_identity(
+    settings: &Settings,
+    engines: &Engines,
+) -> anyhow::Result<([u8; 16], [u8; 16])> {
     let secrets = settings.cluster_secrets().map_err(anyhow::Error::msg)?;
     let secret = secrets.first().map_or("", Secret::expose);
     // Only initial members with the same data find each other. Members of the lost cluster find none of them.
@@ -184,7 +190,7 @@ fn founded(settings: &Settings, engines: &Engines) -> anyhow::Result<([u8; 16], 
 pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     let store = settings.store_id().get();
-    let (cluster_id, hash_seed) = founded(settings, engines)?;
+    let (cluster_id, hash_seed) = bootstrap_identity(settings, engines)?;
     let ident = StoreIdent {
         cluster_id: cluster_id.to_vec().into(),
         store_id: store,
@@ -236,7 +242,7 @@ pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<
                 kv: Arc::new(kv),
                 raft: Arc::clone(&engines.raft),
             };
-            peer_storage::recover::recover_beside(
+            peer_storage::recover::recover_non_root(
                 &engines,
                 id,
                 options.clone(),
@@ -318,7 +324,7 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
         peers: stores
             .iter()
             .map(|store| Peer {
-                seat: 0,
+                replica_id: 0,
                 id: store.get(),
                 store_id: store.get(),
             })

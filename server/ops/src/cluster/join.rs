@@ -14,7 +14,7 @@ use storage::proto::store::StoreAddress;
 use transport::joining;
 
 /// How long the node keeps trying: long enough for an election in the cluster.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,14 +32,14 @@ pub struct Joined {
     pub(crate) members: Vec<StoreAddress>,
 }
 
-enum Failed {
+enum JoinError {
     /// Trying again may help.
     Now(anyhow::Error),
     /// A retry cannot help: the operator must change something first.
     ForGood(anyhow::Error),
 }
 
-impl From<io::Error> for Failed {
+impl From<io::Error> for JoinError {
     fn from(error: io::Error) -> Self {
         Self::Now(error.into())
     }
@@ -61,13 +61,13 @@ pub(crate) fn ask(settings: &Settings, tls: &Tls) -> anyhow::Result<Joined> {
             );
         }
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     for address in settings.join.iter().cycle() {
         tracing::info!("asking {address} to let this node join");
         let error = match ask_one(settings, tls, address) {
             Ok(joined) => return Ok(joined),
-            Err(Failed::ForGood(error)) => return Err(error.context(refused(address))),
-            Err(Failed::Now(error)) => error,
+            Err(JoinError::ForGood(error)) => return Err(error.context(refused(address))),
+            Err(JoinError::Now(error)) => error,
         };
         if Instant::now() >= deadline {
             return Err(error.context(refused(address)));
@@ -82,7 +82,7 @@ fn refused(address: &str) -> String {
     format!("cannot join the cluster through {address}")
 }
 
-fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Failed> {
+fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, JoinError> {
     let address = peers::split_host_port(address);
     let address = address.ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
     // Never fall back from TLS to a plain connection: that could reveal the password to anyone.
@@ -100,18 +100,18 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Fail
     let own = own_address(settings, member.local_ip()?)?;
     let reply = match add(member, settings, settings.node_id, &own) {
         // With `cluster-peers`, `node-id` only selects this node's line. So let the cluster assign another id.
-        Err(Failed::ForGood(error))
+        Err(JoinError::ForGood(error))
             if !settings.cluster_peers.is_empty() && error.to_string().contains(GIVEN_BEFORE) =>
         {
             add(member, settings, 0, &own)?
         }
         reply => reply?,
     };
-    parse(&reply).map_err(Failed::ForGood)
+    parse(&reply).map_err(JoinError::ForGood)
 }
 
 /// This node's `host:port@bus-port`. If no host is configured, it is the IP address from which this node reaches the member.
-fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, Failed> {
+fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, JoinError> {
     let advertised = settings.advertised(StoreId(settings.node_id));
     let (host, port, bus_port) = match advertised {
         Some(own) => (own.host, own.port, own.bus_port),
@@ -119,7 +119,7 @@ fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, Failed> 
             let bus = settings
                 .announced_bus_port()
                 .context("there is no port for the peer link: set cluster-port");
-            let bus = bus.map_err(Failed::ForGood)?;
+            let bus = bus.map_err(JoinError::ForGood)?;
             (
                 local_ip.to_string(),
                 settings.announced_port().into(),
@@ -170,43 +170,43 @@ fn add(
     settings: &Settings,
     id: u64,
     own: &str,
-) -> Result<Frame, Failed> {
+) -> Result<Frame, JoinError> {
     let id = id.to_string();
     let ask = ["RAFT.NODE", "ADD", &id, own];
     let secrets = settings.cluster_secrets();
-    let secrets = secrets.map_err(|error| Failed::ForGood(anyhow::Error::msg(error)))?;
+    let secrets = secrets.map_err(|error| JoinError::ForGood(anyhow::Error::msg(error)))?;
     let mut refused = anyhow::anyhow!("no cluster-secret is set");
     for secret in &secrets {
         let proof = joining::prove(secret.expose().as_bytes(), own);
-        let proof = proof.map_err(|error| Failed::ForGood(error.into()))?;
+        let proof = proof.map_err(|error| JoinError::ForGood(error.into()))?;
         match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
             // The first release does not know PROOF.
-            Err(Failed::ForGood(error)) if error.to_string().contains("syntax error") => {
+            Err(JoinError::ForGood(error)) if error.to_string().contains("syntax error") => {
                 return call(member, &ask);
             }
             // During a rotation of the secret, the cluster may know only another of this node's secrets.
-            Err(Failed::ForGood(error)) if error.to_string().contains(joining::WRONG_SECRET) => {
+            Err(JoinError::ForGood(error)) if error.to_string().contains(joining::WRONG_SECRET) => {
                 refused = error;
             }
             reply => return reply,
         }
     }
-    Err(Failed::ForGood(refused))
+    Err(JoinError::ForGood(refused))
 }
 
 /// Sends a command and waits for its reply. A retry may help after an I/O error, or if the cluster is busy with an election or another
 /// change. Any other error reply is final, and so is a protocol error.
-fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, Failed> {
+fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, JoinError> {
     let reply = match member.exchange(args, usize::MAX) {
         Ok(reply) if !reply.is_error() => return Ok(reply),
         Ok(reply) => reply,
-        Err(error) if error.is::<io::Error>() => return Err(Failed::Now(error)),
-        Err(error) => return Err(Failed::ForGood(error)),
+        Err(error) if error.is::<io::Error>() => return Err(JoinError::Now(error)),
+        Err(error) => return Err(JoinError::ForGood(error)),
     };
     let text = reply.as_str().unwrap_or_default();
     Err(match is_passing(text) {
-        true => Failed::Now(anyhow::anyhow!("{text}")),
-        false => Failed::ForGood(anyhow::anyhow!("{text}")),
+        true => JoinError::Now(anyhow::anyhow!("{text}")),
+        false => JoinError::ForGood(anyhow::anyhow!("{text}")),
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::config::Settings;
 use base::os::tls::Tls;
 use node::services::Shared;
-use node::store::Stop;
+use node::store::StopMode;
 use raftstore::refuse_to_serve;
 use storage::engine::Engines;
 use storage::ids::FIRST_REGION;
@@ -20,7 +20,7 @@ use super::next_start::{self, NextStart};
 use super::{identity, join};
 
 /// Time between two checks whether the members know this node.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The task to restart with, if the configuration has changed since the first start and following it loses no data.
 pub fn reconsider(
@@ -49,9 +49,10 @@ pub fn reconsider(
              data: use another dir. To make a cluster of this node, start it with cluster-secret and without cluster-peers, and the \
              others with --join"
         ),
-        Holding::Nothing { founded: false }
-            if ident.cluster_id.as_ref() != identity::founded_id(settings, engines)?
-                || ident.store_id != settings.node_id =>
+        Holding::Nothing {
+            bootstrapped: false,
+        } if ident.cluster_id.as_ref() != identity::bootstrap_cluster_id(settings, engines)?
+            || ident.store_id != settings.node_id =>
         {
             Ok(Some(NextStart::Found))
         }
@@ -84,7 +85,7 @@ pub async fn when_removed(shared: &Arc<Shared>, is_vacant: bool) -> Infallible {
     if let Err(error) = noted {
         refuse_to_serve(&format!("{error:#}"));
     }
-    shared.store.stop.send_replace(Stop::Restart);
+    shared.store.stop.send_replace(StopMode::Restart);
     std::future::pending().await
 }
 
@@ -101,6 +102,6 @@ async fn is_turned_away(shared: &Shared) -> bool {
         if links.is_expelled() {
             return true;
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

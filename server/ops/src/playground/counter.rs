@@ -13,7 +13,7 @@ pub(super) struct Counter {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum CounterResult {
     Acknowledged,
     /// The write had no effect. Holds the number of earlier writes that are missing.
     Lost(u64),
@@ -48,15 +48,15 @@ impl Counter {
     }
 
     /// Notes the reply to [`Self::write`].
-    pub(super) fn note_written(&mut self, found: Option<&str>) -> Outcome {
+    pub(super) fn note_written(&mut self, found: Option<&str>) -> CounterResult {
         let next = self.next();
         // In the second case an earlier try has made the write, and its reply was lost.
         if found == self.value.as_deref() || found == Some(next.as_str()) {
             self.value = Some(next);
             self.own += 1;
-            return Outcome::Acknowledged;
+            return CounterResult::Acknowledged;
         }
-        Outcome::Lost(self.note_read(found))
+        CounterResult::Lost(self.note_read(found))
     }
 
     /// Takes `found` as the new expected value. Returns how many acknowledged writes are missing.
@@ -81,7 +81,7 @@ mod tests {
         let mut counter = Counter::new("k".to_owned());
         assert_eq!(counter.write().join(" "), "SET k 1 GET NX");
         for found in [None, Some("1"), Some("2"), Some("3"), Some("4")] {
-            assert_eq!(counter.note_written(found), Outcome::Acknowledged);
+            assert_eq!(counter.note_written(found), CounterResult::Acknowledged);
         }
         assert_eq!(counter.write().join(" "), "SET k 6 GET IFEQ 5");
         counter
@@ -92,7 +92,7 @@ mod tests {
         for found in [Some("5"), Some("6")] {
             assert_eq!(at_five().note_read(found), 0);
             let mut counter = at_five();
-            assert_eq!(counter.note_written(found), Outcome::Acknowledged);
+            assert_eq!(counter.note_written(found), CounterResult::Acknowledged);
             assert_eq!(counter.write().join(" "), "SET k 7 GET IFEQ 6");
         }
     }
@@ -102,15 +102,15 @@ mod tests {
         for (found, lost) in [(Some("4"), 1), (Some("0"), 5), (Some("text"), 5), (None, 5)] {
             assert_eq!(at_five().note_read(found), lost);
             let mut counter = at_five();
-            assert_eq!(counter.note_written(found), Outcome::Lost(lost));
-            assert_eq!(counter.note_written(found), Outcome::Acknowledged);
+            assert_eq!(counter.note_written(found), CounterResult::Lost(lost));
+            assert_eq!(counter.note_written(found), CounterResult::Acknowledged);
         }
     }
 
     #[test]
     fn no_more_writes_are_lost_than_were_acknowledged() {
         let mut counter = at_five();
-        assert_eq!(counter.note_written(Some("1000")), Outcome::Lost(0));
+        assert_eq!(counter.note_written(Some("1000")), CounterResult::Lost(0));
         assert_eq!(counter.note_read(None), 5);
     }
 }

@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::load::Tally;
-use super::node::{Health, Node};
+use super::load::LoadStats;
+use super::node::{ChildNode, ProbeStatus};
 use super::plan::{HOST, USER};
 
 /// The pause after a failed accept, as when no file descriptor is left.
@@ -28,24 +28,24 @@ const NODE_LIMIT: Duration = Duration::from_secs(2);
 /// A longer HTTP head closes the connection.
 const MAX_HEAD_BYTES: u64 = 32 << 10;
 
-pub(super) struct Link {
+pub(super) struct PlaygroundLink {
     port: u16,
-    state: watch::Sender<State>,
+    state: watch::Sender<PlaygroundLinkState>,
 }
 
 #[derive(Clone, Default)]
-struct State {
+struct PlaygroundLinkState {
     /// The nodes' `metrics-port`s, the best first.
     ports: Vec<u16>,
-    tally: Option<Tally>,
+    load_stats: Option<LoadStats>,
 }
 
-impl Link {
+impl PlaygroundLink {
     /// Listens on a port that the system chooses, until the current runtime ends.
     pub(super) async fn open() -> io::Result<Self> {
         let listener = TcpListener::bind((HOST, 0)).await?;
         let port = listener.local_addr()?.port();
-        let (state, current) = watch::channel(State::default());
+        let (state, current) = watch::channel(PlaygroundLinkState::default());
         tokio::spawn(async move {
             loop {
                 match listener.accept().await {
@@ -64,22 +64,26 @@ impl Link {
     }
 
     /// Ready nodes come first. The leader is not preferred, because it is killed most often.
-    pub(super) fn follow(&self, nodes: &[Node], tally: Option<Tally>) {
+    pub(super) fn follow(&self, nodes: &[ChildNode], load_stats: Option<LoadStats>) {
         let mut nodes: Vec<_> = nodes.iter().collect();
-        nodes.sort_by_key(|node| (node.health() != Health::Ready, Reverse(node.health())));
+        nodes.sort_by_key(|node| (node.health() != ProbeStatus::Ready, Reverse(node.health())));
         let ports = nodes.iter().map(|node| node.metrics_port).collect();
-        self.state.send_replace(State { ports, tally });
+        self.state
+            .send_replace(PlaygroundLinkState { ports, load_stats });
     }
 }
 
 /// Proxies one request to the first node that answers in time.
-async fn pass_on(mut browser: TcpStream, State { ports, tally }: State) -> io::Result<()> {
+async fn pass_on(
+    mut browser: TcpStream,
+    PlaygroundLinkState { ports, load_stats }: PlaygroundLinkState,
+) -> io::Result<()> {
     let request = timeout(REQUEST_LIMIT, read_head(&mut BufReader::new(&mut browser))).await??;
     for port in ports {
         let Ok(Ok((head, mut node))) = timeout(NODE_LIMIT, ask(port, &request)).await else {
             continue;
         };
-        let figures = tally.map_or(String::new(), |it| format!("Playground-Writes: {it}\r\n"));
+        let figures = load_stats.map_or(String::new(), |it| format!("Playground-Writes: {it}\r\n"));
         browser
             .write_all(format!("{head}{figures}\r\n").as_bytes())
             .await?;

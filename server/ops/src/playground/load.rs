@@ -11,8 +11,8 @@ use anyhow::ensure;
 use base::os::outbound::Outbound;
 use parking_lot::Mutex;
 
-use super::counter::{Counter, Outcome};
-use super::plan::{HOST, Plan, USER};
+use super::counter::{Counter, CounterResult};
+use super::plan::{HOST, PlaygroundPlan, USER};
 
 pub(super) const CLIENTS: usize = 4;
 
@@ -42,7 +42,7 @@ const READ_BACK_LIMIT: Duration = Duration::from_secs(15);
 
 /// The figures of all clients.
 #[derive(Clone, Default)]
-pub(super) struct Tally {
+pub(super) struct LoadStats {
     pub(super) acknowledged: u64,
     pub(super) lost: u64,
     /// The longest time from a write's first try to its acknowledgement, or until now.
@@ -51,7 +51,7 @@ pub(super) struct Tally {
     pub(super) read_back: usize,
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for LoadStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (acknowledged, lost, wait) = (
             self.acknowledged,
@@ -65,31 +65,31 @@ impl fmt::Display for Tally {
     }
 }
 
-struct Common {
+struct SharedLoadState {
     ports: Vec<u16>,
     password: String,
-    tally: Mutex<Tally>,
+    load_stats: Mutex<LoadStats>,
     /// For the user: the newest message about each key.
     troubles: Mutex<BTreeMap<String, String>>,
     stopped: OnceLock<Instant>,
 }
 
-pub(super) struct Load {
-    common: Arc<Common>,
+pub(super) struct Workload {
+    common: Arc<SharedLoadState>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Load {
-    pub(super) fn start(plan: &Plan) -> io::Result<Self> {
-        let common = Arc::new(Common {
+impl Workload {
+    pub(super) fn start(plan: &PlaygroundPlan) -> io::Result<Self> {
+        let common = Arc::new(SharedLoadState {
             ports: plan.ports.iter().map(|ports| ports.client).collect(),
             password: plan.password.clone(),
-            tally: Mutex::default(),
+            load_stats: Mutex::default(),
             troubles: Mutex::default(),
             stopped: OnceLock::new(),
         });
         let threads = (0..CLIENTS).map(|at| {
-            let client = Client {
+            let client = LoadClient {
                 common: Arc::clone(&common),
                 counter: Counter::new(format!("{KEY_PREFIX}{}", at + 1)),
                 home: at % common.ports.len(),
@@ -103,8 +103,8 @@ impl Load {
         Ok(Self { common, threads })
     }
 
-    pub(super) fn tally(&self) -> Tally {
-        self.common.tally.lock().clone()
+    pub(super) fn load_stats(&self) -> LoadStats {
+        self.common.load_stats.lock().clone()
     }
 
     pub(super) fn take_troubles(&self) -> BTreeMap<String, String> {
@@ -121,8 +121,8 @@ impl Load {
     }
 }
 
-struct Client {
-    common: Arc<Common>,
+struct LoadClient {
+    common: Arc<SharedLoadState>,
     counter: Counter,
     /// The indexes of the client's own node, and of its current node.
     home: usize,
@@ -131,7 +131,7 @@ struct Client {
     connection: Option<Outbound<'static>>,
 }
 
-impl Client {
+impl LoadClient {
     fn run(mut self) {
         let stopped = loop {
             match self.common.stopped.get() {
@@ -144,7 +144,7 @@ impl Client {
             if let Ok(found) = self.ask(&read) {
                 let lost = self.counter.note_read(found.as_deref());
                 self.count_lost(lost);
-                self.common.tally.lock().read_back += 1;
+                self.common.load_stats.lock().read_back += 1;
                 return;
             }
         }
@@ -155,22 +155,22 @@ impl Client {
         if self.node != self.home && self.last_failure.elapsed() >= RETURN_AFTER {
             (self.node, self.connection) = (self.home, None);
         }
-        let (write, started, mut has_told) = (self.counter.write(), Instant::now(), false);
+        let (write, started, mut has_reported) = (self.counter.write(), Instant::now(), false);
         while self.common.stopped.get().is_none() {
             let reply = self.ask(&write);
             let wait = started.elapsed();
-            let mut tally = self.common.tally.lock();
-            tally.longest_wait = tally.longest_wait.max(wait);
-            drop(tally);
+            let mut load_stats = self.common.load_stats.lock();
+            load_stats.longest_wait = load_stats.longest_wait.max(wait);
+            drop(load_stats);
             match reply.map(|found| self.counter.note_written(found.as_deref())) {
-                Ok(Outcome::Acknowledged) => {
-                    self.common.tally.lock().acknowledged += 1;
+                Ok(CounterResult::Acknowledged) => {
+                    self.common.load_stats.lock().acknowledged += 1;
                     return thread::sleep(WRITE_PAUSE);
                 }
-                Ok(Outcome::Lost(lost)) => return self.count_lost(lost),
-                Err(error) if wait >= TROUBLE_AFTER && !has_told => {
-                    has_told = true;
-                    self.tell(format!("cannot be written for now: {error}"));
+                Ok(CounterResult::Lost(lost)) => return self.count_lost(lost),
+                Err(error) if wait >= TROUBLE_AFTER && !has_reported => {
+                    has_reported = true;
+                    self.report(format!("cannot be written for now: {error}"));
                 }
                 Err(_) => {}
             }
@@ -179,12 +179,12 @@ impl Client {
 
     fn count_lost(&self, lost: u64) {
         if lost > 0 {
-            self.common.tally.lock().lost += lost;
-            self.tell(format!("lacks {lost} of its acknowledged writes. Deleting, flushing or evicting it counts too"));
+            self.common.load_stats.lock().lost += lost;
+            self.report(format!("lacks {lost} of its acknowledged writes. Deleting, flushing or evicting it counts too"));
         }
     }
 
-    fn tell(&self, trouble: String) {
+    fn report(&self, trouble: String) {
         let key = self.counter.key().to_owned();
         self.common.troubles.lock().insert(key, trouble);
     }

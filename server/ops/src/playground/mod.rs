@@ -37,21 +37,21 @@ use tokio::time::sleep;
 
 use chaos::Chaos;
 use folder::Folder;
-use link::Link;
-use load::Load;
-use node::{DOWNTIME, Health, Node};
-use plan::Plan;
-pub use request::Request;
+use link::PlaygroundLink;
+use load::Workload;
+use node::{ChildNode, DOWNTIME, ProbeStatus};
+use plan::PlaygroundPlan;
+pub use request::PlaygroundArgs;
 use screen::Screen;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the playground until a signal ends it. `settings` come from the options for all nodes only. Lost writes are an error.
 ///
 /// Call it on the main thread: the kernel kills a node when the thread that started it exits.
-pub fn run(request: &Request, settings: &Settings) -> anyhow::Result<()> {
+pub fn run(request: &PlaygroundArgs, settings: &Settings) -> anyhow::Result<()> {
     request.check(settings)?;
-    let plan = Plan::new(request, settings)?;
+    let plan = PlaygroundPlan::new(request, settings)?;
     plan.check_ports()?;
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(async {
@@ -82,22 +82,22 @@ impl Signals {
 }
 
 struct Playground {
-    plan: Plan,
+    plan: PlaygroundPlan,
     /// Declared before `folder`, so that the nodes are killed before the folder is deleted.
-    nodes: Vec<Node>,
+    nodes: Vec<ChildNode>,
     folder: Folder,
-    link: Link,
+    link: PlaygroundLink,
     screen: Screen,
     /// The index of the last known leader, while its process runs.
     leader: Option<usize>,
-    load: Option<Load>,
+    load: Option<Workload>,
     /// The number of node exits, and of leader exits among them.
     ends: (u64, u64),
 }
 
 impl Playground {
-    async fn start(plan: Plan) -> anyhow::Result<Self> {
-        let link = Link::open().await?;
+    async fn start(plan: PlaygroundPlan) -> anyhow::Result<Self> {
+        let link = PlaygroundLink::open().await?;
         let folder = Folder::create()?;
         let screen = Screen::new();
         screen.starting(plan.ports.len(), folder.path());
@@ -116,7 +116,7 @@ impl Playground {
     /// The main loop. It returns if a node cannot start, or the output is closed.
     async fn play(&mut self, has_chaos: bool) -> anyhow::Result<()> {
         let leader = loop {
-            self.look().await?;
+            self.check().await?;
             if let Some(leader) = self.leader_of_all() {
                 break leader;
             }
@@ -125,9 +125,9 @@ impl Playground {
         self.screen
             .ready(&self.nodes, leader, &self.plan.redis_cli, &link, has_chaos);
         let mut chaos = has_chaos.then(Chaos::default);
-        self.load = has_chaos.then(|| Load::start(&self.plan)).transpose()?;
+        self.load = has_chaos.then(|| Workload::start(&self.plan)).transpose()?;
         while !self.screen.is_closed() {
-            self.look().await?;
+            self.check().await?;
             let (leader, count) = (self.leader_of_all(), self.nodes.len());
             if let Some(victim) = chaos.as_mut().and_then(|it| it.victim(leader, count)) {
                 self.nodes[victim].kill();
@@ -138,13 +138,13 @@ impl Playground {
 
     /// The leader, if all nodes are ready.
     fn leader_of_all(&self) -> Option<usize> {
-        let is_ready = |node: &Node| node.health() >= Health::Ready;
+        let is_ready = |node: &ChildNode| node.health() >= ProbeStatus::Ready;
         self.leader.filter(|_| self.nodes.iter().all(is_ready))
     }
 
     /// Waits for one poll interval, restarts the nodes that are due, and prints the changes.
-    async fn look(&mut self) -> anyhow::Result<()> {
-        sleep(LOOK_INTERVAL).await;
+    async fn check(&mut self) -> anyhow::Result<()> {
+        sleep(POLL_INTERVAL).await;
         for (at, node) in self.nodes.iter_mut().enumerate() {
             if let Some(how) = node.reap()? {
                 let has_led = self.leader.take_if(|leader| *leader == at).is_some();
@@ -160,21 +160,21 @@ impl Playground {
                 self.screen.event(&format!("{node} starts again"));
             }
         }
-        let have_caught_up = join_all(self.nodes.iter_mut().map(Node::probe)).await;
+        let have_caught_up = join_all(self.nodes.iter_mut().map(ChildNode::probe)).await;
         for (at, node) in self.nodes.iter().enumerate() {
-            if node.health() == Health::Leads && self.leader.replace(at) != Some(at) {
+            if node.health() == ProbeStatus::Leads && self.leader.replace(at) != Some(at) {
                 self.screen.event(&format!("{node} leads"));
             } else if have_caught_up[at] {
                 self.screen.event(&format!("{node} has caught up"));
             }
         }
         self.link
-            .follow(&self.nodes, self.load.as_ref().map(Load::tally));
+            .follow(&self.nodes, self.load.as_ref().map(Workload::load_stats));
         if let Some(load) = &self.load {
             for (key, trouble) in load.take_troubles() {
                 self.screen.event(&format!("{key} {trouble}"));
             }
-            self.screen.progress(&load.tally());
+            self.screen.progress(&load.load_stats());
         }
         Ok(())
     }
@@ -188,13 +188,13 @@ impl Playground {
             while !load.has_ended() {
                 // The majority may need a node that has yet to restart.
                 tokio::select! {
-                    looked = self.look() => looked?,
+                    checked = self.check() => checked?,
                     () = signals.next() => break,
                 }
             }
-            let tally = load.tally();
-            self.screen.summary(&tally, self.ends);
-            lost = tally.lost;
+            let load_stats = load.load_stats();
+            self.screen.summary(&load_stats, self.ends);
+            lost = load_stats.lost;
         }
         drop(self.nodes);
         drop(self.folder);

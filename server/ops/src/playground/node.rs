@@ -31,7 +31,7 @@ const LAST_LINES: usize = 40;
 
 /// The result of the probes, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
+pub(super) enum ProbeStatus {
     Silent,
     Answers,
     /// The node has caught up in each of its Regions, so another node may be killed.
@@ -41,40 +41,40 @@ pub(super) enum Health {
 }
 
 /// Dropping it kills the process.
-pub(super) struct Node {
+pub(super) struct ChildNode {
     pub(super) id: usize,
     pub(super) port: u16,
     pub(super) metrics_port: u16,
     command: Command,
     log: PathBuf,
-    process: Process,
+    process: NodeProcess,
     /// The node has been ready in one of its runs.
     has_served: bool,
 }
 
 /// One run of a node.
-struct Process {
+struct NodeProcess {
     child: Child,
     /// Where this run's lines begin in the log.
     log_offset: u64,
-    health: Health,
+    health: ProbeStatus,
     has_been_ready: bool,
     ended: Option<Instant>,
 }
 
-impl Process {
+impl NodeProcess {
     fn new(child: Child, log_offset: u64) -> Self {
         Self {
             child,
             log_offset,
-            health: Health::Silent,
+            health: ProbeStatus::Silent,
             has_been_ready: false,
             ended: None,
         }
     }
 }
 
-impl Node {
+impl ChildNode {
     pub(super) fn spawn(
         id: usize,
         (port, metrics_port): (u16, u16),
@@ -97,7 +97,7 @@ impl Node {
             id,
             port,
             metrics_port,
-            process: Process::new(command.spawn()?, 0),
+            process: NodeProcess::new(command.spawn()?, 0),
             command,
             log,
             has_served: false,
@@ -109,7 +109,7 @@ impl Node {
         self.process.child.id()
     }
 
-    pub(super) fn health(&self) -> Health {
+    pub(super) fn health(&self) -> ProbeStatus {
         self.process.health
     }
 
@@ -125,7 +125,7 @@ impl Node {
         let log_offset = fs::metadata(&self.log).map_or(0, |log| log.len());
         let child = self.command.spawn();
         let child = child.with_context(|| format!("cannot start node {} again", self.id))?;
-        self.process = Process::new(child, log_offset);
+        self.process = NodeProcess::new(child, log_offset);
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Node {
             return Ok(None);
         };
         self.process.ended = Some(Instant::now());
-        self.process.health = Health::Silent;
+        self.process.health = ProbeStatus::Silent;
         Ok(Some(match status.signal() {
             Some(libc::SIGKILL | libc::SIGTERM | libc::SIGINT) => "was killed".to_owned(),
             _ if status.success() => "has shut down".to_owned(),
@@ -175,13 +175,14 @@ impl Node {
             return false;
         }
         self.process.health = match tokio::join!(self.ask("/readyz"), self.ask("/leader")) {
-            (Some(true), Some(true)) => Health::Leads,
-            (Some(true), _) => Health::Ready,
-            (None, None) => Health::Silent,
-            _ => Health::Answers,
+            (Some(true), Some(true)) => ProbeStatus::Leads,
+            (Some(true), _) => ProbeStatus::Ready,
+            (None, None) => ProbeStatus::Silent,
+            _ => ProbeStatus::Answers,
         };
-        self.has_served |= self.health() >= Health::Ready;
-        self.health() >= Health::Ready && !std::mem::replace(&mut self.process.has_been_ready, true)
+        self.has_served |= self.health() >= ProbeStatus::Ready;
+        self.health() >= ProbeStatus::Ready
+            && !std::mem::replace(&mut self.process.has_been_ready, true)
     }
 
     /// Whether the probe at `path` succeeds; `None` without an answer.
@@ -200,13 +201,13 @@ impl Node {
     }
 }
 
-impl fmt::Display for Node {
+impl fmt::Display for ChildNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} (pid {})", self.id, self.pid())
     }
 }
 
-impl Drop for Node {
+impl Drop for ChildNode {
     fn drop(&mut self) {
         self.kill();
     }

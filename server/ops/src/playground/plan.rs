@@ -12,8 +12,8 @@ use base::config::Settings;
 use base::config::peers::BUS_PORT_OFFSET;
 
 use super::folder::Folder;
-use super::node::Node;
-use super::request::Request;
+use super::node::ChildNode;
+use super::request::PlaygroundArgs;
 use crate::cluster::identity::random_hex;
 
 /// Where all nodes listen.
@@ -72,7 +72,7 @@ impl Ports {
     }
 }
 
-pub(super) struct Plan {
+pub(super) struct PlaygroundPlan {
     /// In the order of the nodes' ids, which begin at 1.
     pub(super) ports: Vec<Ports>,
     /// The password of [`USER`].
@@ -84,8 +84,8 @@ pub(super) struct Plan {
     has_import: bool,
 }
 
-impl Plan {
-    pub(super) fn new(request: &Request, settings: &Settings) -> anyhow::Result<Self> {
+impl PlaygroundPlan {
+    pub(super) fn new(request: &PlaygroundArgs, settings: &Settings) -> anyhow::Result<Self> {
         let ports = (0..request.nodes).map(|at| Ports::of_node(at, settings));
         let ports = ports.collect::<Option<_>>().with_context(|| {
             format!(
@@ -134,7 +134,7 @@ impl Plan {
         Ok(())
     }
 
-    pub(super) fn start_nodes(&self, folder: &Folder) -> anyhow::Result<Vec<Node>> {
+    pub(super) fn start_nodes(&self, folder: &Folder) -> anyhow::Result<Vec<ChildNode>> {
         let peer =
             |(id, ports): (usize, &Ports)| format!("{id}@{HOST}:{}@{}", ports.client, ports.bus);
         let peers: Vec<_> = (1..).zip(&self.ports).map(peer).collect();
@@ -178,7 +178,7 @@ impl Plan {
                 "--dir".into(),
                 dir.into(),
             ]);
-            Node::spawn(id, (ports.client, ports.metrics), args, folder)
+            ChildNode::spawn(id, (ports.client, ports.metrics), args, folder)
                 .with_context(|| format!("cannot start node {id}"))
         };
         (1..).zip(&self.ports).map(start).collect()

@@ -42,14 +42,14 @@ const REFUSED: &[(&[&str], &str)] = &[
 
 /// The parsed `--playground [NODES] [--chaos]`.
 #[derive(Debug)]
-pub struct Request {
+pub struct PlaygroundArgs {
     pub(super) nodes: u16,
     pub(super) has_chaos: bool,
     /// The remaining options, which go to all nodes.
     pub(super) options: Vec<OsString>,
 }
 
-impl Request {
+impl PlaygroundArgs {
     /// Removes the playground's options from the program's arguments, at any position. `None` if there are none.
     pub fn take(args: &mut Vec<OsString>) -> anyhow::Result<Option<Self>> {
         let (nodes, chaos) = (

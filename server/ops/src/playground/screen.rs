@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::load::{CLIENTS, KEY_PREFIX, Tally};
-use super::node::{DOWNTIME, Node};
+use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
+use super::node::{ChildNode, DOWNTIME};
 use super::plan::HOST;
 
 /// Goes to the start of the line, and erases it.
@@ -52,7 +52,7 @@ impl Screen {
 
     pub(super) fn ready(
         &mut self,
-        nodes: &[Node],
+        nodes: &[ChildNode],
         leader: usize,
         redis_cli: &str,
         link: &str,
@@ -98,18 +98,18 @@ impl Screen {
         }
     }
 
-    pub(super) fn progress(&mut self, tally: &Tally) {
+    pub(super) fn progress(&mut self, load_stats: &LoadStats) {
         if self.is_terminal {
-            self.print(&format!("{WRAP_OFF}{tally}{WRAP_ON}"));
+            self.print(&format!("{WRAP_OFF}{load_stats}{WRAP_ON}"));
         } else if self.last_figures.elapsed() >= PLAIN_INTERVAL {
             self.last_figures = Instant::now();
-            self.event(&tally.to_string());
+            self.event(&load_stats.to_string());
         }
     }
 
     /// `ends` counts the node exits, and `of_leaders` the leader exits among them.
-    pub(super) fn summary(&self, tally: &Tally, (ends, of_leaders): (u64, u64)) {
-        let verdict = match (tally.lost, CLIENTS - tally.read_back) {
+    pub(super) fn summary(&self, load_stats: &LoadStats, (ends, of_leaders): (u64, u64)) {
+        let verdict = match (load_stats.lost, CLIENTS - load_stats.read_back) {
             (0, 0) => "The cluster has every acknowledged write.".to_owned(),
             (_, 0) => "The cluster lacks acknowledged writes.".to_owned(),
             (_, unread) => format!(
@@ -117,7 +117,7 @@ impl Screen {
             ),
         };
         self.print(&format!(
-            "\nNodes killed: {ends}, leaders among them: {of_leaders}\nWrites: {tally}\n{verdict}\n"
+            "\nNodes killed: {ends}, leaders among them: {of_leaders}\nWrites: {load_stats}\n{verdict}\n"
         ));
     }
 

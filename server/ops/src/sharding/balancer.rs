@@ -18,7 +18,7 @@ const MOST_PLACED_REGIONS: usize = 1024;
 
 /// What the Root's leader does next.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Task {
+pub enum BalancerTask {
     /// Create an empty Region.
     AddRegion,
     /// List these heavy slots instead of the present ones.
@@ -56,17 +56,17 @@ pub fn next_step(
     regions: usize,
     now_ms: u64,
     batch: impl Fn(RegionId, &[Slot]) -> usize,
-) -> Option<Task> {
+) -> Option<BalancerTask> {
     let map = root.map();
     if !root.is_sharded() || map.is_paused {
         return None;
     }
     if eligible(map).count() < regions {
-        return map.leaving.is_empty().then_some(Task::AddRegion);
+        return map.leaving.is_empty().then_some(BalancerTask::AddRegion);
     }
     let wanted = wanted(map, regions);
     if let Some(heavy) = weights::spread_anew(map, &wanted) {
-        return Some(Task::Weigh(heavy));
+        return Some(BalancerTask::Weigh(heavy));
     }
     let flows = flows(root, regions);
     let mut free = flows
@@ -78,7 +78,7 @@ pub fn next_step(
             .take(batch(source, slots).max(1))
             .map(|slot| SlotRange::of(*slot))
             .collect();
-        return Some(Task::Plan(Move {
+        return Some(BalancerTask::Plan(Move {
             source: source.get(),
             target: target.get(),
             slots: slots.ranges(),
@@ -93,15 +93,15 @@ pub fn next_step(
         .filter(|region| *region != FIRST_REGION && !wanted.contains(region));
     let empty = others.find(|region| root.owners().slots_of(*region).is_empty());
     empty
-        .map(Task::RemoveRegion)
-        .or((!map.is_balanced).then_some(Task::Settle))
+        .map(BalancerTask::RemoveRegion)
+        .or((!map.is_balanced).then_some(BalancerTask::Settle))
 }
 
 /// The Regions that may get slots, ascending.
 fn eligible(map: &Map) -> impl Iterator<Item = RegionId> {
-    let needs_seats = map.is_wanted && map.is_placed();
+    let needs_placement = map.is_wanted && map.is_placed();
     map.region_ids()
-        .filter(move |id| !needs_seats || map.placement(*id).is_some())
+        .filter(move |id| !needs_placement || map.placement(*id).is_some())
 }
 
 /// The ids of the Regions that should have the slots, ascending. `regions` is their number. Some may not exist yet.

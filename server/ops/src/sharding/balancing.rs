@@ -6,25 +6,25 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node::region::Region;
-use node::region::outcome::Failure;
+use node::region::failure::Failure;
 use node::route::Target;
 use node::services::Shared;
 use node::store::unreadable;
 use raftstore::{Member, Members, Status};
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::level::PLACEMENT;
-use storage::proto::remote::Batch;
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Empty, HeavySlots, Map, Move, Placement, Reason, Reseat};
+use storage::proto::remote::SlotBatch;
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Empty, HeavySlots, Map, Move, MoveReplica, Placement, Reason};
 use storage::proto::store::{self, Peer, RegionEpoch, StoreAddress};
 use storage::shard::Shard;
 use tokio::time::{sleep, timeout};
 
-use super::balancer::{self, Task as Slots};
-use super::nodes::Watcher;
-use super::placement::{self, Health, Nodes, Task};
+use super::balancer::{self, BalancerTask as Slots};
+use super::nodes::NodeWatcher;
+use super::placement::{self, NodeHealth, NodeInfos, PlacementTask};
 use super::survey::Surveyor;
-use super::{LOOK_INTERVAL, leaders, until_sharded, voters};
+use super::{POLL_INTERVAL, leaders, until_sharded, voters};
 
 /// The size of a move, unless one slot is larger. Its keys exist twice for a while, and an abort wastes it.
 const BATCH_BYTES: u64 = 64 << 20;
@@ -33,17 +33,17 @@ const MEMORY_PARTS: u64 = 32;
 /// Regions end this long after the last move, so that no request is on its way to them, and all nodes have seen them emptied.
 const GRACE: Duration = Duration::from_millis(500);
 /// The cluster counts as balanced after this time even if its leaders are not spread: a node may be down.
-const LEADERS_PATIENCE: Duration = Duration::from_secs(5);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs as long as the node.
 pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let (root, mut changes) = (shared.regions.root(), shared.regions.subscribe());
     // The revision, the number of Regions and the nodes for which nothing was left to do.
-    let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), Watcher::default());
+    let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), NodeWatcher::default());
     let mut surveyor = Surveyor::default();
     loop {
         until_sharded(shared).await;
-        if timeout(LOOK_INTERVAL, changes.changed()).await.is_err() {
+        if timeout(POLL_INTERVAL, changes.changed()).await.is_err() {
             repair_catalogs(shared).await;
         }
         let (shard, settings) = (root.shard(), shared.store.config.snapshot());
@@ -56,7 +56,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             surveyor = Surveyor::default();
         }
         if !root.leads() {
-            watcher = Watcher::default();
+            watcher = NodeWatcher::default();
             continue;
         }
         let is_new = ![0, map.replicas].contains(&settings.shard_replicas);
@@ -65,8 +65,8 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             continue;
         }
         let nodes = match map.is_placed() {
-            true => watcher.look(shared).await,
-            false => Nodes::new(),
+            true => watcher.check(shared).await,
+            false => NodeInfos::new(),
         };
         let status = root.status();
         change_voters(root, &status, &nodes, settings.root_voters as usize).await;
@@ -76,16 +76,16 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             let may_weigh = map.is_placed()
                 && !map.is_paused
                 && map.source.is_none()
-                && nodes.values().all(|it| it.health == Health::Up);
+                && nodes.values().all(|it| it.health == NodeHealth::Up);
             if may_weigh
                 && let Some(slots) = surveyor
-                    .look(shared, &shard, &balancer::wanted(map, regions))
+                    .check(shared, &shard, &balancer::wanted(map, regions))
                     .await
             {
                 let _ = carry_out(
                     shared,
                     &shard,
-                    Task::Slots(Slots::Weigh(slots)),
+                    PlacementTask::Slots(Slots::Weigh(slots)),
                     Duration::ZERO,
                 )
                 .await;
@@ -107,7 +107,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     }
 }
 
-async fn change_voters(root: &Region, status: &Status, nodes: &Nodes, most: usize) {
+async fn change_voters(root: &Region, status: &Status, nodes: &NodeInfos, most: usize) {
     if let Some((action, store)) =
         voters::next_change(&root.shard(), root.level(), status, nodes, most)
         && let Err(failure) = root.propose(status.change_request(action, store, 0)).await
@@ -122,7 +122,7 @@ async fn repair_catalogs(shared: &Shared) {
     let is_due = |it: &Arc<Region>| {
         // Leaders of versions without placed Regions leave this to the Root's leader.
         let is_its_duty =
-            it.leads() || (!it.has_seats() && it.leader().is_some() && regions.root().leads());
+            it.leads() || (!it.is_placed() && it.leader().is_some() && regions.root().leads());
         is_its_duty && regions.lacks_catalog(it)
     };
     let behind: Vec<_> = regions
@@ -142,42 +142,47 @@ async fn repair_catalogs(shared: &Shared) {
 async fn carry_out(
     shared: &Shared,
     shard: &Shard,
-    task: Task,
+    task: PlacementTask,
     idle: Duration,
 ) -> Result<(), Failure> {
     let (regions, map) = (&shared.regions, shard.map());
-    let add_region = |is_founder: &dyn Fn(StoreId) -> bool| {
+    let add_region = |is_initial_member: &dyn Fn(StoreId) -> bool| {
         let root = regions.root();
         let hash_seed = root.hash_seed().unwrap_or_else(unreadable);
-        Action::AddRegion(founded(&root.members(), hash_seed, is_founder))
+        Action::AddRegion(new_region(&root.members(), hash_seed, is_initial_member))
     };
     let (action, news) = match task {
-        Task::Found(stores) => (add_region(&|it| stores.contains(&it)), None),
-        Task::Reseat(reseat) => (Action::Reseat(reseat), Some(describe(reseat))),
-        Task::Lead(leaders) => (Action::Leaders(leaders), None),
-        Task::Slots(Slots::AddRegion) => (add_region(&|_| true), None),
-        Task::Slots(Slots::Weigh(slots)) => {
+        PlacementTask::Found(stores) => (add_region(&|it| stores.contains(&it)), None),
+        PlacementTask::MoveReplica(move_replica) => (
+            Action::MoveReplica(move_replica),
+            Some(describe(move_replica)),
+        ),
+        PlacementTask::Lead(leaders) => (Action::Leaders(leaders), None),
+        PlacementTask::Slots(Slots::AddRegion) => (add_region(&|_| true), None),
+        PlacementTask::Slots(Slots::Weigh(slots)) => {
             let news = format!(
                 "slots move to even out size and load: {} are heavy",
                 slots.len()
             );
             (Action::Weigh(HeavySlots { slots }), Some(news))
         }
-        Task::Slots(Slots::Plan(plan)) => {
+        PlacementTask::Slots(Slots::Plan(plan)) => {
             if regions.lacks_room_for_slots(RegionId(plan.target)).await {
                 return Ok(());
             }
             (Action::Plan(first_batch(shared, map, plan).await?), None)
         }
-        Task::Slots(Slots::RemoveRegion(_)) if idle < GRACE && !map.is_balanced => return Ok(()),
-        Task::Slots(Slots::RemoveRegion(id)) => {
+        PlacementTask::Slots(Slots::RemoveRegion(_)) if idle < GRACE && !map.is_balanced => {
+            return Ok(());
+        }
+        PlacementTask::Slots(Slots::RemoveRegion(id)) => {
             regions.inherit_scripts(id).await?;
             (Action::RemoveRegion(id.get()), None)
         }
-        Task::Slots(Slots::Settle) => {
+        PlacementTask::Slots(Slots::Settle) => {
             let news = match map.is_wanted {
                 false => "all slots are in one Region again: sharding is off",
-                true if idle < LEADERS_PATIENCE && !leaders::are_spread(shared) => return Ok(()),
+                true if idle < LEADERS_TIMEOUT && !leaders::are_spread(shared) => return Ok(()),
                 true => "the slots are balanced",
             };
             (Action::Settle(Empty {}), Some(news.to_owned()))
@@ -193,24 +198,24 @@ async fn carry_out(
 async fn log(shared: &Shared, shard: &Shard, action: Action) -> Result<bool, Failure> {
     let outcome = shared
         .regions
-        .step_at(FIRST_REGION, action, shard.map().revision)
+        .propose_at_revision(FIRST_REGION, action, shard.map().revision)
         .await?;
-    if !outcome.has_counted {
-        sleep(LOOK_INTERVAL).await;
+    if !outcome.took_effect {
+        sleep(POLL_INTERVAL).await;
     }
-    Ok(outcome.has_counted)
+    Ok(outcome.took_effect)
 }
 
 /// Cuts `plan` down to the slots that fit one move.
 async fn first_batch(shared: &Shared, map: &Map, plan: Move) -> Result<Move, Failure> {
     if map.failures.contains_key(&plan.source) {
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let bytes = match shared.store.config.load().maxmemory_bytes / MEMORY_PARTS {
         0 => BATCH_BYTES,
         part => part.min(BATCH_BYTES),
     };
-    let batch = Batch {
+    let batch = SlotBatch {
         slots: plan.slots,
         bytes,
     };
@@ -222,16 +227,16 @@ async fn first_batch(shared: &Shared, map: &Map, plan: Move) -> Result<Move, Fai
 }
 
 /// Describes a replica move and its reason.
-pub fn describe(reseat: Reseat) -> String {
-    let Reseat {
+pub fn describe(move_replica: MoveReplica) -> String {
+    let MoveReplica {
         region, from, to, ..
-    } = reseat;
+    } = move_replica;
     let what = match (from, to) {
         (0, _) => format!("Region {region} is copied to node {to}"),
         (_, 0) => format!("Region {region} leaves node {from}"),
         _ => format!("Region {region} moves from node {from} to node {to}"),
     };
-    let why = match reseat.reason() {
+    let why = match move_replica.reason() {
         Reason::Even => "to even out the nodes".to_owned(),
         Reason::Zones => "to spread its copies over the zones".to_owned(),
         Reason::Copies => "to have shard-replicas copies".to_owned(),
@@ -241,17 +246,17 @@ pub fn describe(reseat: Reseat) -> String {
     format!("{what}, {why}")
 }
 
-/// A new Region, on those of the Root's `members` that have joined and pass `is_founder`.
-pub fn founded(
+/// A new Region, on those of the Root's `members` that have joined and pass `is_initial_member`.
+pub fn new_region(
     members: &Members,
     hash_seed: Bytes,
-    is_founder: impl Fn(StoreId) -> bool,
+    is_initial_member: impl Fn(StoreId) -> bool,
 ) -> store::Region {
     let voters = || {
         members
             .list
             .iter()
-            .filter(|it| it.has_joined() && is_founder(it.store))
+            .filter(|it| it.has_joined() && is_initial_member(it.store))
     };
     let address = |member: &Member| StoreAddress {
         store_id: member.store.get(),
@@ -273,7 +278,7 @@ pub fn founded(
                 id: member.store.get(),
                 store_id: member.store.get(),
                 // The Root assigns the replica id.
-                seat: 0,
+                replica_id: 0,
             })
             .collect(),
         hash_seed,

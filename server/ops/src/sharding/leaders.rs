@@ -17,7 +17,7 @@ use storage::ids::StoreId;
 use storage::proto::shard::Map;
 use storage::proto::store::LinkState;
 
-use super::{LOOK_INTERVAL, until_sharded};
+use super::{POLL_INTERVAL, until_sharded};
 
 /// For this time after a transfer, a Region without the lease is left alone: its transfer is under way, or has just failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
     let mut last_transfer = Instant::now();
     loop {
         until_sharded(shared).await;
-        beat::next(LOOK_INTERVAL).await;
+        beat::next(POLL_INTERVAL).await;
         let (regions, root) = (shared.regions.each(), shared.regions.root().shard());
         if !root.map().is_wanted || root.map().is_paused {
             continue;
@@ -52,7 +52,7 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         let leaders = all_leaders(&regions).filter(|_| !root.map().is_placed());
         let may_retry = last_transfer.elapsed() >= RETRY_PAUSE;
         let is_settled =
-            |region: &Region| region.has_lease() || (may_retry && region.is_in_office());
+            |region: &Region| region.has_lease() || (may_retry && region.has_leader_duties());
         // Another leader would need the whole copy again.
         let copies = |region: &Region| {
             shared
@@ -94,9 +94,7 @@ pub(super) fn are_spread(shared: &Shared) -> bool {
         let mut misled = shared.regions.targets();
         misled.retain(is_misled);
         // An announcement may be lost.
-        misled
-            .iter()
-            .for_each(|it| shared.regions.look_for_leader(it));
+        misled.iter().for_each(|it| shared.regions.find_leader(it));
         return misled.is_empty();
     }
     let candidates = candidates(root.map(), &shared.regions.root().status());

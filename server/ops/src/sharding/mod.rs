@@ -30,10 +30,10 @@ use std::time::Duration;
 
 use node::services::Shared;
 
-pub use balancing::{describe, founded};
+pub use balancing::{describe, new_region};
 
 /// Time between two checks for work, unless an entry brings work sooner.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs this node's part of the work, for as long as the future is polled.
 pub async fn run(shared: &Arc<Shared>) -> Infallible {

@@ -12,17 +12,17 @@
 use std::time::Duration;
 
 use machine::Machine;
-use node::region::Progress;
+use node::region::MoveProgress;
 use node::route::sender::LONGEST_HOLD;
 use storage::dataset::Export;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Decision, Move, Piece, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Decision, Move, MoveChunk, ShardCommandResult};
 
-use super::pace::Pace;
+use super::pace::MovePace;
 
 /// The size of a chunk: about 500 small keys. Clients of the target wait while one is executed.
-pub const PIECE_BYTES: usize = 128 << 10;
+pub const CHUNK_BYTES: usize = 128 << 10;
 /// The keys of one purge, for the same reason.
 pub const PURGE_KEYS: u32 = 512;
 /// Chunks are small only while fewer changes than this wait. Otherwise writers would outrun the copy.
@@ -31,21 +31,21 @@ const FEW_CHANGES: usize = 4096;
 const FIRST_HOLD: Duration = Duration::from_millis(500);
 /// While the keys are copied for the first time, writers are slowed only beyond this many waiting changes.
 const MANY_CHANGES: usize = 256 << 10;
-/// Each chunk that does not shrink the backlog of changes delays writes to moving slots by this much more, up to `LONGEST_BRAKE`.
-const BRAKE_STEP: Duration = Duration::from_millis(1);
-const LONGEST_BRAKE: Duration = Duration::from_millis(250);
+/// Each chunk that does not shrink the backlog of changes delays writes to moving slots by this much more, up to `MAX_THROTTLE_DELAY`.
+const THROTTLE_INCREMENT: Duration = Duration::from_millis(1);
+const MAX_THROTTLE_DELAY: Duration = Duration::from_millis(250);
 
 const ENDED: &str = "a flush or a change of leader has ended it";
 
 /// The shard command to send next.
 #[derive(Clone, Debug, PartialEq)]
-enum Stage {
+enum MoveStage {
     Begin,
     /// An aborted move may have left keys at the target.
     Purge,
     Expect,
     /// The chunk is kept until it has taken effect.
-    Copy(Option<Piece>),
+    Copy(Option<MoveChunk>),
     Hold,
     Commit,
     Abort,
@@ -57,38 +57,38 @@ enum Stage {
 /// The state machine of one move.
 pub struct Mover {
     plan: Move,
-    piece_bytes: usize,
-    pace: Pace,
+    chunk_bytes: usize,
+    pace: MovePace,
     /// When the last shard command was answered, by the monotonic clock.
     answered_ns: u64,
-    stage: Stage,
+    stage: MoveStage,
     export: Option<Export>,
-    pieces: u64,
+    chunks: u64,
     /// Nothing was left to copy after the last chunk.
     is_close: bool,
     /// The number of changes that waited after the last chunk.
     changes: usize,
     /// When the hold is given up, by the monotonic clock.
     hold_end_ns: Option<u64>,
-    progress: Progress,
+    progress: MoveProgress,
     why_aborted: &'static str,
 }
 
 impl Mover {
     /// For a move that the Root lists, or that is open in its source.
-    pub fn new(plan: Move, piece_bytes: usize) -> Self {
-        let progress = Progress {
+    pub fn new(plan: Move, chunk_bytes: usize) -> Self {
+        let progress = MoveProgress {
             id: plan.id,
-            ..Progress::default()
+            ..MoveProgress::default()
         };
         Self {
             plan,
-            piece_bytes,
-            pace: Pace::default(),
+            chunk_bytes,
+            pace: MovePace::default(),
             answered_ns: 0,
-            stage: Stage::Begin,
+            stage: MoveStage::Begin,
             export: None,
-            pieces: 0,
+            chunks: 0,
             is_close: false,
             changes: 0,
             hold_end_ns: None,
@@ -100,8 +100,8 @@ impl Mover {
     /// The next shard command and its Region; `None` at the end. `source` is this node's replica. The call may read its keys from disk.
     pub fn next_step(&mut self, source: &Machine) -> storage::Result<Option<(RegionId, Action)>> {
         if self.reads_keys() {
-            self.stage = match self.read_piece(source)? {
-                Some(piece) => Stage::Copy(Some(piece)),
+            self.stage = match self.read_chunk(source)? {
+                Some(chunk) => MoveStage::Copy(Some(chunk)),
                 None if source.shard().outgoing().is_none() => self.abort(ENDED),
                 None => self.abort(
                     "this node has missed changes: there were too many, or it leads no more",
@@ -114,22 +114,22 @@ impl Mover {
             RegionId(self.plan.target),
         );
         Ok(match &self.stage {
-            Stage::Begin => Some((source, Action::Begin(plan.clone()))),
-            Stage::Purge => Some((target, Action::Purge(PURGE_KEYS))),
-            Stage::Expect => Some((target, Action::Expect(plan.clone()))),
-            Stage::Copy(piece) => piece.clone().map(|piece| (target, Action::Piece(piece))),
-            Stage::Hold => Some((source, Action::Hold(plan.id))),
-            Stage::Commit => Some((source, Action::Commit(plan.id))),
-            Stage::Abort => Some((source, Action::Abort(plan.id))),
-            Stage::Release(decision) => Some((target, Action::Release(*decision))),
-            Stage::Finish(decision) => Some((FIRST_REGION, Action::Finish(*decision))),
-            Stage::Done(_) => None,
+            MoveStage::Begin => Some((source, Action::Begin(plan.clone()))),
+            MoveStage::Purge => Some((target, Action::Purge(PURGE_KEYS))),
+            MoveStage::Expect => Some((target, Action::Expect(plan.clone()))),
+            MoveStage::Copy(chunk) => chunk.clone().map(|chunk| (target, Action::Chunk(chunk))),
+            MoveStage::Hold => Some((source, Action::Hold(plan.id))),
+            MoveStage::Commit => Some((source, Action::Commit(plan.id))),
+            MoveStage::Abort => Some((source, Action::Abort(plan.id))),
+            MoveStage::Release(decision) => Some((target, Action::Release(*decision))),
+            MoveStage::Finish(decision) => Some((FIRST_REGION, Action::Finish(*decision))),
+            MoveStage::Done(_) => None,
         })
     }
 
     /// Whether [`Self::next_step`] will read keys.
     pub fn reads_keys(&self) -> bool {
-        self.stage == Stage::Copy(None)
+        self.stage == MoveStage::Copy(None)
     }
 
     /// The most records in a chunk, while the source's clients have priority. They have it until only changes are left to copy.
@@ -141,20 +141,20 @@ impl Mover {
     }
 
     /// The timeout for the current shard command. Only commands to the target have one, and only while clients wait.
-    pub fn patience(&self, now_ns: u64) -> Option<Duration> {
+    pub fn timeout(&self, now_ns: u64) -> Option<Duration> {
         let end_ns = self
             .hold_end_ns
-            .filter(|_| matches!(self.stage, Stage::Copy(_)))?;
+            .filter(|_| matches!(self.stage, MoveStage::Copy(_)))?;
         Some(Duration::from_nanos(end_ns.saturating_sub(now_ns)))
     }
 
     /// Takes the result of the shard command. With `None` the command is sent again, unless the hold is over.
-    pub fn answer(&mut self, outcome: Option<&StepOutcome>, now_ns: u64) {
+    pub fn answer(&mut self, outcome: Option<&ShardCommandResult>, now_ns: u64) {
         self.answered_ns = now_ns;
         if let Some(outcome) = outcome {
             self.stage = self.stage_behind(outcome, now_ns);
         }
-        if self.patience(now_ns) == Some(Duration::ZERO) {
+        if self.timeout(now_ns) == Some(Duration::ZERO) {
             self.stage = self.abort("the target has not taken the last changes in time");
         }
     }
@@ -163,7 +163,7 @@ impl Mover {
     pub fn may_give_up(&self) -> bool {
         matches!(
             self.stage,
-            Stage::Begin | Stage::Purge | Stage::Expect | Stage::Copy(_)
+            MoveStage::Begin | MoveStage::Purge | MoveStage::Expect | MoveStage::Copy(_)
         ) && self.hold_end_ns.is_none()
     }
 
@@ -175,55 +175,59 @@ impl Mover {
     }
 
     /// The progress of the move.
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> MoveProgress {
         self.progress
     }
 
     /// At the end: why this mover did not bring the slots to the target. `None` if it did.
     pub fn failure(&self) -> Option<&'static str> {
-        (!matches!(self.stage, Stage::Done(decision) if decision.is_committed))
+        (!matches!(self.stage, MoveStage::Done(decision) if decision.is_committed))
             .then_some(self.why_aborted)
     }
 
-    fn abort(&mut self, why: &'static str) -> Stage {
+    fn abort(&mut self, why: &'static str) -> MoveStage {
         self.why_aborted = why;
-        Stage::Abort
+        MoveStage::Abort
     }
 
-    fn stage_behind(&mut self, outcome: &StepOutcome, now_ns: u64) -> Stage {
-        match (&self.stage, outcome.has_counted) {
-            (Stage::Begin | Stage::Purge, true) => Stage::Purge,
-            (Stage::Purge, false) => Stage::Expect,
-            (Stage::Copy(_), true) if self.is_close && self.hold_end_ns.is_some() => Stage::Commit,
-            (Stage::Copy(_), true) if self.is_close => Stage::Hold,
-            (Stage::Expect | Stage::Copy(_), true) => Stage::Copy(None),
-            (Stage::Hold, true) => {
+    fn stage_behind(&mut self, outcome: &ShardCommandResult, now_ns: u64) -> MoveStage {
+        match (&self.stage, outcome.took_effect) {
+            (MoveStage::Begin | MoveStage::Purge, true) => MoveStage::Purge,
+            (MoveStage::Purge, false) => MoveStage::Expect,
+            (MoveStage::Copy(_), true) if self.is_close && self.hold_end_ns.is_some() => {
+                MoveStage::Commit
+            }
+            (MoveStage::Copy(_), true) if self.is_close => MoveStage::Hold,
+            (MoveStage::Expect | MoveStage::Copy(_), true) => MoveStage::Copy(None),
+            (MoveStage::Hold, true) => {
                 let limit = FIRST_HOLD
                     .saturating_mul(2_u32.saturating_pow(self.plan.failures))
                     .min(LONGEST_HOLD);
                 self.hold_end_ns = Some(now_ns + limit.as_nanos() as u64);
-                Stage::Copy(None)
+                MoveStage::Copy(None)
             }
-            (Stage::Commit, true) | (Stage::Abort, _) => {
+            (MoveStage::Commit, true) | (MoveStage::Abort, _) => {
                 let mut owners = outcome.state.iter().flat_map(|state| &state.owners);
                 let is_committed = owners.any(|owner| owner.version == self.plan.id);
-                Stage::Release(Decision {
+                MoveStage::Release(Decision {
                     id: self.plan.id,
                     is_committed,
                     at_ms: outcome.at_ms,
                 })
             }
-            (Stage::Release(decision), _) => Stage::Finish(*decision),
-            (Stage::Finish(decision) | Stage::Done(decision), _) => Stage::Done(*decision),
-            (Stage::Expect, false) => self.abort("the target is not ready for it"),
-            (Stage::Copy(_), false) => self.abort("the target has refused a piece"),
+            (MoveStage::Release(decision), _) => MoveStage::Finish(*decision),
+            (MoveStage::Finish(decision) | MoveStage::Done(decision), _) => {
+                MoveStage::Done(*decision)
+            }
+            (MoveStage::Expect, false) => self.abort("the target is not ready for it"),
+            (MoveStage::Copy(_), false) => self.abort("the target has refused a piece"),
             (_, false) => self.abort(ENDED),
         }
     }
 
     /// Reads the next chunk. `None` if this replica cannot provide it.
-    fn read_piece(&mut self, source: &Machine) -> storage::Result<Option<Piece>> {
-        if self.pieces == 0 {
+    fn read_chunk(&mut self, source: &Machine) -> storage::Result<Option<MoveChunk>> {
+        if self.chunks == 0 {
             let mut dataset = source.change();
             (self.export, self.progress.keys) = (
                 dataset.export(self.plan.id),
@@ -243,7 +247,7 @@ impl Mover {
             return Ok(None);
         };
         let lock = || source.dataset().read();
-        let Some(exported) = export.next_piece(lock, self.piece_bytes, records)? else {
+        let Some(exported) = export.next_chunk(lock, self.chunk_bytes, records)? else {
             return Ok(None);
         };
         let changes = export.changes();
@@ -251,21 +255,22 @@ impl Mover {
             && !exported.is_complete
             && (export.has_passed() || changes > MANY_CHANGES)
         {
-            self.progress.brake = (self.progress.brake + BRAKE_STEP).min(LONGEST_BRAKE);
+            self.progress.throttle =
+                (self.progress.throttle + THROTTLE_INCREMENT).min(MAX_THROTTLE_DELAY);
         }
         self.progress.copied_keys = export.copied_keys().min(self.progress.keys);
         (self.changes, self.is_close) = (changes, exported.is_complete);
         let total_keys = (is_held && self.is_close)
             .then(|| source.dataset().read().count_keys_in(&self.plan.slots));
-        let piece = Piece {
+        let chunk = MoveChunk {
             id: self.plan.id,
-            number: self.pieces,
+            number: self.chunks,
             keys: exported.keys,
             level: source.level().0,
             total_keys,
         };
-        self.pieces += 1;
-        self.progress.bytes += prost::Message::encoded_len(&piece) as u64;
-        Ok(Some(piece))
+        self.chunks += 1;
+        self.progress.bytes += prost::Message::encoded_len(&chunk) as u64;
+        Ok(Some(chunk))
     }
 }

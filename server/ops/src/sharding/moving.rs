@@ -8,14 +8,14 @@ use node::services::Shared;
 use node::store::unreadable;
 use raftstore::clock::monotonic_ns;
 use storage::ids::RegionId;
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Move, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Move, ShardCommandResult};
 use storage::shard::Slots;
 use tokio::time::{sleep, timeout};
 
-use super::mover::{Mover, PIECE_BYTES, PURGE_KEYS};
-use super::pace::{PAUSE, Pace};
-use super::{LOOK_INTERVAL, until_sharded};
+use super::mover::{CHUNK_BYTES, Mover, PURGE_KEYS};
+use super::pace::{MovePace, PAUSE};
+use super::{POLL_INTERVAL, until_sharded};
 
 /// Time between two tries of a shard command.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,7 +27,7 @@ const DISKS_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     let (mut changes, mut leaders, mut last_move) =
         (shared.regions.subscribe(), region.subscribe_leader(), 0);
-    let mut pace = Pace::default();
+    let mut pace = MovePace::default();
     loop {
         until_sharded(shared).await;
         let plan = planned(shared, &region, last_move).filter(|_| region.leads());
@@ -39,7 +39,7 @@ pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
             purge(shared, &region, pace).await;
             continue;
         }
-        pace = Pace::default();
+        pace = MovePace::default();
         if let Some(plan) = plan {
             last_move = plan.id;
             carry_out(shared, &region, plan).await;
@@ -62,47 +62,50 @@ fn planned(shared: &Shared, region: &Region, last_move: u64) -> Option<Move> {
 }
 
 /// On another thread: a long entry of one Region must not hold up the moves of the others.
-async fn has_leftovers(region: &Arc<Region>, pace: &mut Pace) -> bool {
+async fn has_leftovers(region: &Arc<Region>, pace: &mut MovePace) -> bool {
     let region = Arc::clone(region);
-    let look = move || {
+    let check = move || {
         let dataset = region.memory();
         (dataset.has_leftovers(), dataset.uses())
     };
-    let (has_leftovers, uses) = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+    let (has_leftovers, uses) = tokio::task::spawn_blocking(check).await.unwrap_or_default();
     pace.note(uses, monotonic_ns());
     has_leftovers
 }
 
-async fn purge(shared: &Shared, region: &Region, pace: Pace) {
+async fn purge(shared: &Shared, region: &Region, pace: MovePace) {
     let mut keys = PURGE_KEYS;
     if let Some(most) = pace.limit() {
         keys = keys.min(most);
         sleep(PAUSE).await;
     }
-    let purged = shared.regions.step(region.id(), Action::Purge(keys)).await;
-    if !purged.is_ok_and(|outcome| outcome.has_counted) {
-        sleep(LOOK_INTERVAL).await;
+    let purged = shared
+        .regions
+        .propose_shard_command(region.id(), Action::Purge(keys))
+        .await;
+    if !purged.is_ok_and(|outcome| outcome.took_effect) {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn carry_out(shared: &Shared, source: &Arc<Region>, plan: Move) {
-    let (mut mover, begun) = (Mover::new(plan.clone(), PIECE_BYTES), Instant::now());
-    let mut looked_at_disks = begun;
-    while let Some((moved_on, step)) = next_step(mover, source).await {
+    let (mut mover, begun) = (Mover::new(plan.clone(), CHUNK_BYTES), Instant::now());
+    let mut checked_disks = begun;
+    while let Some((moved_on, command)) = next_step(mover, source).await {
         mover = moved_on;
-        let Some((region, action)) = step.filter(|_| !is_finished(shared, &plan)) else {
-            tell(&plan, &mover, begun.elapsed());
+        let Some((region, action)) = command.filter(|_| !is_finished(shared, &plan)) else {
+            log_move(&plan, &mover, begun.elapsed());
             break;
         };
         source.set_progress(Some(mover.progress()));
-        let patience = mover.patience(monotonic_ns()).unwrap_or(Duration::MAX);
-        let outcome = timeout(patience, send(shared, region, action))
+        let time_limit = mover.timeout(monotonic_ns()).unwrap_or(Duration::MAX);
+        let outcome = timeout(time_limit, send(shared, region, action))
             .await
             .ok()
             .flatten();
         mover.answer(outcome.as_ref(), monotonic_ns());
-        if mover.may_give_up() && looked_at_disks.elapsed() >= DISKS_INTERVAL {
-            looked_at_disks = Instant::now();
+        if mover.may_give_up() && checked_disks.elapsed() >= DISKS_INTERVAL {
+            checked_disks = Instant::now();
             if shared
                 .regions
                 .lacks_room_for_slots(RegionId(plan.target))
@@ -127,8 +130,8 @@ async fn next_step(
 ) -> Option<(Mover, Option<(RegionId, Action)>)> {
     let (source, reads_keys) = (Arc::clone(source), mover.reads_keys());
     let next = move || {
-        let step = mover.next_step(source.machine()).unwrap_or_else(unreadable);
-        (mover, step)
+        let command = mover.next_step(source.machine()).unwrap_or_else(unreadable);
+        (mover, command)
     };
     match reads_keys {
         true => tokio::task::spawn_blocking(next).await.ok(),
@@ -136,7 +139,7 @@ async fn next_step(
     }
 }
 
-async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<StepOutcome> {
+async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<ShardCommandResult> {
     let regions = &shared.regions;
     if let Action::Expect(plan) = &action
         && let Some(target) = regions.target(region)
@@ -147,7 +150,7 @@ async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<StepO
         // If this fails, the shard command has no effect.
         let _ = regions.send_catalog(&[target]).await;
     }
-    let outcome = regions.step(region, action).await;
+    let outcome = regions.propose_shard_command(region, action).await;
     if let Err(failure) = &outcome {
         tracing::debug!("a step of a move is sent again to Region {region}: {failure:?}");
         sleep(RETRY_INTERVAL).await;
@@ -161,7 +164,7 @@ fn is_finished(shared: &Shared, plan: &Move) -> bool {
     root.map().last_move >= plan.id && root.map().moves.iter().all(|listed| listed.id != plan.id)
 }
 
-fn tell(plan: &Move, mover: &Mover, took: Duration) {
+fn log_move(plan: &Move, mover: &Mover, took: Duration) {
     let (
         Move {
             id, source, target, ..

@@ -9,24 +9,24 @@ use node::health::report::{Reports, Topic};
 use node::services::Shared;
 use storage::ids::StoreId;
 
-use super::placement::{Health, Node, Nodes};
+use super::placement::{NodeHealth, NodeInfo, NodeInfos};
 
 /// Between two rounds of reports. A zone may change at any time.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
-/// A node that is silent for this time is [`Health::LongAway`].
+/// A node that is silent for this time is [`NodeHealth::LongAway`].
 const LONG_AWAY: Duration = Duration::from_secs(30);
 
 /// Tracks the zone of each node, and since when it has been silent.
 #[derive(Default)]
-pub(super) struct Watcher {
+pub(super) struct NodeWatcher {
     zones: BTreeMap<StoreId, String>,
     asked_at: Option<Instant>,
     silent_since: BTreeMap<StoreId, Instant>,
 }
 
-impl Watcher {
+impl NodeWatcher {
     /// The current state of the nodes.
-    pub(super) async fn look(&mut self, shared: &Shared) -> Nodes {
+    pub(super) async fn check(&mut self, shared: &Shared) -> NodeInfos {
         let mut joined = shared.regions.root().status().peers;
         joined.retain(|peer| peer.voter || peer.observer);
         let is_new = joined
@@ -44,10 +44,10 @@ impl Watcher {
         self.zones
             .retain(|store, _| joined.binary_search_by_key(store, |it| it.store).is_ok());
         let limit = Duration::from_secs(shared.store.config.load().shard_replace_after_seconds);
-        let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.silent_since));
+        let (mut nodes, before) = (NodeInfos::new(), std::mem::take(&mut self.silent_since));
         for peer in joined {
             let zone = self.zones.get(&peer.store).cloned();
-            let mut health = Health::Up;
+            let mut health = NodeHealth::Up;
             if !peer.active || zone.is_none() {
                 let since = before
                     .get(&peer.store)
@@ -55,14 +55,14 @@ impl Watcher {
                     .unwrap_or_else(Instant::now);
                 self.silent_since.insert(peer.store, since);
                 health = match since.elapsed() {
-                    silence if silence >= limit => Health::Lost,
-                    silence if silence >= LONG_AWAY => Health::LongAway,
-                    _ => Health::Away,
+                    silence if silence >= limit => NodeHealth::Lost,
+                    silence if silence >= LONG_AWAY => NodeHealth::LongAway,
+                    _ => NodeHealth::Away,
                 };
             }
             nodes.insert(
                 peer.store,
-                Node {
+                NodeInfo {
                     zone: zone.unwrap_or_default(),
                     health,
                 },

@@ -9,33 +9,33 @@ const LEAST_RECORDS: u64 = 64;
 /// A slow shard command gets one record per this many nanoseconds: 16,000 per second.
 const RECORD_NS: u64 = 62_500;
 /// A Region counts as unused after this many checks without a new use. One shard command can be quicker than a client's next command.
-const QUIET_LOOKS: u32 = 8;
+const QUIET_CHECKS: u32 = 8;
 
 /// Limits the size of shard commands by the clients' use of the Region.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct MovePace {
     /// The use count and the monotonic clock at the last check.
-    last_look: Option<(u64, u64)>,
+    last_check: Option<(u64, u64)>,
     /// Checks left until the Region counts as unused.
-    looks_left: u32,
+    checks_left: u32,
     records: u64,
 }
 
-impl Pace {
+impl MovePace {
     /// The most records for the next shard command; `None` while no client uses the Region.
     pub(super) fn limit(self) -> Option<u32> {
-        (self.looks_left > 0).then(|| self.records.try_into().unwrap_or(u32::MAX))
+        (self.checks_left > 0).then(|| self.records.try_into().unwrap_or(u32::MAX))
     }
 
     /// Records [`storage::dataset::Dataset::uses`], between two shard commands.
     pub(super) fn note(&mut self, uses: u64, now_ns: u64) {
-        let last_look = self.last_look.replace((uses, now_ns));
-        let (new_uses, elapsed_ns) = last_look.map_or((uses.min(1), 0), |(before, then_ns)| {
+        let last_check = self.last_check.replace((uses, now_ns));
+        let (new_uses, elapsed_ns) = last_check.map_or((uses.min(1), 0), |(before, then_ns)| {
             (uses.saturating_sub(before), now_ns.saturating_sub(then_ns))
         });
-        self.looks_left = match new_uses {
-            0 => self.looks_left.saturating_sub(1),
-            _ => QUIET_LOOKS,
+        self.checks_left = match new_uses {
+            0 => self.checks_left.saturating_sub(1),
+            _ => QUIET_CHECKS,
         };
         // A move does as much as the clients. Otherwise they would add keys faster than it takes them away.
         self.records = new_uses.max(elapsed_ns / RECORD_NS).max(LEAST_RECORDS);
@@ -44,14 +44,14 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use super::{Pace, QUIET_LOOKS};
+    use super::{MovePace, QUIET_CHECKS};
 
     #[test]
-    fn clients_count_until_several_looks_have_found_no_use() {
-        let mut pace = Pace::default();
+    fn clients_count_until_several_checks_have_found_no_use() {
+        let mut pace = MovePace::default();
         pace.note(0, 0);
         assert_eq!(pace.limit(), None);
-        for _ in 0..QUIET_LOOKS {
+        for _ in 0..QUIET_CHECKS {
             pace.note(1, 0);
             assert_eq!(pace.limit(), Some(64));
         }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn steps_grow_with_the_load_and_with_their_time() {
-        let mut pace = Pace::default();
+        let mut pace = MovePace::default();
         pace.note(1000, 5_000_000);
         assert_eq!(pace.limit(), Some(64));
         pace.note(1300, 6_000_000);

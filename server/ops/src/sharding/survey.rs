@@ -15,7 +15,7 @@ use super::weights::{self, Amounts, Measured};
 /// This many surveys in a row must ask for moves. A burst of load is over before its slots would have moved.
 const SURVEYS: u32 = 3;
 /// The timeout for the reports. A node may have to scan all its keys.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the periodic surveys.
 pub(super) struct Surveyor {
@@ -35,7 +35,7 @@ impl Default for Surveyor {
 
 impl Surveyor {
     /// A new list of heavy slots for the map, if one is due.
-    pub(super) async fn look(
+    pub(super) async fn check(
         &mut self,
         shared: &Shared,
         root: &Shard,
@@ -48,7 +48,7 @@ impl Surveyor {
         if self.last.elapsed() < interval {
             return None;
         }
-        let reports = Reports::within(PATIENCE, Topic::Weights, shared).await;
+        let reports = Reports::within(TIMEOUT, Topic::Weights, shared).await;
         let better =
             measured(&reports, regions).and_then(|it| weights::improve(root, regions, &it));
         self.last = Instant::now();

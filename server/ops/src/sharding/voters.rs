@@ -12,13 +12,13 @@ use storage::level::{Level, OBSERVERS};
 use storage::proto::command::MemberAction;
 use storage::shard::Shard;
 
-use super::placement::{Health, Node, Nodes};
+use super::placement::{NodeHealth, NodeInfo, NodeInfos};
 
 /// A node that may vote.
 #[derive(Clone, Copy)]
 struct Candidate<'c> {
     peer: &'c PeerProgress,
-    node: &'c Node,
+    node: &'c NodeInfo,
     leads: bool,
     is_leaving: bool,
 }
@@ -27,9 +27,9 @@ impl Candidate<'_> {
     /// A voter that is away for a moment stays fit, so that a restart changes nothing.
     fn is_fit(&self) -> bool {
         let worst = if self.peer.voter {
-            Health::Away
+            NodeHealth::Away
         } else {
-            Health::Up
+            NodeHealth::Up
         };
         !self.is_leaving && self.node.health <= worst
     }
@@ -55,7 +55,7 @@ pub fn next_change(
     root: &Shard,
     level: Level,
     status: &Status,
-    nodes: &Nodes,
+    nodes: &NodeInfos,
     most: usize,
 ) -> Option<(MemberAction, StoreId)> {
     let most = most.max(root.map().replicas as usize);
@@ -87,7 +87,7 @@ fn choose(mut others: Vec<Candidate<'_>>, most: usize) -> Option<(MemberAction, 
     // A leader that is not chosen hands over by itself: it is leaving, or another one has a higher priority.
     let surplus = others.iter().filter(|it| it.peer.voter && !it.leads);
     let worst = surplus.max_by_key(|it| (it.node.health, it.peer.store))?;
-    let is_up = |it: &Candidate<'_>| it.node.health == Health::Up;
+    let is_up = |it: &Candidate<'_>| it.node.health == NodeHealth::Up;
     (voters > most && (!is_up(worst) || chosen.iter().all(is_up)))
         .then_some((MemberAction::Demote, worst.peer.store))
 }
@@ -98,7 +98,7 @@ mod tests {
 
     /// Node 1 leads.
     struct Cluster {
-        stores: Vec<(PeerProgress, Node)>,
+        stores: Vec<(PeerProgress, NodeInfo)>,
         leaving: Vec<u64>,
     }
 
@@ -111,8 +111,8 @@ mod tests {
                     voter: true,
                     ..PeerProgress::default()
                 };
-                let (zone, health) = (zone.to_string().replace('-', ""), Health::Up);
-                (peer, Node { zone, health })
+                let (zone, health) = (zone.to_string().replace('-', ""), NodeHealth::Up);
+                (peer, NodeInfo { zone, health })
             };
             Self {
                 stores: (1..).zip(zones.chars()).map(store).collect(),
@@ -120,7 +120,7 @@ mod tests {
             }
         }
 
-        fn store(&mut self, id: u64) -> &mut (PeerProgress, Node) {
+        fn store(&mut self, id: u64) -> &mut (PeerProgress, NodeInfo) {
             &mut self.stores[id as usize - 1]
         }
 
@@ -135,7 +135,7 @@ mod tests {
                 });
                 let change = choose(candidates.collect(), most);
                 let voters = self.stores.iter().filter(|(peer, _)| peer.voter);
-                let up = voters.clone().filter(|(_, it)| it.health == Health::Up);
+                let up = voters.clone().filter(|(_, it)| it.health == NodeHealth::Up);
                 assert!(2 * up.count() > voters.clone().count());
                 let Some((action, store)) = change else {
                     return voters.map(|(peer, _)| peer.store.get()).collect();
@@ -158,9 +158,9 @@ mod tests {
         let mut cluster = Cluster::new("------");
         cluster.settle(3);
         for (health, voters) in [
-            (Health::Away, [1, 2, 3]),
-            (Health::LongAway, [1, 3, 4]),
-            (Health::Up, [1, 3, 4]),
+            (NodeHealth::Away, [1, 2, 3]),
+            (NodeHealth::LongAway, [1, 3, 4]),
+            (NodeHealth::Up, [1, 3, 4]),
         ] {
             cluster.store(2).1.health = health;
             assert_eq!(cluster.settle(3), voters);
@@ -172,15 +172,15 @@ mod tests {
     #[test]
     fn a_small_cluster_keeps_a_voter_that_is_lost() {
         let mut cluster = Cluster::new("---");
-        cluster.store(3).1.health = Health::Lost;
+        cluster.store(3).1.health = NodeHealth::Lost;
         assert_eq!(cluster.settle(3), [1, 2, 3]);
     }
 
     #[test]
     fn voters_that_answer_stay_while_chosen_ones_are_away() {
         let mut cluster = Cluster::new("aaabc");
-        cluster.store(4).1.health = Health::Away;
-        cluster.store(5).1.health = Health::Away;
+        cluster.store(4).1.health = NodeHealth::Away;
+        cluster.store(5).1.health = NodeHealth::Away;
         assert_eq!(cluster.settle(3), [1, 2, 3, 4, 5]);
     }
 

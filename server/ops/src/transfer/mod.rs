@@ -2,7 +2,7 @@
 
 pub mod backup;
 pub mod dump_file;
-pub mod heir;
 pub mod import;
 mod offline;
+pub mod recovered_region;
 pub mod replicaof;

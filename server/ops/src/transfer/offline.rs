@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use base::acl::Directory;
+use base::acl::CommandDirectory;
 use base::config::Settings;
 use bytes::Bytes;
 use machine::Machine;
-use node::route::step_request;
+use node::route::shard_request;
 use node::services::registry::Registry;
 use parking_lot::RwLock;
 use prost::Message;
@@ -18,8 +18,8 @@ use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::ids::{LogIndex, RegionId};
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, RequestHeader};
-use storage::proto::shard::StepOutcome;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::ShardCommandResult;
+use storage::proto::shard::shard_command::Action;
 
 /// The data set's memory limit, besides changes that wait for the disk. With `maxmemory`, at most that divided by `MEMORY_PARTS`.
 const MEMORY_BYTES: u64 = 256 << 20;
@@ -89,7 +89,7 @@ impl Offline {
         registry: &Registry,
     ) -> storage::Result<Self> {
         let commands = registry.entries().iter().map(|entry| entry.profile);
-        let users = Directory::new(settings.users.clone(), commands);
+        let users = CommandDirectory::new(settings.users.clone(), commands);
         Ok(Self {
             machine: self.machine.with_users(users)?,
             ..self
@@ -130,17 +130,17 @@ impl Offline {
     }
 
     /// Executes a shard command as the next entry. Returns whether it took effect.
-    pub(crate) fn step(&self, action: Action, now_ms: u64) -> anyhow::Result<bool> {
+    pub(crate) fn apply_shard_command(&self, action: Action, now_ms: u64) -> anyhow::Result<bool> {
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 now_ms: now_ms.max(self.machine.dataset().read().now_ms()),
                 ..RequestHeader::default()
             }),
-            requests: vec![step_request(self.region, action, 0)],
+            requests: vec![shard_request(self.region, action, 0)],
             ..RaftCmdRequest::default()
         };
         let response = self.apply(&entry.encode_to_vec().into(), true)?.pop();
-        Ok(StepOutcome::decode(response.unwrap_or_default().replies)?.has_counted)
+        Ok(ShardCommandResult::decode(response.unwrap_or_default().replies)?.took_effect)
     }
 
     /// Brings all changes to the engine.

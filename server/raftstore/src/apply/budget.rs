@@ -10,15 +10,15 @@ use machine::Machine;
 use parking_lot::Mutex;
 use storage::dataset::{Dataset, StoreMemory};
 use storage::engine::reserve::Reserve;
-use storage::sum::{Share, Sum};
+use storage::sum::{Sum, SumShare};
 
 use crate::apply::ApplyMessage;
 use crate::apply::memory_budget::MemoryBudget;
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 
 /// The state that a node's apply workers share.
 #[derive(Default)]
-pub(crate) struct Budget {
+pub(crate) struct ApplyBudget {
     memory: StoreMemory,
     for_data: Mutex<MemoryBudget>,
     counted: Sum,
@@ -26,32 +26,32 @@ pub(crate) struct Budget {
     applied: Sum,
     /// How many rounds have begun.
     rounds: AtomicU64,
-    workers: Mutex<Vec<Weak<Queue<ApplyMessage>>>>,
+    workers: Mutex<Vec<Weak<MpscQueue<ApplyMessage>>>>,
     /// The size of all Regions' logs: [`storage::peer_storage::PeerStorage::share_limits`].
     pub(crate) logs: Sum,
 }
 
 /// One Region's share of the node's budget.
 pub(crate) struct RegionBudget {
-    store: Arc<Budget>,
+    store: Arc<ApplyBudget>,
     /// The Region's memory, by its own count.
-    counted: Share,
+    counted: SumShare,
     /// The size of its write set.
-    pub(crate) changed: Share,
+    pub(crate) changed: SumShare,
     /// The bytes of entries that it has applied since the last checkpoint began.
-    pub(crate) applied: Share,
+    pub(crate) applied: SumShare,
     /// The disk space that its next checkpoints need: [`Reserve::owe`].
-    pub(crate) debt: Share,
+    pub(crate) debt: SumShare,
     /// The last round in which it has taken part.
     round: u64,
 }
 
-impl Budget {
+impl ApplyBudget {
     /// Registers the Region whose worker has this inbox, and returns its share.
     pub(crate) fn join(
         self: &Arc<Self>,
         machine: &Machine,
-        inbox: &Arc<Queue<ApplyMessage>>,
+        inbox: &Arc<MpscQueue<ApplyMessage>>,
         reserve: &Reserve,
     ) -> RegionBudget {
         machine.change().share_memory(&self.memory);
@@ -75,7 +75,7 @@ impl Budget {
             workers
                 .iter()
                 .filter_map(Weak::upgrade)
-                .for_each(|inbox| inbox.push(ApplyMessage::Look));
+                .for_each(|inbox| inbox.push(ApplyMessage::Check));
         }
     }
 }
@@ -87,7 +87,7 @@ impl RegionBudget {
         self.store
             .for_data
             .lock()
-            .look(maxmemory_bytes, self.store.counted.bytes())
+            .check(maxmemory_bytes, self.store.counted.bytes())
     }
 
     /// Reports this Region's memory use to the other Regions, and wakes them if it is their turn to drop objects.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::insight::{Event, Insight};
+use base::insight::{Insight, LatencyEvent};
 use base::os::allocator;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use storage::dataset::{Checkpoint, Cleanup, Garbage};
@@ -12,7 +12,7 @@ use storage::engine::{DeadPart, Engines};
 
 use crate::apply::ApplyMessage;
 use crate::store::fatal;
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 
 /// A job of the checkpoint thread.
 pub(crate) enum CheckpointJob {
@@ -34,7 +34,7 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn run(
     jobs: Receiver<CheckpointJob>,
     engines: Engines,
-    apply: Arc<Queue<ApplyMessage>>,
+    apply: Arc<MpscQueue<ApplyMessage>>,
     stopping: Receiver<()>,
     insight: &Insight,
 ) {
@@ -70,7 +70,9 @@ pub(crate) fn run(
             Ok(Some(done)) => {
                 tracing::debug!(index = %checkpoint.index(), elapsed = ?started.elapsed(), "checkpoint");
                 metrics::histogram!("tinykv_checkpoint_seconds").record(started.elapsed());
-                insight.events.record(Event::Checkpoint, started.elapsed());
+                insight
+                    .events
+                    .record(LatencyEvent::Checkpoint, started.elapsed());
                 // Compacting the log begins with an fsync, on a thread that others wait for. Syncing here keeps that one short.
                 if let Err(error) = engines.raft.sync_ahead() {
                     fatal("fsync of the Raft log failed", &error);

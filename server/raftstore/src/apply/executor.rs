@@ -13,11 +13,11 @@ use machine::Machine;
 
 use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
 use crate::store::fatal;
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 
 /// The kind of thread that drives the Peer, by the other work that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Drives {
+pub(crate) enum DriverThread {
     /// The store thread, or an I/O thread that would otherwise wait for the network.
     FreeThread,
     /// An I/O thread that has more requests to parse.
@@ -26,7 +26,7 @@ pub(crate) enum Drives {
     Several,
 }
 
-impl Drives {
+impl DriverThread {
     /// The largest task that the driver executes itself. For a free thread, that is a few hundred small commands: with 16 KB, INCR at -P 16
     /// was a sixth slower. With several Regions, it is about as much work as waking a worker and getting its report: with 1 KB, SETs at -P
     /// 1 took a fifth more CPU time.
@@ -43,15 +43,15 @@ impl Drives {
 const OWN_MAX_COLD_BYTES: usize = 1 << 10;
 
 /// How long the driver waits for readers to release the Region's lock. Then it leaves the task to the worker.
-const OWN_PATIENCE: Duration = Duration::from_millis(2);
+const OWN_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// The driver wakes the worker each time it has executed this many bytes of entries itself. The worker then checks whether a checkpoint is
 /// due, or objects must be dropped from memory.
-const WORKER_LOOKS_EVERY_BYTES: usize = 256 << 10;
+const WORKER_CHECKS_EVERY_BYTES: usize = 256 << 10;
 
 /// The state that the driver and the apply worker share.
 #[derive(Clone, Default)]
-pub(crate) struct Progress {
+pub(crate) struct ApplyProgress {
     /// Bytes of entries that either of them has executed since the last checkpoint began.
     pub(crate) bytes: Arc<AtomicUsize>,
     /// The worker holds entries back until a checkpoint is durable.
@@ -61,9 +61,9 @@ pub(crate) struct Progress {
 /// Executes tasks on the driver's thread, or hands them to the worker.
 pub(crate) struct Executor {
     machine: Machine,
-    worker: Arc<Queue<ApplyMessage>>,
-    progress: Progress,
-    drives: Drives,
+    worker: Arc<MpscQueue<ApplyMessage>>,
+    progress: ApplyProgress,
+    drives: DriverThread,
     /// Other nodes expect timely messages from the driver.
     has_others: bool,
     /// Tasks that were handed to the worker and are not reported yet.
@@ -77,14 +77,14 @@ pub(crate) struct Executor {
 impl Executor {
     pub(crate) fn new(
         machine: Machine,
-        worker: Arc<Queue<ApplyMessage>>,
-        progress: Progress,
+        worker: Arc<MpscQueue<ApplyMessage>>,
+        progress: ApplyProgress,
     ) -> Self {
         Self {
             machine,
             worker,
             progress,
-            drives: Drives::FreeThread,
+            drives: DriverThread::FreeThread,
             has_others: false,
             in_flight: 0,
             applied: None,
@@ -93,7 +93,7 @@ impl Executor {
     }
 
     /// Sets the kind of the calling thread, and whether other nodes expect timely messages from it.
-    pub(crate) fn driven_by(&mut self, drives: Drives, has_others: bool) {
+    pub(crate) fn driven_by(&mut self, drives: DriverThread, has_others: bool) {
         self.drives = drives;
         self.has_others = has_others;
     }
@@ -110,14 +110,14 @@ impl Executor {
             return self.hand_over(task);
         }
         let reserved = self.machine.reserved_bytes();
-        match task.try_execute(&self.machine, OWN_PATIENCE) {
+        match task.try_execute(&self.machine, OWN_TIMEOUT) {
             Ok(Ok(applied)) => {
                 self.applied = applied.or(self.applied);
                 self.progress.bytes.fetch_add(bytes, Ordering::Relaxed);
                 self.unseen_bytes += bytes + self.machine.reserved_bytes().wrapping_sub(reserved);
-                if self.unseen_bytes >= WORKER_LOOKS_EVERY_BYTES {
+                if self.unseen_bytes >= WORKER_CHECKS_EVERY_BYTES {
                     self.unseen_bytes = 0;
-                    self.tell(ApplyMessage::Look);
+                    self.notify(ApplyMessage::Check);
                 }
             }
             Ok(Err(task)) => self.hand_over(task),
@@ -129,16 +129,16 @@ impl Executor {
     fn may_read_too_much(&self, task: &ApplyTask, bytes: usize) -> bool {
         let is_cold = |entry: &CommittedEntry| self.machine.may_name_cold_key(&entry.entry.data);
         self.has_others
-            || self.drives == Drives::Several
+            || self.drives == DriverThread::Several
             || (bytes > OWN_MAX_COLD_BYTES && task.entries.iter().any(is_cold))
     }
 
     fn hand_over(&mut self, task: ApplyTask) {
         self.in_flight += 1;
-        self.tell(ApplyMessage::Task(task));
+        self.notify(ApplyMessage::Task(task));
     }
 
-    pub(crate) fn tell(&self, message: ApplyMessage) {
+    pub(crate) fn notify(&self, message: ApplyMessage) {
         self.worker.push(message);
     }
 
@@ -165,7 +165,7 @@ mod tests {
     use storage::proto::command::{RaftCmdRequest, Request};
 
     use super::*;
-    use machine::batch;
+    use machine::framing;
 
     fn executor() -> Executor {
         executor_on(MemoryEngine::new())
@@ -175,12 +175,16 @@ mod tests {
         let options = DatasetOptions::default();
         let dataset = Dataset::open(FIRST_REGION, engine, options);
         let dataset = Arc::new(RwLock::new(dataset.expect("an empty data set")));
-        Executor::new(Machine::new(dataset), Arc::default(), Progress::default())
+        Executor::new(
+            Machine::new(dataset),
+            Arc::default(),
+            ApplyProgress::default(),
+        )
     }
 
     fn task(index: u64, value: &[u8], takes_long: bool) -> ApplyTask {
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &[b"SET", b"key", value]);
+        framing::push(&mut commands, &[b"SET", b"key", value]);
         let request = Request {
             protocol: 2,
             commands: commands.freeze(),
@@ -249,7 +253,7 @@ mod tests {
     #[test]
     fn a_busy_thread_executes_less() {
         let mut executor = executor();
-        executor.driven_by(Drives::BusyThread, false);
+        executor.driven_by(DriverThread::BusyThread, false);
         executor.execute(task(1, &[0; MAX_BYTES / 2], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
     }
@@ -259,7 +263,7 @@ mod tests {
         let mut executor = executor();
         let machine = executor.machine.clone();
         assert!(machine.may_be_cold(), "nothing is known yet");
-        executor.driven_by(Drives::FreeThread, true);
+        executor.driven_by(DriverThread::FreeThread, true);
         executor.execute(task(1, b"value", false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
         executor.reported();
@@ -307,13 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_looks_now_and_then() {
+    fn the_worker_checks_now_and_then() {
         let mut executor = executor();
         let value = [0; MAX_BYTES / 2];
-        let looks = (1..=8).map(|index| {
+        let checks = (1..=8).map(|index| {
             executor.execute(task(index, &value, false));
             outcome(&mut executor).1.len()
         });
-        assert_eq!(looks.sum::<usize>(), 1);
+        assert_eq!(checks.sum::<usize>(), 1);
     }
 }

@@ -29,23 +29,23 @@ pub(crate) fn process_cpu() -> Duration {
 
 /// Detects whether the process was busy between two checks.
 pub(crate) struct BusyWatch {
-    looked: Instant,
+    checked: Instant,
     cpu: Duration,
 }
 
 impl BusyWatch {
     pub(crate) fn new() -> Self {
         Self {
-            looked: Instant::now(),
+            checked: Instant::now(),
             cpu: process_cpu(),
         }
     }
 
-    pub(crate) fn look(&mut self) -> bool {
+    pub(crate) fn check(&mut self) -> bool {
         let before = std::mem::replace(self, Self::new());
         is_busy(
             self.cpu.saturating_sub(before.cpu),
-            self.looked - before.looked,
+            self.checked - before.checked,
         )
     }
 }
@@ -95,7 +95,7 @@ impl IdleWatch {
 
     /// Returns the work that is due. Call it when a checkpoint could start. Since the last freeze, `applied_bytes` of entries have changed
     /// `changed_bytes` of records. Under load, a checkpoint starts at `limit_bytes`. `cpu` returns the CPU time of the process.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &mut self,
         now: Instant,
         cpu: impl Fn() -> Duration,
@@ -153,25 +153,25 @@ mod tests {
             now += PAUSE / 2;
             applied += MB / 10;
             assert_eq!(
-                idle_watch.look(now, idle, applied, applied, LIMIT),
+                idle_watch.check(now, idle, applied, applied, LIMIT),
                 IdleWork::None
             );
         }
         now += PAUSE;
         assert_eq!(
-            idle_watch.look(now, idle, applied, applied, LIMIT),
+            idle_watch.check(now, idle, applied, applied, LIMIT),
             IdleWork::Checkpoint
         );
         assert_eq!(
-            idle_watch.look(now, idle, 0, 0, LIMIT),
+            idle_watch.check(now, idle, 0, 0, LIMIT),
             IdleWork::None,
             "it is under way"
         );
         now += PAUSE;
-        assert_eq!(idle_watch.look(now, idle, 0, 0, LIMIT), IdleWork::Tidy);
+        assert_eq!(idle_watch.check(now, idle, 0, 0, LIMIT), IdleWork::Tidy);
         now += PAUSE;
         assert_eq!(
-            idle_watch.look(now, idle, 0, 0, LIMIT),
+            idle_watch.check(now, idle, 0, 0, LIMIT),
             IdleWork::None,
             "once"
         );
@@ -183,7 +183,7 @@ mod tests {
         let mut idle_watch = IdleWatch::new(start);
         let duties = [0, 1, 2].map(|checks| {
             let (now, applied) = (start + PAUSE / 2 * checks, 2 * MB + 80 * checks as usize);
-            idle_watch.look(now, idle, applied, 2 * MB, LIMIT)
+            idle_watch.check(now, idle, applied, 2 * MB, LIMIT)
         });
         assert_eq!(
             duties,
@@ -197,19 +197,19 @@ mod tests {
         let mut now = start;
         let mut idle_watch = IdleWatch::new(now);
         assert_eq!(
-            idle_watch.look(now, idle, LIMIT / 2, MB, LIMIT),
+            idle_watch.check(now, idle, LIMIT / 2, MB, LIMIT),
             IdleWork::None
         );
         let busy = |now: Instant| move || (now - start) / 3;
         for _ in 0..100 {
             now += PAUSE / 5;
-            let idle_work = idle_watch.look(now, busy(now), LIMIT / 2, MB, LIMIT);
+            let idle_work = idle_watch.check(now, busy(now), LIMIT / 2, MB, LIMIT);
             assert_eq!(idle_work, IdleWork::None);
         }
         let used = busy(now)();
         let mut duties = (0..7).map(|_| {
             now += PAUSE / 5;
-            idle_watch.look(now, || used, LIMIT / 2, MB, LIMIT)
+            idle_watch.check(now, || used, LIMIT / 2, MB, LIMIT)
         });
         assert!(duties.any(|idle_work| idle_work == IdleWork::Checkpoint));
     }
@@ -221,20 +221,20 @@ mod tests {
         for number in 1..100 {
             now += 2 * PAUSE;
             assert_eq!(
-                idle_watch.look(now, idle, number, number, LIMIT),
+                idle_watch.check(now, idle, number, number, LIMIT),
                 IdleWork::None
             );
             now += 2 * PAUSE;
             assert_eq!(
-                idle_watch.look(now, idle, number, number, LIMIT),
+                idle_watch.check(now, idle, number, number, LIMIT),
                 IdleWork::None
             );
         }
         // Large entries that change little count too, because a restart replays them.
-        assert_eq!(idle_watch.look(now, idle, MB, 1, LIMIT), IdleWork::None);
+        assert_eq!(idle_watch.check(now, idle, MB, 1, LIMIT), IdleWork::None);
         now += PAUSE;
         assert_eq!(
-            idle_watch.look(now, idle, MB, 1, LIMIT),
+            idle_watch.check(now, idle, MB, 1, LIMIT),
             IdleWork::Checkpoint
         );
     }
@@ -243,10 +243,13 @@ mod tests {
     fn what_was_executed_after_a_freeze_counts() {
         let mut now = Instant::now();
         let mut idle_watch = IdleWatch::new(now);
-        let _ = idle_watch.look(now, idle, 2 * MB, 0, LIMIT);
-        let _ = idle_watch.look(now, idle, MB / 2, 0, LIMIT);
+        let _ = idle_watch.check(now, idle, 2 * MB, 0, LIMIT);
+        let _ = idle_watch.check(now, idle, MB / 2, 0, LIMIT);
         assert_eq!(idle_watch.untidy_bytes, 2 * MB + MB / 2);
         now += PAUSE;
-        assert_eq!(idle_watch.look(now, idle, MB / 2, 0, LIMIT), IdleWork::Tidy);
+        assert_eq!(
+            idle_watch.check(now, idle, MB / 2, 0, LIMIT),
+            IdleWork::Tidy
+        );
     }
 }

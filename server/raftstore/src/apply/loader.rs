@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 
 use machine::Machine;
-use storage::dataset::Load;
+use storage::dataset::CollectionLoad;
 
 use crate::store::spawn;
 
@@ -20,7 +20,7 @@ impl Loader {
     }
 
     /// Starts the thread with `load`.
-    pub(crate) fn begin(&mut self, machine: &Machine, load: Load) {
+    pub(crate) fn begin(&mut self, machine: &Machine, load: CollectionLoad) {
         let (own, id) = (machine.clone(), load.id());
         match spawn("loader", move || run(&own, load)) {
             Ok(thread) => self.thread = Some(thread),
@@ -33,7 +33,7 @@ impl Loader {
 }
 
 /// Loads collections one after the other, until no more are waiting.
-fn run(machine: &Machine, first: Load) {
+fn run(machine: &Machine, first: CollectionLoad) {
     let mut next = Some(first);
     while let Some(load) = next {
         if let Err(error) = machine.load(load) {

@@ -18,7 +18,7 @@ const GROWTH_PARTS: u64 = 256;
 
 /// The data's budget, which adapts to the resident size of the process.
 pub(crate) struct MemoryBudget {
-    looked: Instant,
+    checked: Instant,
     maxmemory_bytes: u64,
     bytes: u64,
 }
@@ -26,7 +26,7 @@ pub(crate) struct MemoryBudget {
 impl Default for MemoryBudget {
     fn default() -> Self {
         Self {
-            looked: Instant::now(),
+            checked: Instant::now(),
             maxmemory_bytes: 0,
             bytes: u64::MAX,
         }
@@ -35,11 +35,11 @@ impl Default for MemoryBudget {
 
 impl MemoryBudget {
     /// Updates and returns the budget. `counted_bytes` is the size of the data by its own count.
-    pub(crate) fn look(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
-        if self.looked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {
+    pub(crate) fn check(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
+        if self.checked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {
             return self.bytes;
         }
-        self.looked = Instant::now();
+        self.checked = Instant::now();
         self.maxmemory_bytes = maxmemory_bytes;
         let Some(target) = resident::target_bytes(maxmemory_bytes) else {
             self.bytes = u64::MAX;

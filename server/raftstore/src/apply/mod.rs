@@ -22,18 +22,18 @@ use storage::engine::DeadPart;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, ResponseHeader};
-use storage::sum::Share;
+use storage::sum::SumShare;
 
 use crate::apply::budget::RegionBudget;
 use crate::apply::checkpoint::CheckpointJob;
-use crate::apply::executor::Progress;
+use crate::apply::executor::ApplyProgress;
 use crate::apply::idle::{IdleWatch, IdleWork, process_cpu};
 use crate::apply::loader::Loader;
 use crate::error::Result;
 use crate::membership::{self, Configuration};
 use crate::peer::timeline::Timeline;
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 use crate::store::{StoreOptions, fatal};
 use crate::time::clock::monotonic_ns;
 
@@ -104,7 +104,7 @@ impl CommittedEntry {
         let (index, term) = (LogIndex(entry.index), Term(entry.term));
         let (asked, mut answered) = (callbacks.len(), 0);
         let mut callbacks = callbacks.into_iter();
-        let recorded = machine.notices().prepare(dataset, index);
+        let recorded = machine.events().prepare(dataset, index);
         machine.tracking().prepare(dataset, recorded.changes);
         machine.waits().prepare(dataset);
         let mut answer = |mut response| {
@@ -134,9 +134,9 @@ impl CommittedEntry {
             // The copy of a large collection is not in memory at first.
             machine.note_cold(dataset);
         }
-        machine.pressure().look(dataset);
-        machine.waits().look(dataset)?;
-        machine.notices().gather(dataset);
+        machine.pressure().check(dataset);
+        machine.waits().check(dataset)?;
+        machine.events().gather(dataset);
         Ok(Applied {
             index,
             now_ms: dataset.now_ms(),
@@ -211,13 +211,13 @@ impl ApplyTask {
         Ok(applied)
     }
 
-    /// Executes the entries if the lock becomes free within `patience`. Otherwise returns the task. For threads that must not wait long.
+    /// Executes the entries if the lock becomes free within `timeout`. Otherwise returns the task. For threads that must not wait long.
     pub fn try_execute(
         self,
         machine: &Machine,
-        patience: Duration,
+        timeout: Duration,
     ) -> storage::Result<std::result::Result<Option<Applied>, Self>> {
-        let Some(mut dataset) = machine.try_change(patience) else {
+        let Some(mut dataset) = machine.try_change(timeout) else {
             return Ok(Err(self));
         };
         let mut applied = None;
@@ -240,7 +240,7 @@ pub(crate) fn bind_resp_term(response: &mut RaftCmdResponse, term: Term) {
 pub(crate) enum ApplyMessage {
     Task(ApplyTask),
     /// The driver or another Region has executed entries: check whether a checkpoint is due, or memory is over its limit.
-    Look,
+    Check,
     /// The checkpoint thread has finished.
     CheckpointDone(CheckpointDone),
     /// The checkpoint thread has deleted obsolete records.
@@ -261,7 +261,7 @@ pub type OpenDataset = Arc<dyn Fn() -> storage::Result<Dataset> + Send + Sync>;
 pub(crate) struct ApplyWorker {
     pub(crate) machine: Machine,
     pub(crate) open: OpenDataset,
-    pub(crate) inbox: Arc<Queue<ApplyMessage>>,
+    pub(crate) inbox: Arc<MpscQueue<ApplyMessage>>,
     pub(crate) store: Arc<Inbox>,
     pub(crate) checkpoints: Sender<CheckpointJob>,
     pub(crate) options: StoreOptions,
@@ -279,7 +279,7 @@ pub(crate) struct ApplyWorker {
     /// The last check for dead records. `None` at first, so that the leftovers of the previous process are checked at once.
     pub(crate) last_reclaim: Option<Instant>,
     pub(crate) purges: Purges,
-    pub(crate) progress: Progress,
+    pub(crate) progress: ApplyProgress,
     pub(crate) waiting: CheckpointWaiters,
     /// False when the memory holds every record of the kv engine.
     pub(crate) loading: bool,
@@ -300,7 +300,7 @@ pub(crate) struct Purges {
 }
 
 impl Purges {
-    fn look(&mut self, last: LogIndex, checkpoint: LogIndex) -> DeadPart {
+    fn check(&mut self, last: LogIndex, checkpoint: LogIndex) -> DeadPart {
         let have_ended = std::mem::replace(&mut self.seen, last) == last && last <= checkpoint;
         match have_ended && std::mem::replace(&mut self.reclaimed, last) < last {
             true => DeadPart::Tenth,
@@ -338,7 +338,7 @@ impl ApplyWorker {
             self.release();
             self.owe();
             self.maybe_checkpoint();
-            self.tell_whether_behind();
+            self.publish_is_behind();
             self.reclaim_now_and_then();
             // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
             let busy = (waited || self.upkeep_is_due()) && self.upkeep();
@@ -419,7 +419,7 @@ impl ApplyWorker {
     }
 
     /// Publishes whether entries are held back, so that the driver does not execute any itself.
-    fn tell_whether_behind(&self) {
+    fn publish_is_behind(&self) {
         let holds_back = !self.held.is_empty() || self.is_behind();
         self.progress
             .holds_back
@@ -474,7 +474,7 @@ impl ApplyWorker {
                 self.answer_quiesce();
             }
             ApplyMessage::Reopen(done) => {
-                self.machine.outstanding().forget();
+                self.machine.pending_requests().forget();
                 let result = (self.open)().and_then(|mut dataset| {
                     self.machine.note_cold(&dataset);
                     let mut place = self.machine.change();
@@ -489,7 +489,7 @@ impl ApplyWorker {
                 let _ = done.send(result);
                 self.next_checkpoint();
             }
-            ApplyMessage::Look | ApplyMessage::Stop => {}
+            ApplyMessage::Check | ApplyMessage::Stop => {}
         }
     }
 
@@ -530,7 +530,7 @@ impl ApplyWorker {
         self.budget.report(&dataset);
         if self.machine.pressure().is_shared() {
             // Keys are also loaded without an entry, and the other Regions have to know.
-            self.machine.pressure().look(&dataset);
+            self.machine.pressure().check(&dataset);
         }
         let garbage = dataset.take_garbage();
         let objects = garbage.iter().map(Garbage::objects).sum();
@@ -585,7 +585,7 @@ impl ApplyWorker {
                 let dataset = self.dataset().read();
                 (dataset.last_purge(), dataset.checkpoint_index())
             };
-            let least = self.purges.look(purge, checkpoint);
+            let least = self.purges.check(purge, checkpoint);
             self.reclaim(least);
         }
     }
@@ -616,11 +616,11 @@ impl ApplyWorker {
         let applied_bytes = self.progress.bytes.load(Ordering::Relaxed);
         self.budget.applied.set(applied_bytes as u64);
         let fills =
-            |share: &Share, bytes: usize| bytes as u64 >= share.allowance(limit as u64).max(1);
-        let of_all = |share: &Share| share.sum().bytes() as usize;
+            |share: &SumShare, bytes: usize| bytes as u64 >= share.allowance(limit as u64).max(1);
+        let of_all = |share: &SumShare| share.sum().bytes() as usize;
         // Entries count even if they changed few records, because a restart replays them.
         let long = fills(&self.budget.applied, applied_bytes);
-        let idle_work = self.idle_watch.look(
+        let idle_work = self.idle_watch.check(
             now,
             process_cpu,
             of_all(&self.budget.applied),
@@ -708,18 +708,18 @@ mod tests {
     use storage::proto::command::{RaftCmdRequest, Request};
 
     use super::*;
-    use crate::apply::budget::Budget;
-    use machine::batch;
+    use crate::apply::budget::ApplyBudget;
+    use machine::framing;
 
     /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
-    fn worker(store: &Arc<Budget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
+    fn worker(store: &Arc<ApplyBudget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
         let engine = MemoryEngine::new();
         let open: OpenDataset = Arc::new(move || {
             Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
         });
         let machine = Machine::new(Arc::new(RwLock::new(open().expect("an empty data set"))));
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &[b"SET", b"key", b"value"]);
+        framing::push(&mut commands, &[b"SET", b"key", b"value"]);
         let request = Request {
             protocol: 2,
             commands: commands.freeze(),
@@ -758,7 +758,7 @@ mod tests {
             last_checkpoint: Instant::now(),
             last_upkeep: Instant::now(),
             has_clean: false,
-            progress: Progress::default(),
+            progress: ApplyProgress::default(),
             waiting: CheckpointWaiters::default(),
             loading: false,
             last_load: Instant::now(),
@@ -776,8 +776,8 @@ mod tests {
         let (done, quiet) = bounded(1);
         worker.receive(ApplyMessage::Quiesce(done));
         assert_eq!(quiet.try_recv(), Ok(()), "nothing is under way");
-        let (told, answer) = bounded(1);
-        let callback = Box::new(move |index| told.send(index).expect("the test waits"));
+        let (sender, answer) = bounded(1);
+        let callback = Box::new(move |index| sender.send(index).expect("the test waits"));
         worker.receive(ApplyMessage::Checkpoint(callback));
         worker.maybe_checkpoint();
         worker.upkeep();
@@ -825,9 +825,9 @@ mod tests {
     #[test]
     fn what_moves_leave_is_reclaimed_once_when_they_have_ended_and_are_on_disk() {
         let mut purges = Purges::default();
-        let looks = [(0, 0), (5, 9), (20, 9), (20, 9), (20, 30), (20, 30)];
-        let is_thorough = looks.map(|(last, checkpoint)| {
-            purges.look(LogIndex(last), LogIndex(checkpoint)) == DeadPart::Tenth
+        let checks = [(0, 0), (5, 9), (20, 9), (20, 9), (20, 30), (20, 30)];
+        let is_thorough = checks.map(|(last, checkpoint)| {
+            purges.check(LogIndex(last), LogIndex(checkpoint)) == DeadPart::Tenth
         });
         assert_eq!(is_thorough, [false, false, false, false, true, false]);
     }

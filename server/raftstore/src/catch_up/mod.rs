@@ -1,7 +1,7 @@
 //! Tracks members that catch up, from the start of their snapshot until their log is nearly complete. A lagging learner counts too.
 //!
 //! The leader lists them in its heartbeats. So every node keeps the log that they need (`compact`), and a new leader continues where the
-//! former one stopped. The leader throttles writers for them if it must (`brake`). `transfer` handles the snapshots themselves.
+//! former one stopped. The leader throttles writers for them if it must (`throttle`). `transfer` handles the snapshots themselves.
 //!
 //! | a member | the leader |
 //! |---|---|
@@ -10,7 +10,7 @@
 //! | needs more log than `Peer::log_limit` | does so too, at the next checkpoint |
 //! | is removed, or has caught up | takes it off the list |
 
-pub(crate) mod brake;
+pub(crate) mod throttle;
 pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ const FAR_INFLIGHT_APPENDS: usize = 8;
 
 /// What a member that catches up is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum CatchUpStage {
     /// It receives a snapshot.
     Snapshot {
         /// How much has arrived, as last reported by the member.
@@ -59,7 +59,7 @@ pub enum Stage {
     Log,
 }
 
-impl Stage {
+impl CatchUpStage {
     /// The name that INFO prints.
     pub fn name(self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ pub struct CatchingUp {
     /// The member.
     pub store: StoreId,
     /// What it is doing.
-    pub stage: Stage,
+    pub stage: CatchUpStage,
     /// The size of the log that is kept for it.
     pub log_bytes: u64,
     /// The time until the end of this stage, if known.
@@ -104,8 +104,8 @@ pub(crate) struct Lagging {
     /// Its link has broken since its last answer.
     pub(crate) is_lost: bool,
     /// Since when its responses have not mentioned its snapshot.
-    pub(crate) untold_ns: Option<u64>,
-    window: Option<Window>,
+    pub(crate) unreported_ns: Option<u64>,
+    window: Option<SpeedWindow>,
     /// How fast it reads the log.
     pub(crate) bytes_per_second: Option<u64>,
     seconds_left: Option<u64>,
@@ -113,7 +113,7 @@ pub(crate) struct Lagging {
 
 /// The start of a measurement of speed.
 #[derive(Clone, Copy, Debug)]
-struct Window {
+struct SpeedWindow {
     at_ns: u64,
     offset: u64,
     log_bytes: u64,
@@ -149,14 +149,14 @@ impl Lagging {
         if before.is_none_or(|before| before.bytes != arrival.bytes) {
             self.moved_ns = now_ns;
         }
-        self.untold_ns = None;
+        self.unreported_ns = None;
     }
 
-    pub(crate) fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> CatchUpStage {
         match self.snapshot.map(|snapshot| snapshot.percent) {
-            Some(percent @ ..100) => Stage::Snapshot { percent },
-            Some(_) => Stage::Install,
-            None => Stage::Log,
+            Some(percent @ ..100) => CatchUpStage::Snapshot { percent },
+            Some(_) => CatchUpStage::Install,
+            None => CatchUpStage::Log,
         }
     }
 
@@ -170,7 +170,7 @@ impl Lagging {
         now_ns >= self.moved_ns + STALLED_NS
     }
 
-    fn mind_installation(&mut self, now_ns: u64) {
+    fn track_installation(&mut self, now_ns: u64) {
         let whole_ns = *self.whole_ns.get_or_insert(now_ns);
         let transfer_ns = whole_ns.saturating_sub(self.since_ns);
         let end_ns = whole_ns + INSTALLATION_NS + INSTALLATION_TRANSFERS * transfer_ns;
@@ -180,7 +180,7 @@ impl Lagging {
     }
 
     /// Computes the speed if the current window is over, and then begins the next window.
-    fn measure(&mut self, now: Window) {
+    fn measure(&mut self, now: SpeedWindow) {
         let start = *self.window.get_or_insert(now);
         let took_ms = now.at_ns.saturating_sub(start.at_ns) / MILLISECOND_NS;
         if took_ms < WINDOW_NS / MILLISECOND_NS {
@@ -198,28 +198,28 @@ impl Lagging {
 
 impl Peer {
     /// The list, as a leader's heartbeat carries it.
-    pub(crate) fn told_catch_ups(&self, now: Now) -> Vec<CatchUp> {
-        let told = |(store, lagging): (&StoreId, &Lagging)| CatchUp {
+    pub(crate) fn catch_ups_to_send(&self, now: Now) -> Vec<CatchUp> {
+        let reported = |(store, lagging): (&StoreId, &Lagging)| CatchUp {
             store_id: store.get(),
             index: lagging.index.get(),
             snapshot: lagging.snapshot,
             elapsed_ms: now.monotonic_ns.saturating_sub(lagging.since_ns) / MILLISECOND_NS,
         };
-        self.catch_ups.iter().map(told).collect()
+        self.catch_ups.iter().map(reported).collect()
     }
 
     /// Replaces the list with the one from the leader's heartbeat.
-    pub(crate) fn heed_catch_ups(&mut self, told: &[CatchUp], now: Now) {
-        let heard = |told: &CatchUp| {
-            let elapsed_ns = told.elapsed_ms.saturating_mul(MILLISECOND_NS);
+    pub(crate) fn on_catch_ups(&mut self, reported: &[CatchUp], now: Now) {
+        let heard = |reported: &CatchUp| {
+            let elapsed_ns = reported.elapsed_ms.saturating_mul(MILLISECOND_NS);
             let lagging = Lagging {
-                snapshot: told.snapshot,
+                snapshot: reported.snapshot,
                 since_ns: now.monotonic_ns.saturating_sub(elapsed_ns),
-                ..Lagging::of_log(LogIndex(told.index), now.monotonic_ns)
+                ..Lagging::of_log(LogIndex(reported.index), now.monotonic_ns)
             };
-            (StoreId(told.store_id), lagging)
+            (StoreId(reported.store_id), lagging)
         };
-        self.catch_ups = told.iter().map(heard).collect();
+        self.catch_ups = reported.iter().map(heard).collect();
     }
 
     /// Called when this Peer becomes leader. It keeps the listed members, unless its log cannot continue from their snapshots.
@@ -233,7 +233,7 @@ impl Peer {
     }
 
     /// Called once a tick: a leader brings its list up to date.
-    pub(crate) fn mind_catch_ups(&mut self, now: Now) {
+    pub(crate) fn tick_catch_ups(&mut self, now: Now) {
         if !self.is_leader() {
             return;
         }
@@ -308,17 +308,17 @@ impl Peer {
             };
         }
         match lagging.stage() {
-            Stage::Snapshot { .. } if lagging.is_mute() && self.answers(id) => {
+            CatchUpStage::Snapshot { .. } if lagging.is_mute() && self.answers(id) => {
                 lagging.moved_ns = now_ns;
             }
-            Stage::Snapshot { .. } => lagging.whole_ns = None,
-            Stage::Install => lagging.mind_installation(now_ns),
-            Stage::Log if self.has_caught_up(id) => return false,
-            Stage::Log => {
+            CatchUpStage::Snapshot { .. } => lagging.whole_ns = None,
+            CatchUpStage::Install => lagging.track_installation(now_ns),
+            CatchUpStage::Log if self.has_caught_up(id) => return false,
+            CatchUpStage::Log => {
                 if matched > lagging.index.get() {
                     (lagging.index, lagging.moved_ns) = (LogIndex(matched), now_ns);
                 }
-                lagging.measure(Window {
+                lagging.measure(SpeedWindow {
                     at_ns: now_ns,
                     offset: self.storage().log_offset(lagging.index),
                     log_bytes: self.storage().log_bytes_after(lagging.index),
@@ -333,7 +333,7 @@ impl Peer {
             return false;
         }
         // An installation may take any time, and the log's limit still holds.
-        let may_install = lagging.stage() == Stage::Install && !lagging.is_lost;
+        let may_install = lagging.stage() == CatchUpStage::Install && !lagging.is_lost;
         let is_hopeless = now_ns >= lagging.moved_ns + GIVE_UP_NS && !may_install;
         if is_hopeless {
             tracing::warn!(

@@ -27,13 +27,13 @@ use crate::time::clock::Now;
 const UNLISTED_NS: u64 = SECOND_NS;
 
 /// How long a leader waits for another node's snapshot after the member has stopped reporting it. The link may come back.
-const UNTOLD_NS: u64 = 3 * SECOND_NS;
+const UNREPORTED_NS: u64 = 3 * SECOND_NS;
 
 /// The snapshots that this Peer is sending and receiving.
 #[derive(Default)]
 pub(crate) struct Transfers {
     /// Transfers from this node, until their end is reported.
-    outgoing: BTreeMap<StoreId, Outgoing>,
+    outgoing: BTreeMap<StoreId, OutgoingSnapshot>,
     /// The receivers of transfers that the driver should stop.
     useless: Vec<StoreId>,
     /// The transfer to this node.
@@ -41,7 +41,7 @@ pub(crate) struct Transfers {
     held: Option<HeldSnapshot>,
 }
 
-struct Outgoing {
+struct OutgoingSnapshot {
     index: LogIndex,
     /// When it was last known to be wanted. `None` once it is stopped.
     wanted_ns: Option<u64>,
@@ -71,7 +71,7 @@ impl Transfers {
     }
 
     /// The report on the incoming snapshot that a message of this kind carries.
-    pub(crate) fn told(&self, kind: MessageType) -> Option<SnapshotArrival> {
+    pub(crate) fn reported(&self, kind: MessageType) -> Option<SnapshotArrival> {
         let held = self.held.as_ref().map(|held| held.arrival);
         self.arriving.or(held).filter(|_| is_answer(kind))
     }
@@ -125,7 +125,7 @@ impl Peer {
         let wanted_ns = Some(self.last_tick_ns);
         self.transfers
             .outgoing
-            .insert(to, Outgoing { index, wanted_ns });
+            .insert(to, OutgoingSnapshot { index, wanted_ns });
         out.send_snapshot(envelope, source);
     }
 
@@ -161,10 +161,10 @@ impl Peer {
     }
 
     /// Records a member's report on its snapshot. Call it before Raft sees the response, or Raft would send a snapshot of its own.
-    pub(crate) fn heed_arrival(
+    pub(crate) fn on_snapshot_arrival(
         &mut self,
         answer: &Message,
-        told: Option<SnapshotArrival>,
+        reported: Option<SnapshotArrival>,
         now: Now,
     ) {
         if !is_answer(answer.get_msg_type())
@@ -178,26 +178,28 @@ impl Peer {
         let has_ended = |it: &SnapshotArrival| {
             it.sender == self.config.store.get() && !self.transfers.outgoing.contains_key(&store)
         };
-        let told = told.filter(|it| it.percent >= 100 || !has_ended(it));
-        if let Some(told) = told {
-            self.adopt(store, told, now_ns);
+        let reported = reported.filter(|it| it.percent >= 100 || !has_ended(it));
+        if let Some(reported) = reported {
+            self.adopt(store, reported, now_ns);
         }
         let Some(lagging) = self.catch_ups.get_mut(&store) else {
             return;
         };
         lagging.is_lost = false;
-        if let Some(told) = told.filter(|told| lagging.awaits(told.sender, told.index)) {
-            lagging.note_arrival(told, now_ns);
+        if let Some(reported) =
+            reported.filter(|reported| lagging.awaits(reported.sender, reported.index))
+        {
+            lagging.note_arrival(reported, now_ns);
         } else if lagging.snapshot.is_some()
             && !self.transfers.outgoing.contains_key(&store)
-            && now_ns >= *lagging.untold_ns.get_or_insert(now_ns) + UNTOLD_NS
+            && now_ns >= *lagging.unreported_ns.get_or_insert(now_ns) + UNREPORTED_NS
         {
             self.abandon_snapshot(store);
         }
     }
 
     /// Waits for a snapshot that is already under way, if the member needs one and this log can continue from it.
-    fn adopt(&mut self, store: StoreId, told: SnapshotArrival, now_ns: u64) {
+    fn adopt(&mut self, store: StoreId, reported: SnapshotArrival, now_ns: u64) {
         let raft = &self.raw.raft;
         let probed = raft
             .prs()
@@ -206,21 +208,21 @@ impl Peer {
         let Some(matched) = probed.map(|progress| progress.matched) else {
             return;
         };
-        let is_stopped = |own: &Outgoing| own.wanted_ns.is_none();
+        let is_stopped = |own: &OutgoingSnapshot| own.wanted_ns.is_none();
         if self.log_reaches(matched)
-            || !self.log_reaches(told.index)
-            || !raft.raft_log.match_term(told.index, told.term)
+            || !self.log_reaches(reported.index)
+            || !raft.raft_log.match_term(reported.index, reported.term)
             || self.transfers.outgoing.get(&store).is_some_and(is_stopped)
         {
             return;
         }
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(peer_of(store)) {
-            progress.become_snapshot(told.index);
+            progress.become_snapshot(reported.index);
         }
         let listed = self.catch_ups.get(&store);
-        if !listed.is_some_and(|lagging| lagging.awaits(told.sender, told.index)) {
+        if !listed.is_some_and(|lagging| lagging.awaits(reported.sender, reported.index)) {
             self.catch_ups
-                .insert(store, Lagging::of_snapshot(told, matched, now_ns));
+                .insert(store, Lagging::of_snapshot(reported, matched, now_ns));
         }
     }
 
@@ -289,12 +291,12 @@ impl Peer {
     }
 
     /// Called once a tick: stops the snapshots that nobody waits for, and removes a file that is of no use.
-    pub(crate) fn mind_transfers(&mut self, now: Now) {
+    pub(crate) fn tick_transfers(&mut self, now: Now) {
         let (own, has_leader) = (self.config.store.get(), self.leader_store().is_some());
         let Transfers {
             outgoing, useless, ..
         } = &mut self.transfers;
-        for (to, Outgoing { index, wanted_ns }) in outgoing {
+        for (to, OutgoingSnapshot { index, wanted_ns }) in outgoing {
             let is_listed = self
                 .catch_ups
                 .get(to)

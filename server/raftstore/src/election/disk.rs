@@ -86,7 +86,7 @@ pub(crate) struct Disks {
     own_room: DiskRoom,
     /// Bytes that ordinary writes may take; `None` if unknown.
     headroom_bytes: Option<u64>,
-    told: BTreeMap<PeerId, DiskReport>,
+    reported: BTreeMap<PeerId, DiskReport>,
     wait_ticks: u32,
 }
 
@@ -119,26 +119,30 @@ impl Disks {
     }
 
     pub(crate) fn record(&mut self, voter: PeerId, us: u64, low: bool) {
-        self.told.insert(voter, DiskReport { us, low });
+        self.reported.insert(voter, DiskReport { us, low });
     }
 
     fn is_low(&self, voter: PeerId) -> bool {
-        self.told.get(&voter).is_some_and(|told| told.low)
+        self.reported
+            .get(&voter)
+            .is_some_and(|reported| reported.low)
     }
 
     /// Whether the voter's disk is worse than this node's: much slower, or nearly full while this one has room.
     pub(crate) fn is_worse(&self, voter: PeerId) -> bool {
-        let told = self.told.get(&voter).copied().unwrap_or_default();
-        let is_slow = told.us >= SLOW_US && told.us / TIMES >= self.own_us;
-        is_slow || (told.low && self.own_room == DiskRoom::Enough)
+        let reported = self.reported.get(&voter).copied().unwrap_or_default();
+        let is_slow = reported.us >= SLOW_US && reported.us / TIMES >= self.own_us;
+        is_slow || (reported.low && self.own_room == DiskRoom::Enough)
     }
 
     /// Returns the voter with the fastest disk that has room, if leadership should move there. It should if this node's disk is much
     /// slower, or nearly full.
     fn better(&self, voters: impl Iterator<Item = u64>) -> Option<PeerId> {
-        let of = |voter: u64| Some((*self.told.get(&PeerId(voter))?, PeerId(voter)));
-        let with_room = voters.filter_map(of).filter(|(told, _)| !told.low);
-        let fastest = with_room.map(|(told, voter)| (told.us, voter)).min();
+        let of = |voter: u64| Some((*self.reported.get(&PeerId(voter))?, PeerId(voter)));
+        let with_room = voters.filter_map(of).filter(|(reported, _)| !reported.low);
+        let fastest = with_room
+            .map(|(reported, voter)| (reported.us, voter))
+            .min();
         let is_slow = |us: u64| self.own_us >= SLOW_US && us <= self.own_us / TIMES;
         fastest
             .filter(|(us, _)| self.own_room < DiskRoom::Enough || is_slow(*us))
@@ -153,7 +157,7 @@ impl Peer {
     }
 
     /// Sets how much room the disk has.
-    pub fn set_data_budget(&mut self, room: DiskRoom) {
+    pub fn set_disk_room(&mut self, room: DiskRoom) {
         self.disks.own_room = room;
     }
 
@@ -177,7 +181,7 @@ impl Peer {
             return DiskRoom::None;
         }
         let own = self.disks.own_room();
-        if !self.disks.told.values().any(|told| told.low) {
+        if !self.disks.reported.values().any(|reported| reported.low) {
             return own;
         }
         let voters = self.voters();
@@ -194,7 +198,7 @@ impl Peer {
     }
 
     /// Called once a tick: a leader with a slow or full disk hands over.
-    pub(crate) fn mind_disk(&mut self, now: Now) {
+    pub(crate) fn tick_disk(&mut self, now: Now) {
         let disks = &mut self.disks;
         disks.wait_ticks = disks.wait_ticks.saturating_sub(1);
         if (disks.own_us < SLOW_US && disks.own_room == DiskRoom::Enough)
@@ -221,7 +225,11 @@ impl Peer {
                 "the disk takes {} ms to make a write durable: node {better}, whose disk takes {} ms, is to lead. Check this \
                  node's disk",
                 self.disks.own_us / 1_000,
-                self.disks.told.get(&better).map_or(0, |told| told.us) / 1_000
+                self.disks
+                    .reported
+                    .get(&better)
+                    .map_or(0, |reported| reported.us)
+                    / 1_000
             );
         }
         self.disks.wait_ticks = AGAIN_TICKS;
@@ -232,7 +240,7 @@ impl Peer {
 /// The last known state of the data directory's file system.
 #[derive(Default)]
 pub(crate) struct Volume {
-    looks: u64,
+    checks: u64,
     /// The kv engine is too far behind with compactions, so only deletions are accepted.
     is_behind: bool,
 }
@@ -253,8 +261,8 @@ impl DiskWatch {
     }
 
     /// Called once a second: checks the free space and the health of the engines.
-    pub(crate) fn look(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
-        if let Err(error) = self.reserve.look() {
+    pub(crate) fn check(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
+        if let Err(error) = self.reserve.check() {
             tracing::warn!("cannot tell how much room the disk has: {error}");
         }
         if let Err(error) = raft.check() {
@@ -308,9 +316,9 @@ impl Driver {
     /// Called before each proposal, to pick up the free space that writers measure after each megabyte. A fast load writes hundreds of
     /// megabytes in a second.
     pub(crate) fn follow_disk(&mut self) {
-        let looks = self.options.reserve.looks();
-        if looks != self.volume.looks {
-            self.volume.looks = looks;
+        let checks = self.options.reserve.checks();
+        if checks != self.volume.checks {
+            self.volume.checks = checks;
             self.judge_room();
         }
     }
@@ -325,7 +333,7 @@ impl Driver {
         } else {
             DiskRoom::Enough
         };
-        self.peer.set_data_budget(room);
+        self.peer.set_disk_room(room);
         self.peer.set_headroom(headroom);
         self.publish_room();
     }

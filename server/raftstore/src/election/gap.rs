@@ -1,5 +1,5 @@
 //! The state of a Peer that may have lost the end of its log. It holds the answers of the leader, or of the other voters if there is no
-//! leader. The module `forgetful` explains the rule.
+//! leader. The module `may_lack_tail` explains the rule.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ pub(crate) const ROUND_MS: u64 = 500;
 
 /// How long a Peer with a gap waits for voters that may know more, while there is no leader. Machines that lose power together are back
 /// within about a minute of each other. One second of writes does not justify a longer outage.
-pub(crate) const PATIENCE_MS: u64 = 60_000;
+pub(crate) const TIMEOUT_MS: u64 = 60_000;
 
 /// The term and index of a log's last entry. A greater value means a newer log.
-type End = (u64, u64);
+type LastEntry = (u64, u64);
 
 /// The gap that the log may have.
 #[derive(Debug)]
-pub(crate) struct Gap {
+pub(crate) struct TailGap {
     /// Nothing of a later term can be missing.
     pub(crate) term: u64,
     pub(crate) number: u64,
     /// The term of the leader that reported an index, and that index. The gap closes when the log reaches it.
     pub(crate) until: Option<(u64, u64)>,
     /// For how long there has been a leader that has reported no index.
-    pub(crate) untold_ms: u64,
+    pub(crate) unreported_ms: u64,
     /// For how long no reachable voter has known a leader.
     pub(crate) leaderless_ms: u64,
     pub(crate) round: u64,
@@ -35,13 +35,13 @@ pub(crate) struct Gap {
     pub(crate) is_settled: bool,
 }
 
-impl Gap {
+impl TailGap {
     pub(crate) fn new(term: u64, number: u64) -> Self {
         Self {
             term,
             number,
             until: None,
-            untold_ms: 0,
+            unreported_ms: 0,
             leaderless_ms: 0,
             round: 0,
             round_ms: ROUND_MS,
@@ -90,16 +90,16 @@ impl Gap {
     }
 
     /// The newest log among the voters that are present, or that this Peer still waits for.
-    pub(crate) fn newest(&self) -> End {
+    pub(crate) fn newest(&self) -> LastEntry {
         let heard = self.heard.values().map(|(_, end)| end);
-        let awaited = heard.filter(|_| self.leaderless_ms < PATIENCE_MS);
+        let awaited = heard.filter(|_| self.leaderless_ms < TIMEOUT_MS);
         let ends = self.present().chain(awaited);
         let ends = ends.map(|end| (end.last_term, end.last_index));
         ends.max().unwrap_or_default()
     }
 
     /// Whether this Peer may vote for a candidate. `end` is the candidate's report; `None` if its release does not know the rule.
-    pub(crate) fn trusts(&self, candidate: End, end: Option<&LogEnd>) -> bool {
+    pub(crate) fn trusts(&self, candidate: LastEntry, end: Option<&LogEnd>) -> bool {
         let Some(end) = end else { return true };
         candidate.0 > self.term
             || end.led_term >= self.term
@@ -109,33 +109,33 @@ impl Gap {
 
 /// Counts the logs without a gap.
 pub(crate) fn whole<'a>(ends: impl Iterator<Item = &'a LogEnd>) -> usize {
-    ends.filter(|end| !end.forgetful).count()
+    ends.filter(|end| !end.may_lack_tail).count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn end(last: End, forgetful: bool) -> LogEnd {
+    fn end(last: LastEntry, may_lack_tail: bool) -> LogEnd {
         LogEnd {
             last_term: last.0,
             last_index: last.1,
-            forgetful,
+            may_lack_tail,
             ..LogEnd::default()
         }
     }
 
     /// A voter's answer in the current round.
-    fn answer(gap: &Gap, last: End, forgetful: bool) -> LogEnd {
+    fn answer(gap: &TailGap, last: LastEntry, may_lack_tail: bool) -> LogEnd {
         LogEnd {
             round: gap.round_number(),
-            ..end(last, forgetful)
+            ..end(last, may_lack_tail)
         }
     }
 
     #[test]
     fn a_vote_goes_to_those_who_have_what_was_forgotten() {
-        let mut gap = Gap::new(5, 77);
+        let mut gap = TailGap::new(5, 77);
         let ordinary = end((5, 100), false);
         assert!(!gap.trusts((5, 100), Some(&ordinary)));
         assert!(gap.trusts((6, 1), Some(&ordinary)), "of a later term");
@@ -153,13 +153,13 @@ mod tests {
         assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 has more");
         gap.round += 2;
         assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 is waited for");
-        gap.leaderless_ms = PATIENCE_MS;
+        gap.leaderless_ms = TIMEOUT_MS;
         assert!(gap.trusts((5, 89), Some(&ordinary)), "2 is gone");
     }
 
     #[test]
     fn nobody_knows_more_when_all_have_answered_in_one_round() {
-        let mut gap = Gap::new(5, 77);
+        let mut gap = TailGap::new(5, 77);
         let others = [2, 3];
         assert!(!gap.on_answer(2, answer(&gap, (5, 1), true), &others));
         gap.round += 1;
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_last_of_two_that_has_forgotten_nothing_is_no_majority() {
-        let mut gap = Gap::new(5, 77);
+        let mut gap = TailGap::new(5, 77);
         assert!(gap.on_answer(2, answer(&gap, (5, 1), false), &[2]));
     }
 }

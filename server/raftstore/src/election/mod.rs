@@ -24,8 +24,8 @@
 
 pub mod boot;
 pub(crate) mod disk;
-pub(crate) mod forgetful;
 pub(crate) mod gap;
+pub(crate) mod lost_tail;
 pub(crate) mod priority;
 
 use std::collections::BTreeMap;
@@ -89,7 +89,7 @@ impl RoundTrip {
 
 /// Why a Peer may campaign before the election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reason {
+enum ElectionReason {
     /// The leader's process is gone. It had been silent for `silent_ticks` when that was noticed.
     LeaderGone {
         leader: StoreId,
@@ -102,7 +102,7 @@ enum Reason {
 /// One Peer's state for timing elections.
 #[derive(Debug, Default)]
 pub(crate) struct Election {
-    reason: Option<Reason>,
+    reason: Option<ElectionReason>,
     /// Quick attempts since there was a leader.
     attempts: usize,
     /// Ticks since the last quick attempt, or since this Peer stepped down.
@@ -131,13 +131,13 @@ impl Election {
 
     /// Called when this Peer steps down and knows no other leader.
     pub(crate) fn on_step_down(&mut self) {
-        self.reason = Some(Reason::SteppedDown);
+        self.reason = Some(ElectionReason::SteppedDown);
         self.attempts = 0;
         self.since_attempt_ticks = 0;
     }
 
     /// Called when a message of the leader arrives after a silence of `silent_ticks`.
-    pub(crate) fn on_word(&mut self, silent_ticks: usize, round_trip_us: u64) {
+    pub(crate) fn on_leader_message(&mut self, silent_ticks: usize, round_trip_us: u64) {
         self.reason = None;
         self.attempts = 0;
         self.silences_ticks[0] = self.silences_ticks[0].max(silent_ticks);
@@ -148,9 +148,9 @@ impl Election {
 
     /// The leader's host refuses connections.
     pub(crate) fn on_gone(&mut self, leader: StoreId, silent_ticks: usize) {
-        let known = matches!(self.reason, Some(Reason::LeaderGone { leader: known, .. }) if known == leader);
+        let known = matches!(self.reason, Some(ElectionReason::LeaderGone { leader: known, .. }) if known == leader);
         if !known {
-            self.reason = Some(Reason::LeaderGone {
+            self.reason = Some(ElectionReason::LeaderGone {
                 leader,
                 silent_ticks,
             });
@@ -174,7 +174,7 @@ impl Election {
     }
 
     /// Whether this Peer, one of `voters`, should campaign early. Otherwise Raft campaigns by itself after [`Election::timeout_ticks`].
-    pub(crate) fn is_due(&self, config: &PeerConfig, voters: &[u64], now: Moment) -> bool {
+    pub(crate) fn is_due(&self, config: &PeerConfig, voters: &[u64], now: ElectionContext) -> bool {
         if self.attempts >= QUICK_ATTEMPTS {
             return false;
         }
@@ -185,9 +185,9 @@ impl Election {
         };
         match self.reason {
             None => false,
-            Some(Reason::SteppedDown) => again(),
-            Some(Reason::LeaderGone { .. }) if self.attempts > 0 => again(),
-            Some(Reason::LeaderGone {
+            Some(ElectionReason::SteppedDown) => again(),
+            Some(ElectionReason::LeaderGone { .. }) if self.attempts > 0 => again(),
+            Some(ElectionReason::LeaderGone {
                 leader,
                 silent_ticks,
             }) => {
@@ -208,15 +208,15 @@ impl Election {
 
     /// The ticks of silence after which Raft campaigns by itself.
     pub(crate) fn timeout_ticks(&self, config: &PeerConfig, term: u64, elections: u64) -> usize {
-        let patience_ticks = self.patience_ticks(config);
-        let drawn = config.draw(term, elections) as usize % patience_ticks;
-        let ticks = patience_ticks + drawn;
+        let min_timeout_ticks = self.min_timeout_ticks(config);
+        let drawn = config.draw(term, elections) as usize % min_timeout_ticks;
+        let ticks = min_timeout_ticks + drawn;
         assert!(ticks >= config.loyalty_ticks, "disloyal");
         ticks
     }
 
     /// The current election timeout: the configured value, raised for long round trips and recent silences.
-    pub(crate) fn patience_ticks(&self, config: &PeerConfig) -> usize {
+    pub(crate) fn min_timeout_ticks(&self, config: &PeerConfig) -> usize {
         let least = config.election_ticks;
         let round_trips =
             config.ticks_of_us(ROUND_TRIPS * self.round_trip_us.max(self.shared_round_trip_us));
@@ -242,7 +242,7 @@ impl Election {
             .entry(member)
             .or_default()
             .record(sent_ns, now_ns);
-        self.away_before_ns = now_ns.saturating_sub(2 * config.patience_ns());
+        self.away_before_ns = now_ns.saturating_sub(2 * config.min_timeout_ns());
     }
 
     /// The longest round trip to a voter, in microseconds. A leader sends it with its heartbeats.
@@ -271,7 +271,7 @@ impl Election {
 
 /// The parts of Raft's current state on which the decision to campaign depends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct ElectionContext {
     /// Ticks since the leader was heard, or since this Peer last voted or campaigned.
     pub(crate) silent_ticks: usize,
     pub(crate) term: u64,
@@ -298,7 +298,7 @@ mod tests {
 
     fn config(peer: u64) -> PeerConfig {
         PeerConfig {
-            seat: 0,
+            replica_id: 0,
             region: RegionId(1),
             peer: PeerId(peer),
             store: StoreId(peer),
@@ -320,7 +320,7 @@ mod tests {
         let (config, mut election) = (config(peer), Election::default());
         election.on_gone(StoreId(1), noticed);
         let due = |silent_ticks: &usize| {
-            let now = Moment {
+            let now = ElectionContext {
                 silent_ticks: *silent_ticks,
                 term: 7,
                 elections: 0,
@@ -350,7 +350,7 @@ mod tests {
         let mut attempts = 0;
         for elections in 0..10_000 {
             election.tick(&config);
-            let now = Moment {
+            let now = ElectionContext {
                 silent_ticks: 0,
                 term: 3,
                 elections,
@@ -362,11 +362,11 @@ mod tests {
         }
         assert_eq!(attempts, QUICK_ATTEMPTS);
         election.on_step_down();
-        election.on_word(1, 0);
+        election.on_leader_message(1, 0);
         for _ in 0..100 {
             election.tick(&config);
         }
-        let now = Moment {
+        let now = ElectionContext {
             silent_ticks: 100,
             term: 3,
             elections: 0,
@@ -375,24 +375,24 @@ mod tests {
     }
 
     #[test]
-    fn patience_follows_silences_and_round_trips_within_bounds() {
+    fn the_timeout_follows_silences_and_round_trips_within_bounds() {
         let (config, mut election) = (config(2), Election::default());
-        assert_eq!(election.patience_ticks(&config), 50);
-        election.on_word(5, 300);
-        assert_eq!(election.patience_ticks(&config), 50);
-        election.on_word(40, 0);
-        assert_eq!(election.patience_ticks(&config), 80);
+        assert_eq!(election.min_timeout_ticks(&config), 50);
+        election.on_leader_message(5, 300);
+        assert_eq!(election.min_timeout_ticks(&config), 50);
+        election.on_leader_message(40, 0);
+        assert_eq!(election.min_timeout_ticks(&config), 80);
         for _ in 0..2 * PERIOD_TIMEOUTS * config.election_ticks {
             election.tick(&config);
         }
-        assert_eq!(election.patience_ticks(&config), 50);
-        election.on_word(1, 150_000);
-        assert_eq!(election.patience_ticks(&config), 150);
-        election.on_word(100_000, 0);
-        assert_eq!(election.patience_ticks(&config), 400);
+        assert_eq!(election.min_timeout_ticks(&config), 50);
+        election.on_leader_message(1, 150_000);
+        assert_eq!(election.min_timeout_ticks(&config), 150);
+        election.on_leader_message(100_000, 0);
+        assert_eq!(election.min_timeout_ticks(&config), 400);
         election.on_leader();
-        election.on_word(0, 300);
-        assert_eq!(election.patience_ticks(&config), 50);
+        election.on_leader_message(0, 300);
+        assert_eq!(election.min_timeout_ticks(&config), 50);
     }
 
     const MS: u64 = 1_000_000;
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_tells_the_longest_round_trip_of_its_voters() {
+    fn a_leader_reports_the_longest_round_trip_of_its_voters() {
         let mut election = Election::default();
         for (member, round_trip_ms) in [(2, 1), (3, 2), (9, 9)] {
             answer(&mut election, member, round_trip_ms, 1..2);

@@ -56,7 +56,7 @@ impl SharedPriority {
 /// The priorities that voters have reported to this leader, and the timers that go with them.
 #[derive(Debug, Default)]
 pub(crate) struct Priorities {
-    told: BTreeMap<PeerId, i64>,
+    reported: BTreeMap<PeerId, i64>,
     wait_ticks: u32,
     /// Ticks since this Peer last knew a leader.
     leaderless_ticks: usize,
@@ -65,12 +65,12 @@ pub(crate) struct Priorities {
 impl Priorities {
     /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
-        self.told.clear();
+        self.reported.clear();
         self.wait_ticks = FIRST_TICKS;
     }
 
     pub(crate) fn record(&mut self, voter: PeerId, priority: i64) {
-        self.told.insert(voter, priority);
+        self.reported.insert(voter, priority);
     }
 
     /// Counts one tick. Returns true when the leader may hand over.
@@ -82,7 +82,7 @@ impl Priorities {
 
     /// Returns the voter with the highest priority above `own`. The lowest id wins a tie.
     fn better(&self, own: i64, voters: impl Iterator<Item = u64>) -> Option<PeerId> {
-        let of = |voter: u64| Some((*self.told.get(&PeerId(voter))?, voter));
+        let of = |voter: u64| Some((*self.reported.get(&PeerId(voter))?, voter));
         let higher = voters
             .filter_map(of)
             .filter(|(priority, _)| *priority > own);
@@ -93,7 +93,7 @@ impl Priorities {
 
 impl Peer {
     /// Called once a tick, after any campaign of that tick has begun: a leader hands over to a better voter.
-    pub(crate) fn mind_priority(&mut self, now: Now) {
+    pub(crate) fn tick_priority(&mut self, now: Now) {
         let own = self.priority();
         self.stand_back(own);
         if !self.is_leader() || !self.priorities.tick(own) || self.is_changing() || self.stopped {
@@ -124,27 +124,27 @@ impl Peer {
 
     /// The priority that a member has reported to this leader. Without a report, it equals the leader's.
     pub(crate) fn priority_of(&self, member: u64) -> i64 {
-        let told = self.priorities.told.get(&PeerId(member));
-        told.copied().unwrap_or(self.priority())
+        let reported = self.priorities.reported.get(&PeerId(member));
+        reported.copied().unwrap_or(self.priority())
     }
 
     fn is_fit_to_lead(&self, voter: u64) -> bool {
         self.has_caught_up(voter)
-            && self.roster.stores().contains(&store_of(voter))
+            && self.live_members.stores().contains(&store_of(voter))
             && !self.disks.is_worse(PeerId(voter))
     }
 
     /// Whether a voter could take over from this leader, and would keep the leadership.
     pub(crate) fn may_lead(&self, voter: u64) -> bool {
         if voter == self.config.peer.get() {
-            return self.priority() != LAST_RESORT && !self.roster.is_stopping;
+            return self.priority() != LAST_RESORT && !self.live_members.is_stopping;
         }
-        let told = self.priorities.told.get(&PeerId(voter));
-        told.is_some_and(|priority| *priority != LAST_RESORT) && self.is_fit_to_lead(voter)
+        let reported = self.priorities.reported.get(&PeerId(voter));
+        reported.is_some_and(|priority| *priority != LAST_RESORT) && self.is_fit_to_lead(voter)
     }
 
     /// The priority reported to the leader. A node is offered Regions soon after its start, so it declines while it replays their logs.
-    pub(crate) fn told_priority(&self) -> i64 {
+    pub(crate) fn priority_to_send(&self) -> i64 {
         let is_replaying = self.raw.raft.raft_log.committed > self.applied.get() + MOST_UNAPPLIED;
         match is_replaying && self.config.region != FIRST_REGION {
             true => LAST_RESORT,
@@ -161,7 +161,7 @@ impl Peer {
         if own == LAST_RESORT
             && self.raw.raft.state == StateRole::PreCandidate
             && self.priorities.leaderless_ticks
-                <= STAND_BACK_ELECTIONS * self.election.patience_ticks(&self.config)
+                <= STAND_BACK_ELECTIONS * self.election.min_timeout_ticks(&self.config)
         {
             self.withhold_candidacy();
         }

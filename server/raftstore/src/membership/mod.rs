@@ -5,15 +5,15 @@
 //! effect when its entry is handed over for execution, in log order, on every replica.
 //!
 //! A node that gets a Region again has forgotten the votes of its former Peer. So the new Peer has another *replica id*, and ignores
-//! messages for the former one ([`Peer::is_of_other_seat`]).
+//! messages for the former one ([`Peer::is_of_other_replica`]).
 //!
 //! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]). A
 //! voter may become an observer ([`crate::membership::roles`]). One change runs at a time. A change of several members uses a joint
 //! configuration, which Raft leaves by itself.
 
-pub(crate) mod founding;
+pub(crate) mod bootstrap;
+pub(crate) mod live_members;
 pub(crate) mod roles;
-pub(crate) mod roster;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use crate::election::disk::DiskRoom;
 use crate::error::Error;
 use crate::membership::roles::Roles;
 use crate::peer::timeline::Timeline;
-use crate::peer::{Peer, Pending, peer_of};
+use crate::peer::{Peer, UncommittedEntry, peer_of};
 use crate::time::clock::Now;
 
 /// The most entries that a learner may lack when it is promoted. It gets them before an election could need its vote.
@@ -72,7 +72,7 @@ pub struct Member {
     /// It has given up its vote, and stays a full member.
     pub observer: bool,
     /// Its replica id; 0 unless the Region is placed.
-    pub seat: u64,
+    pub replica_id: u64,
 }
 
 impl Member {
@@ -119,7 +119,7 @@ impl Members {
             let address = address(peer.store_id).cloned().unwrap_or_default();
             Member {
                 store: StoreId(peer.store_id),
-                seat: peer.seat,
+                replica_id: peer.replica_id,
                 host: address.host,
                 port: port(address.port),
                 tls_port: port(address.tls_port),
@@ -155,9 +155,9 @@ impl Members {
     }
 }
 
-fn seat_in(region: &Region, peer: u64) -> u64 {
+fn replica_id_in(region: &Region, peer: u64) -> u64 {
     let member = region.peers.iter().find(|it| it.id == peer);
-    member.map_or(0, |member| member.seat)
+    member.map_or(0, |member| member.replica_id)
 }
 
 /// The first id that was never given.
@@ -168,13 +168,13 @@ fn next_store_id(region: &Region) -> u64 {
 
 /// The nodes that a leader's newest change of members removes, and the term in which it was appended.
 #[derive(Default)]
-pub(crate) struct Leaving {
+pub(crate) struct PendingRemovals {
     term: u64,
     stores: Vec<u64>,
 }
 
 /// The result of checking a requested membership change.
-enum Plan {
+enum ConfChangePlan {
     /// The change is already in effect.
     Done(StoreId),
     /// The change must be proposed.
@@ -193,18 +193,18 @@ impl Peer {
         callback: Callback,
         now: Now,
     ) {
-        if !self.leads_with_all() {
+        if !self.is_leader_and_applied() {
             // This leader may not know the current members yet. The request waits and is tried again.
             callback(Err(Error::ProposalDropped));
             return;
         }
         match self.plan(change) {
-            Ok(Plan::Done(store)) => {
+            Ok(ConfChangePlan::Done(store)) => {
                 let mut response = answer(store);
                 bind_resp_term(&mut response, self.term());
                 callback(Ok(response));
             }
-            Ok(Plan::Propose {
+            Ok(ConfChangePlan::Propose {
                 changes,
                 context,
                 store,
@@ -227,7 +227,7 @@ impl Peer {
         context.header = Some(self.stamp(index, now));
         let is_removal = |it: &&ConfChangeSingle| it.change_type == ConfChangeType::RemoveNode;
         let removed = changes.iter().filter(is_removal).map(|it| it.node_id);
-        let leaving = Leaving {
+        let leaving = PendingRemovals {
             term: self.raw.raft.term,
             stores: removed.collect(),
         };
@@ -248,7 +248,7 @@ impl Peer {
             "Raft accepted a change of members without appending it"
         );
         self.leaving = leaving;
-        self.pending.push_back(Pending {
+        self.pending.push_back(UncommittedEntry {
             index,
             term: self.term(),
             callbacks: vec![callback],
@@ -259,13 +259,14 @@ impl Peer {
     /// Whether a request comes from a node whose removal this leader has appended, and that needs its replica to learn the outcome. A
     /// request in a forwarding session does not count: its node has only lost a replica, and still serves clients.
     pub(crate) fn is_of_leaving_store(&self, request: &Request) -> bool {
-        let is_leaving =
-            |origin: &Origin| origin.lane == 0 && self.leaving.stores.contains(&origin.store_id);
+        let is_leaving = |origin: &Origin| {
+            origin.forward_session == 0 && self.leaving.stores.contains(&origin.store_id)
+        };
         self.leaving.term == self.raw.raft.term && request.origin.as_deref().is_some_and(is_leaving)
     }
 
     /// Checks the change, and returns its plan. A refusal tells the operator what to do.
-    fn plan(&self, change: &MembershipChange) -> Result<Plan, String> {
+    fn plan(&self, change: &MembershipChange) -> Result<ConfChangePlan, String> {
         if self.is_changing() {
             return Err(
                 "another change of members is under way: try again when it is done".to_owned(),
@@ -277,11 +278,11 @@ impl Peer {
             let address = step.store.clone().unwrap_or_default();
             let (kind, store) = match step.action() {
                 MemberAction::AddLearner => match self.place_for(&address)? {
-                    NewMember::Taken(store) => return Ok(Plan::Done(store)),
+                    NewMember::Taken(store) => return Ok(ConfChangePlan::Done(store)),
                     NewMember::New(store) => {
-                        context
-                            .seats
-                            .extend((step.seat > 0).then_some((store.get(), step.seat)));
+                        context.replica_ids.extend(
+                            (step.replica_id > 0).then_some((store.get(), step.replica_id)),
+                        );
                         context.stores.push(StoreAddress {
                             store_id: store.get(),
                             ..address
@@ -292,7 +293,7 @@ impl Peer {
                 MemberAction::AddVoter => {
                     let member = self.member(address.store_id)?;
                     if self.is_voter(member) {
-                        return Ok(Plan::Done(member));
+                        return Ok(ConfChangePlan::Done(member));
                     }
                     if !self.has_caught_up(peer_of(member)) {
                         return Err(format!(
@@ -304,7 +305,7 @@ impl Peer {
                 MemberAction::Demote => {
                     let member = self.member(address.store_id)?;
                     if !self.is_voter(member) {
-                        return Ok(Plan::Done(member));
+                        return Ok(ConfChangePlan::Done(member));
                     }
                     (ConfChangeType::AddLearnerNode, member)
                 }
@@ -314,7 +315,7 @@ impl Peer {
                 MemberAction::SetAddress => {
                     let member = self.member(address.store_id)?;
                     if self.raw.store().region().stores.contains(&address) {
-                        return Ok(Plan::Done(member));
+                        return Ok(ConfChangePlan::Done(member));
                     }
                     context.stores.push(address);
                     let kind = if self.is_voter(member) {
@@ -334,7 +335,7 @@ impl Peer {
             changes.push(single);
         }
         let store = first.ok_or("the change names no node")?;
-        Ok(Plan::Propose {
+        Ok(ConfChangePlan::Propose {
             changes,
             context: Box::new(context),
             store,
@@ -345,7 +346,7 @@ impl Peer {
     pub(crate) fn is_changing(&self) -> bool {
         self.raw.raft.has_pending_conf()
             || !self.roles.outgoing.is_empty()
-            || !self.leads_with_all()
+            || !self.is_leader_and_applied()
     }
 
     fn member(&self, id: u64) -> Result<StoreId, String> {
@@ -461,7 +462,7 @@ impl Peer {
             return;
         };
         // In a placed Region, promote even when space is low: the new replica lets a node with a full disk leave.
-        let needed = if self.config.seat > 0 {
+        let needed = if self.config.replica_id > 0 {
             DiskRoom::Low
         } else {
             DiskRoom::Enough
@@ -471,7 +472,7 @@ impl Peer {
         }
         let step = MemberStep {
             action: MemberAction::AddVoter.into(),
-            seat: 0,
+            replica_id: 0,
             store: Some(StoreAddress {
                 store_id: id,
                 ..StoreAddress::default()
@@ -509,7 +510,7 @@ impl Peer {
             self.raw.store().region(),
             &conf_state,
             context.stores,
-            &context.seats,
+            &context.replica_ids,
         );
         let joined = self.members.list.iter().filter(|it| it.has_joined());
         region.observers = joined.map(|it| peer_of(it.store)).collect();
@@ -584,17 +585,18 @@ impl Peer {
     }
 
     /// A member's replica id; 0 if the member is unknown or the Region is not placed.
-    pub(crate) fn seat_of(&self, peer: u64) -> u64 {
-        seat_in(self.raw.store().region(), peer)
+    pub(crate) fn replica_id_of(&self, peer: u64) -> u64 {
+        replica_id_in(self.raw.store().region(), peer)
     }
 
     /// Whether a message is for a former Peer of this node, or from a former Peer of a member's node.
-    pub(crate) fn is_of_other_seat(&self, message: &RaftMessage) -> bool {
+    pub(crate) fn is_of_other_replica(&self, message: &RaftMessage) -> bool {
         let (to, from) = (
             message.to_peer.unwrap_or_default(),
             message.from_peer.unwrap_or_default(),
         );
-        ![0, self.config.seat].contains(&to.seat) || from.seat < self.seat_of(from.id)
+        ![0, self.config.replica_id].contains(&to.replica_id)
+            || from.replica_id < self.replica_id_of(from.id)
     }
 
     /// Whether messages from this Peer are accepted: it is a member, or its configuration is newer than the one here.
@@ -626,7 +628,7 @@ fn changed(
     region: &Region,
     conf: &ConfState,
     stores: Vec<StoreAddress>,
-    new_seats: &BTreeMap<u64, u64>,
+    new_replica_ids: &BTreeMap<u64, u64>,
 ) -> Region {
     let lists = [
         &conf.voters,
@@ -648,7 +650,10 @@ fn changed(
     let peer = |&id| RegionPeer {
         id,
         store_id: id,
-        seat: new_seats.get(&id).copied().unwrap_or(seat_in(&region, id)),
+        replica_id: new_replica_ids
+            .get(&id)
+            .copied()
+            .unwrap_or(replica_id_in(&region, id)),
     };
     region.peers = ids.iter().map(peer).collect();
     let mut epoch = region.epoch.unwrap_or_default();

@@ -32,7 +32,7 @@ pub(crate) struct CommitNotices {
     /// Followers that have such clients.
     listening: BTreeSet<PeerId>,
     /// The greatest commit index that was sent to followers.
-    told: u64,
+    reported: u64,
     /// The newest entry whose commit is announced even before it is applied.
     urgent: u64,
     /// ReadIndex responses that wait until their index is applied.
@@ -64,7 +64,7 @@ impl Peer {
         let (applied, notices) = (self.applied.get(), &mut self.notices);
         message.commit = message.commit.min(applied.max(notices.urgent));
         match message.get_msg_type() {
-            MessageType::MsgAppend => notices.told = notices.told.max(message.commit),
+            MessageType::MsgAppend => notices.reported = notices.reported.max(message.commit),
             // A lower index would not do: the apply worker answers clients before it reports to this Peer.
             MessageType::MsgReadIndexResp if message.index > applied => {
                 if notices.held.len() < MAX_HELD_ANSWERS {
@@ -85,7 +85,7 @@ impl Peer {
     }
 
     /// Whether followers may execute an entry that this leader has not.
-    pub(crate) fn has_told_ahead(&self) -> bool {
+    pub(crate) fn has_notified_ahead(&self) -> bool {
         self.notices.urgent > self.applied.get()
     }
 
@@ -93,7 +93,7 @@ impl Peer {
     /// an append: a heartbeat cannot advance the commit index of a follower whose acknowledgement is still on its way.
     ///
     /// Call it before the messages of the same Ready leave: later ones do not reach a member that such an entry removes.
-    pub(crate) fn tell_of_commit(&mut self, entries: &[Entry], now: Now) {
+    pub(crate) fn notify_of_commit(&mut self, entries: &[Entry], now: Now) {
         if !self.is_leader() || self.is_only_member() {
             return;
         }
@@ -107,13 +107,13 @@ impl Peer {
 
     /// Notifies followers of a new commit, if any of them has listeners and this leader is idle. Returns true if there is something to
     /// send.
-    pub(crate) fn tell_listeners(&mut self, is_idle: impl Fn() -> bool) -> bool {
+    pub(crate) fn notify_listeners(&mut self, is_idle: impl Fn() -> bool) -> bool {
         let applied = self.applied.get();
-        let is_due = applied > self.notices.told && !self.notices.listening.is_empty();
+        let is_due = applied > self.notices.reported && !self.notices.listening.is_empty();
         if !is_due || !self.is_leader() || !is_idle() {
             return false;
         }
-        self.notices.told = applied;
+        self.notices.reported = applied;
         self.raw.ping();
         true
     }

@@ -20,7 +20,7 @@ use crate::time::clock::Now;
 const INTERVAL_TICKS: u32 = 50;
 
 /// Members have this many intervals to report their digests.
-const PATIENCE_INTERVALS: u32 = 4;
+const TIMEOUT_INTERVALS: u32 = 4;
 
 /// A leader's state of the consistency checks. It is reset in each term.
 #[derive(Debug, Default)]
@@ -34,14 +34,14 @@ pub(crate) struct Consistency {
     is_dirty: bool,
     /// Intervals since the last check was executed.
     waited: u32,
-    told: BTreeMap<PeerId, (LogIndex, u64)>,
+    reported: BTreeMap<PeerId, (LogIndex, u64)>,
     /// The majority's digest, to be sent to the members that did not report it.
     agreed: Option<(LogIndex, u64)>,
 }
 
 /// The result of comparing the digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Comparison {
+enum ConsistencyResult {
     /// All members have the same digest.
     Same,
     /// Some voters have not reported yet.
@@ -64,14 +64,14 @@ impl Consistency {
 
     pub(crate) fn record(&mut self, member: PeerId, index: u64, digest: u64) {
         if index != 0 {
-            self.told.insert(member, (LogIndex(index), digest));
+            self.reported.insert(member, (LogIndex(index), digest));
         }
     }
 
     /// Compares the members' digests at `index`.
-    fn compare(&self, index: LogIndex, voters: &[u64], learners: &[u64]) -> Comparison {
+    fn compare(&self, index: LogIndex, voters: &[u64], learners: &[u64]) -> ConsistencyResult {
         let of = |member: &u64| {
-            let (at, digest) = self.told.get(&PeerId(*member))?;
+            let (at, digest) = self.reported.get(&PeerId(*member))?;
             (*at == index).then_some(*digest)
         };
         let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
@@ -85,20 +85,20 @@ impl Consistency {
                 let others = members.filter(|member| of(member) != Some(digest));
                 let others: Vec<PeerId> = others.map(|id| PeerId(*id)).collect();
                 match others[..] {
-                    [] => Comparison::Same,
-                    _ => Comparison::Majority(digest, others),
+                    [] => ConsistencyResult::Same,
+                    _ => ConsistencyResult::Majority(digest, others),
                 }
             }
-            None if voters.iter().any(|voter| of(voter).is_none()) => Comparison::Incomplete,
-            None => Comparison::Undecided,
+            None if voters.iter().any(|voter| of(voter).is_none()) => ConsistencyResult::Incomplete,
+            None => ConsistencyResult::Undecided,
         }
     }
 }
 
 impl Peer {
     /// Called once a tick: a leader proposes the next check when the last one is compared.
-    pub(crate) fn mind_consistency(&mut self, now: Now) {
-        if !self.leads_with_all() || self.is_alone() {
+    pub(crate) fn tick_consistency(&mut self, now: Now) {
+        if !self.is_leader_and_applied() || self.is_alone() {
             return;
         }
         self.consistency.wait_ticks = self.consistency.wait_ticks.saturating_sub(1);
@@ -123,19 +123,21 @@ impl Peer {
         self.consistency.record(me, own.index.get(), own.digest);
         self.consistency.waited += 1;
         let learners = [&self.roles.joining[..], &self.roles.observers].concat();
-        let patient = self.consistency.waited < PATIENCE_INTERVALS;
+        let patient = self.consistency.waited < TIMEOUT_INTERVALS;
         match self
             .consistency
             .compare(proposed, &self.roles.voters, &learners)
         {
-            Comparison::Same => {}
-            Comparison::Incomplete | Comparison::Majority(..) if patient => return false,
-            Comparison::Incomplete => {}
-            Comparison::Majority(digest, others) => {
-                let told = &self.consistency.told;
+            ConsistencyResult::Same => {}
+            ConsistencyResult::Incomplete | ConsistencyResult::Majority(..) if patient => {
+                return false;
+            }
+            ConsistencyResult::Incomplete => {}
+            ConsistencyResult::Majority(digest, others) => {
+                let reported = &self.consistency.reported;
                 let wrong: Vec<&PeerId> = others
                     .iter()
-                    .filter(|other| told.get(other).is_some_and(|(at, _)| *at == proposed))
+                    .filter(|other| reported.get(other).is_some_and(|(at, _)| *at == proposed))
                     .collect();
                 if !wrong.is_empty() {
                     tracing::error!(
@@ -146,7 +148,7 @@ impl Peer {
                 }
                 self.consistency.agreed = Some((proposed, digest));
             }
-            Comparison::Undecided => tracing::error!(
+            ConsistencyResult::Undecided => tracing::error!(
                 "the data of the nodes differs at log index {proposed}, and no majority tells which is right. Compare \
                  RAFT.DIGEST of the nodes, keep a copy of each directory, and report it"
             ),
@@ -187,49 +189,65 @@ impl Peer {
 
 #[cfg(test)]
 mod tests {
-    use super::{Comparison, Consistency};
+    use super::{Consistency, ConsistencyResult};
     use storage::ids::{LogIndex, PeerId};
 
     #[test]
     fn a_majority_decides() {
-        let mut told = Consistency::default();
+        let mut reported = Consistency::default();
         let voters = [1, 2, 3];
         let at = LogIndex(9);
-        assert_eq!(told.compare(at, &voters, &[]), Comparison::Incomplete);
-        told.record(PeerId(1), 9, 7);
-        told.record(PeerId(2), 8, 7);
         assert_eq!(
-            told.compare(at, &voters, &[]),
-            Comparison::Incomplete,
+            reported.compare(at, &voters, &[]),
+            ConsistencyResult::Incomplete
+        );
+        reported.record(PeerId(1), 9, 7);
+        reported.record(PeerId(2), 8, 7);
+        assert_eq!(
+            reported.compare(at, &voters, &[]),
+            ConsistencyResult::Incomplete,
             "the second one told of another check"
         );
-        told.record(PeerId(2), 9, 7);
+        reported.record(PeerId(2), 9, 7);
         let majority = |others: &[u64]| {
-            Comparison::Majority(7, others.iter().map(|&other| PeerId(other)).collect())
+            ConsistencyResult::Majority(7, others.iter().map(|&other| PeerId(other)).collect())
         };
-        assert_eq!(told.compare(at, &voters, &[]), majority(&[3]));
-        told.record(PeerId(3), 9, 7);
-        assert_eq!(told.compare(at, &voters, &[]), Comparison::Same);
-        told.record(PeerId(1), 9, 6);
-        assert_eq!(told.compare(at, &voters, &[]), majority(&[1]));
-        told.record(PeerId(3), 9, 5);
-        assert_eq!(told.compare(at, &voters, &[]), Comparison::Undecided);
-        assert_eq!(told.compare(at, &[1, 2], &[]), Comparison::Undecided);
+        assert_eq!(reported.compare(at, &voters, &[]), majority(&[3]));
+        reported.record(PeerId(3), 9, 7);
+        assert_eq!(reported.compare(at, &voters, &[]), ConsistencyResult::Same);
+        reported.record(PeerId(1), 9, 6);
+        assert_eq!(reported.compare(at, &voters, &[]), majority(&[1]));
+        reported.record(PeerId(3), 9, 5);
+        assert_eq!(
+            reported.compare(at, &voters, &[]),
+            ConsistencyResult::Undecided
+        );
+        assert_eq!(
+            reported.compare(at, &[1, 2], &[]),
+            ConsistencyResult::Undecided
+        );
     }
 
     #[test]
     fn learners_are_judged_and_do_not_judge() {
-        let mut told = Consistency::default();
+        let mut reported = Consistency::default();
         let at = LogIndex(9);
-        told.record(PeerId(1), 9, 7);
-        told.record(PeerId(2), 9, 7);
-        let differs = Comparison::Majority(7, vec![PeerId(3)]);
-        assert_eq!(told.compare(at, &[1, 2], &[3]), differs, "it did not tell");
-        told.record(PeerId(3), 9, 6);
-        assert_eq!(told.compare(at, &[1, 2], &[3]), differs);
-        told.record(PeerId(3), 9, 7);
-        assert_eq!(told.compare(at, &[1, 2], &[3]), Comparison::Same);
-        told.record(PeerId(2), 9, 6);
-        assert_eq!(told.compare(at, &[1, 2], &[3]), Comparison::Undecided);
+        reported.record(PeerId(1), 9, 7);
+        reported.record(PeerId(2), 9, 7);
+        let differs = ConsistencyResult::Majority(7, vec![PeerId(3)]);
+        assert_eq!(
+            reported.compare(at, &[1, 2], &[3]),
+            differs,
+            "it did not tell"
+        );
+        reported.record(PeerId(3), 9, 6);
+        assert_eq!(reported.compare(at, &[1, 2], &[3]), differs);
+        reported.record(PeerId(3), 9, 7);
+        assert_eq!(reported.compare(at, &[1, 2], &[3]), ConsistencyResult::Same);
+        reported.record(PeerId(2), 9, 6);
+        assert_eq!(
+            reported.compare(at, &[1, 2], &[3]),
+            ConsistencyResult::Undecided
+        );
     }
 }

@@ -25,14 +25,14 @@ pub const STOP_LIMITS_MS: [u32; 3] = [50, 200, 800];
 
 /// Where a log ends, or how far it is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct LogMark {
     /// The index of the last entry.
     pub index: LogIndex,
     /// The term of the last entry.
     pub term: Term,
 }
 
-impl Mark {
+impl LogMark {
     /// Decodes a leader's answer to a [`question`].
     pub fn of(response: &RaftCmdResponse) -> Option<Self> {
         let (index, term) = response.replies.split_first_chunk()?;
@@ -51,7 +51,7 @@ impl Mark {
     }
 }
 
-/// Asks a Region's leader for its [`Mark`], as a proposal. `stop_ms` is one of [`STOP_LIMITS_MS`] in step 1, and 0 in step 2.
+/// Asks a Region's leader for its [`LogMark`], as a proposal. `stop_ms` is one of [`STOP_LIMITS_MS`] in step 1, and 0 in step 2.
 pub fn question(region: RegionId, stop_ms: u32) -> Request {
     Request {
         region: region.get(),
@@ -74,15 +74,15 @@ pub enum Validity {
 /// A cut whose leaders have given the same answers twice.
 #[derive(Clone, Debug)]
 pub struct Cutting {
-    marks: BTreeMap<RegionId, Mark>,
+    marks: BTreeMap<RegionId, LogMark>,
 }
 
 impl Cutting {
     /// Compares the answers of steps 1 and 2, given in the order of `regions`. Returns `None` if one is missing or has changed.
     pub fn new(
         regions: &[RegionId],
-        first: &[Option<Mark>],
-        second: &[Option<Mark>],
+        first: &[Option<LogMark>],
+        second: &[Option<LogMark>],
     ) -> Option<Self> {
         let marks = regions
             .iter()
@@ -95,7 +95,7 @@ impl Cutting {
     /// Step 3. `executed` returns a Region's last executed entry, after a ReadIndex that began after step 1; `None` if the Region is gone.
     ///
     /// The caller must also check that the Root's map has had the same Regions since before step 1.
-    pub fn validity(&self, executed: impl Fn(RegionId) -> Option<Mark>) -> Validity {
+    pub fn validity(&self, executed: impl Fn(RegionId) -> Option<LogMark>) -> Validity {
         let each = self
             .marks
             .iter()
@@ -151,7 +151,7 @@ impl Peer {
                 continue;
             }
             self.stops.note(asked.request.stop_ms(), now.monotonic_ns);
-            let mark = Mark {
+            let mark = LogMark {
                 index: LogIndex(self.raw.raft.raft_log.last_index()),
                 term: self.term(),
             };
@@ -164,8 +164,8 @@ impl Peer {
 mod tests {
     use super::*;
 
-    fn mark(index: u64, term: u64) -> Mark {
-        Mark {
+    fn mark(index: u64, term: u64) -> LogMark {
+        LogMark {
             index: LogIndex(index),
             term: Term(term),
         }

@@ -29,7 +29,7 @@ const TURN_OBSERVERS: usize = 8;
 pub(crate) struct Heartbeats {
     /// The members that have yet to show that they are up to date, and since when.
     awaited: BTreeMap<u64, u64>,
-    news: News,
+    news: HeartbeatState,
     /// Ticks since there was a reason not to rest.
     quiet_ticks: usize,
     turns: usize,
@@ -37,11 +37,11 @@ pub(crate) struct Heartbeats {
 
 /// The state whose changes all members must learn of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct News {
+struct HeartbeatState {
     last_index: u64,
     committed: u64,
     conf_ver: u64,
-    roster_digest: u64,
+    live_members_digest: u64,
     sync_wanted: LogIndex,
 }
 
@@ -73,7 +73,7 @@ impl Peer {
     }
 
     /// Called after each tick of Raft's clock.
-    pub(crate) fn mind_heartbeats(&mut self, now: Now) {
+    pub(crate) fn tick_heartbeats(&mut self, now: Now) {
         if !self.is_leader() {
             return self.forget_silent_leader(now);
         }
@@ -99,11 +99,11 @@ impl Peer {
 
     /// Awaits all members if anything has changed. Call it before heartbeats leave.
     pub(crate) fn note_news(&mut self, now: Now) {
-        let news = News {
+        let news = HeartbeatState {
             last_index: self.raw.raft.raft_log.last_index(),
             committed: self.raw.raft.raft_log.committed,
             conf_ver: self.conf_ver(),
-            roster_digest: self.roster.digest(),
+            live_members_digest: self.live_members.digest(),
             sync_wanted: self.synced.wanted(),
         };
         if std::mem::replace(&mut self.heartbeats.news, news) == news {
@@ -164,7 +164,7 @@ impl Peer {
         if progress.is_some_and(|it| it.matched == log.last_index())
             && commit == log.committed
             && !has_gap
-            && self.roster.is_known_to(store_of(member))
+            && self.live_members.is_known_to(store_of(member))
         {
             self.heartbeats.awaited.remove(&member);
         }
@@ -190,7 +190,7 @@ impl Peer {
             false => {
                 let round_ticks = self.turns_in_round() * self.config.rest_ticks();
                 // A busy leader loses ticks.
-                2 * round_ticks + self.election.patience_ticks(&self.config)
+                2 * round_ticks + self.election.min_timeout_ticks(&self.config)
             }
         };
         if self.raw.raft.election_elapsed >= limit_ticks {

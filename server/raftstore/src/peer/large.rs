@@ -6,7 +6,7 @@
 //! get longer: they count from answered heartbeats.
 //!
 //! The Regions of a node share links and disk, so they all wait for such an entry. Every node receives that heartbeat, and raises the
-//! timeout of all its Peers ([`Patience`]).
+//! timeout of all its Peers ([`SharedRoundTrip`]).
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
@@ -29,14 +29,14 @@ const MAX_MS: u64 = 30_000;
 
 /// The newest large entry of this leader.
 #[derive(Debug, Default)]
-pub(crate) struct Large {
+pub(crate) struct InFlightLargeEntry {
     index: LogIndex,
     takes_ms: u64,
     /// The ticks that are left of its time.
     ticks: usize,
 }
 
-impl Large {
+impl InFlightLargeEntry {
     /// Estimates the time for an entry that is about to be proposed.
     fn new(index: LogIndex, bytes: usize, config: &PeerConfig) -> Self {
         let takes_ms = (bytes as u64 / BYTES_PER_MS).min(MAX_MS);
@@ -59,25 +59,25 @@ impl Large {
 /// The longest round trip that was reported to any Region of this node. It stays in force for the entry's expected time once more, because
 /// the slowest node may still be writing the entry when it is committed.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct SharedRoundTrip {
     round_trip_us: u64,
     ticks: usize,
 }
 
-impl Patience {
-    /// Called once a tick. Returns the round trip for [`Peer::be_patient`].
+impl SharedRoundTrip {
+    /// Called once a tick. Returns the round trip for [`Peer::extend_election_timeout`].
     pub(crate) fn tick<'p>(&mut self, peers: impl Iterator<Item = &'p Peer>) -> u64 {
         self.ticks = self.ticks.saturating_sub(1);
         for peer in peers {
-            let told_us = match peer.leader_store() {
+            let reported_us = match peer.leader_store() {
                 // A Region without a majority must not slow the others' elections for good.
                 None => 0,
                 Some(_) if peer.is_leader() => peer.large.round_trip_us(),
                 Some(_) => peer.election.round_trip_us,
             };
-            if told_us >= self.round_trip_us || self.ticks == 0 {
-                self.round_trip_us = told_us;
-                self.ticks = peer.config.ticks_of_us(told_us * ROUND_TRIPS);
+            if reported_us >= self.round_trip_us || self.ticks == 0 {
+                self.round_trip_us = reported_us;
+                self.ticks = peer.config.ticks_of_us(reported_us * ROUND_TRIPS);
             }
         }
         self.round_trip_us
@@ -86,23 +86,23 @@ impl Patience {
 
 impl Peer {
     /// Called before each tick: allows other nodes to be silent for [`ROUND_TRIPS`] times `round_trip_us`.
-    pub(crate) fn be_patient(&mut self, round_trip_us: u64, now: Now) {
+    pub(crate) fn extend_election_timeout(&mut self, round_trip_us: u64, now: Now) {
         self.election.shared_round_trip_us = round_trip_us;
-        let patience_ns = round_trip_us * ROUND_TRIPS * 1_000;
-        if !self.is_leader() || patience_ns <= self.config.loyalty_ns() {
+        let min_timeout_ns = round_trip_us * ROUND_TRIPS * 1_000;
+        if !self.is_leader() || min_timeout_ns <= self.config.loyalty_ns() {
             return;
         }
         for (&member, progress) in self.raw.raft.mut_prs().iter_mut() {
             let heard_ns = self.echoes.newest_ns(PeerId(member));
             progress.recent_active |=
-                heard_ns.is_some_and(|heard_ns| heard_ns + patience_ns >= now.monotonic_ns);
+                heard_ns.is_some_and(|heard_ns| heard_ns + min_timeout_ns >= now.monotonic_ns);
         }
     }
 
     /// Called before an entry of size `bytes` is proposed at `index`.
     pub(crate) fn announce_large(&mut self, index: LogIndex, bytes: usize) {
         if bytes >= LARGE_ENTRY_BYTES && self.is_leader() && !self.is_alone() {
-            self.large = Large::new(index, bytes, &self.config);
+            self.large = InFlightLargeEntry::new(index, bytes, &self.config);
             // The heartbeat leaves before the entry does.
             self.raw.ping();
         }
@@ -144,13 +144,13 @@ impl Peer {
     }
 
     /// Called before each tick of Raft's clock. Counts all followers as active while a large entry is under way.
-    pub(crate) fn mind_large(&mut self) {
+    pub(crate) fn tick_large_entry(&mut self) {
         if self.large.ticks == 0 {
             return;
         }
         self.large.ticks -= 1;
         if !self.is_leader() || self.raw.raft.raft_log.committed >= self.large.index.get() {
-            self.large = Large::default();
+            self.large = InFlightLargeEntry::default();
             return;
         }
         let tracker = self.raw.raft.mut_prs();

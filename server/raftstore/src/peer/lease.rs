@@ -42,7 +42,7 @@ impl Lease {
 
     /// Whether the lease holds now, or is only suspended, as during a leader transfer. A transfer may fail, and then the leader keeps its
     /// duties for the whole term. This check is enough for work that goes through the log, but never for a read.
-    pub fn is_in_office(&self) -> bool {
+    pub fn has_leader_duties(&self) -> bool {
         monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Levels {
     /// The level as of the last executed entry.
     pub(crate) in_force: Level,
     /// The levels that members have reported to this leader in its term.
-    told: BTreeMap<PeerId, Level>,
+    reported: BTreeMap<PeerId, Level>,
     /// The last entry proposed to raise the level.
     proposed: LogIndex,
 }
@@ -29,12 +29,12 @@ pub(crate) struct Levels {
 impl Levels {
     /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
-        self.told.clear();
+        self.reported.clear();
         self.proposed = LogIndex(0);
     }
 
     pub(crate) fn record(&mut self, member: PeerId, executes: u32) {
-        self.told.insert(member, Level(executes));
+        self.reported.insert(member, Level(executes));
     }
 }
 
@@ -44,14 +44,14 @@ impl Peer {
         if member == self.config.peer.get() {
             return Some(self.config.executes);
         }
-        self.levels.told.get(&PeerId(member)).copied()
+        self.levels.reported.get(&PeerId(member)).copied()
     }
 
     /// Called once a tick: the Root's leader raises the level when all members support it. Other Regions get it with the catalog.
-    pub(crate) fn mind_level(&mut self, now: Now) {
+    pub(crate) fn tick_level(&mut self, now: Now) {
         if !self.is_root()
             || self.levels.in_force >= self.config.executes
-            || !self.leads_with_all()
+            || !self.is_leader_and_applied()
             || self.levels.proposed > self.applied
             || self.is_changing()
         {
@@ -76,7 +76,7 @@ impl Peer {
         if needs <= self.levels.in_force {
             return Ok(());
         }
-        let (mut older, mut is_settled) = (Vec::new(), self.leads_with_all());
+        let (mut older, mut is_settled) = (Vec::new(), self.is_leader_and_applied());
         for (&member, _) in self.raw.raft.prs().iter() {
             match self.executes(member) {
                 Some(level) if level >= needs => {}

@@ -31,28 +31,28 @@ use tracing::Span;
 
 use crate::apply::{Applied, Callback};
 use crate::catch_up::CatchUps;
-use crate::catch_up::brake::Brake;
+use crate::catch_up::throttle::Throttle;
 use crate::catch_up::transfer::Transfers;
 use crate::config::PeerConfig;
 use crate::election::disk::{Disks, Unsaved};
-use crate::election::forgetful::Forgetful;
+use crate::election::lost_tail::LostTail;
 use crate::election::priority::Priorities;
-use crate::election::{Election, Moment};
+use crate::election::{Election, ElectionContext};
 use crate::error::Error;
 use crate::logger::{raft_logger, region_span};
-use crate::membership::founding::Founding;
+use crate::membership::bootstrap::Bootstrap;
+use crate::membership::live_members::LiveMembers;
 use crate::membership::roles::Roles;
-use crate::membership::roster::Roster;
-use crate::membership::{Leaving, Members};
+use crate::membership::{Members, PendingRemovals};
 use crate::peer::commit_notices::CommitNotices;
 use crate::peer::compact::LogHold;
 use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
 use crate::peer::heartbeats::Heartbeats;
-use crate::peer::large::Large;
+use crate::peer::large::InFlightLargeEntry;
 use crate::peer::lease::{Echoes, Lease};
 use crate::peer::levels::Levels;
-use crate::peer::propose::Held;
+use crate::peer::propose::HeldProposals;
 use crate::peer::read::PendingReads;
 use crate::peer::timeline::{Timeline, WritingTime};
 use crate::store::synced::Synced;
@@ -68,7 +68,7 @@ const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 const STALE_AFTER_ELECTIONS: u64 = 8;
 
 /// Entries that this Peer appended as a leader and that are not yet committed.
-pub(crate) struct Pending {
+pub(crate) struct UncommittedEntry {
     pub(crate) index: LogIndex,
     pub(crate) term: Term,
     pub(crate) callbacks: Vec<Callback>,
@@ -77,7 +77,7 @@ pub(crate) struct Pending {
 
 /// What [`Peer::step`] did with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum StepResult {
     /// Given to Raft.
     Stepped,
     /// Dropped, with the reason for a log line.
@@ -105,13 +105,13 @@ pub struct Peer {
     /// Names the Region in log lines.
     pub(crate) span: Span,
     pub(crate) raw: RawNode<PeerStorage>,
-    pub(crate) held: Held,
+    pub(crate) held: HeldProposals,
     pub(crate) stops: Stops,
-    pub(crate) pending: VecDeque<Pending>,
+    pub(crate) pending: VecDeque<UncommittedEntry>,
     pub(crate) reads: PendingReads,
     /// The blocked clients. Their commands are proposed right after the writes that they wait for.
     pub(crate) waits: Arc<Waits>,
-    pub(crate) leaving: Leaving,
+    pub(crate) leaving: PendingRemovals,
     /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
     pub(crate) may_be_cold: Arc<AtomicBool>,
     pub(crate) log_hold: Option<LogHold>,
@@ -144,17 +144,17 @@ pub struct Peer {
     pub(crate) priorities: Priorities,
     pub(crate) consistency: Consistency,
     pub(crate) disks: Disks,
-    pub(crate) founding: Founding,
-    pub(crate) forgetful: Forgetful,
+    pub(crate) bootstrap: Bootstrap,
+    pub(crate) lost_tail: LostTail,
     pub(crate) catch_ups: CatchUps,
     pub(crate) transfers: Transfers,
-    pub(crate) brake: Brake,
+    pub(crate) throttle: Throttle,
     pub(crate) writing: WritingTime,
     pub(crate) synced: Synced,
     pub(crate) levels: Levels,
     pub(crate) notices: CommitNotices,
-    pub(crate) large: Large,
-    pub(crate) roster: Roster,
+    pub(crate) large: InFlightLargeEntry,
+    pub(crate) live_members: LiveMembers,
     /// The newest check that was executed here.
     pub(crate) checked: Option<Checked>,
     votes_refused_until_ns: u64,
@@ -172,7 +172,7 @@ impl Peer {
     ) -> raft::Result<Self> {
         let applied = storage.applied_index();
         let members = storage.region().peers.iter().map(|peer| peer.store_id);
-        let founding = Founding::new(config.store, members, storage.founding().clone());
+        let bootstrap = Bootstrap::new(config.store, members, storage.bootstrap_state().clone());
         let raw = RawNode::new(&config.raft(applied), storage, &raft_logger())?;
         let seen = SeenLeadership {
             role: raw.raft.state,
@@ -183,12 +183,12 @@ impl Peer {
             votes_refused_until_ns: now.monotonic_ns + config.loyalty_ns(),
             span: region_span(config.region),
             raw,
-            held: Held::default(),
+            held: HeldProposals::default(),
             stops: Stops::default(),
             pending: VecDeque::new(),
             reads: PendingReads::new(mix(config.seed)),
             waits: Arc::default(),
-            leaving: Leaving::default(),
+            leaving: PendingRemovals::default(),
             may_be_cold: Arc::default(),
             log_hold: None,
             time: Arc::default(),
@@ -213,17 +213,17 @@ impl Peer {
             priorities: Priorities::default(),
             consistency: Consistency::default(),
             disks: Disks::default(),
-            founding,
-            forgetful: Forgetful::default(),
+            bootstrap,
+            lost_tail: LostTail::default(),
             catch_ups: CatchUps::default(),
             transfers: Transfers::default(),
-            brake: Brake::default(),
+            throttle: Throttle::default(),
             writing: WritingTime::default(),
             synced: Synced::default(),
             levels: Levels::default(),
             notices: CommitNotices::default(),
-            large: Large::default(),
-            roster: Roster::default(),
+            large: InFlightLargeEntry::default(),
+            live_members: LiveMembers::default(),
             checked: None,
             stale_deadline_ns: None,
             config,
@@ -266,7 +266,7 @@ impl Peer {
 
     /// True when this Peer leads and has applied the first entry of its term: its memory holds everything that was ever
     /// acknowledged.
-    pub fn leads_with_all(&self) -> bool {
+    pub fn is_leader_and_applied(&self) -> bool {
         self.is_leader() && self.term_start.is_some_and(|start| self.applied >= start)
     }
 
@@ -337,22 +337,22 @@ impl Peer {
     /// Otherwise a follower would campaign while messages of a healthy leader wait in its inbox.
     pub fn tick(&mut self, now: Now) {
         self.last_tick_ns = now.monotonic_ns;
-        self.mind_clocks(now);
+        self.tick_clocks(now);
         if !self.is_admitted() {
-            self.founding.tick();
+            self.bootstrap.tick();
             return;
         }
-        self.mind_large();
+        self.tick_large_entry();
         self.raw.tick();
         self.observe(now);
-        self.mind_gap();
-        self.mind_heartbeats(now);
+        self.tick_gap();
+        self.tick_heartbeats(now);
         if !self.is_resting() {
-            self.mind_roster();
-            self.mind_catch_ups(now);
+            self.tick_live_members();
+            self.tick_catch_ups(now);
         }
-        self.mind_transfers(now);
-        self.mind_brake(now);
+        self.tick_transfers(now);
+        self.tick_throttle(now);
         if self.waits_for_room() {
             // Send nothing. A leader then reaches no follower and steps down, and a candidate asks for no votes.
             self.raw.raft.msgs.clear();
@@ -370,10 +370,10 @@ impl Peer {
         }
         self.retry_reads();
         self.promote_learner(now);
-        self.mind_priority(now);
-        self.mind_disk(now);
-        self.mind_consistency(now);
-        self.mind_level(now);
+        self.tick_priority(now);
+        self.tick_disk(now);
+        self.tick_consistency(now);
+        self.tick_level(now);
         self.publish_lease(now);
     }
 
@@ -390,30 +390,35 @@ impl Peer {
     }
 
     /// Takes a message from another node. A `MsgSnapshot` comes with the file that was received before it.
-    pub fn step(&mut self, message: RaftMessage, file: Option<ReceivedSnapshot>, now: Now) -> Step {
+    pub fn step(
+        &mut self,
+        message: RaftMessage,
+        file: Option<ReceivedSnapshot>,
+        now: Now,
+    ) -> StepResult {
         if message.region_id != self.config.region.get() {
-            return Step::Ignored("for another Region");
+            return StepResult::Ignored("for another Region");
         }
         if message.to_peer.as_ref().map(|peer| peer.id) != Some(self.config.peer.get()) {
-            return Step::Ignored("for another Peer");
+            return StepResult::Ignored("for another Peer");
         }
-        if self.is_of_other_seat(&message) {
-            return Step::Ignored("for or from a former Peer");
+        if self.is_of_other_replica(&message) {
+            return StepResult::Ignored("for or from a former Peer");
         }
-        if message.founding.is_some() {
-            return self.step_founding(message);
+        if message.bootstrap.is_some() {
+            return self.step_bootstrap(message);
         }
         if !self.is_admitted() {
-            return Step::Ignored("to a founder that does not take part yet");
+            return StepResult::Ignored("to a founder that does not take part yet");
         }
         if let (None, Some(end)) = (&message.message, message.log_end) {
             return self.step_log_end(&message, end);
         }
         let Some(inner) = message.message else {
-            return Step::Ignored("without content");
+            return StepResult::Ignored("without content");
         };
         let Ok(mut inner) = raft::eraftpb::Message::try_from(inner) else {
-            return Step::Ignored("of an unknown kind");
+            return StepResult::Ignored("of an unknown kind");
         };
         let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
         let commit = inner.commit;
@@ -423,67 +428,68 @@ impl Peer {
             false => self.raw.raft.election_elapsed,
         };
         if raft::raw_node::is_local_msg(kind) {
-            return Step::Ignored("of a local kind");
+            return StepResult::Ignored("of a local kind");
         }
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
         if !self.may_hear(PeerId(from), conf_ver) {
-            return Step::Ignored("from a Peer that is not a member");
+            return StepResult::Ignored("from a Peer that is not a member");
         }
         // Raft must not append while a Ready is unsaved, and a Peer that cannot persist has nothing to acknowledge.
         if self.waits_for_room() && kind != MessageType::MsgHeartbeat {
-            return Step::Ignored("while the disk is full");
+            return StepResult::Ignored("while the disk is full");
         }
         if !self.knows_members() && asks_for_a_vote(kind) {
-            return Step::Ignored("a vote asked of a Peer that does not know the members");
+            return StepResult::Ignored("a vote asked of a Peer that does not know the members");
         }
         if !self.may_vote(&inner, now) {
-            return Step::Ignored("a vote too soon after a restart");
+            return StepResult::Ignored("a vote too soon after a restart");
         }
-        if let Some(why) = self.heed_gap(&mut inner, message.log_end.as_ref()) {
-            return Step::Ignored(why);
+        if let Some(why) = self.check_gap(&mut inner, message.log_end.as_ref()) {
+            return StepResult::Ignored(why);
         }
         if kind == MessageType::MsgTransferLeader {
             self.suspend_lease();
         }
         if kind == MessageType::MsgSnapshot {
             let Some(file) = file else {
-                return Step::Ignored("a snapshot without its file");
+                return StepResult::Ignored("a snapshot without its file");
             };
             match self.accept_snapshot(inner, file) {
                 Some(accepted) => inner = accepted,
                 None => {
-                    return Step::Ignored(
+                    return StepResult::Ignored(
                         "a snapshot of an earlier term, until the leader lists it",
                     );
                 }
             }
         }
-        self.heed_arrival(&inner, message.arrival, now);
-        self.heed_roster(
+        self.on_snapshot_arrival(&inner, message.arrival, now);
+        self.on_live_members(
             &inner,
-            (&message.roster, message.roster_digest),
+            (&message.live_members, message.live_members_digest),
             message.is_stopping,
         );
         if self.raw.step(inner).is_err() {
-            return Step::Ignored("refused by Raft");
+            return StepResult::Ignored("refused by Raft");
         }
         self.observe(now);
-        let told = ClockReport {
+        let reported = ClockReport {
             from: PeerId(from),
             wall_ms: message.wall_ms,
             echo_ns: self.own_echo_ns(message.probe_echo_ns, term),
             others: &message.clocks,
         };
-        self.note_clocks(told, now);
+        self.note_clocks(reported, now);
         self.want_synced(LogIndex(message.sync_wanted_index));
         if self.leads(from, term, kind) {
             self.note_probe(from, term, message.probe_ns);
             self.on_majority_synced(message.synced_index);
-            self.heed_told(message.gap);
-            self.election.on_word(silent_ticks, message.round_trip_us);
+            self.on_gap_report(message.gap);
+            self.election
+                .on_leader_message(silent_ticks, message.round_trip_us);
             if kind == MessageType::MsgHeartbeat {
                 self.on_all_synced(message.all_synced_index);
-                self.heed_catch_ups(&message.catch_ups, now);
+                self.on_catch_ups(&message.catch_ups, now);
                 self.step_held_snapshot(now);
             }
         }
@@ -492,7 +498,7 @@ impl Peer {
             self.synced.record(PeerId(from), message.synced_index);
             self.note_answer(from, message.is_stopping);
             if kind == MessageType::MsgHeartbeatResponse {
-                self.heed_voter_gap(PeerId(from), message.gap, commit);
+                self.on_voter_gap(PeerId(from), message.gap, commit);
                 self.end_probing(from);
                 self.note_heartbeat_answer(from, commit, message.gap.is_some());
                 self.election.on_answer(
@@ -515,7 +521,7 @@ impl Peer {
             }
             self.publish_lease(now);
         }
-        Step::Stepped
+        StepResult::Stepped
     }
 
     /// Asks a voter to take over. A follower passes the request on to its leader. The lease ends for the rest of this term, because the
@@ -537,7 +543,7 @@ impl Peer {
     /// Reports that the last message to `store` could not be delivered.
     pub fn report_unreachable(&mut self, store: StoreId) {
         self.raw.report_unreachable(peer_of(store));
-        self.roster.on_unreachable(store);
+        self.live_members.on_unreachable(store);
         self.await_answer_of(peer_of(store));
         if let Some(lagging) = self.catch_ups.get_mut(&store) {
             lagging.is_lost = true;
@@ -546,7 +552,7 @@ impl Peer {
 
     /// Reports that the host of `store` refuses connections, so its process is gone.
     pub fn report_gone(&mut self, store: StoreId) {
-        self.strike_from_roster(store);
+        self.remove_from_live_members(store);
         if self.leader_store() == Some(store) && !self.is_leader() {
             let silent_ticks = self.raw.raft.election_elapsed;
             self.election.on_gone(store, silent_ticks);
@@ -560,7 +566,7 @@ impl Peer {
         if raft.state == StateRole::Leader || !raft.promotable() || !self.election.has_reason() {
             return;
         }
-        let moment = Moment {
+        let moment = ElectionContext {
             silent_ticks: raft.election_elapsed,
             term: raft.term,
             elections: self.elections,
@@ -625,7 +631,7 @@ impl Peer {
             self.elections += 1;
         }
         if seen.role == StateRole::PreCandidate {
-            self.roster.on_silence();
+            self.live_members.on_silence();
         }
         self.draw_election_timeout();
         if seen.leader != 0 && (seen.leader, seen.term) != (before.leader, before.term) {
@@ -644,9 +650,9 @@ impl Peer {
             self.priorities.on_lead();
             self.consistency.on_lead();
             self.synced.on_lead();
-            self.forgetful.on_lead(seen.term);
+            self.lost_tail.on_lead(seen.term);
             self.levels.on_lead();
-            self.roster.on_lead(self.config.store);
+            self.live_members.on_lead(self.config.store);
             self.inherit_catch_ups(now);
         } else if seen.role != StateRole::Leader && before.role == StateRole::Leader {
             self.term_start = None;
@@ -654,8 +660,8 @@ impl Peer {
             if seen.leader == 0 {
                 self.election.on_step_down();
             }
-            let patience_ns = STALE_AFTER_ELECTIONS * 2 * self.config.loyalty_ns();
-            self.stale_deadline_ns = Some(now.monotonic_ns + patience_ns);
+            let min_timeout_ns = STALE_AFTER_ELECTIONS * 2 * self.config.loyalty_ns();
+            self.stale_deadline_ns = Some(now.monotonic_ns + min_timeout_ns);
         }
         self.reads.on_leader_change();
     }
@@ -723,7 +729,7 @@ impl Peer {
     /// Publishes the current state of the lease.
     pub(crate) fn publish_lease(&mut self, now: Now) {
         let until_ns = self.lease_end_ns(now);
-        match self.transfer_in_term || self.has_told_ahead() {
+        match self.transfer_in_term || self.has_notified_ahead() {
             true => self.lease.set_suspended(until_ns),
             false => self.lease.set(until_ns),
         }
@@ -731,7 +737,7 @@ impl Peer {
 
     /// When the lease ends, ignoring any suspension; 0 without a lease.
     fn lease_end_ns(&self, now: Now) -> u64 {
-        if !self.leads_with_all() || self.stopped {
+        if !self.is_leader_and_applied() || self.stopped {
             return 0;
         }
         if self.is_alone() {

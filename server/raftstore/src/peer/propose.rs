@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use machine::waits::Take;
-use machine::{RequestKind, Verdict, Waits, batch, unix_time};
+use machine::waits::Pop;
+use machine::{Outcome, RequestKind, Waits, framing, unix_time};
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
@@ -21,7 +21,7 @@ use crate::config::MAX_ENTRY_BYTES;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
 use crate::peer::timeline::Timeline;
-use crate::peer::{Peer, Pending, mix};
+use crate::peer::{Peer, UncommittedEntry, mix};
 use crate::time::clock::Now;
 
 /// The context of an entry whose commands may take long: see [`CommittedEntry::takes_long`].
@@ -56,18 +56,18 @@ impl Proposal {
     }
 
     /// The proposal for a blocked client whose element has arrived.
-    pub fn of_take(take: Take, waits: &Arc<Waits>) -> Self {
-        let (waits, turn) = (Arc::clone(waits), take.turn);
+    pub fn of_pop(pop: Pop, waits: &Arc<Waits>) -> Self {
+        let (waits, turn) = (Arc::clone(waits), pop.turn);
         Self {
-            header: take.header,
-            request: take.request,
-            callback: Box::new(move |result| waits.ended(turn, verdict(result))),
+            header: pop.header,
+            request: pop.request,
+            callback: Box::new(move |result| waits.ended(turn, outcome(result))),
         }
     }
 }
 
 /// Wraps a callback, so that it runs after the blocked clients that its entry can serve: see [`Waits::hold`].
-fn answered_behind_takes(callback: Callback, waits: &Arc<Waits>) -> Callback {
+fn answered_behind_pops(callback: Callback, waits: &Arc<Waits>) -> Callback {
     let waits = Arc::clone(waits);
     Box::new(move |result| match result {
         Ok(_) => waits.hold(Box::new(move || callback(result))),
@@ -75,12 +75,12 @@ fn answered_behind_takes(callback: Callback, waits: &Arc<Waits>) -> Callback {
     })
 }
 
-fn verdict(result: Result<RaftCmdResponse>) -> Verdict {
+fn outcome(result: Result<RaftCmdResponse>) -> Outcome {
     match result {
-        Ok(response) => Verdict::Executed(response),
-        Err(Error::StaleCommand) => Verdict::Unknown,
+        Ok(response) => Outcome::Executed(response),
+        Err(Error::StaleCommand) => Outcome::Unknown,
         // Nothing was appended.
-        Err(_) => Verdict::Lost,
+        Err(_) => Outcome::Lost,
     }
 }
 
@@ -103,12 +103,12 @@ const GROUP_BYTES: usize = 64 << 10;
 
 /// Proposals that wait for a commit of an entry in flight, for the throttle, or for a cut.
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldProposals {
     proposals: Vec<Proposal>,
     bytes: usize,
 }
 
-impl Held {
+impl HeldProposals {
     /// The size of each proposal's commands, in order.
     pub(crate) fn sizes(&self) -> impl ExactSizeIterator<Item = usize> + DoubleEndedIterator {
         self.proposals.iter().map(|it| it.request.commands.len())
@@ -147,7 +147,7 @@ impl Peer {
     /// [`Peer::handle_raft_ready`] after an entry in flight is committed. Each proposal is checked then, and may be refused by itself.
     pub fn propose_raft_command(&mut self, mut proposals: Vec<Proposal>, now: Now) {
         self.answer_cuts(&mut proposals, now);
-        if self.is_braking() && !self.stops.are_any(now.monotonic_ns) {
+        if self.is_throttling() && !self.stops.are_any(now.monotonic_ns) {
             let is_removal =
                 |it: &mut Proposal| matches!(RequestKind::of(&it.request), RequestKind::Removal);
             let removals = proposals.extract_if(.., is_removal).collect();
@@ -175,7 +175,7 @@ impl Peer {
         if self.is_leader() && in_flight >= MAX_GROUPS_IN_FLIGHT && self.held.bytes < GROUP_BYTES {
             return;
         }
-        let released = self.released_by_brake(now);
+        let released = self.released_by_throttle(now);
         if released > 0 {
             let proposals = self.held.take_first(released);
             self.propose_now(proposals, now);
@@ -192,15 +192,15 @@ impl Peer {
         for mut proposal in proposals {
             let behind = self.waits.behind(&proposal.request);
             if behind.may_serve_others {
-                proposal.callback = answered_behind_takes(proposal.callback, &self.waits);
+                proposal.callback = answered_behind_pops(proposal.callback, &self.waits);
             }
             self.gather(proposal, true, &mut coalesced, now);
             // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
-            let mut takes = behind.takes;
-            while !takes.is_empty() {
-                for take in std::mem::take(&mut takes) {
-                    takes.extend(self.waits.behind(&take.request).takes);
-                    let proposal = Proposal::of_take(take, &self.waits);
+            let mut pops = behind.pops;
+            while !pops.is_empty() {
+                for pop in std::mem::take(&mut pops) {
+                    pops.extend(self.waits.behind(&pop.request).pops);
+                    let proposal = Proposal::of_pop(pop, &self.waits);
                     self.gather(proposal, false, &mut coalesced, now);
                 }
             }
@@ -233,12 +233,12 @@ impl Peer {
             return callback(Err(Error::Full));
         }
         let arguments = match self.may_be_cold.load(Ordering::Relaxed) {
-            true => batch::count_arguments(&request.commands),
+            true => framing::count_arguments(&request.commands),
             false => 0,
         };
         let seed = header.map(|header| header.seed).filter(|seed| *seed != 0);
         let is_full = coalesced.bytes + bytes > MAX_ENTRY_BYTES
-            || coalesced.arguments + arguments > batch::MAX_COLD_ARGUMENTS;
+            || coalesced.arguments + arguments > framing::MAX_COLD_ARGUMENTS;
         if seed.is_some() || (is_full && may_begin) {
             self.propose_entry(std::mem::take(coalesced), None, now);
         }
@@ -323,8 +323,8 @@ impl Peer {
         let skew = ClockSkew::new(header.now_ms, header.ahead_ms);
         if skew.is_some() {
             for request in &mut coalesced.requests {
-                if let Some(told) = unix_time::in_region_time(&request.commands, skew) {
-                    request.commands = told;
+                if let Some(reported) = unix_time::in_region_time(&request.commands, skew) {
+                    request.commands = reported;
                 }
             }
         }
@@ -356,7 +356,7 @@ impl Peer {
             "Raft accepted a proposal without appending it"
         );
         if !coalesced.callbacks.is_empty() {
-            self.pending.push_back(Pending {
+            self.pending.push_back(UncommittedEntry {
                 index,
                 term: self.term(),
                 callbacks: coalesced.callbacks,
@@ -372,7 +372,7 @@ impl Peer {
             peer: Some(pb::Peer {
                 id: self.config.peer.get(),
                 store_id: self.config.store.get(),
-                seat: self.config.seat,
+                replica_id: self.config.replica_id,
             }),
             epoch: self.raw.store().region().epoch,
             term: self.raw.raft.term,

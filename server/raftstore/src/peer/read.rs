@@ -13,7 +13,7 @@ use crate::peer::Peer;
 const RETRY_TICKS: u32 = 4;
 
 /// One round of ReadIndex that Raft has been asked for.
-struct Round {
+struct ReadIndexRound {
     id: u64,
     ticks: u32,
     callbacks: Vec<ReadCallback>,
@@ -25,7 +25,7 @@ pub(crate) struct PendingReads {
     next_round: u64,
     waiting: Vec<ReadCallback>,
     /// Oldest first. The response to a round also confirms all earlier rounds.
-    rounds: Vec<Round>,
+    rounds: Vec<ReadIndexRound>,
     /// Confirmed reads, which wait until their index is applied here.
     confirmed: VecDeque<(LogIndex, Vec<ReadCallback>)>,
 }
@@ -123,7 +123,7 @@ impl Peer {
         self.reads.next_round = self.reads.next_round.wrapping_add(1);
         let id = self.reads.next_round;
         let callbacks = std::mem::take(&mut self.reads.waiting);
-        self.reads.rounds.push(Round {
+        self.reads.rounds.push(ReadIndexRound {
             id,
             ticks: 0,
             callbacks,

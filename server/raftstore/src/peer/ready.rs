@@ -79,7 +79,7 @@ pub fn handle_raft_readies(
         }
         synced => synced?,
     };
-    let written = Written {
+    let written = LogWriteResult {
         synced,
         is_large,
         before_ns,
@@ -99,7 +99,7 @@ pub fn handle_raft_readies(
 
 /// The result and timing of a write to the log.
 #[derive(Clone, Copy)]
-struct Written {
+struct LogWriteResult {
     synced: bool,
     /// A large write is no sign of a slow disk. A second for 150 MB must not cause a leader transfer.
     is_large: bool,
@@ -107,7 +107,7 @@ struct Written {
     after_ns: u64,
 }
 
-impl Written {
+impl LogWriteResult {
     fn took_ns(self) -> u64 {
         self.after_ns.saturating_sub(self.before_ns)
     }
@@ -163,7 +163,7 @@ impl Peer {
 
     /// The first half of handling a Ready: the work that does not wait for the disk. `None` if there is no Ready, or the last is unsaved.
     fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
-        self.settle_founding(out)?;
+        self.settle_bootstrap(out)?;
         self.send_log_ends(out);
         self.transfers.stop_useless(out);
         self.propose_held(now);
@@ -171,7 +171,7 @@ impl Peer {
             return Ok(None);
         }
         let mut ready = self.raw.ready();
-        self.tell_of_commit(ready.committed_entries(), now);
+        self.notify_of_commit(ready.committed_entries(), now);
         // A leader's messages may leave before its own fsync: its vote for an entry is counted only after
         // `advance_append` (Raft thesis, section 10.2.1). Raft keeps everybody else's in `persisted_messages`.
         self.send_all(ready.take_messages(), now, out);
@@ -211,7 +211,7 @@ impl Peer {
             saved => saved?,
         };
         let is_large = |entry: &Entry| entry.data.len() >= LARGE_ENTRY_BYTES;
-        let written = Written {
+        let written = LogWriteResult {
             synced: saved.synced,
             is_large: installs || ready.entries().iter().any(is_large),
             before_ns,
@@ -225,7 +225,7 @@ impl Peer {
         Ok(true)
     }
 
-    fn note_written(&mut self, written: Written) {
+    fn note_written(&mut self, written: LogWriteResult) {
         for pending in self.pending.iter_mut().rev() {
             if !pending.timeline.note_appended(written.after_ns) {
                 break;
@@ -264,7 +264,7 @@ impl Peer {
             self.raw.on_persist_ready(number);
         } else {
             let mut light = self.raw.advance_append(ready);
-            self.tell_of_commit(light.committed_entries(), now);
+            self.notify_of_commit(light.committed_entries(), now);
             self.send_all(light.take_messages(), now, out);
             self.hand_over(light.take_committed_entries(), now, out)?;
         }
@@ -317,7 +317,7 @@ impl Peer {
     fn send(&mut self, message: Message, beat: Option<Beat>, now: Now, out: &mut dyn Outbox) {
         let to_store = store_of(message.to);
         let (probe_ns, probe_echo_ns) = self.stamps(&message, now);
-        let (wall_ms, clocks) = self.told_clocks(&message, now);
+        let (wall_ms, clocks) = self.clocks_to_send(&message, now);
         let snapshot = (message.get_msg_type() == MessageType::MsgSnapshot)
             .then(|| LogIndex(message.get_snapshot().get_metadata().index));
         let (beats, beat) = (beat.is_some(), beat.unwrap_or_default());
@@ -327,16 +327,16 @@ impl Peer {
         let (synced_index, sync_wanted_index) =
             self.synced_stamps(message.get_msg_type(), beat.majority_synced);
         let (gap, log_end) = self.gap_stamps(&message);
-        self.heed_answer(&message);
-        let (roster, roster_digest) = self.roster.sent_with(&message);
+        self.on_answer_sent(&message);
+        let (live_members, live_members_digest) = self.live_members.sent_with(&message);
         let empty = match RESPONSES.contains(&message.get_msg_type()) {
             true => self.envelope_of_response(peer_of(to_store)),
             false => self.envelope(peer_of(to_store)),
         };
         let envelope = RaftMessage {
-            arrival: self.transfers.told(message.get_msg_type()),
+            arrival: self.transfers.reported(message.get_msg_type()),
             catch_ups: if beats {
-                self.told_catch_ups(now)
+                self.catch_ups_to_send(now)
             } else {
                 Vec::new()
             },
@@ -347,7 +347,7 @@ impl Peer {
             probe_echo_ns,
             from_address,
             round_trip_us: beat.round_trip_us,
-            leader_priority: self.told_priority(),
+            leader_priority: self.priority_to_send(),
             checked_index,
             checked_digest,
             executes_level: if answers { self.config.executes.0 } else { 0 },
@@ -359,9 +359,9 @@ impl Peer {
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,
-            roster,
-            roster_digest,
-            is_stopping: self.roster.is_stopping,
+            live_members,
+            live_members_digest,
+            is_stopping: self.live_members.is_stopping,
             ..empty
         };
         match snapshot {
@@ -377,12 +377,12 @@ impl Peer {
             from_peer: Some(pb::Peer {
                 id: self.config.peer.get(),
                 store_id: self.config.store.get(),
-                seat: self.config.seat,
+                replica_id: self.config.replica_id,
             }),
             to_peer: Some(pb::Peer {
                 id: to,
                 store_id: store_of(to).get(),
-                seat: self.seat_of(to),
+                replica_id: self.replica_id_of(to),
             }),
             epoch: self.raw.store().region().epoch,
             ..RaftMessage::default()
@@ -393,7 +393,7 @@ impl Peer {
     pub(crate) fn envelope_of_response(&self, to: u64) -> RaftMessage {
         let mut envelope = self.envelope(to);
         if let Some(to) = &mut envelope.to_peer {
-            to.seat = 0;
+            to.replica_id = 0;
         }
         envelope
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::insight::{Event, Insight};
+use base::insight::{Insight, LatencyEvent};
 use crossbeam_channel::{Sender, bounded};
 use machine::Machine;
 use tracing::span::EnteredSpan;
@@ -18,10 +18,10 @@ use crate::apply::{Applied, ApplyMessage, ApplyTask};
 use crate::election::disk::Volume;
 use crate::time::clock::{Now, monotonic_ns};
 
-use crate::apply::executor::{Drives, Executor};
+use crate::apply::executor::{DriverThread, Executor};
 use crate::peer::propose::{Proposal, Upkeep};
 use crate::peer::ready::Outbox;
-use crate::peer::{Peer, Step};
+use crate::peer::{Peer, StepResult};
 use crate::store::inbox::StoreMessage;
 use crate::store::router::RaftRouter;
 use crate::store::timers::{MAX_SLEEP, Rest};
@@ -29,7 +29,7 @@ use crate::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve};
 use crate::time::expiry::{ExpiryPace, MAX_EXPIRED_KEYS};
 
 /// The Peer's output in production.
-pub(crate) struct Output {
+pub(crate) struct DriverOutbox {
     pub(crate) store: StoreId,
     pub(crate) region: RegionId,
     pub(crate) transport: Arc<dyn StoreTransport>,
@@ -37,7 +37,7 @@ pub(crate) struct Output {
     pub(crate) executor: Executor,
 }
 
-impl Output {
+impl DriverOutbox {
     fn to(&self, message: &RaftMessage) -> Option<StoreId> {
         message
             .to_peer
@@ -47,7 +47,7 @@ impl Output {
     }
 }
 
-impl Outbox for Output {
+impl Outbox for DriverOutbox {
     fn send(&mut self, message: RaftMessage) {
         if let Some(to) = self.to(&message) {
             self.transport.send(to, message);
@@ -75,19 +75,19 @@ impl Outbox for Output {
     fn note_fsync(&self, took_ns: u64) {
         self.insight
             .events
-            .record(Event::Fsync, Duration::from_nanos(took_ns));
+            .record(LatencyEvent::Fsync, Duration::from_nanos(took_ns));
     }
 
     fn quiesce(&mut self) {
         let (done, wait) = bounded(1);
-        self.executor.tell(ApplyMessage::Quiesce(done));
+        self.executor.notify(ApplyMessage::Quiesce(done));
         // An error means that the worker has stopped, and with it everything that could touch the engine.
         let _ = wait.recv();
     }
 
     fn reopen(&mut self) -> storage::Result<()> {
         let (done, wait) = bounded(1);
-        self.executor.tell(ApplyMessage::Reopen(done));
+        self.executor.notify(ApplyMessage::Reopen(done));
         wait.recv().unwrap_or(Ok(()))
     }
 }
@@ -95,7 +95,7 @@ impl Outbox for Output {
 /// A Peer, with the state that is needed to drive it.
 pub(crate) struct Driver {
     /// The Peer has had an input since its Readies were last handled.
-    pub(crate) is_stirred: bool,
+    pub(crate) has_input: bool,
     pub(crate) rest: Rest,
     pub(crate) expiry: ExpiryPace,
     /// The messages taken from the inbox.
@@ -112,7 +112,7 @@ pub(crate) struct Driver {
     pub(crate) leaderless_since: Option<Instant>,
 
     pub(crate) volume: Volume,
-    pub(crate) output: Output,
+    pub(crate) output: DriverOutbox,
     /// Closed when the driver is gone.
     pub(crate) _alive: Sender<()>,
 }
@@ -124,8 +124,8 @@ impl Driver {
     }
 
     /// Passes the calling thread's proposals to the Peer.
-    pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, drives: Drives, now: Now) {
-        self.is_stirred = true;
+    pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, drives: DriverThread, now: Now) {
+        self.has_input = true;
         self.output
             .executor
             .driven_by(drives, !self.peer.is_alone());
@@ -136,7 +136,7 @@ impl Driver {
     /// Called after the inputs, before their Readies are handled.
     pub(crate) fn before_readies(&mut self) {
         // Publish first: a client whose read has waited for the leader must see the live members that came with the response.
-        if self.peer.take_roster_change() {
+        if self.peer.take_live_members_change() {
             self.publish_status();
         }
         self.peer.flush_reads();
@@ -177,7 +177,7 @@ impl Driver {
     }
 
     /// Hands the taken messages to the Peer. Messages of other nodes are dropped unless it `takes_part`. Returns false if it has stopped.
-    pub(crate) fn dispatch(&mut self, drives: Drives, takes_part: bool, now: Now) -> bool {
+    pub(crate) fn dispatch(&mut self, drives: DriverThread, takes_part: bool, now: Now) -> bool {
         let _named = self.named();
         let (mut proposals, mut goes_on) = (Vec::new(), true);
         let mut messages = std::mem::take(&mut self.messages);
@@ -187,7 +187,7 @@ impl Driver {
                 StoreMessage::Propose(proposal) => proposals.push(proposal),
                 StoreMessage::Read(callback) => self.peer.read_index(callback),
                 StoreMessage::Step(message, file) => {
-                    if let Step::Ignored(why) = self.peer.step(*message, file, now) {
+                    if let StepResult::Ignored(why) = self.peer.step(*message, file, now) {
                         tracing::debug!("ignored a Raft message {why}");
                     }
                 }
@@ -299,7 +299,7 @@ impl Driver {
                 self.output
                     .insight
                     .events
-                    .record(Event::Election, lost.elapsed());
+                    .record(LatencyEvent::Election, lost.elapsed());
             }
         }
     }

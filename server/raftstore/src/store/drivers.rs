@@ -13,15 +13,15 @@ use smallvec::SmallVec;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
 
-use crate::apply::executor::Drives;
+use crate::apply::executor::DriverThread;
 use crate::apply::idle::BusyWatch;
 use crate::election::disk::DiskWatch;
-use crate::peer::large::Patience;
+use crate::peer::large::SharedRoundTrip;
 use crate::peer::propose::Proposal;
 use crate::peer::ready::{Outbox, handle_raft_readies};
 use crate::store::driver::Driver;
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 use crate::store::timers::Timers;
 use crate::store::{fatal, spawn};
 use crate::time::clock::{Now, monotonic_ns};
@@ -33,7 +33,7 @@ const DISK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) type Groups = SmallVec<[(Arc<Inbox>, Vec<Proposal>); 4]>;
 
 /// Why the store thread is woken.
-pub(crate) enum Call {
+pub(crate) enum WakeReason {
     /// An inbox has received a message.
     Mail,
     /// A driver is new, or has installed its snapshot.
@@ -48,7 +48,7 @@ pub(crate) enum Call {
 #[derive(Default)]
 pub(crate) struct DriverLock {
     drivers: Mutex<Vec<Driver>>,
-    pub(crate) calls: Arc<Queue<Call>>,
+    pub(crate) calls: Arc<MpscQueue<WakeReason>>,
 }
 
 impl DriverLock {
@@ -60,8 +60,8 @@ impl DriverLock {
             return;
         };
         let thread = match may_wait {
-            true => Drives::FreeThread,
-            false => Drives::BusyThread,
+            true => DriverThread::FreeThread,
+            false => DriverThread::BusyThread,
         };
         let (drives, gathered) = (drives(&drivers, thread), groups.len());
         for driver in drivers.iter_mut() {
@@ -85,18 +85,18 @@ impl DriverLock {
 
     /// Handles the Readies that follow any input. Calls `settled` for each driver that had an input.
     fn settle(&self, drivers: &mut Vec<Driver>, settled: impl Fn(&mut Driver)) {
-        stirred(drivers).for_each(Driver::before_readies);
+        with_input(drivers).for_each(Driver::before_readies);
         self.handle_readies(drivers);
-        let mut has_told = false;
-        for Driver { peer, router, .. } in stirred(drivers) {
-            has_told |= peer.tell_listeners(|| router.inbox.is_empty());
+        let mut has_reported = false;
+        for Driver { peer, router, .. } in with_input(drivers) {
+            has_reported |= peer.notify_listeners(|| router.inbox.is_empty());
         }
-        if has_told {
+        if has_reported {
             self.handle_readies(drivers);
         }
-        for driver in stirred(drivers) {
+        for driver in with_input(drivers) {
             driver.after_readies();
-            driver.is_stirred = false;
+            driver.has_input = false;
             settled(driver);
         }
     }
@@ -107,11 +107,11 @@ impl DriverLock {
             let now = Now::read();
             while let Some(at) = drivers
                 .iter()
-                .position(|it| it.is_stirred && it.peer.installs_next(now))
+                .position(|it| it.has_input && it.peer.installs_next(now))
             {
                 self.install_aside(Box::new(drivers.remove(at)));
             }
-            let mut peers: SmallVec<[_; 8]> = stirred(drivers)
+            let mut peers: SmallVec<[_; 8]> = with_input(drivers)
                 .map(|it| (&mut it.peer, &mut it.output as &mut dyn Outbox))
                 .collect();
             match handle_raft_readies(&mut peers, now) {
@@ -119,7 +119,7 @@ impl DriverLock {
                 Ok(false) => return,
                 Err(error) => fatal("cannot persist the Raft log", &error),
             }
-            stirred(drivers).for_each(Driver::after_ready);
+            with_input(drivers).for_each(Driver::after_ready);
         }
     }
 
@@ -127,7 +127,7 @@ impl DriverLock {
         let calls = Arc::clone(&self.calls);
         let started = spawn("install", move || {
             driver.install();
-            calls.push(Call::Drive(driver));
+            calls.push(WakeReason::Drive(driver));
         });
         if let Err(error) = started {
             fatal(
@@ -138,26 +138,26 @@ impl DriverLock {
     }
 }
 
-fn stirred(drivers: &mut [Driver]) -> impl Iterator<Item = &mut Driver> {
-    drivers.iter_mut().filter(|driver| driver.is_stirred)
+fn with_input(drivers: &mut [Driver]) -> impl Iterator<Item = &mut Driver> {
+    drivers.iter_mut().filter(|driver| driver.has_input)
 }
 
-fn drives(drivers: &[Driver], thread: Drives) -> Drives {
+fn drives(drivers: &[Driver], thread: DriverThread) -> DriverThread {
     if drivers.len() > 1 {
-        Drives::Several
+        DriverThread::Several
     } else {
         thread
     }
 }
 
 /// The store thread's event loop, with the duties that it does once for all Regions.
-pub(crate) struct Rounds {
+pub(crate) struct StoreLoop {
     lock: Arc<DriverLock>,
     raft: Arc<dyn Engine>,
     timers: Timers,
     disk: DiskWatch,
     busy: BusyWatch,
-    patience: Patience,
+    shared_round_trip: SharedRoundTrip,
     sync_interval: Option<Duration>,
     /// When the sync that is under way in the background began.
     syncing_since_ns: Option<u64>,
@@ -165,7 +165,7 @@ pub(crate) struct Rounds {
     is_admitted: bool,
 }
 
-impl Rounds {
+impl StoreLoop {
     pub(crate) fn new(
         lock: Arc<DriverLock>,
         raft: Arc<dyn Engine>,
@@ -179,7 +179,7 @@ impl Rounds {
             timers: Timers::new(tick, Instant::now()),
             disk: DiskWatch::new(reserve),
             busy: BusyWatch::new(),
-            patience: Patience::default(),
+            shared_round_trip: SharedRoundTrip::default(),
             sync_interval,
             syncing_since_ns: None,
             is_admitted: false,
@@ -198,10 +198,10 @@ impl Rounds {
             let mut drivers = lock.drivers.lock();
             for call in calls.drain(..) {
                 match call {
-                    Call::Mail => {}
-                    Call::Drive(driver) => drivers.push(*driver),
-                    Call::Synced(ns) => self.on_synced(&mut drivers, ns),
-                    Call::Stop => return,
+                    WakeReason::Mail => {}
+                    WakeReason::Drive(driver) => drivers.push(*driver),
+                    WakeReason::Synced(ns) => self.on_synced(&mut drivers, ns),
+                    WakeReason::Stop => return,
                 }
             }
             self.round(&mut drivers);
@@ -211,7 +211,7 @@ impl Rounds {
     fn round(&mut self, drivers: &mut Vec<Driver>) {
         for driver in drivers.iter_mut() {
             driver.router.inbox.take(&mut driver.messages);
-            driver.is_stirred |= !driver.messages.is_empty();
+            driver.has_input |= !driver.messages.is_empty();
             self.is_admitted |= driver.peer.is_root() && driver.peer.is_admitted();
         }
         // Read the time after taking the messages, so that no tick from before their arrival is counted after them.
@@ -219,11 +219,11 @@ impl Rounds {
         while self.timers.ticks.take_deferred(instant) {
             self.tick(drivers, now);
         }
-        let drives = drives(drivers, Drives::FreeThread);
-        drivers.retain_mut(|it| !it.is_stirred || it.dispatch(drives, self.takes_part(it), now));
+        let drives = drives(drivers, DriverThread::FreeThread);
+        drivers.retain_mut(|it| !it.has_input || it.dispatch(drives, self.takes_part(it), now));
         self.on_time(drivers, now);
         self.lock.settle(drivers, |driver| {
-            driver.rest.look(&driver.peer, &driver.expiry, instant);
+            driver.rest.check(&driver.peer, &driver.expiry, instant);
             if driver.rest.is_calm {
                 driver.publish_status();
             }
@@ -244,12 +244,12 @@ impl Rounds {
             self.tick(drivers, now);
             drivers.iter().for_each(Driver::publish_status);
         }
-        stirred(drivers).for_each(|driver| driver.propose_expired(now, instant));
+        with_input(drivers).for_each(|driver| driver.propose_expired(now, instant));
         if instant >= self.timers.disk && !drivers.is_empty() {
             self.timers.disk = instant + DISK_INTERVAL;
-            self.disk.look(self.raft.as_ref(), drivers);
+            self.disk.check(self.raft.as_ref(), drivers);
             // Reads change nothing, but they delay heartbeats, and a resting leader's lease has little to spare.
-            if self.busy.look() {
+            if self.busy.check() {
                 drivers.iter_mut().for_each(|it| it.peer.stay_awake());
             }
         }
@@ -259,7 +259,7 @@ impl Rounds {
             self.timers.sync = Some(instant + interval);
             self.sync_log(drivers, now);
         } else if self.syncing_since_ns.is_none()
-            && stirred(drivers).any(|driver| driver.peer.needs_sync())
+            && with_input(drivers).any(|driver| driver.peer.needs_sync())
         {
             self.sync_log(drivers, now);
         }
@@ -269,7 +269,7 @@ impl Rounds {
         let round_trip_us = match drivers.len() {
             1 => 0,
             _ => self
-                .patience
+                .shared_round_trip
                 .tick(drivers.iter().map(|driver| &driver.peer)),
         };
         let first_has_beaten = drivers
@@ -277,11 +277,11 @@ impl Rounds {
             .find_map(|driver| driver.peer.has_just_beaten())
             == Some(true);
         for driver in drivers {
-            driver.is_stirred = true;
+            driver.has_input = true;
             // A leader skips ticks until its heartbeats leave with those of the first leader. Idle nodes then wake once for all Regions.
             let is_out_of_step = first_has_beaten && driver.peer.has_just_beaten() == Some(false);
             if self.takes_part(driver) && !is_out_of_step {
-                driver.peer.be_patient(round_trip_us, now);
+                driver.peer.extend_election_timeout(round_trip_us, now);
                 driver.tick(now);
             }
         }
@@ -302,7 +302,7 @@ impl Rounds {
             if let Err(error) = raft.sync() {
                 fatal("fsync of the Raft log failed", &error);
             }
-            calls.push(Call::Synced(monotonic_ns().saturating_sub(start_ns)));
+            calls.push(WakeReason::Synced(monotonic_ns().saturating_sub(start_ns)));
         });
         match started {
             Ok(_) => {
@@ -321,7 +321,7 @@ impl Rounds {
             first.output.note_fsync(took_ns);
         }
         for driver in drivers {
-            driver.is_stirred = true;
+            driver.has_input = true;
             driver.peer.sync_ended();
             driver.peer.note_disk_ns(took_ns);
         }

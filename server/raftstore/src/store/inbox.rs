@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::os::bell::{self, Bell};
+use base::os::notifier::{self, Notifier};
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId};
 use storage::peer_storage::LargeEntry;
@@ -11,8 +11,8 @@ use storage::snapshot::ReceivedSnapshot;
 
 use crate::apply::{Applied, ReadCallback};
 use crate::peer::propose::Proposal;
-use crate::store::drivers::Call;
-use crate::store::queue::Queue;
+use crate::store::drivers::WakeReason;
+use crate::store::queue::MpscQueue;
 
 /// The most messages from other nodes that may wait. Further ones are dropped, and Raft sends them again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
@@ -83,9 +83,9 @@ impl InboxState {
     }
 }
 
-impl Bell for Queue<Call> {
-    fn ring(&self) {
-        self.push(Call::Mail);
+impl Notifier for MpscQueue<WakeReason> {
+    fn notify(&self) {
+        self.push(WakeReason::Mail);
     }
 }
 
@@ -94,11 +94,11 @@ impl Bell for Queue<Call> {
 pub(crate) struct Inbox {
     waiting: Mutex<InboxState>,
     /// The store thread waits here for all Regions.
-    calls: Arc<Queue<Call>>,
+    calls: Arc<MpscQueue<WakeReason>>,
 }
 
 impl Inbox {
-    pub(crate) fn new(calls: Arc<Queue<Call>>) -> Self {
+    pub(crate) fn new(calls: Arc<MpscQueue<WakeReason>>) -> Self {
         Self {
             waiting: Mutex::default(),
             calls,
@@ -149,7 +149,7 @@ impl Inbox {
         waiting.messages.extend(messages);
         drop(waiting);
         if is_first {
-            bell::ring(&self.calls);
+            notifier::notify(&self.calls);
         }
     }
 

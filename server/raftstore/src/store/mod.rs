@@ -25,9 +25,9 @@ use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
 
-use crate::apply::budget::Budget;
+use crate::apply::budget::ApplyBudget;
 use crate::apply::checkpoint;
-use crate::apply::executor::{Executor, Progress};
+use crate::apply::executor::{ApplyProgress, Executor};
 use crate::apply::idle::IdleWatch;
 use crate::apply::loader::Loader;
 use crate::apply::{ApplyMessage, ApplyWorker, CheckpointWaiters, OpenDataset};
@@ -38,10 +38,10 @@ use crate::membership::Members;
 use crate::peer::Peer;
 use crate::peer::compact::LogHold;
 use crate::peer::lease::Lease;
-use crate::store::driver::{Driver, Output};
-use crate::store::drivers::{Call, DriverLock, Rounds};
+use crate::store::driver::{Driver, DriverOutbox};
+use crate::store::drivers::{DriverLock, StoreLoop, WakeReason};
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 use crate::store::router::RaftRouter;
 use crate::store::timers::Rest;
 use crate::time::LogicalTime;
@@ -82,7 +82,7 @@ pub trait StoreTransport: Send + Sync + 'static {
 pub struct StoreThread {
     driver_lock: Arc<DriverLock>,
     time: Arc<LogicalTime>,
-    budget: Arc<Budget>,
+    budget: Arc<ApplyBudget>,
     transport: Arc<dyn StoreTransport>,
     thread: JoinHandle<()>,
 }
@@ -127,7 +127,7 @@ impl StoreThread {
         transport: Arc<dyn StoreTransport>,
     ) -> std::io::Result<Self> {
         let driver_lock = Arc::<DriverLock>::default();
-        let rounds = Rounds::new(Arc::clone(&driver_lock), raft, reserve, tick, sync_interval);
+        let rounds = StoreLoop::new(Arc::clone(&driver_lock), raft, reserve, tick, sync_interval);
         Ok(Self {
             driver_lock,
             time: Arc::default(),
@@ -139,7 +139,7 @@ impl StoreThread {
 
     /// Ends the thread. Stop all its Regions first.
     pub fn stop(self) {
-        self.driver_lock.calls.push(Call::Stop);
+        self.driver_lock.calls.push(WakeReason::Stop);
         if self.thread.join().is_err() {
             tracing::error!("the store thread panicked");
         }
@@ -163,7 +163,7 @@ impl StoreThread {
         peer.share_time(Arc::clone(&self.time));
         peer.log_hold.clone_from(&options.log_hold);
         let inbox = Arc::new(Inbox::new(Arc::clone(&self.driver_lock.calls)));
-        let apply = Arc::new(Queue::default());
+        let apply = Arc::new(MpscQueue::default());
         let (checkpoints, checkpoint_jobs) = unbounded();
         let (running, stopping) = bounded(0);
         let (leader_tx, leader) = watch::channel(None);
@@ -182,7 +182,7 @@ impl StoreThread {
             log_hold: options.log_hold.clone(),
             driver_lock: Arc::clone(&self.driver_lock),
         };
-        let progress = Progress::default();
+        let progress = ApplyProgress::default();
         let worker = ApplyWorker {
             machine: machine.clone(),
             open,
@@ -218,7 +218,7 @@ impl StoreThread {
         ];
         let (alive, driven) = bounded(0);
         let driver = Box::new(Driver {
-            is_stirred: true,
+            has_input: true,
             rest: Rest::new(Instant::now()),
             expiry: ExpiryPace::new(Instant::now()),
             messages: Vec::new(),
@@ -232,7 +232,7 @@ impl StoreThread {
             leaderless_since: None,
 
             volume: Volume::default(),
-            output: Output {
+            output: DriverOutbox {
                 store: config.store,
                 region: config.region,
                 transport: Arc::clone(&self.transport),
@@ -240,7 +240,7 @@ impl StoreThread {
                 executor: Executor::new(machine, apply, progress),
             },
         });
-        self.driver_lock.calls.push(Call::Drive(driver));
+        self.driver_lock.calls.push(WakeReason::Drive(driver));
         Ok(RegionThreads {
             router,
             workers,

@@ -12,12 +12,12 @@ struct QueueState<T> {
 }
 
 /// Many producers, one consumer.
-pub(crate) struct Queue<T> {
+pub(crate) struct MpscQueue<T> {
     waiting: Mutex<QueueState<T>>,
     arrived: Condvar,
 }
 
-impl<T> Default for Queue<T> {
+impl<T> Default for MpscQueue<T> {
     fn default() -> Self {
         Self {
             waiting: Mutex::new(QueueState {
@@ -30,7 +30,7 @@ impl<T> Default for Queue<T> {
     }
 }
 
-impl<T> Queue<T> {
+impl<T> MpscQueue<T> {
     /// Adds an item; wakes the consumer if it sleeps.
     pub(crate) fn push(&self, item: T) {
         let mut waiting = self.waiting.lock();

@@ -18,14 +18,14 @@ use crate::peer::propose::Proposal;
 use crate::status::{Leadership, Status};
 use crate::store::drivers::{DriverLock, Groups};
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::Queue;
+use crate::store::queue::MpscQueue;
 use crate::time::LogicalTime;
 
 /// A cheap handle to one Region's Peer. Clones share it.
 #[derive(Clone)]
 pub struct RaftRouter {
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) apply: Arc<Queue<ApplyMessage>>,
+    pub(crate) apply: Arc<MpscQueue<ApplyMessage>>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) status: Arc<RwLock<Status>>,
     pub(crate) leader: watch::Receiver<Option<StoreId>>,
@@ -41,14 +41,14 @@ pub struct RaftRouter {
 
 /// Proposals that one thread has gathered, by Region.
 #[derive(Default)]
-pub struct Gathered {
+pub struct GatheredProposals {
     driver_lock: Option<Arc<DriverLock>>,
     groups: Groups,
     /// The size of the first group last time, as an estimate for the next ones.
     expected: usize,
 }
 
-impl Gathered {
+impl GatheredProposals {
     /// Keeps a proposal for the Region of `router`. All routers must be of one node.
     pub fn push(&mut self, router: &RaftRouter, proposal: Proposal) {
         if let Some((_, group)) = self

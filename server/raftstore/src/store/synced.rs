@@ -19,7 +19,7 @@ pub(crate) struct Synced {
     /// The index that the running sync will make durable.
     pending: Option<LogIndex>,
     /// The indexes that voters have reported to this leader. Their tails may differ from the leader's.
-    told: BTreeMap<PeerId, LogIndex>,
+    reported: BTreeMap<PeerId, LogIndex>,
     /// The index that a majority including the leader has synced, as the leader reported. It covers committed entries, which never change.
     majority: LogIndex,
     /// The index that all members have synced, as the leader reported. It falls when a member joins.
@@ -52,17 +52,17 @@ impl Synced {
     }
 
     pub(crate) fn record(&mut self, voter: PeerId, index: u64) {
-        self.told.insert(voter, LogIndex(index));
+        self.reported.insert(voter, LogIndex(index));
     }
 
     pub(crate) fn on_lead(&mut self) {
-        self.told.clear();
+        self.reported.clear();
     }
 
     /// How much of the leader's log a voter has on disk. Its log matches the leader's up to `matched`.
     pub(crate) fn of(&self, voter: PeerId, matched: LogIndex) -> LogIndex {
-        let told = self.told.get(&voter).copied();
-        told.map_or(LogIndex(0), |told| told.min(matched))
+        let reported = self.reported.get(&voter).copied();
+        reported.map_or(LogIndex(0), |reported| reported.min(matched))
     }
 
     pub(crate) fn wanted(&self) -> LogIndex {

@@ -130,7 +130,7 @@ impl Rest {
     }
 
     /// Called whenever the store thread has driven the Peer.
-    pub(crate) fn look(&mut self, peer: &Peer, expiry: &ExpiryPace, now: Instant) {
+    pub(crate) fn check(&mut self, peer: &Peer, expiry: &ExpiryPace, now: Instant) {
         let last = peer.storage().last_index();
         if last != self.log_end.0 {
             self.log_end = (last, now);

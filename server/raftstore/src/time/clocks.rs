@@ -20,18 +20,18 @@ use storage::proto::command::ClockReading;
 
 use crate::membership::Members;
 use crate::peer::{Peer, peer_of, store_of};
-use crate::time::Bounds;
+use crate::time::ClockBounds;
 use crate::time::clock::Now;
 
 /// Clocks that differ by more than this are reported.
 const APART_MS: u64 = 1_000;
 
 /// How often the clocks are compared.
-const LOOK_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 
 /// A difference is reported after this many checks in a row. One is not enough: when a clock is set, the leader reports the new value only
 /// after its next heartbeat.
-const LOOKS: u32 = 3;
+const CHECKS: u32 = 3;
 
 /// The assumed longest delay of a message that is not a response. Nothing guarantees it, so its reading serves only until a response.
 const ONE_WAY_MS: u64 = 1_000;
@@ -117,11 +117,11 @@ impl From<ClockApart> for ClockReading {
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     known: BTreeMap<PeerId, KnownClock>,
-    /// For each clock, the checks in a row at which it differed. It is reported at [`LOOKS`].
-    looks_apart: BTreeMap<PeerId, u32>,
+    /// For each clock, the checks in a row at which it differed. It is reported at [`CHECKS`].
+    checks_apart: BTreeMap<PeerId, u32>,
     /// The differences as of the last check.
     seen: Vec<ClockApart>,
-    next_look_ms: u64,
+    next_check_ms: u64,
     /// The voters whose clocks count.
     timekeepers: Vec<u64>,
 }
@@ -167,8 +167,11 @@ impl Clocks {
     }
 
     /// Records the leader's report of each clock's offset from the leader's clock. The report includes `me` once this node has responded.
-    fn record_told(&mut self, leader: PeerId, told: &[ClockReading], me: PeerId, now: Now) {
-        let Some(own) = told.iter().find(|told| told.peer_id == me.get()) else {
+    fn record_reported(&mut self, leader: PeerId, reported: &[ClockReading], me: PeerId, now: Now) {
+        let Some(own) = reported
+            .iter()
+            .find(|reported| reported.peer_id == me.get())
+        else {
             return;
         };
         let own_ms = own_base_ms(now);
@@ -176,7 +179,9 @@ impl Clocks {
             peer_id: leader.get(),
             ..ClockReading::default()
         };
-        let others = told.iter().filter(|told| told.peer_id != me.get());
+        let others = reported
+            .iter()
+            .filter(|reported| reported.peer_id != me.get());
         for other in others.chain([&of_leader]) {
             let beyond_own_ms = other.ahead_ms.saturating_sub(own.ahead_ms);
             let read = KnownClock {
@@ -192,7 +197,7 @@ impl Clocks {
     /// Forgets the clocks for which `is_kept` is false.
     fn retain(&mut self, is_kept: impl Fn(PeerId) -> bool) {
         self.known.retain(|peer, _| is_kept(*peer));
-        self.looks_apart.retain(|peer, _| is_kept(*peer));
+        self.checks_apart.retain(|peer, _| is_kept(*peer));
     }
 
     /// The members have changed.
@@ -218,15 +223,15 @@ impl Clocks {
     }
 
     /// The offsets that a heartbeat to `member` carries: those of the timekeepers, and the member's own.
-    fn told_to(&self, member: u64, now: Now) -> Vec<ClockReading> {
+    fn readings_for(&self, member: u64, now: Now) -> Vec<ClockReading> {
         let own = Some(&member).filter(|it| !self.timekeepers.contains(it));
         let peers = self.timekeepers.iter().chain(own).map(|id| PeerId(*id));
-        let told = peers.filter_map(|peer| Some(self.known.get(&peer)?.apart(peer, now)));
-        told.map(ClockReading::from).collect()
+        let reported = peers.filter_map(|peer| Some(self.known.get(&peer)?.apart(peer, now)));
+        reported.map(ClockReading::from).collect()
     }
 
     /// The bounds of the median of the voters' clocks; `None` while no other voter's clock is known.
-    fn median(&self, voters: &[u64], me: PeerId, now: Now) -> Option<Bounds> {
+    fn median(&self, voters: &[u64], me: PeerId, now: Now) -> Option<ClockBounds> {
         let others = voters.iter().filter(|&&voter| voter != me.get());
         let known = others.filter_map(|&voter| self.known.get(&PeerId(voter)));
         let (mut least_ms, mut most_ms): (Vec<_>, Vec<_>) =
@@ -242,32 +247,32 @@ impl Clocks {
             of.sort_unstable();
             of[(of.len() - 1) / 2]
         };
-        Some(Bounds {
+        Some(ClockBounds {
             clocks: least_ms.len(),
             least_ms: middle(least_ms),
             most_ms: middle(most_ms),
         })
     }
 
-    fn is_look_due(&self, now: Now) -> bool {
-        now.monotonic_ns / MS >= self.next_look_ms
+    fn is_check_due(&self, now: Now) -> bool {
+        now.monotonic_ns / MS >= self.next_check_ms
     }
 
     /// Compares the clocks, once a second. Returns the clocks to report now: they have begun to differ, or agree again.
-    fn look(&mut self, now: Now) -> Vec<ClockApart> {
-        if !self.is_look_due(now) {
+    fn check(&mut self, now: Now) -> Vec<ClockApart> {
+        if !self.is_check_due(now) {
             return Vec::new();
         }
-        self.next_look_ms = now.monotonic_ns / MS + LOOK_MS;
+        self.next_check_ms = now.monotonic_ns / MS + POLL_MS;
         self.seen = self.apart(now).collect();
-        let looks_apart = &mut self.looks_apart;
+        let checks_apart = &mut self.checks_apart;
         let is_news = |clock: &ClockApart| {
-            let looks = looks_apart.entry(clock.peer).or_default();
+            let checks = checks_apart.entry(clock.peer).or_default();
             if clock.is_apart() {
-                *looks = looks.saturating_add(1);
-                return *looks == LOOKS;
+                *checks = checks.saturating_add(1);
+                return *checks == CHECKS;
             }
-            std::mem::take(looks) >= LOOKS
+            std::mem::take(checks) >= CHECKS
         };
         self.seen.iter().copied().filter(is_news).collect()
     }
@@ -290,24 +295,24 @@ pub(crate) struct ClockReport<'a> {
 
 impl Peer {
     /// The clock readings for an outgoing message: this node's wall clock and, in a heartbeat, the offsets of the others.
-    pub(crate) fn told_clocks(&self, message: &Message, now: Now) -> (u64, Vec<ClockReading>) {
+    pub(crate) fn clocks_to_send(&self, message: &Message, now: Now) -> (u64, Vec<ClockReading>) {
         match message.get_msg_type() {
             _ if !self.is_root() => (0, Vec::new()),
             MessageType::MsgAppend | MessageType::MsgAppendResponse | MessageType::MsgSnapshot => {
                 (0, Vec::new())
             }
-            MessageType::MsgHeartbeat => (now.wall_ms, self.clocks.told_to(message.to, now)),
+            MessageType::MsgHeartbeat => (now.wall_ms, self.clocks.readings_for(message.to, now)),
             _ => (now.wall_ms, Vec::new()),
         }
     }
 
-    pub(crate) fn note_clocks(&mut self, told: ClockReport<'_>, now: Now) {
+    pub(crate) fn note_clocks(&mut self, reported: ClockReport<'_>, now: Now) {
         let ClockReport {
             from,
             wall_ms,
             echo_ns,
             others,
-        } = told;
+        } = reported;
         if wall_ms == 0 {
             return;
         }
@@ -316,7 +321,7 @@ impl Peer {
             0 => clocks.record_sent(from, wall_ms, now),
             sent_ns => clocks.record_between(from, wall_ms, sent_ns, now.monotonic_ns),
         }
-        clocks.record_told(from, others, self.config.peer, now);
+        clocks.record_reported(from, others, self.config.peer, now);
         // Do it at once: this message may have elected this Peer, which may then propose before the next tick.
         self.follow_clocks(now);
     }
@@ -338,16 +343,16 @@ impl Peer {
     }
 
     /// Called once a tick: steers the time by the voters' clocks, and logs each disagreement once.
-    pub(crate) fn mind_clocks(&mut self, now: Now) {
+    pub(crate) fn tick_clocks(&mut self, now: Now) {
         if !self.is_root() {
             return;
         }
         let me = self.config.peer;
-        if self.clocks.is_look_due(now) && !self.is_leader() {
+        if self.clocks.is_check_due(now) && !self.is_leader() {
             self.forget_stale_clocks();
         }
         self.follow_clocks(now);
-        for clock in self.clocks.look(now) {
+        for clock in self.clocks.check(now) {
             let ClockApart { peer, ahead_ms, .. } = clock;
             let seconds = ahead_ms.unsigned_abs() as f64 / 1_000.0;
             let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
@@ -383,9 +388,9 @@ mod tests {
     /// Records a response, after a round trip of 4 ms, from a node whose clock is off by `wrong_by_ms`.
     fn answer(clocks: &mut Clocks, peer: u64, wrong_by_ms: i64, received: Now) {
         let elapsed_ms = received.monotonic_ns / MS - 5_000;
-        let told_ms = now(elapsed_ms - 2, wrong_by_ms).wall_ms;
+        let reported_ms = now(elapsed_ms - 2, wrong_by_ms).wall_ms;
         let sent_ns = received.monotonic_ns - 4 * MS;
-        clocks.record_between(PeerId(peer), told_ms, sent_ns, received.monotonic_ns);
+        clocks.record_between(PeerId(peer), reported_ms, sent_ns, received.monotonic_ns);
     }
 
     /// The least and greatest error of the median clock, given the errors of the `others` and of the `own` clock.
@@ -428,16 +433,17 @@ mod tests {
         let mut leads = Clocks::default();
         answer(&mut leads, 2, HOUR, now(10, -50));
         answer(&mut leads, 3, 200, now(10, -50));
-        let told: Vec<ClockReading> = leads.apart(now(10, -50)).map(ClockReading::from).collect();
+        let reported: Vec<ClockReading> =
+            leads.apart(now(10, -50)).map(ClockReading::from).collect();
         let mut follows = Clocks::default();
         let at = now(11, HOUR);
-        follows.record_told(ME, &told[1..], PeerId(2), at);
+        follows.record_reported(ME, &reported[1..], PeerId(2), at);
         assert_eq!(
             follows.apart(at).count(),
             0,
             "its own is not among them yet"
         );
-        follows.record_told(ME, &told, PeerId(2), at);
+        follows.record_reported(ME, &reported, PeerId(2), at);
         let seen: Vec<(u64, i64)> = follows
             .apart(at)
             .map(|clock| (clock.peer.get(), clock.ahead_ms))
@@ -478,16 +484,16 @@ mod tests {
         let mut clocks = Clocks::default();
         let mut news = Vec::new();
         for second in 1..300 {
-            let at = now(second * LOOK_MS, 0);
+            let at = now(second * POLL_MS, 0);
             // Ahead for a moment, then for long, and again a little later.
             let wrong_by_ms = match second {
                 20..22 | 50..100 | 200..250 => -2_000,
                 _ => 900,
             };
             answer(&mut clocks, 2, wrong_by_ms, at);
-            let seen = clocks.look(at);
+            let seen = clocks.check(at);
             news.extend(seen.iter().map(|clock| (second, clock.is_apart())));
-            assert!(clocks.look(at).is_empty(), "once a second");
+            assert!(clocks.check(at).is_empty(), "once a second");
         }
         assert_eq!(news, [(52, true), (100, false), (202, true), (250, false)]);
     }

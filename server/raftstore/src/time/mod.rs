@@ -62,7 +62,7 @@ pub struct LogicalTime {
 
 /// The range to which the other voters' clocks limit this node's wall clock, as offsets from its monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub(crate) struct ClockBounds {
     pub(crate) least_ms: i64,
     pub(crate) most_ms: i64,
     /// How many clocks are known.
@@ -79,7 +79,7 @@ struct Steering {
     read: Now,
     /// Since when the wall clock has been too far ahead, and what it showed then.
     ahead: Option<(u64, u64)>,
-    bounds: Option<Bounds>,
+    bounds: Option<ClockBounds>,
     /// Another node's clock has become known. The resulting change is not treated as a jump.
     has_learned: bool,
 }
@@ -149,9 +149,9 @@ impl LogicalTime {
     }
 
     /// Sets the bounds that the other voters' clocks put on this node's wall clock.
-    pub(crate) fn bound(&self, bounds: Option<Bounds>) {
+    pub(crate) fn bound(&self, bounds: Option<ClockBounds>) {
         let mut steering = self.steering.lock();
-        let known = |bounds: Option<Bounds>| bounds.map(|bounds| bounds.clocks);
+        let known = |bounds: Option<ClockBounds>| bounds.map(|bounds| bounds.clocks);
         steering.has_learned |= known(bounds) != known(steering.bounds);
         steering.bounds = bounds;
     }
@@ -403,7 +403,7 @@ mod tests {
         let mut machine = Machine::default();
         let right_ms = (START - 77 * HOUR) as i64;
         let bounds = |error_ms: i64| {
-            Some(Bounds {
+            Some(ClockBounds {
                 least_ms: right_ms - error_ms,
                 most_ms: right_ms + error_ms,
                 clocks: 3,

@@ -1,9 +1,9 @@
 //! The cluster on the status page: its state in a sentence, its members and its Regions.
 
 use base::config::peers::host_port;
-use base::insight::History;
+use base::insight::LoadHistory;
 use base::os::logging::{counted, named};
-use node::health::copies::{Copies, State};
+use node::health::copies::{CopyState, RegionCopies};
 use node::health::report::Reports;
 use node::services::Shared;
 use ops::admin::raft::shard::status::Overview;
@@ -12,29 +12,31 @@ use storage::ids::{FIRST_REGION, StoreId};
 use storage::shard::Slots;
 
 /// The cluster at one moment, as this node sees it.
-pub(super) struct Cluster<'a> {
+pub(super) struct ClusterStatus<'a> {
     shared: &'a Shared,
     reports: &'a Reports,
-    root: Copies,
+    root: RegionCopies,
     overview: Option<Overview>,
 }
 
-impl<'a> Cluster<'a> {
+impl<'a> ClusterStatus<'a> {
     pub(super) fn of(shared: &'a Shared, reports: &'a Reports) -> Self {
         Self {
             shared,
             reports,
-            root: Copies::of(shared, reports, FIRST_REGION),
+            root: RegionCopies::of(shared, reports, FIRST_REGION),
             overview: Overview::of(shared, reports).filter(|_| !shared.regions.was_removed()),
         }
     }
 
     /// The state of the node's worst copy.
-    fn state_of(&self, store: StoreId) -> State {
+    fn state_of(&self, store: StoreId) -> CopyState {
         let regions = self.overview.iter().flat_map(|it| &it.regions);
         let copies = regions.flat_map(|it| &it.copies.all).chain(&self.root.all);
         let own = copies.filter(|(of, _)| *of == store);
-        own.map(|(_, state)| *state).max().unwrap_or(State::Behind)
+        own.map(|(_, state)| *state)
+            .max()
+            .unwrap_or(CopyState::Behind)
     }
 
     /// Says which nodes are away, and whether the cluster still serves. The tone is a class of the style sheet.
@@ -45,8 +47,8 @@ impl<'a> Cluster<'a> {
         let stores = || self.root.all.iter().map(|(store, _)| *store);
         let mut sentences = Vec::new();
         for (state, one, several) in [
-            (State::Missing, "does not answer", "do not answer"),
-            (State::Behind, "catches up", "catch up"),
+            (CopyState::Missing, "does not answer", "do not answer"),
+            (CopyState::Behind, "catches up", "catch up"),
         ] {
             let found: Vec<_> = stores().filter(|it| self.state_of(*it) == state).collect();
             if !found.is_empty() {
@@ -54,7 +56,7 @@ impl<'a> Cluster<'a> {
                 sentences.push(format!("{} {verb}.", named("Node", &found)));
             }
         }
-        let is_whole = stores().all(|it| self.state_of(it) == State::Current);
+        let is_whole = stores().all(|it| self.state_of(it) == CopyState::Current);
         let (tone, service) = match (self.service(), stores().count()) {
             (Err(outage), _) => ("bad", outage),
             (Ok(how), _) if !is_whole => ("warn", format!("The cluster goes on: {how}.")),
@@ -108,7 +110,7 @@ impl<'a> Cluster<'a> {
                 "leads": self.root.leader == Some(member.store),
                 // A new leader does not know how far a silent node has come.
                 "lag": report.and(of_leader).and_then(|leader| leader.lag.get(&member.store.get())),
-                "upSeconds": seconds.filter(|it| *it < History::MAX_SECONDS),
+                "upSeconds": seconds.filter(|it| *it < LoadHistory::MAX_SECONDS),
                 "clients": report.map(|report| report.clients),
                 "version": report.map(|report| &report.version),
             })
@@ -146,11 +148,11 @@ impl<'a> Cluster<'a> {
     }
 }
 
-fn name(state: State) -> &'static str {
+fn name(state: CopyState) -> &'static str {
     match state {
-        State::Current => "up to date",
-        State::Leaderless => "in election",
-        State::Behind => "catches up",
-        State::Missing => "no answer",
+        CopyState::Current => "up to date",
+        CopyState::Leaderless => "in election",
+        CopyState::Behind => "catches up",
+        CopyState::Missing => "no answer",
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Node, health};
+use super::{HttpContext, health};
 use crate::net::listener;
 
 /// A longer request gets status 431.
@@ -41,24 +41,24 @@ const LEAST_IDLE_TIME: Duration = Duration::from_millis(20);
 type IdleSince = Option<Instant>;
 
 /// The limits on one listener's connections and pages.
-struct Places {
+struct ConnectionSlots {
     connections: Arc<Semaphore>,
     pages: Semaphore,
 }
 
 /// A connection that is being served.
-struct Open {
+struct OpenConnection {
     idle_since: watch::Receiver<IdleSince>,
     task: JoinHandle<()>,
 }
 
 /// Serves the connections of `listener` until the runtime ends.
-pub(super) async fn accept(listener: TcpListener, node: Node) {
-    let places = Arc::new(Places {
+pub(super) async fn accept(listener: TcpListener, node: HttpContext) {
+    let places = Arc::new(ConnectionSlots {
         connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         pages: Semaphore::new(MAX_PAGES),
     });
-    let mut open: Vec<Open> = Vec::new();
+    let mut open: Vec<OpenConnection> = Vec::new();
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -80,12 +80,12 @@ pub(super) async fn accept(listener: TcpListener, node: Node) {
             serve(stream, from, &idle, &places, &node).await;
             drop(place);
         });
-        open.push(Open { idle_since, task });
+        open.push(OpenConnection { idle_since, task });
     }
 }
 
 /// Closes the connection that has been idle longest, or else waits a moment.
-async fn make_room(open: &mut Vec<Open>) {
+async fn make_room(open: &mut Vec<OpenConnection>) {
     let idle = open.iter().enumerate();
     let idle = idle.filter_map(|(at, it)| Some(((*it.idle_since.borrow())?, at)));
     let longest = idle.min();
@@ -104,8 +104,8 @@ async fn serve(
     stream: TcpStream,
     from: SocketAddr,
     idle: &watch::Sender<IdleSince>,
-    places: &Places,
-    node: &Node,
+    places: &ConnectionSlots,
+    node: &HttpContext,
 ) {
     let service = service_fn(|request| async move {
         let request = request.into_parts().0;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node::region::Region;
 use node::services::Shared;
-use node::services::members::Absent;
+use node::services::members::AbsentNodes;
 use raftstore::{Member, Role};
 use storage::ids::{FIRST_REGION, RegionId};
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const PROOF_LIMIT: Duration = Duration::from_millis(500);
 
 /// The result of a probe: yes or no, with the reason.
-pub(super) type Answer = Result<String, String>;
+pub(super) type ProbeResult = Result<String, String>;
 
 /// Whether `path` is a probe's. `/healthz` needs no running node, so this module does not answer it.
 pub(super) fn is_probe(path: &str) -> bool {
@@ -24,7 +24,7 @@ pub(super) fn is_probe(path: &str) -> bool {
 }
 
 /// Answers the probe at `path`. Returns `None` for any other path.
-pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<Answer> {
+pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<ProbeResult> {
     match path {
         b"/readyz" => Some(ready(shared).await),
         b"/leader" => Some(leads(shared.regions.root()).await),
@@ -33,7 +33,7 @@ pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<Answer> {
 }
 
 /// Whether commands that are sent here now are executed, and the cluster can go on with this node when another one stops.
-async fn ready(shared: &Shared) -> Answer {
+async fn ready(shared: &Shared) -> ProbeResult {
     if !shared.accepts_clients.load(Ordering::Relaxed) {
         return Err("clients are not served: this node starts or stops".to_owned());
     }
@@ -62,7 +62,7 @@ async fn ready(shared: &Shared) -> Answer {
     let (of_root, mut answers) = tokio::join!(ready_in(shared, root), of_others);
     answers.insert(0, (FIRST_REGION, of_root.clone()));
     // No node can serve a Region that has lost its majority. The other Regions still need this one.
-    let absent = Absent::of(shared);
+    let absent = AbsentNodes::of(shared);
     let is_stopped = |id| shared.regions.target(id).is_some_and(|it| absent.stop(&it));
     answers
         .into_iter()
@@ -72,7 +72,7 @@ async fn ready(shared: &Shared) -> Answer {
         .unwrap_or(of_root)
 }
 
-async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
+async fn ready_in_other(shared: &Shared, id: RegionId) -> ProbeResult {
     let region = shared
         .regions
         .get(id)
@@ -90,7 +90,7 @@ async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
 }
 
 /// Checks this node's readiness in one Region.
-async fn ready_in(shared: &Shared, region: &Region) -> Answer {
+async fn ready_in(shared: &Shared, region: &Region) -> ProbeResult {
     let Some(leader) = region.leader() else {
         return Err(
             "there is no leader: no majority of the nodes is there, or an election is under way"
@@ -133,7 +133,7 @@ async fn has_all_writes(region: &Region) -> bool {
 }
 
 /// Whether this node leads, and a majority follows it.
-async fn leads(region: &Region) -> Answer {
+async fn leads(region: &Region) -> ProbeResult {
     let status = region.status();
     if status.role != Role::Leader {
         return Err(match status.leader {

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::acl::{Context, DEFAULT_USER, PasswordHash, Refusal};
+use base::acl::{AclRefusal, CommandContext, DEFAULT_USER, PasswordHash};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use node::services::{Shared, users};
@@ -49,13 +49,13 @@ pub(super) async fn check(
     let Some(user) =
         user.filter(|user| user.passwords().is_some() && user.accepts(Some(&password)))
     else {
-        return refuse(Refusal::of_login(b"AUTH", name), LOG_IN);
+        return refuse(AclRefusal::of_login(b"AUTH", name), LOG_IN);
     };
     for args in SHOWN {
         let command = directory.command(args).ok_or(NOT_PERMITTED)?;
         if let Err(denial) = user.check(command, args, storage::ids::DbIndex(0)) {
             return refuse(
-                Refusal::of_command(denial, Context::TopLevel, &user, command, args),
+                AclRefusal::of_command(denial, CommandContext::TopLevel, &user, command, args),
                 NOT_PERMITTED,
             );
         }

@@ -38,7 +38,7 @@ type Response = hyper::Response<String>;
 
 /// The state of the node that answers.
 #[derive(Clone)]
-pub(super) enum Node {
+pub(super) enum HttpContext {
     /// The node is not running yet, for this reason.
     Starting(watch::Receiver<String>),
     Running(Arc<Shared>),
@@ -57,7 +57,7 @@ impl HttpServer {
     }
 
     /// Answers requests until the current runtime ends.
-    pub(super) fn serve(&self, node: &Node) -> std::io::Result<()> {
+    pub(super) fn serve(&self, node: &HttpContext) -> std::io::Result<()> {
         for listener in &self.listeners {
             let listener = TcpListener::from_std(listener.try_clone()?)?;
             tokio::spawn(connections::accept(listener, node.clone()));
@@ -66,7 +66,11 @@ impl HttpServer {
     }
 }
 
-async fn respond(request: &Parts, from: SocketAddr, node: &Node) -> Result<Response, JoinError> {
+async fn respond(
+    request: &Parts,
+    from: SocketAddr,
+    node: &HttpContext,
+) -> Result<Response, JoinError> {
     let path = request.uri.path();
     // HAProxy checks with OPTIONS by default.
     let is_check = request.method == Method::OPTIONS && health::is_probe(path);
@@ -75,10 +79,10 @@ async fn respond(request: &Parts, from: SocketAddr, node: &Node) -> Result<Respo
     }
     let shared = match node {
         _ if path == "/healthz" => return Ok(line(StatusCode::OK, "the process runs")),
-        Node::Starting(reason) => {
+        HttpContext::Starting(reason) => {
             return Ok(line(StatusCode::SERVICE_UNAVAILABLE, &reason.borrow()));
         }
-        Node::Running(shared) => shared,
+        HttpContext::Running(shared) => shared,
     };
     if path == "/metrics" {
         // Rendering waits for locks, and must not delay probes.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use storage::ids::StoreId;
 use storage::proto::insight::{Load, Report, Second, SlowCommand};
 
-use super::cluster::Cluster;
+use super::cluster::ClusterStatus;
 use super::{Response, document};
 
 /// Rows of a table of keys or clients.
@@ -51,7 +51,7 @@ impl File {
 }
 
 fn figures(shared: &Shared, reports: &Reports) -> Value {
-    let (cluster, hot) = (Cluster::of(shared, reports), reports.hot_spots());
+    let (cluster, hot) = (ClusterStatus::of(shared, reports), reports.hot_spots());
     let total = hot.total.unwrap_or_default();
     let found = findings::of_cluster(shared, reports)
         .into_iter()

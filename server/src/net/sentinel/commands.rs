@@ -9,14 +9,14 @@ use commands::error::{CommandError, CommandResult};
 use node::client::{browser, gates};
 use node::services::AdminCall;
 use node::services::members::{self, Topology};
-use node::services::registry::Runs;
+use node::services::registry::CommandHandler;
 use ops::admin::{answer, clients};
 use resp::{Protocol, Writer};
 
-use super::connection::Connection;
+use super::connection::SentinelConnection;
 use super::failover;
-use super::instances::{self, Fields};
-use super::subscriptions::{By, Subscriptions};
+use super::instances::{self, InstanceFields};
+use super::subscriptions::{SentinelSubscriptions, SubscriptionKind};
 
 /// Commands about the connection itself. They work as on the data port.
 const OF_THE_CONNECTION: [&str; 6] = ["auth", "client", "hello", "ping", "quit", "reset"];
@@ -45,7 +45,7 @@ const OF_SUBSCRIBERS: [&str; 7] = [
 ];
 
 /// Runs one command; its reply is in `connection.out`.
-pub(super) async fn run(connection: &mut Connection, args: &[Vec<u8>]) -> CommandResult {
+pub(super) async fn run(connection: &mut SentinelConnection, args: &[Vec<u8>]) -> CommandResult {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let name = String::from_utf8_lossy(&args[0]).to_ascii_lowercase();
     let (name, rest) = (name.as_str(), &args[1..]);
@@ -99,7 +99,7 @@ pub(super) async fn run(connection: &mut Connection, args: &[Vec<u8>]) -> Comman
 }
 
 async fn of_the_connection(
-    connection: &mut Connection,
+    connection: &mut SentinelConnection,
     name: &str,
     args: &[&[u8]],
 ) -> CommandResult {
@@ -112,7 +112,7 @@ async fn of_the_connection(
         )));
     }
     connection.session.client.note_command(entry.id);
-    let Runs::Session(command) = entry.runs else {
+    let CommandHandler::Session(command) = entry.runs else {
         // The CLIENT subcommands that reach other clients.
         let call = AdminCall::of(shared, &connection.session, args);
         let reply = clients::run(call).await?;
@@ -134,16 +134,16 @@ async fn of_the_connection(
             .client
             .listens
             .store(true, Ordering::Relaxed);
-        connection.subscriptions = Subscriptions::default();
+        connection.subscriptions = SentinelSubscriptions::default();
     }
     Ok(())
 }
 
-fn subscribe(connection: &mut Connection, name: &str, rest: &[Vec<u8>]) -> CommandResult {
+fn subscribe(connection: &mut SentinelConnection, name: &str, rest: &[Vec<u8>]) -> CommandResult {
     let by = if name.starts_with('p') {
-        By::Pattern
+        SubscriptionKind::Pattern
     } else {
-        By::Channel
+        SubscriptionKind::Channel
     };
     let mut out = Writer::new(&mut connection.out, connection.session.protocol);
     if name.contains("un") {
@@ -157,16 +157,20 @@ fn subscribe(connection: &mut Connection, name: &str, rest: &[Vec<u8>]) -> Comma
 }
 
 /// Returns the members, after waiting for a leader, and the master's address: that of the leader, or of the last leader.
-async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
+async fn master(connection: &SentinelConnection) -> (Topology, Option<(String, u16)>) {
     let is_tls = connection.session.client.address.is_tls;
     let members = Topology::with_leader(&connection.sentinel.shared).await;
     // A node in this reply may be gone before the next check. Subscribers must be notified of that too.
     connection.sentinel.publish(&members);
     let members = members.seen_by(is_tls);
     let last = || {
-        let told = connection.sentinel.told.read();
-        told.as_ref()
-            .map(|told| (told.master.host.clone(), told.master.port_for(is_tls)))
+        let reported = connection.sentinel.reported.read();
+        reported.as_ref().map(|reported| {
+            (
+                reported.master.host.clone(),
+                reported.master.port_for(is_tls),
+            )
+        })
     };
     let known = members
         .leader()
@@ -184,7 +188,7 @@ async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
 }
 
 /// The address that the client has connected to.
-fn own_ip(connection: &Connection) -> String {
+fn own_ip(connection: &SentinelConnection) -> String {
     let local = &connection.session.client.address.local;
     local
         .parse::<SocketAddr>()
@@ -192,7 +196,7 @@ fn own_ip(connection: &Connection) -> String {
 }
 
 /// SENTINEL subcommand [argument ...]
-async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResult {
+async fn sentinel(connection: &mut SentinelConnection, rest: &[Vec<u8>]) -> CommandResult {
     let Some((sub, rest)) = rest.split_first() else {
         return Err(CommandError::arity("sentinel"));
     };
@@ -229,7 +233,7 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
     match name.as_str() {
         "is-master-down-by-addr" => is_down(connection, &members, address.as_ref(), rest),
         "masters" => {
-            let all: Vec<Fields> = master_fields(connection, &members, address.as_ref())
+            let all: Vec<InstanceFields> = master_fields(connection, &members, address.as_ref())
                 .into_iter()
                 .collect();
             list(&all, &mut connection.writer());
@@ -264,7 +268,7 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
         kind => {
             let settings = connection.sentinel.shared.store.config.load();
             let (host, port) = address.unwrap_or_default();
-            let all: Vec<Fields> = match kind {
+            let all: Vec<InstanceFields> = match kind {
                 "sentinels" => {
                     let others = members.all.iter().filter(|member| !member.is_own);
                     others
@@ -287,16 +291,16 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
 
 /// The fields of the only master; `None` before the first leader is known.
 fn master_fields(
-    connection: &Connection,
+    connection: &SentinelConnection,
     members: &Topology,
     address: Option<&(String, u16)>,
-) -> Option<Fields> {
+) -> Option<InstanceFields> {
     let settings = connection.sentinel.shared.store.config.load();
     let name = &connection.sentinel.name;
     address.map(|(host, port)| instances::master(name, members, (host, *port), &settings))
 }
 
-fn list(all: &[Fields], out: &mut Writer<'_>) {
+fn list(all: &[InstanceFields], out: &mut Writer<'_>) {
     out.array(all.len());
     for fields in all {
         instances::write(fields, out);
@@ -305,7 +309,7 @@ fn list(all: &[Fields], out: &mut Writer<'_>) {
 
 /// SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch runid. It never casts a vote, because Raft elects the leader.
 fn is_down(
-    connection: &mut Connection,
+    connection: &mut SentinelConnection,
     members: &Topology,
     address: Option<&(String, u16)>,
     rest: &[Vec<u8>],
@@ -323,7 +327,7 @@ fn is_down(
 }
 
 /// SENTINEL CKQUORUM name: with a leader there is a majority.
-fn quorum(connection: &mut Connection, members: &Topology) -> CommandResult {
+fn quorum(connection: &mut SentinelConnection, members: &Topology) -> CommandResult {
     if members.leader.is_none() {
         return Err(CommandError::reply(
             "NOQUORUM 1 usable Sentinels. Not enough available Sentinels to reach the majority and authorize a failover",
@@ -337,7 +341,7 @@ fn quorum(connection: &mut Connection, members: &Topology) -> CommandResult {
 }
 
 /// INFO: the sections that clients of a Sentinel read, whatever was asked for.
-async fn info(connection: &mut Connection) -> CommandResult {
+async fn info(connection: &mut SentinelConnection) -> CommandResult {
     let (members, address) = master(connection).await;
     let name = connection.sentinel.name.clone();
     let version = redis_version(connection.sentinel.shared.regions.root().level());

@@ -15,8 +15,8 @@ use resp::{Limits, Protocol, Writer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast::error::RecvError;
 
-use super::subscriptions::Subscriptions;
-use super::{Change, Sentinel, commands};
+use super::subscriptions::SentinelSubscriptions;
+use super::{ClusterChange, Sentinel, commands};
 use crate::net::registered::Registered;
 
 /// Serves a connection until either side closes it.
@@ -30,14 +30,14 @@ pub(super) async fn serve(
     session.is_sentinel = true;
     session.client.listens.store(true, Ordering::Relaxed);
     let (shared, own) = (Arc::clone(&sentinel.shared), Arc::clone(client.client()));
-    let mut connection = Connection {
+    let mut connection = SentinelConnection {
         has_own_login: sentinel.shared.store.config.load().sentinel_has_own_login(),
         sentinel,
         session,
         stream: ReadAhead::new(Box::new(stream), shared, own),
         pipeline: Pipeline::new(Limits::default()),
         out: BytesMut::new(),
-        subscriptions: Subscriptions::default(),
+        subscriptions: SentinelSubscriptions::default(),
     };
     connection.follow_users(false);
     if let Err(error) = connection.run().await {
@@ -46,22 +46,22 @@ pub(super) async fn serve(
 }
 
 /// Plain, or TLS.
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+trait SentinelStream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> SentinelStream for S {}
 
-pub(super) struct Connection {
+pub(super) struct SentinelConnection {
     pub(super) sentinel: Arc<Sentinel>,
     pub(super) session: Session,
-    stream: ReadAhead<Box<dyn Stream>>,
+    stream: ReadAhead<Box<dyn SentinelStream>>,
     /// The connection is not one of the cluster's users, and may affect only itself.
     pub(super) has_own_login: bool,
     pipeline: Pipeline,
     pub(super) out: BytesMut,
-    pub(super) subscriptions: Subscriptions,
+    pub(super) subscriptions: SentinelSubscriptions,
 }
 
-impl Connection {
+impl SentinelConnection {
     async fn run(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
         let mut changes = self.sentinel.changes.subscribe();
@@ -160,7 +160,7 @@ impl Connection {
         Writer::new(&mut self.out, self.session.protocol)
     }
 
-    fn push(&mut self, change: &Change) {
+    fn push(&mut self, change: &ClusterChange) {
         let mut out = Writer::new(&mut self.out, self.session.protocol);
         let events = match self.session.client.address.is_tls {
             true => &change.tls,

@@ -8,27 +8,27 @@
 //! | `+slave`, `+sentinel` | a node has joined or moved; `+slave` also for the former master |
 //! | `+sdown`, `-sdown` of a replica and of its Sentinel | a node is lost or removed; it is back |
 
-use node::services::members::{Member, Topology};
+use node::services::members::{MemberInfo, Topology};
 
 /// A message to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Event {
+pub(super) struct SentinelEvent {
     pub(super) channel: &'static str,
     pub(super) text: String,
 }
 
 /// The cluster as subscribers know it.
 #[derive(Clone, Debug)]
-pub(super) struct View {
+pub(super) struct ClusterView {
     /// The leader, or the last one.
-    pub(super) master: Member,
+    pub(super) master: MemberInfo,
     has_leader: bool,
-    members: Vec<Member>,
+    members: Vec<MemberInfo>,
     /// The offset from a node's port to its Sentinel port.
     sentinel_distance: i32,
 }
 
-impl View {
+impl ClusterView {
     /// `None` until a first leader is known.
     pub(super) fn of(
         members: &Topology,
@@ -44,13 +44,18 @@ impl View {
         })
     }
 
-    fn find(&self, member: &Member) -> Option<&Member> {
+    fn find(&self, member: &MemberInfo) -> Option<&MemberInfo> {
         self.members.iter().find(|other| is_same(member, other))
     }
 
     /// Returns the events of the master `name` between `before` and this view, for subscribers with or without TLS.
-    pub(super) fn events_since(&self, before: &Self, name: &str, is_tls: bool) -> Vec<Event> {
-        let mut news = News {
+    pub(super) fn events_since(
+        &self,
+        before: &Self,
+        name: &str,
+        is_tls: bool,
+    ) -> Vec<SentinelEvent> {
+        let mut news = EventCollector {
             view: self,
             name,
             is_tls,
@@ -71,29 +76,29 @@ impl View {
 }
 
 /// Clients know a node by its address.
-fn is_same(one: &Member, other: &Member) -> bool {
+fn is_same(one: &MemberInfo, other: &MemberInfo) -> bool {
     (one.store, &one.host, one.port, one.tls_port)
         == (other.store, &other.host, other.port, other.tls_port)
 }
 
 /// Gathers the events that lead to `view`.
-struct News<'a> {
-    view: &'a View,
+struct EventCollector<'a> {
+    view: &'a ClusterView,
     name: &'a str,
     is_tls: bool,
-    events: Vec<Event>,
+    events: Vec<SentinelEvent>,
 }
 
-impl News<'_> {
+impl EventCollector<'_> {
     fn add(&mut self, channel: &'static str, text: String) {
-        self.events.push(Event { channel, text });
+        self.events.push(SentinelEvent { channel, text });
     }
 
-    fn place(&self, member: &Member) -> String {
+    fn place(&self, member: &MemberInfo) -> String {
         format!("{} {}", member.host, member.port_for(self.is_tls))
     }
 
-    fn of_master(&mut self, before: &View) {
+    fn of_master(&mut self, before: &ClusterView) {
         let (now, name) = (self.view, self.name);
         let (old, new) = (self.place(&before.master), self.place(&now.master));
         let is_lost = now.find(&before.master).is_some_and(|it| it.is_lost);
@@ -109,7 +114,7 @@ impl News<'_> {
         }
     }
 
-    fn of_member(&mut self, member: &Member, before: &View) {
+    fn of_member(&mut self, member: &MemberInfo, before: &ClusterView) {
         let known = before.find(member);
         let was_lost = known.is_some_and(|known| known.is_lost);
         let is_new_replica = known.is_none() || is_same(member, &before.master);
@@ -128,7 +133,7 @@ impl News<'_> {
     }
 
     /// Adds an event about a replica, unless `member` is the master.
-    fn of_replica(&mut self, channel: &'static str, member: &Member) {
+    fn of_replica(&mut self, channel: &'static str, member: &MemberInfo) {
         if !is_same(member, &self.view.master) {
             let (host, port) = (&member.host, member.port_for(self.is_tls));
             self.of_instance(channel, format!("slave {host}:{port} {host} {port}"));
@@ -136,7 +141,7 @@ impl News<'_> {
     }
 
     /// Adds an event about a Sentinel, unless it is this node's own.
-    fn of_sentinel(&mut self, channel: &'static str, member: &Member) {
+    fn of_sentinel(&mut self, channel: &'static str, member: &MemberInfo) {
         if !member.is_own {
             let port = super::instances::sentinel_port(member, self.view.sentinel_distance);
             let instance = format!("sentinel {} {} {port}", member.name, member.host);
@@ -161,8 +166,13 @@ mod tests {
     use super::*;
 
     /// As node 2 sees these nodes, after `before`.
-    fn view(ids: &[u64], leader: Option<u64>, lost: &[u64], before: Option<&View>) -> View {
-        let member = |&id: &u64| Member {
+    fn view(
+        ids: &[u64],
+        leader: Option<u64>,
+        lost: &[u64],
+        before: Option<&ClusterView>,
+    ) -> ClusterView {
+        let member = |&id: &u64| MemberInfo {
             store: StoreId(id),
             name: format!("n{id}"),
             host: "h".to_owned(),
@@ -180,10 +190,10 @@ mod tests {
             endpoint_type: Default::default(),
             term: 1,
         };
-        View::of(&members, before, 20).expect("a leader")
+        ClusterView::of(&members, before, 20).expect("a leader")
     }
 
-    fn heard(before: &View, now: &View, is_tls: bool) -> Vec<String> {
+    fn heard(before: &ClusterView, now: &ClusterView, is_tls: bool) -> Vec<String> {
         let events = now.events_since(before, "m", is_tls).into_iter();
         events
             .map(|it| format!("{} {}", it.channel, it.text))
@@ -191,11 +201,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_is_told_in_order_with_or_without_a_time_between_leaders() {
+    fn a_failover_is_reported_in_order_with_or_without_a_time_between_leaders() {
         let first = view(&[1, 2, 3], Some(1), &[], None);
         let between = view(&[1, 2, 3], None, &[1], Some(&first));
         let second = view(&[1, 2, 3], Some(3), &[1], Some(&first));
-        let told = [
+        let reported = [
             "+sdown master m h 1",
             "+odown master m h 1",
             "+switch-master m h 1 h 3",
@@ -203,12 +213,12 @@ mod tests {
             "+sdown slave h:1 h 1 @ m h 3",
             "+sdown sentinel n1 h 21 @ m h 3",
         ];
-        assert_eq!(heard(&first, &second, false), told);
+        assert_eq!(heard(&first, &second, false), reported);
         assert_eq!(
             heard(&first, &between, false),
-            [told[0], told[1], "+sdown sentinel n1 h 21 @ m h 1"]
+            [reported[0], reported[1], "+sdown sentinel n1 h 21 @ m h 1"]
         );
-        assert_eq!(heard(&between, &second, false), told[2..5]);
+        assert_eq!(heard(&between, &second, false), reported[2..5]);
         assert_eq!(
             heard(&between, &first, false),
             [

@@ -7,10 +7,10 @@ use node::services::members::Topology;
 use ops::admin::raft::hand_over;
 use storage::ids::StoreId;
 
-use super::connection::Connection;
+use super::connection::SentinelConnection;
 
 /// Replies once another node leads. Redis Sentinel replies at once, and may fail later.
-pub(super) async fn run(connection: &mut Connection, members: &Topology) -> CommandResult {
+pub(super) async fn run(connection: &mut SentinelConnection, members: &Topology) -> CommandResult {
     let sentinel = &connection.sentinel;
     // It needs the permission of the command that it stands for.
     gates::permission(

@@ -1,11 +1,11 @@
 //! Masters, replicas and Sentinels as Redis Sentinel lists them: names of fields and values, all of them text.
 
 use base::config::Settings;
-use node::services::members::{Member, Topology};
+use node::services::members::{MemberInfo, Topology};
 use resp::Writer;
 
 /// Fields of one instance.
-pub(super) type Fields = Vec<(&'static str, String)>;
+pub(super) type InstanceFields = Vec<(&'static str, String)>;
 
 /// The offset from this node's client port to its Sentinel port.
 pub(super) fn sentinel_distance(members: &Topology, settings: &Settings) -> i32 {
@@ -14,11 +14,11 @@ pub(super) fn sentinel_distance(members: &Topology, settings: &Settings) -> i32 
 }
 
 /// Another member's Sentinel port. It is assumed to have the same offset from the client port as on this node.
-pub(super) fn sentinel_port(member: &Member, distance: i32) -> u16 {
+pub(super) fn sentinel_port(member: &MemberInfo, distance: i32) -> u16 {
     u16::try_from(i32::from(member.port) + distance).unwrap_or_default()
 }
 
-fn instance(name: String, host: &str, port: u16, run_id: &str, flags: &str) -> Fields {
+fn instance(name: String, host: &str, port: u16, run_id: &str, flags: &str) -> InstanceFields {
     let text = |text: &str| text.to_owned();
     vec![
         ("name", name),
@@ -40,7 +40,7 @@ pub(super) fn master(
     members: &Topology,
     address: (&str, u16),
     settings: &Settings,
-) -> Fields {
+) -> InstanceFields {
     let (run_id, flags) = match members.leader() {
         Some(leader) => (leader.name.as_str(), "master"),
         None => ("", "master,s_down,o_down"),
@@ -74,7 +74,11 @@ pub(super) fn quorum(members: &Topology) -> usize {
 }
 
 /// A member that does not lead.
-pub(super) fn replica(member: &Member, address: (&str, u16), settings: &Settings) -> Fields {
+pub(super) fn replica(
+    member: &MemberInfo,
+    address: (&str, u16),
+    settings: &Settings,
+) -> InstanceFields {
     let flags = if member.is_lost {
         "s_down,slave,disconnected"
     } else {
@@ -103,7 +107,11 @@ pub(super) fn replica(member: &Member, address: (&str, u16), settings: &Settings
 }
 
 /// Another member's Sentinel.
-pub(super) fn sentinel(member: &Member, members: &Topology, settings: &Settings) -> Fields {
+pub(super) fn sentinel(
+    member: &MemberInfo,
+    members: &Topology,
+    settings: &Settings,
+) -> InstanceFields {
     let flags = if member.is_lost {
         "s_down,sentinel,disconnected"
     } else {
@@ -124,7 +132,7 @@ pub(super) fn sentinel(member: &Member, members: &Topology, settings: &Settings)
 }
 
 /// Writes an instance.
-pub(super) fn write(fields: &Fields, out: &mut Writer<'_>) {
+pub(super) fn write(fields: &InstanceFields, out: &mut Writer<'_>) {
     out.map(fields.len());
     for (name, value) in fields {
         out.bulk(name.as_bytes());

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::os::tls;
-use base::session::Address;
+use base::session::ClientAddress;
 use base::session::clients::OpenSocket;
 use node::services::Shared;
 use node::services::members::Topology;
@@ -38,7 +38,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::broadcast;
 use tokio::time::timeout;
 
-use self::events::{Event, View};
+use self::events::{ClusterView, SentinelEvent};
 use super::listener;
 use super::registered::Registered;
 
@@ -46,17 +46,17 @@ use super::registered::Registered;
 const MAX_CHANGES: usize = 64;
 
 /// The time between two checks of the members. A change of leader is seen at once.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A client that sends nothing for this long counts as one without TLS, which may stay silent.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The messages about one change of the cluster.
 #[derive(Debug)]
-struct Change {
-    plain: Vec<Event>,
+struct ClusterChange {
+    plain: Vec<SentinelEvent>,
     /// For subscribers that use TLS.
-    tls: Vec<Event>,
+    tls: Vec<SentinelEvent>,
 }
 
 /// The state that the Sentinel port's connections share.
@@ -65,8 +65,8 @@ pub(super) struct Sentinel {
     /// Name of the one master.
     name: String,
     /// The view that was last published to subscribers.
-    told: RwLock<Option<View>>,
-    changes: broadcast::Sender<Arc<Change>>,
+    reported: RwLock<Option<ClusterView>>,
+    changes: broadcast::Sender<Arc<ClusterChange>>,
     /// Held during SENTINEL FAILOVER.
     failover: tokio::sync::Mutex<()>,
 }
@@ -76,7 +76,7 @@ impl Sentinel {
         Self {
             shared: Arc::clone(shared),
             name: shared.store.config.load().sentinel_master_name.clone(),
-            told: RwLock::new(None),
+            reported: RwLock::new(None),
             changes: broadcast::Sender::new(MAX_CHANGES),
             failover: tokio::sync::Mutex::default(),
         }
@@ -92,21 +92,22 @@ impl Sentinel {
                 // Publish only what a leader confirms. A leader that wakes from a freeze would report all others as lost.
                 self.publish(&Topology::with_leader(&self.shared).await);
             }
-            if let Ok(Err(_)) = timeout(LOOK_INTERVAL, leaders.changed()).await {
+            if let Ok(Err(_)) = timeout(POLL_INTERVAL, leaders.changed()).await {
                 return;
             }
         }
     }
 
-    fn view(&self, members: &Topology) -> Option<View> {
+    fn view(&self, members: &Topology) -> Option<ClusterView> {
         let distance = instances::sentinel_distance(members, &self.shared.store.config.load());
-        View::of(members, self.told.read().as_ref(), distance)
+        ClusterView::of(members, self.reported.read().as_ref(), distance)
     }
 
-    fn is_news(&self, view: &View) -> bool {
-        let told = self.told.read();
-        told.as_ref()
-            .is_none_or(|told| !view.events_since(told, &self.name, false).is_empty())
+    fn is_news(&self, view: &ClusterView) -> bool {
+        let reported = self.reported.read();
+        reported
+            .as_ref()
+            .is_none_or(|reported| !view.events_since(reported, &self.name, false).is_empty())
     }
 
     /// Publishes the changes in `members` to subscribers.
@@ -114,7 +115,7 @@ impl Sentinel {
         let Some(view) = self.view(members) else {
             return;
         };
-        let Some(before) = self.told.write().replace(view.clone()) else {
+        let Some(before) = self.reported.write().replace(view.clone()) else {
             return;
         };
         let [plain, tls] =
@@ -122,11 +123,11 @@ impl Sentinel {
         if plain.is_empty() && tls.is_empty() {
             return;
         }
-        for Event { channel, text } in &plain {
+        for SentinelEvent { channel, text } in &plain {
             tracing::debug!("{channel} {text}");
         }
         // There may be no receiver.
-        let _ = self.changes.send(Arc::new(Change { plain, tls }));
+        let _ = self.changes.send(Arc::new(ClusterChange { plain, tls }));
     }
 
     /// Accepts connections, for as long as it is polled. A client with TLS is known by its first byte.
@@ -143,14 +144,19 @@ impl Sentinel {
             let Some((stream, socket)) = admitted else {
                 continue;
             };
-            let Ok(address) = Address::of_tcp(&stream, from) else {
+            let Ok(address) = ClientAddress::of_tcp(&stream, from) else {
                 continue;
             };
             tokio::spawn(Arc::clone(&self).serve(stream, socket, address));
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, socket: OpenSocket, mut address: Address) {
+    async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        socket: OpenSocket,
+        mut address: ClientAddress,
+    ) {
         let mut first = [0];
         let peeked = stream.peek(&mut first);
         let begins = matches!(timeout(FIRST_BYTE_LIMIT, peeked).await, Ok(Ok(1)));

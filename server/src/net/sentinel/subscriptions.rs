@@ -10,36 +10,36 @@ const MAX_SUBSCRIPTIONS: usize = 1024;
 
 /// The channels and patterns of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Subscriptions {
+pub(super) struct SentinelSubscriptions {
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
 }
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum SubscriptionKind {
     Channel,
     Pattern,
 }
 
-impl Subscriptions {
+impl SentinelSubscriptions {
     /// Channels and patterns together.
     pub(super) fn count(&self) -> usize {
         self.channels.len() + self.patterns.len()
     }
 
-    fn of(&mut self, by: By) -> &mut BTreeSet<Vec<u8>> {
+    fn of(&mut self, by: SubscriptionKind) -> &mut BTreeSet<Vec<u8>> {
         match by {
-            By::Channel => &mut self.channels,
-            By::Pattern => &mut self.patterns,
+            SubscriptionKind::Channel => &mut self.channels,
+            SubscriptionKind::Pattern => &mut self.patterns,
         }
     }
 
     /// Subscribes to `names`, and confirms each. A name beyond the limit is not added; the count in its confirmation shows that.
-    pub(super) fn add(&mut self, by: By, names: &[Vec<u8>], out: &mut Writer<'_>) {
+    pub(super) fn add(&mut self, by: SubscriptionKind, names: &[Vec<u8>], out: &mut Writer<'_>) {
         let word = match by {
-            By::Channel => "subscribe",
-            By::Pattern => "psubscribe",
+            SubscriptionKind::Channel => "subscribe",
+            SubscriptionKind::Pattern => "psubscribe",
         };
         for name in names {
             if self.count() < MAX_SUBSCRIPTIONS {
@@ -50,10 +50,10 @@ impl Subscriptions {
     }
 
     /// Unsubscribes from `names`, or from all if `names` is empty, and confirms each.
-    pub(super) fn remove(&mut self, by: By, names: &[Vec<u8>], out: &mut Writer<'_>) {
+    pub(super) fn remove(&mut self, by: SubscriptionKind, names: &[Vec<u8>], out: &mut Writer<'_>) {
         let word = match by {
-            By::Channel => "unsubscribe",
-            By::Pattern => "punsubscribe",
+            SubscriptionKind::Channel => "unsubscribe",
+            SubscriptionKind::Pattern => "punsubscribe",
         };
         let names: Vec<Vec<u8>> = match names {
             [] => self.of(by).iter().cloned().collect(),
@@ -118,24 +118,36 @@ mod tests {
 
     #[test]
     fn a_message_reaches_channels_and_patterns() {
-        let mut all = Subscriptions::default();
-        let said = written(|out| all.add(By::Channel, &[b"+switch-master".to_vec()], out));
+        let mut all = SentinelSubscriptions::default();
+        let origin = written(|out| {
+            all.add(
+                SubscriptionKind::Channel,
+                &[b"+switch-master".to_vec()],
+                out,
+            )
+        });
         assert_eq!(
-            said,
+            origin,
             "*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n"
         );
-        written(|out| all.add(By::Pattern, &[b"+*".to_vec(), b"-*".to_vec()], out));
+        written(|out| {
+            all.add(
+                SubscriptionKind::Pattern,
+                &[b"+*".to_vec(), b"-*".to_vec()],
+                out,
+            )
+        });
         assert_eq!(all.count(), 3);
         assert_eq!(
             written(|out| all.deliver("+switch-master", "m", out)),
             "*3\r\n$7\r\nmessage\r\n$14\r\n+switch-master\r\n$1\r\nm\r\n\
              *4\r\n$8\r\npmessage\r\n$2\r\n+*\r\n$14\r\n+switch-master\r\n$1\r\nm\r\n"
         );
-        written(|out| all.remove(By::Pattern, &[], out));
+        written(|out| all.remove(SubscriptionKind::Pattern, &[], out));
         assert_eq!(all.count(), 1);
         assert_eq!(written(|out| all.deliver("-odown", "m", out)), "");
         assert_eq!(
-            written(|out| all.remove(By::Pattern, &[], out)),
+            written(|out| all.remove(SubscriptionKind::Pattern, &[], out)),
             "*3\r\n$12\r\npunsubscribe\r\n$-1\r\n:1\r\n"
         );
     }

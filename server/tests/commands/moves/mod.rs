@@ -9,16 +9,16 @@ mod replica;
 use std::collections::BTreeSet;
 
 use bytes::BytesMut;
-use machine::{Call, Reach, batch};
-use node::route::step_request;
+use machine::{Call, Reach, framing};
+use node::route::shard_request;
 use ops::sharding::mover::Mover;
 use prost::Message;
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::level;
 use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHeader};
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Move, MovedKey, SlotRange, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Move, MovedKey, ShardCommandResult, SlotRange};
 use storage::shard::Slots;
 use storage::types::{Kind, Limits};
 
@@ -81,15 +81,23 @@ impl Trial {
                 trial.line(0, ["SWAPDB 0 1", "SWAPDB 1 15"][seed as usize % 2]);
             }
         }
-        assert!(trial.step(FIRST_REGION, Action::TurnOn(1)).has_counted);
+        assert!(
+            trial
+                .apply_shard_command(FIRST_REGION, Action::TurnOn(1))
+                .took_effect
+        );
         for at in 1..REGIONS {
             assert!(
                 trial
-                    .step(FIRST_REGION, Action::AddRegion(Default::default()))
-                    .has_counted
+                    .apply_shard_command(FIRST_REGION, Action::AddRegion(Default::default()))
+                    .took_effect
             );
             let catalog = trial.regions[0].machine.change().catalog();
-            assert!(trial.step(id(at), Action::Catalog(catalog)).has_counted);
+            assert!(
+                trial
+                    .apply_shard_command(id(at), Action::Catalog(catalog))
+                    .took_effect
+            );
         }
         trial
     }
@@ -119,13 +127,13 @@ impl Trial {
         }
     }
 
-    fn step(&mut self, region: RegionId, action: Action) -> StepOutcome {
-        let entry = self.entry(vec![step_request(
+    fn apply_shard_command(&mut self, region: RegionId, action: Action) -> ShardCommandResult {
+        let entry = self.entry(vec![shard_request(
             region,
             action,
             self.regions[0].machine.shard().map().revision,
         )]);
-        StepOutcome::decode(
+        ShardCommandResult::decode(
             self.regions[region.get() as usize - 1]
                 .append(&entry)
                 .replies,
@@ -161,7 +169,7 @@ impl Trial {
         let Some(at) = at else { return };
         let (reply, expected) = if call.writes() {
             let mut commands = BytesMut::new();
-            batch::push(&mut commands, &args);
+            framing::push(&mut commands, &args);
             let request = Request {
                 db: db.into(),
                 protocol: 2,
@@ -214,7 +222,7 @@ impl Trial {
             3 => self.regions[at].cool(),
             4 | 5 => self.regions[at].warm(1 + self.load.below(30)),
             6 | 7 => self.expire(at),
-            8 | 9 => drop(self.step(id(at), Action::Purge(2))),
+            8 | 9 => drop(self.apply_shard_command(id(at), Action::Purge(2))),
             // That of the source ends the move.
             10 if at != source || self.load.below(6) == 0 => self.regions[at].restart(),
             _ => {}
@@ -239,7 +247,10 @@ impl Trial {
             slots,
             ..Move::default()
         };
-        assert!(self.step(FIRST_REGION, Action::Plan(plan)).has_counted);
+        assert!(
+            self.apply_shard_command(FIRST_REGION, Action::Plan(plan))
+                .took_effect
+        );
         self.regions[0].machine.shard().map().moves[0].clone()
     }
 
@@ -253,13 +264,13 @@ impl Trial {
             if steps < BUSY_STEPS || matches!(action, Action::Hold(_)) {
                 self.interfere(source);
             }
-            if let Action::Piece(piece) = &action {
-                carried.extend(piece.keys.iter().flat_map(contents));
+            if let Action::Chunk(chunk) = &action {
+                carried.extend(chunk.keys.iter().flat_map(contents));
             }
-            let is_piece = matches!(action, Action::Piece(_));
-            let outcome = self.step(region, action);
+            let is_chunk = matches!(action, Action::Chunk(_));
+            let outcome = self.apply_shard_command(region, action);
             assert!(
-                outcome.has_counted || !is_piece,
+                outcome.took_effect || !is_chunk,
                 "the target refuses a piece"
             );
             // A lost answer makes the step come twice.
@@ -298,7 +309,10 @@ impl Trial {
 
     fn assert_no_leftovers(&mut self) {
         for at in 0..REGIONS {
-            while self.step(id(at), Action::Purge(3)).has_counted {}
+            while self
+                .apply_shard_command(id(at), Action::Purge(3))
+                .took_effect
+            {}
         }
         let keys = |replica: &Replica| replica.machine.change().count_keys_in(&[SlotRange::ALL]);
         assert_eq!(

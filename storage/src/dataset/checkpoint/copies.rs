@@ -1,7 +1,7 @@
 //! Copies of large collections that the next checkpoint makes.
 //!
 //! COPY, MOVE and RESTORE need the records of all elements under a new incarnation. Writing a million records under the lock would stop
-//! every client for a second. So the command only notes a [`Snapshot`] of the source. Reads of the new collection go to that snapshot
+//! every client for a second. So the command only notes a [`CopySnapshot`] of the source. Reads of the new collection go to that snapshot
 //! in place of the disk, and changes go to the write set as usual. The next checkpoint streams the snapshot into its ingestion.
 //!
 //! The disk never holds a pending copy: after a crash, the log repeats the command.
@@ -21,7 +21,7 @@ use crate::engine::{Reader, Scan};
 const MAX_DEPTH: usize = 8;
 
 /// The records of one collection at one moment. It can be read without the lock, and holds back the removal of old files.
-pub(crate) struct Snapshot {
+pub(crate) struct CopySnapshot {
     place: ElementPlace,
     /// Sorted lazily by the first reader, which usually does not hold the lock.
     changes: LazyLock<Run, Box<dyn FnOnce() -> Run + Send>>,
@@ -30,7 +30,7 @@ pub(crate) struct Snapshot {
     memory_bytes: usize,
 }
 
-impl Snapshot {
+impl CopySnapshot {
     /// A snapshot made of `changes` on top of a view of the disk.
     pub(crate) fn new(
         place: ElementPlace,
@@ -61,7 +61,7 @@ impl Snapshot {
     }
 }
 
-impl Reader for Snapshot {
+impl Reader for CopySnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.changes
             .get(key)
@@ -90,7 +90,7 @@ impl Reader for Snapshot {
 /// A snapshot, read under the engine keys of another collection. Only that collection's keys may be looked up in it.
 #[derive(Clone)]
 pub(crate) struct PendingCopy {
-    pub(crate) source: Arc<Snapshot>,
+    pub(crate) source: Arc<CopySnapshot>,
     pub(crate) place: ElementPlace,
     /// An estimate of the bytes that the checkpoint will write.
     pub(crate) disk_bytes: usize,
@@ -103,11 +103,11 @@ impl PendingCopy {
     }
 
     /// A snapshot of the copy, with the `changes` made to it since.
-    pub(crate) fn snapshot(&self, changes: RunBuilder) -> Arc<Snapshot> {
+    pub(crate) fn snapshot(&self, changes: RunBuilder) -> Arc<CopySnapshot> {
         if changes.is_empty() {
             return Arc::clone(&self.source);
         }
-        let mut snapshot = Snapshot::above(self.place, changes, Arc::new(self.clone()));
+        let mut snapshot = CopySnapshot::above(self.place, changes, Arc::new(self.clone()));
         snapshot.depth = self.source.depth + 1;
         snapshot.memory_bytes += self.source.memory_bytes;
         Arc::new(snapshot)

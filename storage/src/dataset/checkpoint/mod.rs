@@ -19,7 +19,7 @@ use crate::ids::{ALL_DB_COUNT, LogIndex};
 use crate::prefetch::WARM_KEYS;
 use crate::proto::store::{PeerState, RegionLocalState};
 use crate::{Result, keys};
-use write_set::{FrozenSet, Pending, WriteSet, rank_records};
+use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
 
 /// The changes up to one entry, immutable. Lookups read them until the checkpoint is durable.
 pub(super) struct Frozen {
@@ -32,7 +32,7 @@ pub(super) struct Frozen {
 }
 
 impl Frozen {
-    pub(super) fn pending(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Option<Pending> {
+    pub(super) fn pending(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Option<LastWrite> {
         self.sets.get(usize::from(db.0))?.pending(key)
     }
 
@@ -248,7 +248,7 @@ impl Dataset {
     }
 
     /// Lets `obsolete` follow the durable flushes of this data set.
-    pub fn set_obsolete(&mut self, obsolete: Obsolete) {
+    pub fn set_obsolete(&mut self, obsolete: FlushedRecords) {
         // Between checkpoints only what is durable counts: after a crash the flush would not have happened.
         obsolete.copy_from(&self.obsolete);
         self.obsolete = obsolete;
@@ -258,11 +258,11 @@ impl Dataset {
 /// Identifies the records on disk that a durable FLUSHDB or FLUSHALL has hidden, so that the kv engine's compactions can drop them. Clones
 /// are cheap and share their state. Create it before the engine is opened, then pass it to [`Dataset::set_obsolete`].
 #[derive(Clone, Default)]
-pub struct Obsolete {
+pub struct FlushedRecords {
     flushed_at: Arc<[AtomicU64; ALL_DB_COUNT as usize]>,
 }
 
-impl Obsolete {
+impl FlushedRecords {
     /// True when the record `key`, `value` of the kv engine, and all older values of the key, can never be seen again.
     pub fn is_obsolete(&self, key: &[u8], value: &[u8]) -> bool {
         let (db, written) = match record::parse_key(key) {

@@ -15,14 +15,14 @@ use crate::ids::ALL_DB_COUNT;
 const ABANDONED_MS: u64 = 60_000;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Upload {
+pub(crate) struct PendingUpload {
     pub(crate) place: ElementPlace,
     pub(crate) len: u64,
     pub(crate) last_part_ms: u64,
 }
 
 /// The uploads under way, by the random id that each sender chose.
-pub(crate) type Uploads = BTreeMap<u64, Upload>;
+pub(crate) type Uploads = BTreeMap<u64, PendingUpload>;
 
 /// Encodes the uploads as a system record. `None` if there are no uploads.
 pub(crate) fn encode(uploads: &Uploads) -> Option<Bytes> {
@@ -50,7 +50,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<Uploads> {
         let (len, last_part_ms) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
         uploads.insert(
             id,
-            Upload {
+            PendingUpload {
                 place,
                 len,
                 last_part_ms,
@@ -69,7 +69,7 @@ impl Dataset {
             let is_alive = self.now_ms() < upload.last_part_ms + ABANDONED_MS;
             if !is_alive {
                 self.database_mut(upload.place.db)
-                    .bury_elements(upload.place);
+                    .mark_elements_for_cleanup(upload.place);
             }
             is_alive
         });

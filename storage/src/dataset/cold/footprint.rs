@@ -7,7 +7,7 @@ use super::part::ElementReader;
 use crate::Result;
 use crate::dataset::format::record::{Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
-use crate::types::stream::Shape;
+use crate::types::stream::StreamShape;
 use crate::types::{Kind, Layout};
 
 /// The bytes that the allocator adds to each member. [`LargeValue::memory_bytes`] leaves them out.
@@ -22,7 +22,7 @@ fn of_member(kind: Kind) -> u64 {
         // A sorted set's member is in a table and in a tree.
         Layout::Members if kind == Kind::ZSet => 60 + ROUNDING_BYTES,
         Layout::Members => 20 + ROUNDING_BYTES,
-        Layout::Nodes | Layout::Pieces | Layout::Blocks => 0,
+        Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
     }
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -
     {
         bytes += match kind.layout() {
             Layout::Members => key.len().saturating_sub(HASH_BYTES) + value.len(),
-            _ if kind == Kind::Stream => Shape::memory_bytes_of(&key, &value),
+            _ if kind == Kind::Stream => StreamShape::memory_bytes_of(&key, &value),
             _ => value.len(),
         } as u64;
     }
@@ -47,7 +47,7 @@ pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -
 pub(crate) fn at_most(value: &LargeValue) -> u64 {
     let members = match value.kind().layout() {
         Layout::Members => value.len() as u64,
-        Layout::Nodes | Layout::Pieces | Layout::Blocks => 0,
+        Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
     };
     value.memory_bytes() as u64 + members * ROUNDING_BYTES
 }

@@ -9,14 +9,14 @@ use super::merge::{Merge, Overrides, directed};
 use super::run::RunBuilder;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::checkpoint::copies::{PendingCopy, Snapshot};
+use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
 use crate::dataset::checkpoint::write_set::{FrozenSet, KeyRange, WriteSet};
 use crate::dataset::format::record::{ElementPlace, ElementsPrefix, PhysicalDb, RecordKey};
 use crate::engine::Reader;
 
 /// Records that are newer than those below them.
 #[derive(Clone, Copy)]
-enum Layer<'d> {
+enum RecordLayer<'d> {
     /// A layer without relevant changes.
     Nothing,
     Newest(&'d WriteSet),
@@ -25,14 +25,14 @@ enum Layer<'d> {
 
 /// The order in which a collection's records are searched.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum RecordOrder {
     /// By engine key: elements by hash, list nodes by id, field expiries by time.
     Key,
     /// Members of a sorted set by score.
     Score,
 }
 
-impl<'d> Layer<'d> {
+impl<'d> RecordLayer<'d> {
     /// The key's record in this layer. `Some(None)` means deleted.
     fn get(self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         match self {
@@ -45,22 +45,22 @@ impl<'d> Layer<'d> {
     fn range(
         self,
         collection: &ElementsPrefix,
-        by: By,
+        by: RecordOrder,
         range: KeyRange<'_>,
         backwards: bool,
     ) -> Option<Overrides<'d>> {
         match (self, by) {
             (Self::Nothing, _) => None,
-            (Self::Newest(set), By::Key) => {
+            (Self::Newest(set), RecordOrder::Key) => {
                 Some(directed(set.range(collection, range)?, backwards))
             }
-            (Self::Newest(set), By::Score) => {
+            (Self::Newest(set), RecordOrder::Score) => {
                 Some(directed(set.by_score(collection, range)?, backwards))
             }
-            (Self::Frozen(set), By::Key) => {
+            (Self::Frozen(set), RecordOrder::Key) => {
                 Some(directed(set.range(collection, range)?, backwards))
             }
-            (Self::Frozen(set), By::Score) => {
+            (Self::Frozen(set), RecordOrder::Score) => {
                 Some(directed(set.by_score(collection, range)?, backwards))
             }
         }
@@ -86,8 +86,8 @@ impl<'d> Layer<'d> {
 /// The places that may hold a database's records, newest first.
 #[derive(Clone, Copy)]
 pub(crate) struct Layers<'d> {
-    newest: Layer<'d>,
-    frozen: Layer<'d>,
+    newest: RecordLayer<'d>,
+    frozen: RecordLayer<'d>,
     disk: &'d dyn Reader,
 }
 
@@ -96,8 +96,8 @@ impl Dataset {
     pub(crate) fn layers(&self, db: PhysicalDb) -> Layers<'_> {
         let frozen = self.frozen.as_ref().and_then(|frozen| frozen.set(db));
         Layers {
-            newest: Layer::Newest(&self.database(db).write_set),
-            frozen: frozen.map_or(Layer::Nothing, Layer::Frozen),
+            newest: RecordLayer::Newest(&self.database(db).write_set),
+            frozen: frozen.map_or(RecordLayer::Nothing, RecordLayer::Frozen),
             disk: match &self.early_reads {
                 Some(early) => early,
                 None => self.engine.as_ref(),
@@ -112,20 +112,20 @@ impl Dataset {
     }
 
     /// Like [`Self::snapshot_elements`], but quick even if the collection was just written.
-    pub(crate) fn share_elements(&mut self, place: ElementPlace) -> Arc<Snapshot> {
+    pub(crate) fn share_elements(&mut self, place: ElementPlace) -> Arc<CopySnapshot> {
         self.database_mut(place.db).write_set.prepare_export(place);
         self.snapshot_elements(place)
     }
 
     /// A snapshot of a large collection's records. Copies only the records that changed since the last checkpoint.
-    pub(crate) fn snapshot_elements(&self, place: ElementPlace) -> Arc<Snapshot> {
+    pub(crate) fn snapshot_elements(&self, place: ElementPlace) -> Arc<CopySnapshot> {
         let layers = self.layers(place.db);
         let mut changes = RunBuilder::default();
         layers.frozen.export(place, &mut changes);
         layers.newest.export(place, &mut changes);
         match layers.pending_copy(place) {
             Some(copy) => copy.snapshot(changes),
-            None => Snapshot::new(place, changes, self.disk_view()),
+            None => CopySnapshot::new(place, changes, self.disk_view()),
         }
     }
 }
@@ -134,8 +134,8 @@ impl<'d> Layers<'d> {
     /// Layers that consist of `disk` alone, which must have the newest records.
     pub(crate) fn only(disk: &'d dyn Reader) -> Self {
         Self {
-            newest: Layer::Nothing,
-            frozen: Layer::Nothing,
+            newest: RecordLayer::Nothing,
+            frozen: RecordLayer::Nothing,
             disk,
         }
     }
@@ -181,7 +181,7 @@ impl<'d> Layers<'d> {
     pub(crate) fn range(
         &self,
         place: ElementPlace,
-        by: By,
+        by: RecordOrder,
         (start, end): (&[u8], &[u8]),
         backwards: bool,
     ) -> Merge<'d> {

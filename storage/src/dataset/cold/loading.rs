@@ -36,14 +36,14 @@ const PROGRESS_BYTES: u64 = 256 << 10;
 
 /// The loads that have not begun, and the counter that numbers loads.
 #[derive(Default)]
-pub(crate) struct Loads {
+pub(crate) struct PendingLoads {
     due: VecDeque<(PhysicalDb, Box<[u8]>)>,
     /// Copies of shared collections. Their changes are tracked already.
-    copies: VecDeque<Load>,
+    copies: VecDeque<CollectionLoad>,
     begun: u64,
 }
 
-impl Loads {
+impl PendingLoads {
     /// Gives up the loads that have not begun.
     pub(crate) fn forget_due(&mut self) {
         self.due.clear();
@@ -58,9 +58,9 @@ pub struct LoadId {
 }
 
 /// A large collection that is to be loaded.
-pub struct Load {
+pub struct CollectionLoad {
     subject: Subject,
-    source: Source,
+    source: LoadSource,
     /// The limit set by [`Self::within`].
     most_bytes: u64,
 }
@@ -73,7 +73,7 @@ struct Subject {
 }
 
 /// The collection as it was when its load began.
-enum Source {
+enum LoadSource {
     Records(Box<CollectionSnapshot>),
     Shared(Arc<LargeValue>),
 }
@@ -87,7 +87,7 @@ pub struct Loaded {
 /// The state of a loaded collection that commands may have changed during its load.
 pub enum Admission {
     /// The caller applies these changes without the lock, and then calls [`Dataset::admit_loaded`] again.
-    Behind(Box<Loaded>, Changes),
+    Behind(Box<Loaded>, ChangedElements),
     /// The collection is in memory now.
     Admitted,
     /// The load is discarded: the collection is gone, is in memory already, or has changed too much.
@@ -95,9 +95,9 @@ pub enum Admission {
 }
 
 /// Elements that have changed, with their newest records, in order.
-pub struct Changes(Vec<(Bytes, Option<Bytes>)>);
+pub struct ChangedElements(Vec<(Bytes, Option<Bytes>)>);
 
-impl Load {
+impl CollectionLoad {
     /// The id to pass to [`Dataset::end_load`] if the read fails.
     pub fn id(&self) -> LoadId {
         self.subject.id
@@ -106,8 +106,8 @@ impl Load {
     /// Estimates the collection's memory. Stops reading once the estimate exceeds `most_bytes`, and keeps no record.
     pub fn footprint(&self, most_bytes: u64) -> Result<u64> {
         match &self.source {
-            Source::Records(it) => footprint::of(&it.reader(), &it.stored, most_bytes),
-            Source::Shared(shared) => Ok(footprint::at_most(shared)),
+            LoadSource::Records(it) => footprint::of(&it.reader(), &it.stored, most_bytes),
+            LoadSource::Shared(shared) => Ok(footprint::at_most(shared)),
         }
     }
 
@@ -121,8 +121,10 @@ impl Load {
     pub fn read(self, mut progress: impl FnMut(u64)) -> Result<Option<Loaded>> {
         let subject = self.subject;
         let object = match self.source {
-            Source::Records(collection) => read_records(&collection, self.most_bytes, progress)?,
-            Source::Shared(shared) => {
+            LoadSource::Records(collection) => {
+                read_records(&collection, self.most_bytes, progress)?
+            }
+            LoadSource::Shared(shared) => {
                 progress(shared.memory_bytes() as u64);
                 Some(LargeValue::own(shared))
             }
@@ -142,12 +144,12 @@ fn read_records(
     if record::elements_of(meta).saturating_mul(ELEMENT_BYTES) > most_bytes {
         return Ok(None);
     }
-    let (mut read, mut told) = (0, 0);
+    let (mut read, mut reported) = (0, 0);
     let elements = reader.elements_from(0).take_while(|element| {
         let bytes = |(key, value): &(Bytes, Bytes)| (key.len() + value.len()) as u64;
         read += element.as_ref().map_or(0, bytes);
-        if read - told >= PROGRESS_BYTES {
-            told = read;
+        if read - reported >= PROGRESS_BYTES {
+            reported = read;
             progress(read);
         }
         read <= most_bytes
@@ -159,13 +161,13 @@ fn read_records(
 
 impl Loaded {
     /// Applies `changes` to the collection, while the loader still owns it alone.
-    pub fn catch_up(&mut self, changes: &Changes) -> Result<()> {
+    pub fn catch_up(&mut self, changes: &ChangedElements) -> Result<()> {
         take_in(&mut self.object, changes)
     }
 }
 
 /// Applies the changes in the order that [`crate::types::Large::set_record`] requires.
-fn take_in(object: &mut LargeValue, Changes(changes): &Changes) -> Result<()> {
+fn take_in(object: &mut LargeValue, ChangedElements(changes): &ChangedElements) -> Result<()> {
     let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
     for (key, _) in gone {
         object.set_record(&key.slice(ELEMENTS_PREFIX_BYTES..), None)?;
@@ -228,7 +230,7 @@ impl Dataset {
     }
 
     /// Begins to load the collection at `key`. `None` if there is no large collection, or it is in memory.
-    pub fn begin_load(&mut self, db: DbIndex, key: &[u8]) -> Result<Option<Load>> {
+    pub fn begin_load(&mut self, db: DbIndex, key: &[u8]) -> Result<Option<CollectionLoad>> {
         let db = self.physical(db);
         match self.only_on_disk(db, key)? {
             Some((slot, stored)) if self.takes_long(db, slot, &stored)? => {
@@ -238,15 +240,21 @@ impl Dataset {
         }
     }
 
-    fn load_of(&mut self, db: PhysicalDb, slot: u16, key: &[u8], stored: Stored) -> Result<Load> {
+    fn load_of(
+        &mut self,
+        db: PhysicalDb,
+        slot: u16,
+        key: &[u8],
+        stored: Stored,
+    ) -> Result<CollectionLoad> {
         let (place, _) = stored.elements(db, slot)?;
         self.database_mut(db).write_set.prepare_export(place);
         let collection = self.collection_snapshot(db, slot, key, stored)?;
-        Ok(self.follow(key, place, Source::Records(Box::new(collection))))
+        Ok(self.follow(key, place, LoadSource::Records(Box::new(collection))))
     }
 
     /// Creates a load, and starts to track which elements change.
-    fn follow(&mut self, key: &[u8], place: ElementPlace, source: Source) -> Load {
+    fn follow(&mut self, key: &[u8], place: ElementPlace, source: LoadSource) -> CollectionLoad {
         self.loads.begun += 1;
         let (db, number) = (place.db, self.loads.begun);
         let followed = Followed::new(number, place.prefix());
@@ -256,7 +264,7 @@ impl Dataset {
             key: key.into(),
             place,
         };
-        Load {
+        CollectionLoad {
             subject,
             source,
             most_bytes: u64::MAX,
@@ -269,7 +277,7 @@ impl Dataset {
         // The loader's copy has its elements in another order. Below this level, the results of entries depend on that order.
         let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
         shared.is_some_and(|(_, object)| {
-            object.kind().layout() != Layout::Pieces && self.is_long(object.work(usize::MAX))
+            object.kind().layout() != Layout::Chunks && self.is_long(object.work(usize::MAX))
         })
     }
 
@@ -279,7 +287,7 @@ impl Dataset {
         let Some((place, object)) = shared else {
             return;
         };
-        let load = self.follow(key, place, Source::Shared(Arc::clone(object)));
+        let load = self.follow(key, place, LoadSource::Shared(Arc::clone(object)));
         self.loads.copies.push_back(load);
         let record_key = RecordKey::new(&self.hasher, db, at, key).to_vec();
         let index = LogIndex(self.applied.applied_index);
@@ -300,7 +308,7 @@ impl Dataset {
     }
 
     /// Begins the next queued load, if there is one and memory seems to have room.
-    pub fn next_load(&mut self) -> Result<Option<Load>> {
+    pub fn next_load(&mut self) -> Result<Option<CollectionLoad>> {
         if let Some(copy) = self.loads.copies.pop_front() {
             return Ok(Some(copy));
         }
@@ -337,7 +345,7 @@ impl Dataset {
             return Ok(Admission::Left);
         };
         let (keys, is_behind) = followed.take(CHANGES_AT_ONCE);
-        let mut changes = Changes(Vec::with_capacity(keys.len()));
+        let mut changes = ChangedElements(Vec::with_capacity(keys.len()));
         for key in keys {
             let newest = match RecordKey::of_element(&key) {
                 Some(record_key) => {

@@ -28,7 +28,7 @@ use super::format::record::{
 use super::memory::access::Access;
 use super::memory::collection::LargeValue;
 use super::memory::database::{Database, SlotTable};
-use super::memory::entry::{Entry, Flat, Value};
+use super::memory::entry::{BoxedValue, Entry, Flat};
 use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys, random};
 use layers::Layers;
@@ -47,7 +47,7 @@ const SLICE_BYTES: u64 = 256 << 10;
 /// The size of a sample of objects, of which the less used half is dropped. A larger sample chooses better and costs more.
 const SAMPLE_ENTRIES: usize = 256;
 /// The most entries checked per object to be dropped. Most entries may be in the write set, and one call must not take long.
-const LOOKS_PER_DROP: usize = 32;
+const CHECKS_PER_DROP: usize = 32;
 
 /// Keys on disk that are to be loaded, because they were used.
 #[derive(Default)]
@@ -247,7 +247,7 @@ impl Dataset {
         expire_at_ms: Option<u64>,
     ) {
         self.note_size(at.slot, &object);
-        let value = Value::Elements { place, object };
+        let value = BoxedValue::Elements { place, object };
         let entry = Entry::large(
             at.hash,
             key,
@@ -431,7 +431,7 @@ impl Dataset {
         if grown {
             self.warm_up = WarmUp::default();
         }
-        self.judge_cache();
+        self.update_cache_presumption();
     }
 
     /// Lets [`Self::load_next`] begin again, if it has come to the end.
@@ -451,7 +451,7 @@ impl Dataset {
     /// saved on disk. Commands see no difference.
     pub fn drop_cold(&mut self, budget: usize) -> usize {
         let mut dropped = 0;
-        let mut selection = budget.saturating_mul(LOOKS_PER_DROP).max(SAMPLE_ENTRIES);
+        let mut selection = budget.saturating_mul(CHECKS_PER_DROP).max(SAMPLE_ENTRIES);
         while dropped < budget
             && selection > 0
             && self.maxmemory_bytes > 0

@@ -6,7 +6,7 @@ use super::layers::Layers;
 use super::part::ElementReader;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::checkpoint::copies::Snapshot;
+use crate::dataset::checkpoint::copies::CopySnapshot;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored};
 use crate::types::KeyHasher;
 
@@ -15,7 +15,7 @@ pub(crate) struct CollectionSnapshot {
     pub(crate) key: Box<[u8]>,
     pub(crate) stored: Stored,
     pub(crate) place: ElementPlace,
-    elements: Arc<Snapshot>,
+    elements: Arc<CopySnapshot>,
     hasher: KeyHasher,
 }
 

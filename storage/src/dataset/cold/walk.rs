@@ -23,7 +23,7 @@ pub(crate) struct WalkedKey<'a> {
 }
 
 /// Keys with the same hash, in order of their bytes.
-pub(crate) type Group<'a> = Vec<WalkedKey<'a>>;
+pub(crate) type HashGroup<'a> = Vec<WalkedKey<'a>>;
 
 /// Which keys of a slot to walk, and at what time.
 #[derive(Clone, Copy)]
@@ -55,7 +55,7 @@ impl Range {
 pub(crate) fn walk_slot<'a>(
     dataset: &'a Dataset,
     range: Range,
-    mut visit: impl FnMut(u32, &mut Group<'a>) -> ControlFlow<()>,
+    mut visit: impl FnMut(u32, &mut HashGroup<'a>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>> {
     let database = dataset.database(range.db);
     let slot = database.slot(range.from.slot);
@@ -67,7 +67,7 @@ pub(crate) fn walk_slot<'a>(
     if !database.is_complete(range.from.slot) {
         disk = Some(SlotOnDisk::new(dataset, range)?);
     }
-    let mut group = Group::new();
+    let mut group = HashGroup::new();
     loop {
         let cold_hash = disk
             .as_ref()

@@ -7,7 +7,7 @@ use crate::dataset::format::record::{
     self, ElementPlace, Incarnation, PhysicalDb, RecordKey, Stored,
 };
 use crate::ids::LogIndex;
-use crate::types::table::{HashRange, Step};
+use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
     self, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
     Records, collected, expiries_of_meta,
@@ -110,7 +110,7 @@ macro_rules! large_values {
             }
 
             /// Prefetches the memory that one step of a lookup of this hash will read.
-            pub(crate) fn prefetch(&self, step: Step, hash: u32) {
+            pub(crate) fn prefetch(&self, step: LookupStage, hash: u32) {
                 match self { $(Self::$name(object) => object.prefetch(step, hash),)* }
             }
 

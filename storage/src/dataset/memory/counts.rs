@@ -11,7 +11,7 @@ const CHUNK_SLOTS: usize = 128;
 pub(crate) const CHUNKS: usize = SLOT_COUNT as usize / CHUNK_SLOTS;
 
 /// Keys per slot, with sums.
-pub(crate) struct Counts {
+pub(crate) struct SlotCounts {
     per_slot: Vec<u32>,
     per_chunk: [u64; CHUNKS],
     total: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Counts {
 
 const _: () = assert!(CHUNKS == u128::BITS as usize);
 
-impl Default for Counts {
+impl Default for SlotCounts {
     fn default() -> Self {
         Self {
             per_slot: Vec::new(),
@@ -32,7 +32,7 @@ impl Default for Counts {
     }
 }
 
-impl Counts {
+impl SlotCounts {
     /// Keys of the database.
     pub(crate) fn total(&self) -> u64 {
         self.total
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn sums_follow_and_persist() {
-        let mut counts = Counts::default();
+        let mut counts = SlotCounts::default();
         assert_eq!((counts.next_used(0), counts.slot_of_nth(0)), (None, None));
         for (slot, keys) in [(0, 2), (127, 1), (128, 3), (9000, 1), (16383, 200)] {
             (0..keys).for_each(|_| counts.add(slot));
@@ -214,7 +214,7 @@ mod tests {
         let changed = counts.take_changed();
         assert_eq!(changed.len(), 4);
         assert!(counts.take_changed().is_empty());
-        let mut loaded = Counts::default();
+        let mut loaded = SlotCounts::default();
         for (chunk, bytes) in &changed {
             loaded.load_chunk(*chunk, bytes.as_ref().unwrap()).unwrap();
         }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use super::access::Access;
 use super::collection;
-use super::counts::Counts;
+use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
 use crate::dataset::checkpoint::write_set::{LARGE_BYTES, SharedValue, WriteSet};
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{ElementPlace, Head, RecordKey};
+use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey};
 use crate::ids::{LogIndex, SLOT_COUNT};
 use crate::types::table::Table;
 
@@ -25,7 +25,7 @@ const GARBAGE_MIN_ELEMENTS: usize = 64;
 pub(crate) struct Database {
     /// By slot; empty until the first key.
     slots: Vec<SlotTable>,
-    pub(crate) counts: Counts,
+    pub(crate) counts: SlotCounts,
     /// Keys that have an expiry, in memory or not.
     pub(crate) expiring: u64,
     pub(crate) expiry: ExpiryIndex,
@@ -171,19 +171,19 @@ impl Database {
         self.counts.subtract(at.slot);
         self.count_expiring(entry.expire_at_ms(), None);
         self.write_set.delete(record_key);
-        self.bury(&entry);
+        self.mark_for_cleanup(&entry);
         self.discard(entry);
     }
 
     /// Marks the element records of an entry for cleanup.
-    pub(crate) fn bury(&mut self, entry: &Entry) {
+    pub(crate) fn mark_for_cleanup(&mut self, entry: &Entry) {
         if let Some((place, _)) = entry.collected() {
-            self.bury_elements(place);
+            self.mark_elements_for_cleanup(place);
         }
     }
 
     /// Marks the element records at `place` for cleanup.
-    pub(crate) fn bury_elements(&mut self, place: ElementPlace) {
+    pub(crate) fn mark_elements_for_cleanup(&mut self, place: ElementPlace) {
         self.write_set.copies.remove(place);
         self.dead.push(place);
     }
@@ -283,7 +283,7 @@ impl Database {
             self.write_set.put_large(record_key, key, parts.value.len());
             return;
         }
-        let head = Head {
+        let head = RecordHeader {
             kind: parts.kind,
             encoding: parts.encoding,
             index,
@@ -341,8 +341,8 @@ impl Database {
     }
 }
 
-fn head(entry: &Entry, index: LogIndex) -> Head<'_> {
-    Head {
+fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
+    RecordHeader {
         kind: entry.kind(),
         encoding: entry.encoding(),
         index,

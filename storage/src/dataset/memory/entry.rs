@@ -27,7 +27,7 @@ const EXPIRING_HASH: u8 = Kind::Hash.code() << KIND_SHIFT | Encoding::ListpackEx
 /// A key with its value. Two words, so that a table's slot is 16 bytes.
 pub(crate) enum Entry {
     Packed(Box<Packed<[u8]>>),
-    Large(Box<Large>),
+    Large(Box<BoxedEntry>),
 }
 
 /// A flat value in one allocation. `data`: the expiry (8 bytes, if `EXPIRES`), the key, the value, unused bytes.
@@ -41,16 +41,16 @@ pub(crate) struct Packed<D: ?Sized> {
 }
 
 /// An entry that is not packed.
-pub(crate) struct Large {
+pub(crate) struct BoxedEntry {
     access: Access,
     hash: u32,
     expire_at_ms: Option<u64>,
     key: Box<[u8]>,
-    value: Value,
+    value: BoxedValue,
 }
 
-/// What a [`Large`] entry holds.
-pub(crate) enum Value {
+/// What a [`BoxedEntry`] entry holds.
+pub(crate) enum BoxedValue {
     /// Shared with a checkpoint under way; an edit copies only then.
     Flat {
         bytes: Arc<Vec<u8>>,
@@ -90,7 +90,7 @@ impl Entry {
         };
         let length = expire_bytes + key.len() + parts.value.len();
         if length > PACKED_MAX_BYTES {
-            let value = Value::Flat {
+            let value = BoxedValue::Flat {
                 bytes: Arc::new(parts.value.to_vec()),
                 kind: parts.kind,
                 encoding: parts.encoding,
@@ -117,11 +117,11 @@ impl Entry {
     pub(crate) fn large(
         hash: u32,
         key: &[u8],
-        value: Value,
+        value: BoxedValue,
         expire_at_ms: Option<u64>,
         access: Access,
     ) -> Self {
-        Self::Large(Box::new(Large {
+        Self::Large(Box::new(BoxedEntry {
             access,
             hash,
             expire_at_ms,
@@ -135,19 +135,19 @@ impl Entry {
         match self {
             Self::Packed(packed) => Some(Self::flat(hash, key, packed.parts(), access)),
             Self::Large(large) => match &large.value {
-                Value::Flat {
+                BoxedValue::Flat {
                     bytes,
                     kind,
                     encoding,
                 } => {
-                    let value = Value::Flat {
+                    let value = BoxedValue::Flat {
                         bytes: Arc::clone(bytes),
                         kind: *kind,
                         encoding: *encoding,
                     };
                     Some(Self::large(hash, key, value, large.expire_at_ms, access))
                 }
-                Value::Elements { .. } | Value::Shared { .. } | Value::Taken => None,
+                BoxedValue::Elements { .. } | BoxedValue::Shared { .. } | BoxedValue::Taken => None,
             },
         }
     }
@@ -201,13 +201,13 @@ impl Entry {
             }
             Self::Packed(_) => None,
             Self::Large(large) => match &large.value {
-                Value::Flat {
+                BoxedValue::Flat {
                     bytes,
                     encoding: Encoding::ListpackEx,
                     ..
                 } => flat(bytes),
-                Value::Elements { object, .. } => object.read::<Hash>(),
-                Value::Shared { object, .. } => object.read::<Hash>(),
+                BoxedValue::Elements { object, .. } => object.read::<Hash>(),
+                BoxedValue::Shared { object, .. } => object.read::<Hash>(),
                 _ => None,
             },
         }
@@ -217,10 +217,10 @@ impl Entry {
         match self {
             Self::Packed(packed) => packed.kind(),
             Self::Large(large) => match &large.value {
-                Value::Flat { kind, .. } => *kind,
-                Value::Elements { object, .. } => object.kind(),
-                Value::Shared { object, .. } => object.kind(),
-                Value::Taken => Kind::String,
+                BoxedValue::Flat { kind, .. } => *kind,
+                BoxedValue::Elements { object, .. } => object.kind(),
+                BoxedValue::Shared { object, .. } => object.kind(),
+                BoxedValue::Taken => Kind::String,
             },
         }
     }
@@ -229,10 +229,10 @@ impl Entry {
         match self {
             Self::Packed(packed) => packed.encoding(),
             Self::Large(large) => match &large.value {
-                Value::Flat { encoding, .. } => *encoding,
-                Value::Elements { object, .. } => object.encoding(),
-                Value::Shared { object, .. } => object.encoding(),
-                Value::Taken => Encoding::Raw,
+                BoxedValue::Flat { encoding, .. } => *encoding,
+                BoxedValue::Elements { object, .. } => object.encoding(),
+                BoxedValue::Shared { object, .. } => object.encoding(),
+                BoxedValue::Taken => Encoding::Raw,
             },
         }
     }
@@ -256,8 +256,8 @@ impl Entry {
         match self {
             Self::Packed(packed) => packed.value(),
             Self::Large(large) => match &large.value {
-                Value::Flat { bytes, .. } => bytes,
-                Value::Elements { .. } | Value::Shared { .. } | Value::Taken => &[],
+                BoxedValue::Flat { bytes, .. } => bytes,
+                BoxedValue::Elements { .. } | BoxedValue::Shared { .. } | BoxedValue::Taken => &[],
             },
         }
     }
@@ -267,8 +267,8 @@ impl Entry {
         match self {
             Self::Packed(_) => None,
             Self::Large(large) => match &large.value {
-                Value::Flat { bytes, .. } => Some(Arc::clone(bytes)),
-                Value::Elements { .. } | Value::Shared { .. } | Value::Taken => None,
+                BoxedValue::Flat { bytes, .. } => Some(Arc::clone(bytes)),
+                BoxedValue::Elements { .. } | BoxedValue::Shared { .. } | BoxedValue::Taken => None,
             },
         }
     }
@@ -278,9 +278,9 @@ impl Entry {
     pub(crate) fn collected(&self) -> Option<(ElementPlace, &LargeValue)> {
         match self {
             Self::Large(large) => match &large.value {
-                Value::Elements { place, object } => Some((*place, object)),
-                Value::Shared { place, object } => Some((*place, object)),
-                Value::Flat { .. } | Value::Taken => None,
+                BoxedValue::Elements { place, object } => Some((*place, object)),
+                BoxedValue::Shared { place, object } => Some((*place, object)),
+                BoxedValue::Flat { .. } | BoxedValue::Taken => None,
             },
             Self::Packed(_) => None,
         }
@@ -290,8 +290,8 @@ impl Entry {
     pub(crate) fn collected_mut(&mut self) -> Option<(ElementPlace, &mut LargeValue)> {
         match self {
             Self::Large(large) => match &mut large.value {
-                Value::Elements { place, object } => Some((*place, object)),
-                Value::Flat { .. } | Value::Shared { .. } | Value::Taken => None,
+                BoxedValue::Elements { place, object } => Some((*place, object)),
+                BoxedValue::Flat { .. } | BoxedValue::Shared { .. } | BoxedValue::Taken => None,
             },
             Self::Packed(_) => None,
         }
@@ -300,7 +300,8 @@ impl Entry {
     /// Notes that the elements of a large collection have new records.
     pub(crate) fn set_place(&mut self, new: ElementPlace) {
         if let Self::Large(large) = self
-            && let Value::Elements { place, .. } | Value::Shared { place, .. } = &mut large.value
+            && let BoxedValue::Elements { place, .. } | BoxedValue::Shared { place, .. } =
+                &mut large.value
         {
             *place = new;
         }
@@ -309,10 +310,10 @@ impl Entry {
     /// Takes a large collection out. The caller must put it, or another value, back at once.
     pub(crate) fn take_collected(&mut self) -> Option<LargeValue> {
         match self {
-            Self::Large(large) => match std::mem::replace(&mut large.value, Value::Taken) {
-                Value::Elements { object, .. } => Some(object),
-                Value::Shared { object, .. } => Some(LargeValue::own(object)),
-                value @ (Value::Flat { .. } | Value::Taken) => {
+            Self::Large(large) => match std::mem::replace(&mut large.value, BoxedValue::Taken) {
+                BoxedValue::Elements { object, .. } => Some(object),
+                BoxedValue::Shared { object, .. } => Some(LargeValue::own(object)),
+                value @ (BoxedValue::Flat { .. } | BoxedValue::Taken) => {
                     large.value = value;
                     None
                 }
@@ -327,17 +328,17 @@ impl Entry {
         let Self::Large(large) = self else {
             return self.with_key(hash, self.key(), access);
         };
-        large.value = match std::mem::replace(&mut large.value, Value::Taken) {
-            Value::Elements { place, object } => Value::Shared {
+        large.value = match std::mem::replace(&mut large.value, BoxedValue::Taken) {
+            BoxedValue::Elements { place, object } => BoxedValue::Shared {
                 place,
                 object: Arc::new(object),
             },
             value => value,
         };
-        let Value::Shared { place, object } = &large.value else {
+        let BoxedValue::Shared { place, object } = &large.value else {
             return self.with_key(hash, self.key(), access);
         };
-        let value = Value::Shared {
+        let value = BoxedValue::Shared {
             place: *place,
             object: Arc::clone(object),
         };
@@ -349,7 +350,7 @@ impl Entry {
     pub(crate) fn shared(&self) -> Option<(ElementPlace, &Arc<LargeValue>)> {
         match self {
             Self::Large(large) => match &large.value {
-                Value::Shared { place, object } if Arc::strong_count(object) > 1 => {
+                BoxedValue::Shared { place, object } if Arc::strong_count(object) > 1 => {
                     Some((*place, object))
                 }
                 _ => None,
@@ -369,8 +370,10 @@ impl Entry {
                 bytes
             }
             Self::Large(large) => match &mut large.value {
-                Value::Flat { bytes, .. } => std::mem::take(Arc::make_mut(bytes)),
-                Value::Elements { .. } | Value::Shared { .. } | Value::Taken => Vec::new(),
+                BoxedValue::Flat { bytes, .. } => std::mem::take(Arc::make_mut(bytes)),
+                BoxedValue::Elements { .. } | BoxedValue::Shared { .. } | BoxedValue::Taken => {
+                    Vec::new()
+                }
             },
         }
     }
@@ -384,7 +387,7 @@ impl Entry {
         scratch: &mut Vec<u8>,
     ) {
         if let Self::Large(large) = self
-            && let Value::Flat {
+            && let BoxedValue::Flat {
                 bytes,
                 encoding: own,
                 ..
@@ -407,7 +410,7 @@ impl Entry {
 
     /// Makes the entry a large collection. Key, expiry and access statistics stay.
     pub(crate) fn set_collected(&mut self, place: ElementPlace, object: LargeValue) {
-        let value = Value::Elements { place, object };
+        let value = BoxedValue::Elements { place, object };
         match self {
             Self::Large(large) => large.value = value,
             Self::Packed(packed) => {
@@ -428,20 +431,20 @@ impl Entry {
             Self::Packed(packed) if packed.fits(parts) => packed.fill(parts),
             Self::Large(large) if parts.value.len() > PACKED_MAX_BYTES => {
                 large.expire_at_ms = parts.expire_at_ms;
-                if let Value::Flat { bytes, .. } = &mut large.value
+                if let BoxedValue::Flat { bytes, .. } = &mut large.value
                     && let Some(bytes) = Arc::get_mut(bytes)
                     && bytes.capacity() / 2 <= parts.value.len()
                 {
                     bytes.clear();
                     bytes.extend_from_slice(parts.value);
                 } else {
-                    large.value = Value::Flat {
+                    large.value = BoxedValue::Flat {
                         bytes: Arc::new(parts.value.to_vec()),
                         kind: parts.kind,
                         encoding: parts.encoding,
                     };
                 }
-                if let Value::Flat { kind, encoding, .. } = &mut large.value {
+                if let BoxedValue::Flat { kind, encoding, .. } = &mut large.value {
                     (*kind, *encoding) = (parts.kind, parts.encoding);
                 }
             }
@@ -473,14 +476,14 @@ impl Entry {
             Self::Packed(packed) => HEADER_BYTES + packed.data.len(),
             Self::Large(large) => {
                 let value = match &large.value {
-                    Value::Flat { bytes, .. } => {
+                    BoxedValue::Flat { bytes, .. } => {
                         size_of::<Vec<u8>>() + 2 * size_of::<usize>() + bytes.capacity()
                     }
-                    Value::Elements { object, .. } => object.memory_bytes(),
-                    Value::Shared { object, .. } => object.memory_bytes(),
-                    Value::Taken => 0,
+                    BoxedValue::Elements { object, .. } => object.memory_bytes(),
+                    BoxedValue::Shared { object, .. } => object.memory_bytes(),
+                    BoxedValue::Taken => 0,
                 };
-                size_of::<Large>() + large.key.len() + value
+                size_of::<BoxedEntry>() + large.key.len() + value
             }
         }
     }

@@ -147,7 +147,7 @@ impl Dataset {
     /// Sets which keys are deleted when memory is full.
     pub fn set_eviction_policy(&mut self, policy: EvictionPolicy) {
         self.eviction.policy = policy;
-        self.judge_cache();
+        self.update_cache_presumption();
     }
 
     /// Which keys are evicted when memory is full.
@@ -195,7 +195,7 @@ impl Dataset {
     /// Sets whether other nodes contradict this node's policy.
     pub fn dispute_cache(&mut self, is_disputed: bool) {
         self.eviction.is_disputed = is_disputed;
-        self.judge_cache();
+        self.update_cache_presumption();
     }
 
     /// Whether other nodes contradict this node's policy.
@@ -211,13 +211,13 @@ impl Dataset {
     /// Sets whether the operator agrees to evict keys that were written to a store.
     pub fn agree_to_evict(&mut self, agreed: bool) {
         self.eviction.agreed = agreed;
-        self.judge_cache();
+        self.update_cache_presumption();
     }
 
     /// Sets whether this node chooses victims. It does when it leads, and its memory has all acknowledged writes.
     pub fn choose_victims(&mut self, chooses: bool) {
         self.eviction.chooses = chooses;
-        self.judge_cache();
+        self.update_cache_presumption();
     }
 
     /// Whether this node chooses victims.
@@ -249,7 +249,7 @@ impl Dataset {
     }
 
     /// Updates the presumption. Becoming a cache loses nothing when all keys are in memory, within the limit.
-    pub(crate) fn judge_cache(&mut self) {
+    pub(crate) fn update_cache_presumption(&mut self) {
         let Eviction {
             is_presumed,
             is_disputed,

@@ -6,7 +6,7 @@
 //! A [`Headroom`] reserves memory for a load or a reply that is not counted yet. Other objects are dropped for it in advance.
 
 use crate::dataset::Dataset;
-use crate::sum::{Share, Sum};
+use crate::sum::{Sum, SumShare};
 use crate::types::Limits;
 
 /// Headroom is `maxmemory` divided by this, at most. More would drop objects in use, and still not be enough.
@@ -21,13 +21,13 @@ pub struct StoreMemory {
 
 /// One data set's share of the node's memory.
 #[derive(Default)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryShare {
     /// The last reported value of [`Dataset::bytes_to_weigh`].
-    pub(crate) weight: Share,
+    pub(crate) weight: SumShare,
     headroom: Sum,
 }
 
-impl Memory {
+impl MemoryShare {
     /// A new share for another data set of the same node.
     pub(crate) fn beside(&self) -> Self {
         Self {
@@ -38,7 +38,7 @@ impl Memory {
 }
 
 /// Reserves bytes that are about to be used, for a collection being loaded or a reply that holds all of it. Released when dropped.
-pub struct Headroom(Share);
+pub struct Headroom(SumShare);
 
 impl Headroom {
     /// Sets the reservation to `bytes`, replacing the earlier amount.
@@ -50,7 +50,7 @@ impl Headroom {
 impl Dataset {
     /// Makes the memory limit apply to all data sets of the node together.
     pub fn share_memory(&mut self, store: &StoreMemory) {
-        self.memory = Memory {
+        self.memory = MemoryShare {
             weight: store.weight.share(),
             headroom: store.headroom.clone(),
         };

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::checkpoint::copies::Snapshot;
+use crate::dataset::checkpoint::copies::CopySnapshot;
 use crate::dataset::checkpoint::write_set::Departures;
 use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
@@ -103,7 +103,7 @@ pub struct Export {
 /// A large collection whose elements are being sent from a snapshot.
 struct Copying {
     head: MovedKey,
-    elements: Arc<Snapshot>,
+    elements: Arc<CopySnapshot>,
     next: Vec<u8>,
 }
 
@@ -156,19 +156,19 @@ impl Export {
 
     /// Returns the next chunk, which ends at about `bytes` or `records`. `lock` locks the Region's memory, and is called several times,
     /// briefly. `None` if changes were missed: the move has ended, a snapshot has replaced the memory, or there were too many changes.
-    pub fn next_piece<D: Deref<Target = Dataset>>(
+    pub fn next_chunk<D: Deref<Target = Dataset>>(
         &mut self,
         lock: impl Fn() -> D,
         bytes: usize,
         records: usize,
     ) -> Result<Option<Exported>> {
-        let mut piece = Exported {
+        let mut chunk = Exported {
             bytes_left: bytes,
             records_left: records,
             ..Exported::default()
         };
         loop {
-            self.copy_elements(&mut piece)?;
+            self.copy_elements(&mut chunk)?;
             let dataset = lock();
             let noted = dataset
                 .database(PhysicalDb(0))
@@ -180,25 +180,25 @@ impl Export {
             {
                 return Ok(None);
             }
-            let most_keys = piece.keys.len() + KEYS_PER_LOCK;
+            let most_keys = chunk.keys.len() + KEYS_PER_LOCK;
             while self.copying.is_none()
-                && !piece.is_full()
-                && piece.keys.len() < most_keys
-                && self.advance(&dataset, &mut piece)?
+                && !chunk.is_full()
+                && chunk.keys.len() < most_keys
+                && self.advance(&dataset, &mut chunk)?
             {}
-            piece.is_complete = self.has_passed() && self.changes() == 0;
-            if piece.is_complete || piece.is_full() {
-                return Ok(Some(piece));
+            chunk.is_complete = self.has_passed() && self.changes() == 0;
+            if chunk.is_complete || chunk.is_full() {
+                return Ok(Some(chunk));
             }
         }
     }
 
     /// Does the next unit of work. Returns false if nothing is left.
-    fn advance(&mut self, dataset: &Dataset, piece: &mut Exported) -> Result<bool> {
+    fn advance(&mut self, dataset: &Dataset, chunk: &mut Exported) -> Result<bool> {
         if let Some((db, key)) = self.due.pop_front() {
-            self.send(dataset, db, &key, piece)?;
+            self.send(dataset, db, &key, chunk)?;
         } else if let Some((db, from)) = self.unvisited.pop_front() {
-            self.visit(dataset, db, from, piece)?;
+            self.visit(dataset, db, from, chunk)?;
         } else {
             let Some(changed) = self.departures.lock().take_key_behind(&self.last_change) else {
                 return Ok(false);
@@ -215,21 +215,21 @@ impl Export {
         dataset: &Dataset,
         db: PhysicalDb,
         from: Position,
-        piece: &mut Exported,
+        chunk: &mut Exported,
     ) -> Result<()> {
         let most_keys = self.visited_keys + KEYS_PER_LOCK as u64;
         let _ = walk::walk_slot(
             dataset,
             Range::of_names(db, from, u32::MAX),
             |hash, group| {
-                if piece.is_full() || self.visited_keys >= most_keys {
+                if chunk.is_full() || self.visited_keys >= most_keys {
                     self.unvisited.push_front((db, Position { hash, ..from }));
                     return ControlFlow::Break(());
                 }
                 for found in group.drain(..) {
                     self.visited_keys += 1;
                     match found.object.encoding().is_flat() && found.key.len() < LONG_KEY_BYTES {
-                        true => piece.push(moved(
+                        true => chunk.push(moved(
                             named(dataset, db, &found.key),
                             &found.object,
                             found.object.payload(),
@@ -271,7 +271,7 @@ impl Export {
         dataset: &Dataset,
         db: PhysicalDb,
         key: &[u8],
-        piece: &mut Exported,
+        chunk: &mut Exported,
     ) -> Result<()> {
         let record_key = RecordKey::new(&dataset.hasher, db, dataset.hasher.position(key), key);
         let (head, place) = read(dataset, db, key, &record_key)?;
@@ -291,16 +291,16 @@ impl Export {
             departures.unfollow(former);
         }
         let Some(place) = place else {
-            piece.push(head);
+            chunk.push(head);
             return Ok(());
         };
         self.places.insert(engine_key.clone(), place);
         if sent == Some(place) {
-            piece.push(MovedKey {
+            chunk.push(MovedKey {
                 goes_on: true,
                 ..head
             });
-            return send_changes(dataset, place, &mut departures, piece);
+            return send_changes(dataset, place, &mut departures, chunk);
         }
         departures.follow(place, engine_key);
         let elements = dataset.snapshot_elements(place);
@@ -313,7 +313,7 @@ impl Export {
     }
 
     /// Continues to copy a large collection. This needs no lock.
-    fn copy_elements(&mut self, piece: &mut Exported) -> Result<()> {
+    fn copy_elements(&mut self, chunk: &mut Exported) -> Result<()> {
         let Some(copying) = &mut self.copying else {
             return Ok(());
         };
@@ -324,15 +324,15 @@ impl Export {
         } else {
             place.end_of_all()
         };
-        piece.push(copying.head.clone());
+        chunk.push(copying.head.clone());
         copying.head.goes_on = true;
         for (nth, element) in copying.elements.scan(&copying.next, &end).enumerate() {
             let (engine_key, record) = element?;
-            if piece.is_full() && nth > 0 {
+            if chunk.is_full() && nth > 0 {
                 copying.next = engine_key.to_vec();
                 return Ok(());
             }
-            piece.push_element(place, &engine_key, Some(record), false);
+            chunk.push_element(place, &engine_key, Some(record), false);
         }
         self.copying = None;
         Ok(())
@@ -344,15 +344,15 @@ fn send_changes(
     dataset: &Dataset,
     place: ElementPlace,
     departures: &mut Departures,
-    piece: &mut Exported,
+    chunk: &mut Exported,
 ) -> Result<()> {
     let layers = dataset.layers(place.db).of_collection(place);
     while let Some(engine_key) = departures.take_element(place) {
         let record = RecordKey::of_element(&engine_key)
             .map(|key| layers.get(&key))
             .transpose()?;
-        piece.push_element(place, &engine_key, record.flatten(), true);
-        if piece.is_full() {
+        chunk.push_element(place, &engine_key, record.flatten(), true);
+        if chunk.is_full() {
             break;
         }
     }
@@ -381,7 +381,7 @@ fn read(
             .then(|| stored.elements(db, at.slot))
             .transpose()?;
         let place = elements
-            .inspect(|(_, told)| meta.extend_from_slice(told))
+            .inspect(|(_, reported)| meta.extend_from_slice(reported))
             .map(|(place, _)| place);
         (Object::disk(stored, None, 0), place)
     } else {

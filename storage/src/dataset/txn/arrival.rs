@@ -5,7 +5,7 @@
 use std::ops::ControlFlow;
 
 use super::Txn;
-use super::transfer::{Destination, Outline};
+use super::transfer::{Outline, TransferDestination};
 use crate::dataset::cold::DiskPosition;
 use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
@@ -28,7 +28,7 @@ impl Txn<'_> {
             .filter(|db| *db < DB_COUNT)
             .ok_or_else(|| malformed("no such database"))?;
         let (db, key) = (self.dataset.physical(DbIndex(db)), &moved.key[..]);
-        let to = Destination {
+        let to = TransferDestination {
             db,
             at: self.position(key),
             key,
@@ -81,7 +81,11 @@ impl Txn<'_> {
     }
 
     /// Counts an arriving large collection, and returns the place for its elements.
-    fn place_of_arrival(&mut self, to: Destination<'_>, moved: &MovedKey) -> Result<ElementPlace> {
+    fn place_of_arrival(
+        &mut self,
+        to: TransferDestination<'_>,
+        moved: &MovedKey,
+    ) -> Result<ElementPlace> {
         if !moved.goes_on {
             self.count_new(to, moved.expire_at_ms);
             return Ok(self.new_place(to));

@@ -5,10 +5,10 @@ use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::access::{self, Access};
 use crate::dataset::memory::collection::{ElementRecords, IsCollected};
-use crate::dataset::memory::entry::{Entry, Flat, Value};
+use crate::dataset::memory::entry::{BoxedValue, Entry, Flat};
 use crate::dataset::watch::Happened;
 use crate::level;
-use crate::types::stream::{Stream, Trimmed, Window};
+use crate::types::stream::{IdmpWindow, Stream, Trimmed};
 use crate::types::{self, Edit, Limits, Parts, Records, collected};
 use crate::{Error, Result};
 
@@ -68,7 +68,7 @@ impl Txn<'_> {
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         self.limits.tables_merge = self.level() >= level::COMMON_CURSORS;
-        if self.level() < level::STRINGS_IN_PIECES {
+        if self.level() < level::CHUNKED_STRINGS {
             self.limits.string_max_flat_bytes = usize::MAX;
         }
         if self.level() < level::BOUNDED_COMMANDS {
@@ -77,7 +77,7 @@ impl Txn<'_> {
             self.limits.stream_load_max_bytes = usize::MAX;
         }
         if self.level() < level::REDIS_8 {
-            self.limits.stream_idmp = Window::default();
+            self.limits.stream_idmp = IdmpWindow::default();
             self.limits.stream_has_turns = false;
             self.limits.stream_drops_empty_nodes = false;
         }
@@ -196,7 +196,7 @@ impl Txn<'_> {
                 Entry::flat(at.hash, key, parts, access)
             }
             (Parts::Large(large), Some(place)) => {
-                let value = Value::Elements {
+                let value = BoxedValue::Elements {
                     place,
                     object: C::wrap(large),
                 };

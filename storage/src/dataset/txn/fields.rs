@@ -13,7 +13,7 @@ use crate::types::{Edit, Hash, HashRef};
 
 /// The most expired fields that a write to a hash removes, so that the write itself is not delayed. The others stay invisible, and are
 /// found again.
-pub(super) const MET_FIELDS: usize = 256;
+pub(super) const EXPIRED_FIELDS_PER_WRITE: usize = 256;
 
 /// The most fields, of all hashes together, that one entry removes at the leader's request: a few milliseconds' work, every 50 ms.
 pub(super) const REMOVED_FIELDS: usize = 4096;
@@ -130,7 +130,7 @@ impl Txn<'_> {
         at: Position,
         key: &[u8],
     ) -> Result<bool> {
-        let removed = self.remove_fields(db, at, key, MET_FIELDS)?;
+        let removed = self.remove_fields(db, at, key, EXPIRED_FIELDS_PER_WRITE)?;
         Ok(removed.is_some())
     }
 

@@ -17,15 +17,15 @@ const LOADED_PARTS: u64 = 16;
 const DROPPED_AT_ONCE: usize = 256;
 
 /// The database, slot and hash of a key.
-type Name = (PhysicalDb, u16, u32);
+type LoadedKeyId = (PhysicalDb, u16, u32);
 
 /// The keys that an entry has loaded from the disk.
 #[derive(Default)]
 pub(super) struct LoadedKeys {
     /// The keys loaded since the last drop.
-    keys: Vec<Name>,
+    keys: Vec<LoadedKeyId>,
     bytes: u64,
-    earlier: BTreeSet<Name>,
+    earlier: BTreeSet<LoadedKeyId>,
     /// The entry's reserved bytes when other values were last dropped for it.
     reserved_bytes: usize,
 }

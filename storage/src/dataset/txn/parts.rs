@@ -1,11 +1,11 @@
 //! Changes of keys that are only on disk, without bringing them into memory.
 
 use super::Txn;
-use super::fields::MET_FIELDS;
+use super::fields::EXPIRED_FIELDS_PER_WRITE;
 use crate::Result;
 use crate::dataset::cold::part::{Focus, KeyNeed, Selection};
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{ElementPlace, Head, PhysicalDb, Stored};
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored};
 use crate::dataset::memory::collection::{self, ElementRecords, IsCollected, LargeValue};
 use crate::dataset::object::{Object, ReadValue, is_expired};
 use crate::dataset::watch::Happened;
@@ -59,7 +59,8 @@ impl Txn<'_> {
 
     /// Whether a focus has no effect: all keys of the selected database are in memory, and no read snapshot is in use.
     pub fn is_complete(&self) -> bool {
-        self.dataset.database(self.physical).is_all_in_memory() && !self.dataset.has_excerpts()
+        self.dataset.database(self.physical).is_all_in_memory()
+            && !self.dataset.has_read_snapshots()
     }
 
     /// Avoids the copy that an edit of a shared collection needs, if the copy takes long and the focus gives a part. The command then works
@@ -118,10 +119,10 @@ impl Txn<'_> {
             // Decide whether a part is possible before removing any field. Otherwise the fallback would remove more fields on top.
             let (place, meta) = stored.elements(db, at.slot)?;
             let reader = self.dataset.reader(place, &stored);
-            if reader.has_many_over(meta, self.expiry_ms)? {
+            if reader.has_many_expired(meta, self.expiry_ms)? {
                 return Ok(None);
             }
-            self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
+            self.remove_fields_of_part(at, key, stored, EXPIRED_FIELDS_PER_WRITE)?;
             match self.dataset.read_cold(db, &self.record_key(db, at, key))? {
                 Some(rest) => stored = rest,
                 None => return Ok(None),
@@ -221,7 +222,7 @@ impl Txn<'_> {
         };
         if changed {
             large.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            let head = Head {
+            let head = RecordHeader {
                 kind: stored.kind,
                 encoding: stored.encoding,
                 index,
@@ -248,7 +249,7 @@ impl Txn<'_> {
         self.cached_part = None;
         let (db, index) = (self.physical, self.index);
         let record_key = self.record_key(db, at, key);
-        let head = Head {
+        let head = RecordHeader {
             kind: part.stored.kind,
             encoding: part.stored.encoding,
             index,
@@ -282,7 +283,7 @@ impl Txn<'_> {
         database.count_expiring(stored.expire_at_ms, None);
         database.write_set.delete(&record_key);
         if let Some(place) = dead {
-            database.bury_elements(place);
+            database.mark_elements_for_cleanup(place);
         }
         Ok(())
     }
@@ -310,7 +311,7 @@ impl Txn<'_> {
         if !is_expired(next, self.expiry_ms) {
             return Ok(Some(stored));
         }
-        self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
+        self.remove_fields_of_part(at, key, stored, EXPIRED_FIELDS_PER_WRITE)?;
         self.dataset.read_cold(db, &record_key)
     }
 }

@@ -9,7 +9,7 @@ impl Txn<'_> {
     /// Sets the server that the Region copies.
     pub fn set_primary(&mut self, primary: Option<Primary>) {
         self.dataset.primary = primary;
-        self.dataset.judge_cache();
+        self.dataset.update_cache_presumption();
     }
 
     /// Ends REPLICAOF. The Root of a sharded cluster ends it for all Regions.

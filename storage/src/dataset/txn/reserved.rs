@@ -12,29 +12,29 @@ use crate::ids::DbIndex;
 #[derive(Default)]
 pub(super) struct Reserved {
     by_entry: usize,
-    by_step: usize,
+    by_unit: usize,
     /// The bytes of the current atomic unit's replies: see [`Txn::count_reply`].
-    replies_of_step: usize,
+    replies_of_unit: usize,
     /// The reservations of [`Txn::reserve_in`], by database and the hash of the key.
     in_values: BTreeMap<(DbIndex, u32), InValue>,
     /// The number of the current atomic unit.
-    step: usize,
+    unit: usize,
 }
 
 #[derive(Clone, Copy, Default)]
 struct InValue {
     by_entry: usize,
-    by_step: usize,
-    step: usize,
+    by_unit: usize,
+    unit: usize,
 }
 
 impl Txn<'_> {
     /// Begins an atomic unit, which may reserve the whole limit.
     #[inline]
-    pub fn begin_step(&mut self) {
-        self.reserved.by_step = 0;
-        self.reserved.replies_of_step = 0;
-        self.reserved.step += 1;
+    pub fn begin_atomic_unit(&mut self) {
+        self.reserved.by_unit = 0;
+        self.reserved.replies_of_unit = 0;
+        self.reserved.unit += 1;
     }
 
     /// The bytes that this entry has reserved.
@@ -48,12 +48,12 @@ impl Txn<'_> {
     pub fn room_bytes(&self) -> usize {
         self.limits
             .command_max_bytes
-            .saturating_sub(self.reserved.by_step)
+            .saturating_sub(self.reserved.by_unit)
     }
 
     /// Whether the current atomic unit may reserve `bytes` more.
     pub(in crate::dataset) fn has_room_for(&self, bytes: usize) -> bool {
-        self.reserved.by_step.saturating_add(bytes) <= self.limits.command_max_bytes
+        self.reserved.by_unit.saturating_add(bytes) <= self.limits.command_max_bytes
     }
 
     /// Reserves `bytes`. Returns false, and reserves nothing, if the atomic unit would exceed its limit.
@@ -64,22 +64,22 @@ impl Txn<'_> {
 
     /// Like [`Self::reserve`], for scattered changes of the value at `key`. Together they reserve at most `most_bytes`.
     pub fn reserve_in(&mut self, key: &[u8], bytes: usize, most_bytes: usize) -> bool {
-        let (name, step) = ((self.db, self.position(key).hash), self.reserved.step);
+        let (name, unit) = ((self.db, self.position(key).hash), self.reserved.unit);
         let mut value = self
             .reserved
             .in_values
             .get(&name)
             .copied()
             .unwrap_or_default();
-        if value.step != step {
-            (value.step, value.by_step) = (step, 0);
+        if value.unit != unit {
+            (value.unit, value.by_unit) = (unit, 0);
         }
-        let [by_step, by_entry] = [&mut value.by_step, &mut value.by_entry].map(|sum| {
+        let [by_unit, by_entry] = [&mut value.by_unit, &mut value.by_entry].map(|sum| {
             let more = bytes.min(most_bytes.saturating_sub(*sum));
             *sum += more;
             more
         });
-        let fits = self.add_reserved(by_step, by_entry);
+        let fits = self.add_reserved(by_unit, by_entry);
         if fits {
             self.reserved.in_values.insert(name, value);
         }
@@ -94,21 +94,21 @@ impl Txn<'_> {
     /// Counts a reply that is the same on all replicas.
     #[inline]
     pub fn count_reply(&mut self, bytes: usize) {
-        self.reserved.replies_of_step += bytes;
+        self.reserved.replies_of_unit += bytes;
         self.reserved.by_entry += bytes;
     }
 
     /// The bytes of the replies that [`Self::count_reply`] has counted in the current atomic unit.
     #[inline]
     pub fn replied_bytes(&self) -> usize {
-        self.reserved.replies_of_step
+        self.reserved.replies_of_unit
     }
 
     #[inline]
-    fn add_reserved(&mut self, by_step: usize, by_entry: usize) -> bool {
-        let fits = self.has_room_for(by_step);
+    fn add_reserved(&mut self, by_unit: usize, by_entry: usize) -> bool {
+        let fits = self.has_room_for(by_unit);
         if fits {
-            self.reserved.by_step = self.reserved.by_step.saturating_add(by_step);
+            self.reserved.by_unit = self.reserved.by_unit.saturating_add(by_unit);
             self.reserved.by_entry = self.reserved.by_entry.saturating_add(by_entry);
         }
         fits

@@ -7,21 +7,21 @@ use crate::Result;
 use crate::dataset::watch::changed::Changed;
 use crate::ids::{RegionId, StoreId};
 use crate::level::Level;
-use crate::proto::shard::step::Action;
-use crate::proto::shard::{Decision, Owner, Piece, Step};
+use crate::proto::shard::shard_command::Action;
+use crate::proto::shard::{Decision, MoveChunk, Owner, ShardCommand};
 use crate::shard::{Shard, Slots};
 
 impl Txn<'_> {
     /// Executes a shard command. Returns false if it is stale, or has nothing to do.
-    pub fn step(&mut self, step: &Step) -> Result<bool> {
+    pub fn apply_shard_command(&mut self, command: &ShardCommand) -> Result<bool> {
         // Earlier commands of this entry may have changed a collection that is about to be held.
         self.write_back_now();
         self.cached_part = None;
         let (before, now_ms) = (Arc::clone(&self.dataset.shard), self.now_ms);
-        let counts = match &step.action {
+        let counts = match &command.action {
             None => false,
             // The server stores the script itself, because it knows the script's digest.
-            Some(Action::Look(_) | Action::Script(_)) => true,
+            Some(Action::GetState(_) | Action::Script(_)) => true,
             // The link to the primary may still write to these slots, or hold a part of a copy.
             Some(Action::Begin(plan))
                 if self.dataset.primary.is_some() && before.catalog() < plan.catalog =>
@@ -35,7 +35,7 @@ impl Txn<'_> {
             Some(Action::Expect(plan)) => {
                 self.dataset.count_keys_in(&plan.slots) == 0 && self.shard().expect(plan)
             }
-            Some(Action::Piece(piece)) => self.take_piece(piece)?,
+            Some(Action::Chunk(chunk)) => self.take_chunk(chunk)?,
             Some(Action::Release(decision)) => self.release(decision),
             Some(Action::Purge(keys)) => self.purge(*keys as usize)?,
             Some(Action::Catalog(catalog)) => {
@@ -56,9 +56,9 @@ impl Txn<'_> {
             {
                 false
             }
-            Some(action) => self.shard().change_map(action, step.revision, now_ms),
+            Some(action) => self.shard().change_map(action, command.revision, now_ms),
         };
-        if counts && matches!(step.action, Some(Action::Follow(_))) {
+        if counts && matches!(command.action, Some(Action::Follow(_))) {
             self.take_part_in_copy(self.dataset.shard.map().copy());
         }
         if before.open().is_some() && self.dataset.shard.open().is_none() {
@@ -72,14 +72,14 @@ impl Txn<'_> {
         self.shard().forget_stores();
     }
 
-    /// Gives the Regions of restored data their initial members (`founders`), and this number of `replicas` from now on.
-    pub fn place(&mut self, replicas: u32, founders: impl Fn(usize) -> Vec<StoreId>) {
-        self.shard().place(replicas, founders);
+    /// Gives the Regions of restored data their initial members (`initial_members`), and this number of `replicas` from now on.
+    pub fn place(&mut self, replicas: u32, initial_members: impl Fn(usize) -> Vec<StoreId>) {
+        self.shard().place(replicas, initial_members);
     }
 
-    /// Hands the data to the recovered Region `heir`. This Region must have no open move, and no keys of slots that it does not own.
-    pub fn bequeath(&mut self, heir: RegionId, owners: &[Owner]) {
-        self.shard().bequeath(heir, owners);
+    /// Hands the data to the recovered Region `recovered`. This Region must have no open move, and no keys of slots that it does not own.
+    pub fn become_recovered(&mut self, recovered: RegionId, owners: &[Owner]) {
+        self.shard().become_recovered(recovered, owners);
     }
 
     pub(super) fn shard(&mut self) -> &mut Shard {
@@ -87,24 +87,24 @@ impl Txn<'_> {
     }
 
     /// Applies one chunk of a move. After the last chunk the target holds the slots, if it has as many keys as the source.
-    fn take_piece(&mut self, piece: &Piece) -> Result<bool> {
+    fn take_chunk(&mut self, chunk: &MoveChunk) -> Result<bool> {
         let shard = Arc::clone(&self.dataset.shard);
         let (Some(plan), Some(open)) = (
-            shard.incoming().filter(|plan| plan.id == piece.id),
+            shard.incoming().filter(|plan| plan.id == chunk.id),
             shard.open(),
         ) else {
             return Ok(false);
         };
-        if piece.number < open.pieces {
+        if chunk.number < open.chunks {
             // The chunk is a duplicate, and gets the same result as before.
-            return Ok(piece.total_keys.is_none() || open.is_held);
+            return Ok(chunk.total_keys.is_none() || open.is_held);
         }
-        if piece.number > open.pieces || open.is_held || Level(piece.level) > self.level() {
+        if chunk.number > open.chunks || open.is_held || Level(chunk.level) > self.level() {
             return Ok(false);
         }
-        piece.keys.iter().try_for_each(|key| self.arrive(key))?;
-        self.shard().count_piece();
-        Ok(piece.total_keys.is_none_or(|keys| {
+        chunk.keys.iter().try_for_each(|key| self.arrive(key))?;
+        self.shard().count_chunk();
+        Ok(chunk.total_keys.is_none_or(|keys| {
             keys == self.dataset.count_keys_in(&plan.slots) && self.shard().hold(plan.id)
         }))
     }

@@ -49,7 +49,7 @@ impl Txn<'_> {
         expiry: Expiry,
     ) -> Result<()> {
         if value.len() > self.limits.string_max_flat_bytes {
-            return self.store_in_pieces(key, value, expiry);
+            return self.store_in_chunks(key, value, expiry);
         }
         let at = self.position(key);
         let (db, index) = (self.physical, self.index);
@@ -77,7 +77,7 @@ impl Txn<'_> {
         let (old_expire, parts) = match replaced {
             Some((old, parts, gone)) => {
                 if let Some(gone) = gone {
-                    database.bury(&gone);
+                    database.mark_for_cleanup(&gone);
                     database.discard(gone);
                 }
                 (old, parts)
@@ -138,7 +138,7 @@ impl Txn<'_> {
         }
         if let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) {
             let (place, _) = stored.elements(db, at.slot)?;
-            database.bury_elements(place);
+            database.mark_elements_for_cleanup(place);
         }
         let parts = Flat {
             expire_at_ms: expiry.after(old_expire, expiry_ms),
@@ -150,7 +150,7 @@ impl Txn<'_> {
 
     /// Sets `key` to a string that is stored in chunks.
     #[cold]
-    fn store_in_pieces(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
+    fn store_in_chunks(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
         // First an empty string replaces the old value.
         self.store(key, b"", Encoding::Raw, expiry)?;
         let (db, at) = (self.physical, self.position(key));

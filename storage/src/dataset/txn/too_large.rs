@@ -11,11 +11,11 @@ use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 
 /// A key whose whole value a command may need, and the part that would be enough.
-pub type Source<'a> = (&'a [u8], Option<KeyNeed<'a>>);
+pub type SourceKey<'a> = (&'a [u8], Option<KeyNeed<'a>>);
 
 impl Txn<'_> {
     /// Whether the collections that a command must load whole take more than `most_bytes` together.
-    pub fn are_too_large(&mut self, sources: &[Source<'_>], most_bytes: u64) -> Result<bool> {
+    pub fn are_too_large(&mut self, sources: &[SourceKey<'_>], most_bytes: u64) -> Result<bool> {
         for trusts_memory in [true, false] {
             let (mut bytes, mut is_exact) = (0_u64, true);
             for source @ (key, _) in sources {
@@ -43,7 +43,7 @@ impl Txn<'_> {
 
     /// The bytes that a replica would load if it did not have the key in memory.
     #[cold]
-    fn bytes_to_load(&mut self, (key, need): &Source<'_>, most_bytes: u64) -> Result<u64> {
+    fn bytes_to_load(&mut self, (key, need): &SourceKey<'_>, most_bytes: u64) -> Result<u64> {
         // Whether a replica draws from a part depends on its own memory.
         let (is_small, may_be_part) = match need.as_ref().map(|need| &need.selection) {
             Some(Selection::Draw(drawn)) => (drawn.count() <= DRAWN_MAX_WITHOUT_ROOM, false),

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use super::Txn;
-use crate::dataset::checkpoint::copies::{PendingCopy, Snapshot};
+use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
 use crate::dataset::cold::part::{ELEMENT_BYTES, LOADED_MAX_ELEMENTS};
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{ElementPlace, Head, PhysicalDb, Stored, elements_of};
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored, elements_of};
 use crate::dataset::memory::access::Access;
 use crate::dataset::memory::collection::{self, ElementRecords, LargeValue};
-use crate::dataset::memory::entry::{Entry, Value};
+use crate::dataset::memory::entry::{BoxedValue, Entry};
 use crate::dataset::watch::Happened;
 use crate::ids::DbIndex;
 use crate::types::{Edit, Encoding, Kind, Layout};
@@ -69,7 +69,7 @@ impl Outline {
 
 /// A key that does not exist, and is about to get a value.
 #[derive(Clone, Copy)]
-pub(super) struct Destination<'k> {
+pub(super) struct TransferDestination<'k> {
     pub(super) db: PhysicalDb,
     pub(super) at: Position,
     pub(super) key: &'k [u8],
@@ -126,7 +126,7 @@ impl Txn<'_> {
         &mut self,
         key: &[u8],
         entry: Option<Entry>,
-        records: Option<Arc<Snapshot>>,
+        records: Option<Arc<CopySnapshot>>,
     ) -> Result<bool> {
         let (db, at) = (self.physical, self.position(key));
         self.write_back_now();
@@ -136,7 +136,7 @@ impl Txn<'_> {
         let Some(entry) = entry else {
             return Ok(existed);
         };
-        let to = Destination { db, at, key };
+        let to = TransferDestination { db, at, key };
         let mut entry = entry.rekeyed(at.hash, key, Access::new(self.now_ms));
         if let Some((_, object)) = entry.collected() {
             let place = match records {
@@ -175,12 +175,12 @@ impl Txn<'_> {
     }
 
     /// Deletes the old value of a destination, and brings the records of the source up to date.
-    fn clear<'k>(&mut self, db: DbIndex, key: &'k [u8]) -> Result<Destination<'k>> {
+    fn clear<'k>(&mut self, db: DbIndex, key: &'k [u8]) -> Result<TransferDestination<'k>> {
         self.write_back_now();
         self.in_database(db, |txn| txn.remove(key))?;
         // Removing a hash may have deferred a write of its record.
         self.write_back_now();
-        Ok(Destination {
+        Ok(TransferDestination {
             db: self.dataset.physical(db),
             at: self.position(key),
             key,
@@ -188,7 +188,7 @@ impl Txn<'_> {
     }
 
     /// Moves the value of `from` to `to`, and deletes `from`.
-    fn transfer(&mut self, from: &[u8], residence: Residence, to: Destination<'_>) {
+    fn transfer(&mut self, from: &[u8], residence: Residence, to: TransferDestination<'_>) {
         let (db, at) = (self.physical, self.position(from));
         let elements_stay = db == to.db
             && (at.slot == to.at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
@@ -199,7 +199,7 @@ impl Txn<'_> {
             }
             let old = outline.place;
             self.copy_outline(outline, to);
-            return self.dataset.database_mut(db).bury_elements(old);
+            return self.dataset.database_mut(db).mark_elements_for_cleanup(old);
         }
         let Some(entry) = self.dataset.database_mut(db).take(at, from) else {
             return;
@@ -209,7 +209,7 @@ impl Txn<'_> {
         if !elements_stay && let Some((old, object)) = entry.collected() {
             let place = self.write_elements(object, old, to);
             entry.set_place(place);
-            self.dataset.database_mut(db).bury_elements(old);
+            self.dataset.database_mut(db).mark_elements_for_cleanup(old);
         }
         self.create(to, entry);
     }
@@ -224,7 +224,7 @@ impl Txn<'_> {
         self.note_change(self.physical, at, key, Happened::Deleted);
     }
 
-    fn copy_from_memory(&mut self, from: &[u8], to: Destination<'_>) {
+    fn copy_from_memory(&mut self, from: &[u8], to: TransferDestination<'_>) {
         let at = self.position(from);
         let Some(source) = self.dataset.database(self.physical).find(at, from) else {
             return;
@@ -240,7 +240,7 @@ impl Txn<'_> {
             // Even a copy in memory takes too long.
             return self.copy_outline(Outline::of_object(object, place, expire_at_ms), to);
         }
-        if object.kind().layout() != Layout::Pieces {
+        if object.kind().layout() != Layout::Chunks {
             let bytes = object.memory_bytes();
             self.copied_bytes += bytes as u64;
             let limit = self.dataset.process_limit_bytes();
@@ -260,7 +260,7 @@ impl Txn<'_> {
     }
 
     /// Makes a copy that is not in memory.
-    fn copy_outline(&mut self, outline: Outline, to: Destination<'_>) {
+    fn copy_outline(&mut self, outline: Outline, to: TransferDestination<'_>) {
         let source = self.dataset.share_elements(outline.place);
         let place = self.write_later(source, outline.estimated_bytes(), to);
         self.create_cold(to, &Outline { place, ..outline });
@@ -268,7 +268,7 @@ impl Txn<'_> {
 
     /// Whether a copy of this object is left to the checkpoint. A string's is not: the write set shares its chunks.
     fn is_written_later(&self, object: &LargeValue, place: ElementPlace) -> bool {
-        object.kind().layout() != Layout::Pieces
+        object.kind().layout() != Layout::Chunks
             && object.len() as u64 >= self.dataset.preload_from_elements
             && self.dataset.may_be_source(place)
     }
@@ -278,7 +278,7 @@ impl Txn<'_> {
         &mut self,
         object: &LargeValue,
         from: ElementPlace,
-        to: Destination<'_>,
+        to: TransferDestination<'_>,
     ) -> ElementPlace {
         if self.is_written_later(object, from) {
             let source = self.dataset.share_elements(from);
@@ -287,7 +287,7 @@ impl Txn<'_> {
         self.write_now(object, to)
     }
 
-    fn write_now(&mut self, object: &LargeValue, to: Destination<'_>) -> ElementPlace {
+    fn write_now(&mut self, object: &LargeValue, to: TransferDestination<'_>) -> ElementPlace {
         let place = self.new_place(to);
         self.put_elements(place, |edit| object.write_all(edit));
         place
@@ -316,9 +316,9 @@ impl Txn<'_> {
 
     fn write_later(
         &mut self,
-        source: Arc<Snapshot>,
+        source: Arc<CopySnapshot>,
         disk_bytes: usize,
-        to: Destination<'_>,
+        to: TransferDestination<'_>,
     ) -> ElementPlace {
         let place = self.new_place(to);
         let copies = &mut self.dataset.database_mut(to.db).write_set.copies;
@@ -330,7 +330,7 @@ impl Txn<'_> {
         place
     }
 
-    pub(super) fn new_place(&mut self, to: Destination<'_>) -> ElementPlace {
+    pub(super) fn new_place(&mut self, to: TransferDestination<'_>) -> ElementPlace {
         ElementPlace {
             slot: to.at.slot,
             db: to.db,
@@ -340,12 +340,12 @@ impl Txn<'_> {
 
     fn create_collection(
         &mut self,
-        to: Destination<'_>,
+        to: TransferDestination<'_>,
         place: ElementPlace,
         object: LargeValue,
         expire_at_ms: Option<u64>,
     ) {
-        let value = Value::Elements { place, object };
+        let value = BoxedValue::Elements { place, object };
         let access = Access::new(self.now_ms);
         self.create(
             to,
@@ -354,13 +354,13 @@ impl Txn<'_> {
     }
 
     /// Creates a key in memory, and writes its record.
-    fn create(&mut self, to: Destination<'_>, entry: Entry) {
+    fn create(&mut self, to: TransferDestination<'_>, entry: Entry) {
         self.insert(to, entry);
         self.note_created(to);
     }
 
     /// Like [`Self::create`], but notes no event or change.
-    fn insert(&mut self, to: Destination<'_>, entry: Entry) {
+    fn insert(&mut self, to: TransferDestination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
         if let Some((_, object)) = entry.collected() {
             self.dataset.note_size(to.at.slot, object);
@@ -372,16 +372,16 @@ impl Txn<'_> {
     }
 
     /// Creates a key by its record alone.
-    fn create_cold(&mut self, to: Destination<'_>, outline: &Outline) {
+    fn create_cold(&mut self, to: TransferDestination<'_>, outline: &Outline) {
         self.count_new(to, outline.expire_at_ms);
         self.note_created(to);
         self.write_cold(to, outline);
     }
 
     /// Writes the record of a key that is counted, and not in memory.
-    pub(super) fn write_cold(&mut self, to: Destination<'_>, outline: &Outline) {
+    pub(super) fn write_cold(&mut self, to: TransferDestination<'_>, outline: &Outline) {
         let record_key = self.record_key(to.db, to.at, to.key);
-        let head = Head {
+        let head = RecordHeader {
             kind: outline.kind,
             encoding: outline.encoding,
             index: self.index,
@@ -404,13 +404,13 @@ impl Txn<'_> {
         }
     }
 
-    pub(super) fn count_new(&mut self, to: Destination<'_>, expire_at_ms: Option<u64>) {
+    pub(super) fn count_new(&mut self, to: TransferDestination<'_>, expire_at_ms: Option<u64>) {
         let database = self.dataset.database_mut(to.db);
         database.counts.add(to.at.slot);
         database.count_expiring(None, expire_at_ms);
     }
 
-    fn note_created(&mut self, to: Destination<'_>) {
+    fn note_created(&mut self, to: TransferDestination<'_>) {
         self.note_new(to.db, to.key);
         self.note_change(to.db, to.at, to.key, Happened::Written);
     }

@@ -1,15 +1,15 @@
 //! Adds to an upload, and gives it to a key: see [`crate::dataset::checkpoint::uploads`].
 
-use super::transfer::{Destination, Outline};
+use super::transfer::{Outline, TransferDestination};
 use super::{Expiry, Txn};
 use crate::Result;
-use crate::dataset::checkpoint::uploads::Upload;
+use crate::dataset::checkpoint::uploads::PendingUpload;
 use crate::dataset::format::record::ElementPlace;
-use crate::types::{Encoding, Kind, PIECE_BYTES, Pieces};
+use crate::types::{CHUNK_BYTES, ChunkedString, Encoding, Kind};
 
 impl Txn<'_> {
     /// The upload, if it has exactly `len` bytes and belongs to the selected database. A flush or SWAPDB loses it.
-    fn upload_of_len(&self, id: u64, len: u64) -> Option<Upload> {
+    fn upload_of_len(&self, id: u64, len: u64) -> Option<PendingUpload> {
         let upload = self.dataset.uploads.get(&id).copied();
         upload.filter(|upload| upload.place.db == self.physical && upload.len == len)
     }
@@ -18,7 +18,7 @@ impl Txn<'_> {
     /// upload is lost, or does not end at `offset`.
     pub fn add_to_upload(&mut self, id: u64, key: &[u8], offset: u64, part: &[u8]) -> bool {
         let place = match self.upload_of_len(id, offset) {
-            Some(upload) if offset.is_multiple_of(PIECE_BYTES as u64) => upload.place,
+            Some(upload) if offset.is_multiple_of(CHUNK_BYTES as u64) => upload.place,
             None if offset == 0 && !self.dataset.uploads.contains_key(&id) => ElementPlace {
                 slot: self.position(key).slot,
                 db: self.physical,
@@ -27,9 +27,9 @@ impl Txn<'_> {
             _ => return false,
         };
         self.put_elements(place, |edit| {
-            Pieces::put_records(offset as usize, part, edit)
+            ChunkedString::put_records(offset as usize, part, edit)
         });
-        let upload = Upload {
+        let upload = PendingUpload {
             place,
             len: offset + part.len() as u64,
             last_part_ms: self.now_ms,
@@ -49,8 +49,10 @@ impl Txn<'_> {
 
     /// Discards the upload unless a key has taken it.
     pub fn end_upload(&mut self) {
-        if let Some(Upload { place, .. }) = self.upload.take() {
-            self.dataset.database_mut(place.db).bury_elements(place);
+        if let Some(PendingUpload { place, .. }) = self.upload.take() {
+            self.dataset
+                .database_mut(place.db)
+                .mark_elements_for_cleanup(place);
         }
     }
 
@@ -58,7 +60,7 @@ impl Txn<'_> {
     pub(super) fn store_upload(
         &mut self,
         key: &[u8],
-        upload: Upload,
+        upload: PendingUpload,
         expiry: Expiry,
     ) -> Result<()> {
         // An empty string replaces the old value, and updates counts, expiry and watchers. After that, only the key's record changes.
@@ -68,12 +70,12 @@ impl Txn<'_> {
         let empty = self.dataset.database_mut(db).take(at, key);
         let outline = Outline {
             kind: Kind::String,
-            encoding: Encoding::Pieces,
+            encoding: Encoding::Chunks,
             expire_at_ms: empty.and_then(|entry| entry.expire_at_ms()),
             place: upload.place,
-            meta: Pieces::meta_of_len(upload.len as usize),
+            meta: ChunkedString::meta_of_len(upload.len as usize),
         };
-        self.write_cold(Destination { db, at, key }, &outline);
+        self.write_cold(TransferDestination { db, at, key }, &outline);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Names of changed keys, for client-side caching.
 //!
-//! Every change of a value or an expiry is listed, and nothing else. [`crate::dataset::Event`] follows other rules.
+//! Every change of a value or an expiry is listed, and nothing else. [`crate::dataset::KeyEvent`] follows other rules.
 
 use crate::dataset::Dataset;
 use crate::shard::Slots;

@@ -40,7 +40,7 @@ use crate::{Result, level};
 const MOST_CHANGES: usize = 16 << 10;
 const MOST_ENTRIES: u64 = 4 << 10;
 
-/// What happened, in the lowest bits of a [`Change`].
+/// What happened, in the lowest bits of a [`KeyChange`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Happened {
     /// The key was created or changed.
@@ -55,12 +55,12 @@ pub(crate) enum Happened {
 
 /// Database, place of a key, and what happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Change(u64);
+struct KeyChange(u64);
 
 const HAPPENED_BITS: u32 = 2;
 const PLACE_BITS: u32 = 46;
 
-impl Change {
+impl KeyChange {
     fn new(db: DbIndex, at: Position, happened: Happened) -> Self {
         Self((place(db, at) << HAPPENED_BITS) | happened as u64)
     }
@@ -113,7 +113,7 @@ impl KeyFingerprint {
 /// The newest changes, and the entries that made them.
 #[derive(Debug, Default)]
 pub(super) struct RecentChanges {
-    changes: VecDeque<(LogIndex, Change)>,
+    changes: VecDeque<(LogIndex, KeyChange)>,
     /// The list has all changes after this entry.
     known_since: LogIndex,
 }
@@ -126,7 +126,7 @@ impl RecentChanges {
     }
 
     #[inline]
-    fn note(&mut self, index: LogIndex, change: Change) {
+    fn note(&mut self, index: LogIndex, change: KeyChange) {
         if self.changes.back() == Some(&(index, change)) {
             return;
         }
@@ -141,10 +141,10 @@ impl RecentChanges {
 
     /// What has happened to one key, in order. `None` if another key has changed too.
     pub(super) fn only_of(&self, db: DbIndex, at: Position) -> Option<Vec<Happened>> {
-        let happened = |&(_, change): &(LogIndex, Change)| {
+        let happened = |&(_, change): &(LogIndex, KeyChange)| {
             [Happened::Written, Happened::Deleted]
                 .into_iter()
-                .find(|&happened| change == Change::new(db, at, happened))
+                .find(|&happened| change == KeyChange::new(db, at, happened))
         };
         self.changes.iter().map(happened).collect()
     }
@@ -174,7 +174,7 @@ impl RecentChanges {
         let (mut changes, mut last) = (VecDeque::new(), known_since.get());
         while !bytes.is_empty() {
             last = last.checked_add(take_varint(&mut bytes)?)?;
-            changes.push_back((LogIndex(last), Change(take_varint(&mut bytes)?)));
+            changes.push_back((LogIndex(last), KeyChange(take_varint(&mut bytes)?)));
         }
         Some(Self {
             changes,
@@ -184,7 +184,7 @@ impl RecentChanges {
 }
 
 /// One key that one client watches.
-struct Watcher {
+struct KeyWatcher {
     db: DbIndex,
     key: Box<[u8]>,
     was_there: bool,
@@ -195,8 +195,8 @@ struct Watcher {
     includes_quiet: bool,
 }
 
-impl Watcher {
-    fn tell(&self, index: LogIndex) {
+impl KeyWatcher {
+    fn notify(&self, index: LogIndex) {
         if index > self.since {
             self.changed.store(true, Ordering::Relaxed);
         }
@@ -208,21 +208,21 @@ impl Watcher {
 pub(super) struct Watchers {
     /// The number of watchers. It is nearly always 0, and a change then costs one check.
     count: AtomicUsize,
-    by_place: Mutex<BTreeMap<u64, SmallVec<[Watcher; 1]>>>,
+    by_place: Mutex<BTreeMap<u64, SmallVec<[KeyWatcher; 1]>>>,
 }
 
 impl Watchers {
     /// The number of keys that clients watch. The sources of speculative executions do not count.
     pub(super) fn keys_of_clients(&self) -> u64 {
         let by_place = self.by_place.lock();
-        let is_of_client = |watcher: &Watcher| !watcher.includes_quiet;
+        let is_of_client = |watcher: &KeyWatcher| !watcher.includes_quiet;
         by_place
             .values()
             .filter(|all| all.iter().any(is_of_client))
             .count() as u64
     }
 
-    fn add(&self, place: u64, watcher: Watcher) {
+    fn add(&self, place: u64, watcher: KeyWatcher) {
         self.by_place.lock().entry(place).or_default().push(watcher);
         self.count.fetch_add(1, Ordering::Relaxed);
     }
@@ -247,26 +247,26 @@ impl Watchers {
     }
 
     #[cold]
-    fn tell(&self, index: LogIndex, change: Change) {
+    fn notify(&self, index: LogIndex, change: KeyChange) {
         let place = change.place();
         for watcher in self.by_place.lock().get(&place).into_iter().flatten() {
             if change.concerns(place, watcher.was_there) {
-                watcher.tell(index);
+                watcher.notify(index);
             }
         }
     }
 
     #[cold]
-    fn tell_quiet(&self, index: LogIndex, place: u64) {
+    fn notify_quiet(&self, index: LogIndex, place: u64) {
         for watcher in self.by_place.lock().get(&place).into_iter().flatten() {
             if watcher.includes_quiet {
-                watcher.tell(index);
+                watcher.notify(index);
             }
         }
     }
 
     /// Notifies the watchers of those keys in `db` for which `is_changed` returns true.
-    fn tell_all(
+    fn notify_all(
         &self,
         index: LogIndex,
         db: DbIndex,
@@ -274,7 +274,7 @@ impl Watchers {
     ) -> Result<()> {
         for watcher in self.by_place.lock().values().flatten() {
             if watcher.db == db && is_changed(&watcher.key, watcher.was_there)? {
-                watcher.tell(index);
+                watcher.notify(index);
             }
         }
         Ok(())
@@ -341,7 +341,7 @@ impl Watch {
     pub fn memory_bytes(&self) -> usize {
         let keys = self.keys.iter();
         let names: usize = keys.map(|(_, key)| 2 * key.key.len()).sum();
-        names + self.keys.len() * (size_of::<(u64, WatchedKey)>() + size_of::<Watcher>())
+        names + self.keys.len() * (size_of::<(u64, WatchedKey)>() + size_of::<KeyWatcher>())
     }
 }
 
@@ -397,7 +397,7 @@ impl Dataset {
             }
             self.watchers.add(
                 place,
-                Watcher {
+                KeyWatcher {
                     db,
                     key: watched.key.as_ref().into(),
                     was_there: watched.was_there,
@@ -464,7 +464,7 @@ impl Dataset {
 
     /// Notes a change in the state that all replicas share.
     #[inline]
-    fn record_change(&mut self, index: LogIndex, change: Change) {
+    fn record_change(&mut self, index: LogIndex, change: KeyChange) {
         self.recent.note(index, change);
         if !self.pins.is_empty() {
             self.unpin(change);
@@ -472,7 +472,7 @@ impl Dataset {
     }
 
     #[cold]
-    fn unpin(&mut self, change: Change) {
+    fn unpin(&mut self, change: KeyChange) {
         match change.is_of_database() {
             true => self.pins.remove_where(|place| change.is_beside(place)),
             false => self.pins.remove(change.place()),
@@ -488,10 +488,10 @@ impl Dataset {
         at: Position,
         happened: Happened,
     ) {
-        let change = Change::new(db, at, happened);
+        let change = KeyChange::new(db, at, happened);
         self.record_change(index, change);
         if !self.watchers.is_empty() {
-            self.watchers.tell(index, change);
+            self.watchers.notify(index, change);
         }
     }
 
@@ -500,17 +500,17 @@ impl Dataset {
     pub(super) fn note_quiet_change(&mut self, index: LogIndex, db: DbIndex, at: Position) {
         self.counters.quiet_changes += 1;
         if !self.watchers.is_empty() {
-            self.watchers.tell_quiet(index, place(db, at));
+            self.watchers.notify_quiet(index, place(db, at));
         }
     }
 
     /// Notes that all keys of a database are about to be deleted.
     pub(super) fn note_flush(&mut self, index: LogIndex, db: DbIndex) {
-        self.record_change(index, Change::of_database(db, Happened::Flushed));
+        self.record_change(index, KeyChange::of_database(db, Happened::Flushed));
         // The closure reads no key, so this cannot fail.
         let _ = self
             .watchers
-            .tell_all(index, db, |_, was_there| Ok(was_there));
+            .notify_all(index, db, |_, was_there| Ok(was_there));
     }
 
     /// Notes that a move has brought these slots. A client that watched one of their keys earlier has not seen its value.
@@ -519,7 +519,7 @@ impl Dataset {
             // The closure reads no value, so this cannot fail.
             let _ = self
                 .watchers
-                .tell_all(index, db, |key, _| Ok(slots.has(slot_of(key))));
+                .notify_all(index, db, |key, _| Ok(slots.has(slot_of(key))));
         }
     }
 
@@ -530,9 +530,9 @@ impl Dataset {
         }
         let now_ms = self.applied.now_ms;
         for (db, other) in [(a, b), (b, a)] {
-            self.record_change(index, Change::of_database(db, Happened::Swapped));
+            self.record_change(index, KeyChange::of_database(db, Happened::Swapped));
             let (own, other) = (self.view(db, now_ms), self.view(other, now_ms));
-            self.watchers.tell_all(index, db, |key, was_there| {
+            self.watchers.notify_all(index, db, |key, was_there| {
                 Ok((was_there && own.exists(key)?) || other.exists(key)?)
             })?;
         }
@@ -553,14 +553,14 @@ mod tests {
     #[test]
     fn a_deletion_is_news_only_for_who_saw_the_key() {
         let mut recent = RecentChanges::default();
-        recent.note(LogIndex(5), Change::new(DB, at(1), Happened::Deleted));
+        recent.note(LogIndex(5), KeyChange::new(DB, at(1), Happened::Deleted));
         let key = place(DB, at(1));
         assert!(recent.has_changed(LogIndex(4), key, true));
         assert!(!recent.has_changed(LogIndex(4), key, false));
         assert!(!recent.has_changed(LogIndex(5), key, true));
         assert!(!recent.has_changed(LogIndex(4), place(DB, at(2)), true));
         assert!(!recent.has_changed(LogIndex(4), place(DbIndex(4), at(1)), true));
-        recent.note(LogIndex(6), Change::new(DB, at(1), Happened::Written));
+        recent.note(LogIndex(6), KeyChange::new(DB, at(1), Happened::Written));
         assert!(recent.has_changed(LogIndex(5), key, false));
     }
 
@@ -568,10 +568,10 @@ mod tests {
     fn what_concerns_a_database_concerns_its_keys() {
         let mut recent = RecentChanges::default();
         let (key, other) = (place(DB, at(1)), place(DbIndex(4), at(1)));
-        recent.note(LogIndex(5), Change::of_database(DB, Happened::Flushed));
+        recent.note(LogIndex(5), KeyChange::of_database(DB, Happened::Flushed));
         assert!(recent.has_changed(LogIndex(4), key, true));
         assert!(!recent.has_changed(LogIndex(4), key, false));
-        recent.note(LogIndex(6), Change::of_database(DB, Happened::Swapped));
+        recent.note(LogIndex(6), KeyChange::of_database(DB, Happened::Swapped));
         assert!(recent.has_changed(LogIndex(4), key, false));
         assert!(!recent.has_changed(LogIndex(4), other, true));
     }
@@ -582,7 +582,7 @@ mod tests {
         for index in 1..=MOST_ENTRIES + 100 {
             recent.note(
                 LogIndex(index),
-                Change::new(DB, at(index as u32), Happened::Written),
+                KeyChange::new(DB, at(index as u32), Happened::Written),
             );
         }
         let other = place(DB, at(0));
@@ -598,7 +598,7 @@ mod tests {
         for key in 0..2 * MOST_CHANGES as u32 {
             recent.note(
                 LogIndex(MOST_ENTRIES + 101),
-                Change::new(DB, at(key), Happened::Written),
+                KeyChange::new(DB, at(key), Happened::Written),
             );
         }
         assert!(recent.has_changed(LogIndex(MOST_ENTRIES + 100), other, true));

@@ -5,7 +5,7 @@
 //! written by ingestions needs that thread for nothing else, so it is opened without it.
 //!
 //! Here a failed compaction is logged and retried. It leaves only unfinished tables, which are removed. Reads continue. Checkpoints
-//! continue too, until [`MANY_RUNS`] runs are waiting: then [`State::check`] asks for writes to be refused. At [`MOST_RUNS`] an ingestion
+//! continue too, until [`MANY_RUNS`] runs are waiting: then [`CompactionState::check`] asks for writes to be refused. At [`MOST_RUNS`] an ingestion
 //! waits. A compaction that runs out of disk space is aborted in the same way.
 
 use std::collections::BTreeSet;
@@ -20,9 +20,9 @@ use std::time::Duration;
 use fjall::{AbstractTree, Database, Keyspace};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use super::keeper::Keeper;
+use super::keeper::FileKeeper;
 use super::obsolete::ObsoleteFilter;
-use super::space::Space;
+use super::space::DiskSpace;
 use super::trim::release_old_states;
 use super::{Stopwatch, engine_error, reclaim, tables, writeback};
 use crate::engine::DeadPart;
@@ -36,10 +36,10 @@ const MANY_RUNS: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MOST_WAITS: u32 = 64;
 /// How often the thread checks whether the files that a compaction has replaced can be deleted.
-const RELEASE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Request {
+enum CompactionRequest {
     /// A run was added: perhaps there are too many.
     Level,
     /// Much data may be dead.
@@ -48,7 +48,7 @@ enum Request {
 
 /// The state that ingestions and compactions share.
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct CompactionState {
     /// Held while an ingestion makes tables.
     ingesting: Mutex<()>,
     /// Numbers of tables that failed work left outside the engine. Some may belong to other work, and still join the engine.
@@ -60,7 +60,7 @@ pub(super) struct State {
     is_compacting: AtomicBool,
 }
 
-impl State {
+impl CompactionState {
     /// Hold this while ingesting. [`Error::Full`] when too many runs wait for a compaction.
     pub(super) fn ingest(&self, keyspace: &Keyspace) -> Result<MutexGuard<'_, ()>> {
         let runs = keyspace.tree.l0_run_count();
@@ -136,15 +136,15 @@ fn number_of_manifest(keyspace: &Path) -> Option<u64> {
 
 /// The thread that compacts.
 pub(super) struct Compactor {
-    pub(super) state: Arc<State>,
-    requests: Option<Sender<Request>>,
+    pub(super) state: Arc<CompactionState>,
+    requests: Option<Sender<CompactionRequest>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Compactor {
     /// Starts the thread.
-    pub(super) fn start(worker: Worker) -> Result<Self> {
+    pub(super) fn start(worker: CompactionWorker) -> Result<Self> {
         let (requests, received) = channel();
         let state = Arc::clone(&worker.state);
         let stop = Arc::new(AtomicBool::new(false));
@@ -162,21 +162,21 @@ impl Compactor {
             thread: Some(thread),
         };
         // Does the work that the previous process left undone.
-        compactor.request(Request::Level);
+        compactor.request(CompactionRequest::Level);
         Ok(compactor)
     }
 
     /// A run of tables was added.
     pub(super) fn ingested(&self) {
-        self.request(Request::Level);
+        self.request(CompactionRequest::Level);
     }
 
     /// Asks the thread to check soon whether much data is dead, and to remove it.
     pub(super) fn reclaim(&self, least: DeadPart) {
-        self.request(Request::Reclaim(least));
+        self.request(CompactionRequest::Reclaim(least));
     }
 
-    fn request(&self, request: Request) {
+    fn request(&self, request: CompactionRequest) {
         if let Some(requests) = &self.requests {
             // The thread ends only when this Compactor is dropped.
             let _ = requests.send(request);
@@ -205,10 +205,10 @@ struct Duties {
 }
 
 impl Duties {
-    fn add(&mut self, request: Request) {
+    fn add(&mut self, request: CompactionRequest) {
         match request {
-            Request::Level => self.levels += 1,
-            Request::Reclaim(least) => {
+            CompactionRequest::Level => self.levels += 1,
+            CompactionRequest::Reclaim(least) => {
                 // The data that made a compaction fail may be dead now.
                 self.reclaim = self.reclaim.max(Some(least));
                 self.waits = 0;
@@ -218,25 +218,25 @@ impl Duties {
 }
 
 /// The state of the compaction thread.
-pub(super) struct Worker {
+pub(super) struct CompactionWorker {
     pub(super) database: Database,
     pub(super) keyspace: Keyspace,
     /// Held while a snapshot of the database is being opened.
     pub(super) opening: Arc<RwLock<()>>,
     pub(super) filter: Option<ObsoleteFilter>,
     pub(super) stopwatch: Option<Stopwatch>,
-    pub(super) keeper: Arc<Keeper>,
-    pub(super) space: Space,
-    pub(super) state: Arc<State>,
+    pub(super) keeper: Arc<FileKeeper>,
+    pub(super) space: DiskSpace,
+    pub(super) state: Arc<CompactionState>,
 }
 
-impl Worker {
-    fn run(&self, requests: &Receiver<Request>) {
+impl CompactionWorker {
+    fn run(&self, requests: &Receiver<CompactionRequest>) {
         let mut duties = Duties::default();
         let mut releasing = false;
         loop {
             let request = if releasing {
-                requests.recv_timeout(RELEASE_LOOK_INTERVAL)
+                requests.recv_timeout(RELEASE_POLL_INTERVAL)
             } else if duties.waits > 0 {
                 requests.recv_timeout(RETRY_INTERVAL)
             } else {
@@ -307,7 +307,7 @@ impl Worker {
         let version = self.keyspace.tree.current_version();
         let levels = version.iter_levels().map(|level| level.size());
         let first_two: u64 = levels.filter(|bytes| *bytes > 0).take(2).sum();
-        if version.l0().run_count() < MANY_RUNS && self.space.would_miss(first_two) {
+        if version.l0().run_count() < MANY_RUNS && self.space.should_delay_compaction(first_two) {
             return Ok(());
         }
         let strategy = Arc::clone(&self.keyspace.config.compaction_strategy);
@@ -393,7 +393,7 @@ mod tests {
         })
     }
 
-    fn state(engine: &LsmEngine) -> &State {
+    fn state(engine: &LsmEngine) -> &CompactionState {
         &engine.compactor.as_ref().unwrap().state
     }
 

@@ -8,12 +8,12 @@ use crate::{Error, Result};
 
 /// Shared by everything that writes into one engine.
 #[derive(Default)]
-pub(super) struct Failure {
+pub(super) struct EngineFailure {
     failed: AtomicBool,
     reason: Mutex<String>,
 }
 
-impl Failure {
+impl EngineFailure {
     pub(super) fn check(&self) -> Result<()> {
         if self.failed.load(Ordering::Acquire) {
             return Err(Error::Engine(format!(

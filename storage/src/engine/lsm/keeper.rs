@@ -20,9 +20,9 @@ use std::time::Duration;
 use crate::Result;
 
 /// How often the thread checks for new and deleted files while files change. A table is almost never replaced within this time.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// After this many checks without a change, the thread checks seldom, until [`Keeper::wake`] is called.
-const QUIET_LOOKS: u32 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// After this many checks without a change, the thread checks seldom, until [`FileKeeper::wake`] is called.
+const QUIET_CHECKS: u32 = 20;
 const QUIET_INTERVAL: Duration = Duration::from_secs(10);
 /// The bytes of a deleted file that are freed at once, and the pause in between: 800 MB/s. A check of the directory takes no longer.
 const FREED_BYTES: u64 = 4 << 20;
@@ -33,13 +33,13 @@ const MIN_BYTES: u64 = 16 << 10;
 const MAX_DEPTH: usize = 3;
 
 /// The thread that keeps files open.
-pub(super) struct Keeper {
+pub(super) struct FileKeeper {
     /// The thread ends when this channel is closed.
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Keeper {
+impl FileKeeper {
     /// Watches the files under `dir`. Files beyond `max_files` are freed by the thread that deletes them.
     pub(super) fn start(dir: &Path, max_files: usize) -> Result<Self> {
         let (wake, woken) = sync_channel(1);
@@ -62,7 +62,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for FileKeeper {
     fn drop(&mut self) {
         self.wake = None;
         if let Some(thread) = self.thread.take() {
@@ -92,28 +92,28 @@ impl Files {
     }
 
     fn run(mut self, woken: &Receiver<()>) {
-        let mut quiet_looks = 0;
+        let mut quiet_checks = 0;
         loop {
-            quiet_looks = match self.look() {
+            quiet_checks = match self.check() {
                 true => 0,
-                false => quiet_looks + 1,
+                false => quiet_checks + 1,
             };
-            if quiet_looks > QUIET_LOOKS && self.dying.is_empty() {
+            if quiet_checks > QUIET_CHECKS && self.dying.is_empty() {
                 match woken.recv_timeout(QUIET_INTERVAL) {
-                    Ok(()) => quiet_looks = 0,
+                    Ok(()) => quiet_checks = 0,
                     Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
                 continue;
             }
-            let mut left = LOOK_INTERVAL;
+            let mut left = POLL_INTERVAL;
             while !left.is_zero() {
                 let pause = match self.dying.is_empty() {
                     true => left,
                     false => left.min(FREE_INTERVAL),
                 };
                 match woken.recv_timeout(pause) {
-                    Ok(()) => quiet_looks = 0,
+                    Ok(()) => quiet_checks = 0,
                     Err(RecvTimeoutError::Timeout) => left -= pause,
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
@@ -123,11 +123,11 @@ impl Files {
     }
 
     /// Opens new files, and begins to free deleted ones. Returns false if nothing has changed.
-    fn look(&mut self) -> bool {
+    fn check(&mut self) -> bool {
         let mut seen = BTreeSet::new();
         let dir = self.dir.clone();
         let before = self.open.len();
-        self.look_in(&dir, 0, &mut seen);
+        self.check_folder(&dir, 0, &mut seen);
         let found = self.open.len() != before;
         let (open, gone) = std::mem::take(&mut self.open)
             .into_iter()
@@ -152,7 +152,7 @@ impl Files {
     }
 
     /// Skips files that cannot be read. Any reader that needs one gets the error itself.
-    fn look_in(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<u64>) {
+    fn check_folder(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<u64>) {
         let Ok(entries) = std::fs::read_dir(dir) else {
             return;
         };
@@ -161,7 +161,7 @@ impl Files {
                 continue;
             };
             if kind.is_dir() && depth < MAX_DEPTH {
-                self.look_in(&entry.path(), depth + 1, seen);
+                self.check_folder(&entry.path(), depth + 1, seen);
             } else if kind.is_file() {
                 seen.insert(entry.ino());
                 self.keep(&entry);
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deleted_files_are_freed_in_pieces_and_closed() {
+    fn deleted_files_are_freed_in_chunks_and_closed() {
         let dir = tempfile::tempdir().unwrap();
         let tables = dir.path().join("keyspaces/1/tables");
         std::fs::create_dir_all(&tables).unwrap();
@@ -202,12 +202,12 @@ mod tests {
         std::fs::write(tables.join("2"), vec![0; MIN_BYTES as usize]).unwrap();
         std::fs::write(tables.join("small"), b"small").unwrap();
         let mut files = Files::new(dir.path(), 8);
-        files.look();
+        files.check();
         assert_eq!(files.open.len(), 2);
         std::fs::remove_file(tables.join("1")).unwrap();
         let left = |file: &File| file.metadata().unwrap().size();
         assert!(files.open.values().any(|file| left(file) == bytes));
-        files.look();
+        files.check();
         assert_eq!(files.open.len(), 1);
         assert_eq!(files.dying.iter().map(left).collect::<Vec<_>>(), [bytes]);
         files.free_some();
@@ -227,10 +227,10 @@ mod tests {
         let journal = dir.join("0.jnl");
         std::fs::write(&journal, vec![1; MIN_BYTES as usize]).unwrap();
         let mut files = Files::new(&dir, 8);
-        files.look();
+        files.check();
         std::fs::hard_link(&journal, &kept).unwrap();
         std::fs::remove_file(&journal).unwrap();
-        files.look();
+        files.check();
         assert!(files.open.is_empty() && files.dying.is_empty());
         assert_eq!(std::fs::read(kept).unwrap().len() as u64, MIN_BYTES);
     }

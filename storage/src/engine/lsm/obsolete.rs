@@ -16,9 +16,9 @@ use fjall::compaction::filter::{
 };
 
 use super::reclaim;
-use super::space::{LOOK_BYTES, Space};
+use super::space::{CHECK_BYTES, DiskSpace};
 use super::writeback::Writeback;
-use crate::engine::reserve::Claim;
+use crate::engine::reserve::SpacePriority;
 
 /// `filter(key, value)` is true if the pair, and every older value of the same key, can never be seen again in the state on disk. A pair
 /// that is deleted only in memory must be kept: after a crash, replay from the last checkpoint needs it. Runs on the LSM's threads; must
@@ -33,14 +33,14 @@ pub(super) struct Obsolete {
     forgotten: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
     /// Where compactions make tables; known once the keyspace is open.
     tables: OnceLock<PathBuf>,
-    space: Space,
+    space: DiskSpace,
     /// Every compaction fails.
     #[cfg(test)]
     pub(super) fails: AtomicBool,
 }
 
 impl Obsolete {
-    pub(super) fn new(filter: Option<ObsoleteFilter>, space: Space) -> Self {
+    pub(super) fn new(filter: Option<ObsoleteFilter>, space: DiskSpace) -> Self {
         Self {
             filter,
             forgotten: RwLock::default(),
@@ -102,13 +102,13 @@ impl Factory for FilterFactory {
             .forgotten
             .read()
             .unwrap_or_else(PoisonError::into_inner);
-        Box::new(Filter {
+        Box::new(ObsoleteRanges {
             filter: self.obsolete.filter.clone(),
             forgotten: forgotten.clone(),
             writeback: self.obsolete.tables.get().cloned().map(Writeback::new),
             stop: reclaim::stop_of_this_thread(),
             space: self.obsolete.space.clone(),
-            unclaimed_bytes: LOOK_BYTES,
+            unclaimed_bytes: CHECK_BYTES,
             #[cfg(test)]
             fails: self.obsolete.fails.load(Ordering::Relaxed),
         })
@@ -116,21 +116,21 @@ impl Factory for FilterFactory {
 }
 
 /// One compaction's filter. It uses the forgotten ranges as of the compaction's start.
-struct Filter {
+struct ObsoleteRanges {
     filter: Option<ObsoleteFilter>,
     forgotten: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Starts the writeback of the compaction's tables.
     writeback: Option<Writeback>,
     /// Aborts the compaction once it is true. Only compactions that have this flag may fail.
     stop: Option<Arc<AtomicBool>>,
-    space: Space,
+    space: DiskSpace,
     /// Bytes that the filter has kept since room was last claimed.
     unclaimed_bytes: u64,
     #[cfg(test)]
     fails: bool,
 }
 
-impl Filter {
+impl ObsoleteRanges {
     fn is_forgotten(&self, key: &[u8]) -> bool {
         let range = (std::ops::Bound::Unbounded, std::ops::Bound::Included(key));
         self.forgotten
@@ -142,25 +142,25 @@ impl Filter {
     /// Claims disk room for `bytes` more.
     fn claim(&mut self, bytes: usize) -> io::Result<()> {
         self.unclaimed_bytes += bytes as u64;
-        if self.unclaimed_bytes < LOOK_BYTES {
+        if self.unclaimed_bytes < CHECK_BYTES {
             return Ok(());
         }
         self.unclaimed_bytes = 0;
         match self.stop {
             Some(_) => self
                 .space
-                .claim(Claim::Compaction, LOOK_BYTES)
+                .claim(SpacePriority::Compaction, CHECK_BYTES)
                 .map_err(|_| ErrorKind::StorageFull.into()),
             None => {
                 // The log's own compactions write little. If there is no room at all, they end the process.
-                let _ = self.space.claim(Claim::Log, LOOK_BYTES);
+                let _ = self.space.claim(SpacePriority::Log, CHECK_BYTES);
                 Ok(())
             }
         }
     }
 }
 
-impl CompactionFilter for Filter {
+impl CompactionFilter for ObsoleteRanges {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         if let Some(stop) = &self.stop
             && stop.load(Ordering::Relaxed)
@@ -196,15 +196,15 @@ mod tests {
 
     #[test]
     fn forgotten_ranges_are_half_open_and_replaced() {
-        let obsolete = Obsolete::new(None, Space::default());
+        let obsolete = Obsolete::new(None, DiskSpace::default());
         obsolete.forget(b"b", b"d");
         obsolete.forget(b"x", b"");
-        let filter = |obsolete: &Obsolete| Filter {
+        let filter = |obsolete: &Obsolete| ObsoleteRanges {
             filter: None,
             forgotten: obsolete.forgotten.read().unwrap().clone(),
             writeback: None,
             stop: None,
-            space: Space::default(),
+            space: DiskSpace::default(),
             unclaimed_bytes: 0,
             fails: false,
         };

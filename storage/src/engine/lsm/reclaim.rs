@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 
 use fjall::{AbstractTree, UserKey};
 
-use super::compact::Worker;
+use super::compact::CompactionWorker;
 use crate::engine::DeadPart;
 
 /// Less than this on disk is not worth a compaction.
@@ -47,7 +47,7 @@ pub(super) fn is_broken_off(error: &fjall::Error) -> bool {
     matches!(error, fjall::Error::Storage(fjall::LsmError::Io(io)) if io.kind() == ErrorKind::Interrupted)
 }
 
-impl Worker {
+impl CompactionWorker {
     /// Compacts everything if it is worth it.
     pub(super) fn reclaim(&self, least: DeadPart) -> fjall::Result<()> {
         let before = self.keyspace.disk_space();
@@ -202,7 +202,7 @@ mod tests {
         ingest(&engine, 0, 30_000, true);
         let full = tables(&engine);
         ingest(&engine, 0, 5_000, false);
-        let worker = Worker {
+        let worker = CompactionWorker {
             stopwatch: None,
             database: engine.database.clone(),
             keyspace: engine.keyspace.clone(),

@@ -23,7 +23,7 @@ const CLOSED: &str = "closed";
 /// Holds a new id for each boot of the machine.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The sizes of a chunk, which is compared at once, and of a block, which is the unit of rewriting.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4096;
 
 /// Makes sure that the journals' cached contents are on disk. The caller keeps other processes away from them.
@@ -86,11 +86,11 @@ fn settle_journal(path: &Path) -> io::Result<()> {
 /// still be a hole on disk. So holes are skipped only where the cached file reads as zeros.
 fn write_again(file: &File, disk: &File) -> io::Result<usize> {
     let mut different = 0;
-    let mut piece = Piece::new();
-    let mut written = vec![0; PIECE_BYTES];
+    let mut chunk = AlignedBuffer::new();
+    let mut written = vec![0; CHUNK_BYTES];
     let mut at = 0;
     loop {
-        let there = piece.read(disk, at)?;
+        let there = chunk.read(disk, at)?;
         let Some(written) = written.get_mut(..there.len()) else {
             return Ok(different);
         };
@@ -104,10 +104,10 @@ fn write_again(file: &File, disk: &File) -> io::Result<usize> {
                 }
             }
         }
-        if there.len() < PIECE_BYTES {
+        if there.len() < CHUNK_BYTES {
             return Ok(different);
         }
-        at += PIECE_BYTES as u64;
+        at += CHUNK_BYTES as u64;
         if written.iter().all(|byte| *byte == 0) {
             let Some((next, _)) = next_data(file, at)? else {
                 return Ok(different);
@@ -118,24 +118,24 @@ fn write_again(file: &File, disk: &File) -> io::Result<usize> {
 }
 
 /// A buffer for direct reads, which must begin at a multiple of the block size.
-struct Piece {
+struct AlignedBuffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
-impl Piece {
+impl AlignedBuffer {
     fn new() -> Self {
-        let bytes = vec![0; PIECE_BYTES + BLOCK_BYTES];
+        let bytes = vec![0; CHUNK_BYTES + BLOCK_BYTES];
         let start = bytes.as_ptr().align_offset(BLOCK_BYTES);
         Self { bytes, start }
     }
 
     /// Reads one chunk from `at` on, or less at the file's end.
     fn read(&mut self, disk: &File, at: u64) -> io::Result<&[u8]> {
-        let end = self.start + PIECE_BYTES;
-        let piece = self.bytes.get_mut(self.start..end).unwrap_or_default();
+        let end = self.start + CHUNK_BYTES;
+        let chunk = self.bytes.get_mut(self.start..end).unwrap_or_default();
         let mut read = 0;
-        while let Some(rest) = piece.get_mut(read..).filter(|rest| !rest.is_empty()) {
+        while let Some(rest) = chunk.get_mut(read..).filter(|rest| !rest.is_empty()) {
             match disk.read_at(rest, at + read as u64)? {
                 0 => break,
                 more => read += more,
@@ -145,7 +145,7 @@ impl Piece {
                 break;
             }
         }
-        Ok(piece.get(..read).unwrap_or_default())
+        Ok(chunk.get(..read).unwrap_or_default())
     }
 }
 
@@ -188,13 +188,13 @@ mod tests {
 
     #[test]
     fn blocks_that_the_disk_lacks_are_found_and_others_left_alone() {
-        let written: Vec<u8> = (0..3 * PIECE_BYTES + 5000)
+        let written: Vec<u8> = (0..3 * CHUNK_BYTES + 5000)
             .map(|at| (at / 7) as u8 | 1)
             .collect();
         let mut on_disk = written.clone();
         let (_dir, file, disk) = files(&written, &on_disk);
         assert_eq!(write_again(&file, &disk).unwrap(), 0);
-        for at in [0, PIECE_BYTES + 5, PIECE_BYTES + 9, written.len() - 1] {
+        for at in [0, CHUNK_BYTES + 5, CHUNK_BYTES + 9, written.len() - 1] {
             on_disk[at] = 0;
         }
         let (dir, file, disk) = files(&written, &on_disk);

@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use fjall::{AbstractTree as _, Keyspace};
 
 use crate::Result;
-use crate::engine::reserve::{Claim, Reserve};
-use crate::sum::Share;
+use crate::engine::reserve::{Reserve, SpacePriority};
+use crate::sum::SumShare;
 
 /// Free space is checked again after this many bytes. It is small compared with any sensible reserve.
-pub(super) const LOOK_BYTES: u64 = 1 << 20;
+pub(super) const CHECK_BYTES: u64 = 1 << 20;
 
 /// An engine's part in the reserve of its data directory. Without one everything is written until the disk is full.
 #[derive(Clone, Default)]
-pub(super) struct Space {
+pub(super) struct DiskSpace {
     reserve: Option<Arc<Reserve>>,
     /// Bytes of the log that may be written before the next check.
     credit_bytes: Arc<AtomicU64>,
     memtables: Arc<Memtables>,
-    wanted: Arc<Share>,
+    wanted: Arc<SumShare>,
 }
 
 /// The bytes that fjall may flush at any moment. A full disk would end its thread.
@@ -29,7 +29,7 @@ struct Memtables {
     sealed_bytes: AtomicU64,
 }
 
-impl Space {
+impl DiskSpace {
     pub(super) fn new(reserve: Option<Arc<Reserve>>) -> Self {
         Self {
             wanted: Arc::new(reserve.as_deref().map(Reserve::want).unwrap_or_default()),
@@ -54,7 +54,7 @@ impl Space {
     }
 
     /// Whether [`Self::for_log`] is about to check the free space. The memtables are checked equally often.
-    pub(super) fn is_to_ask(&self, bytes: u64) -> bool {
+    pub(super) fn needs_check(&self, bytes: u64) -> bool {
         bytes >= self.credit_bytes.load(Ordering::Relaxed)
     }
 
@@ -66,13 +66,13 @@ impl Space {
             return Ok(());
         }
         self.credit_bytes.store(0, Ordering::Relaxed);
-        self.claim(Claim::Log, bytes.saturating_add(LOOK_BYTES))?;
-        self.credit_bytes.store(LOOK_BYTES, Ordering::Relaxed);
+        self.claim(SpacePriority::Log, bytes.saturating_add(CHECK_BYTES))?;
+        self.credit_bytes.store(CHECK_BYTES, Ordering::Relaxed);
         Ok(())
     }
 
     /// Claims room for tables.
-    pub(super) fn claim(&self, claim: Claim, bytes: u64) -> Result<()> {
+    pub(super) fn claim(&self, claim: SpacePriority, bytes: u64) -> Result<()> {
         match &self.reserve {
             Some(reserve) => reserve.claim(claim, bytes),
             None => Ok(()),
@@ -84,7 +84,7 @@ impl Space {
         if let Some(reserve) = &self.reserve {
             reserve.flushing(0);
         }
-        self.claim(Claim::Checkpoint, bytes)
+        self.claim(SpacePriority::Checkpoint, bytes)
     }
 
     /// Reports how much this engine has to compact. See [`Reserve::want`].
@@ -92,10 +92,10 @@ impl Space {
         self.wanted.set(bytes);
     }
 
-    /// Whether a compaction that may write `bytes` should wait. See [`Reserve::would_miss`].
-    pub(super) fn would_miss(&self, bytes: u64) -> bool {
+    /// Whether a compaction that may write `bytes` should wait. See [`Reserve::should_delay_compaction`].
+    pub(super) fn should_delay_compaction(&self, bytes: u64) -> bool {
         self.reserve
             .as_ref()
-            .is_some_and(|reserve| reserve.would_miss(bytes))
+            .is_some_and(|reserve| reserve.should_delay_compaction(bytes))
     }
 }

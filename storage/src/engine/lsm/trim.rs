@@ -21,9 +21,9 @@ use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Read
 
 use parking_lot::RwLock;
 
-use super::keeper::Keeper;
+use super::keeper::FileKeeper;
 use super::presync::Presync;
-use super::space::Space;
+use super::space::DiskSpace;
 use super::tables;
 use super::writeback::Writeback;
 use super::zeros::Zeros;
@@ -37,7 +37,7 @@ const PAIRS_PER_BATCH: usize = 256;
 const MUCH_ALIVE_BYTES: u64 = 64 << 20;
 
 /// How often the thread checks the progress of a flush, which writes a megabyte or two in this time.
-const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a flush waits for the next log. The log of an idle Region reports no range.
 const WAIT_FOR_LOG: Duration = Duration::from_millis(200);
@@ -58,14 +58,14 @@ pub(super) struct Forgotten {
 
 /// The ranges that share a flush.
 #[derive(Default)]
-struct Round {
+struct TrimBatch {
     logs: BTreeSet<Vec<u8>>,
     has_deleted: bool,
     /// The time since the last range arrived.
     waited: Duration,
 }
 
-impl Round {
+impl TrimBatch {
     /// Whether the wait for the remaining logs is over.
     fn has_waited(&self, dead_bytes: u64, memtable_bytes: u64) -> bool {
         let wait = match dead_bytes < memtable_bytes / 2 {
@@ -84,7 +84,7 @@ pub(super) struct Trimmer {
 
 impl Trimmer {
     /// Starts the thread.
-    pub(super) fn start(worker: Worker) -> Result<Self> {
+    pub(super) fn start(worker: TrimWorker) -> Result<Self> {
         let (ranges, received) = channel();
         let thread = std::thread::Builder::new()
             .name("trim".to_owned())
@@ -135,7 +135,7 @@ pub(super) fn release_old_states(
 }
 
 /// The state of the trim thread.
-pub(super) struct Worker {
+pub(super) struct TrimWorker {
     pub(super) database: Database,
     pub(super) keyspace: Keyspace,
     /// Held while a snapshot of the database is being opened.
@@ -143,18 +143,18 @@ pub(super) struct Worker {
     pub(super) zeros: Option<Arc<Zeros>>,
     /// Present if writes are not synced. Deletions are then not synced either.
     pub(super) presync: Option<Presync>,
-    pub(super) space: Space,
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) space: DiskSpace,
+    pub(super) keeper: Arc<FileKeeper>,
 }
 
-impl Worker {
+impl TrimWorker {
     fn run(&self, ranges: &Receiver<Forgotten>) -> fjall::Result<()> {
-        let (mut flushing, mut round) = (None::<Writeback>, Round::default());
+        let (mut flushing, mut round) = (None::<Writeback>, TrimBatch::default());
         // The bytes of deleted pairs that the memtable still holds.
         let mut dead_bytes = 0;
         loop {
             let interval = match flushing {
-                Some(_) => FLUSH_LOOK_INTERVAL,
+                Some(_) => FLUSH_POLL_INTERVAL,
                 None => WAIT_FOR_LOG,
             };
             let range = if flushing.is_some() || !round.logs.is_empty() {
@@ -260,14 +260,14 @@ impl Worker {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Round, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
+    use super::{Duration, TrimBatch, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
 
     #[test]
     fn a_flush_waits_longer_while_it_would_write_more_than_it_frees() {
-        let after = |waited| Round {
+        let after = |waited| TrimBatch {
             logs: [b"log".to_vec()].into(),
             waited,
-            ..Round::default()
+            ..TrimBatch::default()
         };
         assert!(!after(Duration::ZERO).has_waited(60, 100));
         assert!(after(WAIT_FOR_LOG).has_waited(60, 100));

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Writeback is started after this many bytes of pairs: a few milliseconds of work for a disk.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The tables of one ingestion, flush or compaction.
 pub(super) struct Writeback {
@@ -21,7 +21,7 @@ pub(super) struct Writeback {
     /// For each of these tables, the offset up to which writeback has been started.
     begun: BTreeMap<u64, u64>,
     /// Bytes of pairs since writeback was last started.
-    untold_bytes: usize,
+    unreported_bytes: usize,
 }
 
 impl Writeback {
@@ -36,21 +36,21 @@ impl Writeback {
             tables,
             first,
             begun: BTreeMap::new(),
-            untold_bytes: 0,
+            unreported_bytes: 0,
         }
     }
 
     /// Records that `bytes` of pairs were written to the newest table.
     pub(super) fn wrote(&mut self, bytes: usize) {
-        self.untold_bytes += bytes;
-        if self.untold_bytes >= PIECE_BYTES {
+        self.unreported_bytes += bytes;
+        if self.unreported_bytes >= CHUNK_BYTES {
             self.follow();
         }
     }
 
     /// Starts writeback of all new bytes in the tables.
     pub(super) fn follow(&mut self) {
-        self.untold_bytes = 0;
+        self.unreported_bytes = 0;
         if let Err(error) = self.begin() {
             tracing::debug!(
                 "{}: tables are written late: {error}",
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_tables_are_told_of_as_they_grow() {
+    fn new_tables_are_reported_as_they_grow() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, bytes: usize| {
             std::fs::write(dir.path().join(name), vec![7; bytes]).unwrap();
@@ -124,16 +124,16 @@ mod tests {
         let mut writeback = Writeback::new(dir.path().to_owned());
         write("9", 200);
         write("9.tmp", 1);
-        writeback.wrote(PIECE_BYTES - 1);
+        writeback.wrote(CHUNK_BYTES - 1);
         assert!(writeback.begun.is_empty(), "too little");
         writeback.wrote(1);
         assert_eq!(writeback.begun, BTreeMap::from([(9, 200)]));
         write("9", 300);
         write("10", 50);
-        writeback.wrote(PIECE_BYTES);
+        writeback.wrote(CHUNK_BYTES);
         assert_eq!(writeback.begun, BTreeMap::from([(9, 300), (10, 50)]));
         write("10", 60);
-        writeback.wrote(PIECE_BYTES);
+        writeback.wrote(CHUNK_BYTES);
         assert_eq!(writeback.begun, BTreeMap::from([(10, 60)]), "9 is whole");
         assert_eq!(std::fs::read(dir.path().join("9")).unwrap(), [7; 300]);
     }

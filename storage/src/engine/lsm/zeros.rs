@@ -43,20 +43,20 @@ const SMALL_BYTES: i64 = 8 << 10;
 const PART: i64 = 16;
 
 /// How often the thread checks for the next journal once nothing is left to fill. No write wakes it meanwhile.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// ext4 (and 2 and 3) and XFS, by the magic numbers of `statfs`.
 const FILE_SYSTEMS: [u64; 2] = [0xef53, 0x5846_5342];
 
 /// The thread that fills, and the lock that keeps it apart from the writes.
 pub(super) struct Zeros {
-    shared: Arc<Shared>,
+    shared: Arc<ZerosState>,
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct ZerosState {
     /// Held while the journal is written.
     journal: Mutex<()>,
     /// Zeros that the journal has not reached yet; an estimate, on which only speed depends.
@@ -74,7 +74,7 @@ impl Zeros {
             return Ok(None);
         }
         let (wake, woken) = sync_channel(1);
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(ZerosState::default());
         let filler = Filler {
             dir: dir.to_owned(),
             shared: Arc::clone(&shared),
@@ -121,7 +121,7 @@ impl Drop for Zeros {
 
 struct Filler {
     dir: PathBuf,
-    shared: Arc<Shared>,
+    shared: Arc<ZerosState>,
     /// The newest journal at the last check.
     journal: Option<PathBuf>,
 }
@@ -131,7 +131,7 @@ impl Filler {
         let mut full = false;
         loop {
             let woken = match full {
-                true => woken.recv_timeout(LOOK_INTERVAL),
+                true => woken.recv_timeout(POLL_INTERVAL),
                 false => woken.recv().map_err(RecvTimeoutError::from),
             };
             if woken == Err(RecvTimeoutError::Disconnected) {

@@ -2,7 +2,7 @@
 
 use std::io::{BufReader, Read};
 
-use super::source::Source;
+use super::source::FileSource;
 use super::{FileError, SaveFacts};
 use crate::proto::store::JsonModule;
 
@@ -30,7 +30,7 @@ pub struct FileHead {
 impl FileHead {
     /// Reads the beginning of a file of any version.
     pub fn read(input: impl Read) -> Result<Self, FileError> {
-        let mut source = Source::new(BufReader::new(input.take(MAX_BYTES)));
+        let mut source = FileSource::new(BufReader::new(input.take(MAX_BYTES)));
         let start: [u8; 9] = source.array()?;
         if !start.starts_with(super::MAGIC) && !start.starts_with(super::VALKEY_MAGIC) {
             return Err(source.format("this is no RDB file"));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_tells_who_wrote_it() {
+    fn a_file_reports_who_wrote_it() {
         let named = |writer| file("0010", &[("redis-ver", "7.2.4"), ("tinykv-writer", writer)]);
         assert!(named("000000000000002a").is_written_by(42));
         assert!(!named("000000000000002b").is_written_by(42));

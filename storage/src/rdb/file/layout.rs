@@ -3,7 +3,7 @@
 use std::io::BufRead;
 
 use super::FileError;
-use super::source::Source;
+use super::source::FileSource;
 use crate::types::codec::{self, module, string};
 use crate::types::stream::rdb as stream;
 
@@ -18,7 +18,7 @@ const SLICE_BYTES: usize = 128 << 10;
 
 /// One part of an element.
 #[derive(Clone, Copy)]
-enum Part {
+enum ElementPart {
     Length,
     String,
     /// A score as a double.
@@ -30,7 +30,7 @@ enum Part {
 }
 
 /// A value's layout: the size of its prefix, and the parts of each element after the element count. A value without parts is one string.
-fn layout(kind: u8) -> Option<(u64, Option<&'static [Part]>)> {
+fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
     Some(match kind {
         codec::STRING
         | codec::HASH_ZIPMAP
@@ -41,14 +41,24 @@ fn layout(kind: u8) -> Option<(u64, Option<&'static [Part]>)> {
         | codec::HASH_LISTPACK
         | codec::ZSET_LISTPACK
         | codec::SET_LISTPACK => (0, None),
-        codec::LIST | codec::SET | codec::LIST_QUICKLIST => (0, Some(&[Part::String])),
-        codec::HASH => (0, Some(&[Part::String, Part::String])),
-        codec::ZSET => (0, Some(&[Part::String, Part::ScoreText])),
-        codec::ZSET_2 => (0, Some(&[Part::String, Part::Double])),
-        codec::LIST_QUICKLIST_2 => (0, Some(&[Part::Length, Part::String])),
-        codec::HASH_METADATA => (8, Some(&[Part::Length, Part::String, Part::String])),
+        codec::LIST | codec::SET | codec::LIST_QUICKLIST => (0, Some(&[ElementPart::String])),
+        codec::HASH => (0, Some(&[ElementPart::String, ElementPart::String])),
+        codec::ZSET => (0, Some(&[ElementPart::String, ElementPart::ScoreText])),
+        codec::ZSET_2 => (0, Some(&[ElementPart::String, ElementPart::Double])),
+        codec::LIST_QUICKLIST_2 => (0, Some(&[ElementPart::Length, ElementPart::String])),
+        codec::HASH_METADATA => (
+            8,
+            Some(&[
+                ElementPart::Length,
+                ElementPart::String,
+                ElementPart::String,
+            ]),
+        ),
         codec::HASH_LISTPACK_EX => (8, None),
-        VALKEY_HASH => (0, Some(&[Part::String, Part::String, Part::Time])),
+        VALKEY_HASH => (
+            0,
+            Some(&[ElementPart::String, ElementPart::String, ElementPart::Time]),
+        ),
         _ => return None,
     })
 }
@@ -71,7 +81,7 @@ pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
 pub(super) struct Remainder {
     /// The type, and the bytes before the number of elements.
     head: Vec<u8>,
-    parts: &'static [Part],
+    parts: &'static [ElementPart],
     elements: u64,
 }
 
@@ -79,7 +89,7 @@ pub(super) struct Remainder {
 pub(super) type Encoded = (Vec<u8>, Option<Remainder>);
 
 /// Reads a value of type `kind` without decoding it, or the first slice of a large collection.
-pub(super) fn copy<R: BufRead>(kind: u8, source: &mut Source<R>) -> Result<Encoded, FileError> {
+pub(super) fn copy<R: BufRead>(kind: u8, source: &mut FileSource<R>) -> Result<Encoded, FileError> {
     let mut out = Vec::with_capacity(USUAL_BYTES);
     out.push(kind);
     if stream::is_one(kind) {
@@ -111,7 +121,7 @@ impl Remainder {
     /// Reads the next elements, as a collection of their own.
     pub(super) fn next_slice<R: BufRead>(
         mut self,
-        source: &mut Source<R>,
+        source: &mut FileSource<R>,
     ) -> Result<Encoded, FileError> {
         let (mut elements, mut count) = (Vec::with_capacity(USUAL_BYTES), 0);
         while self.elements > 0 && elements.len() < SLICE_BYTES {
@@ -128,8 +138,12 @@ impl Remainder {
     }
 }
 
-impl Part {
-    fn copy<R: BufRead>(self, source: &mut Source<R>, out: &mut Vec<u8>) -> Result<(), FileError> {
+impl ElementPart {
+    fn copy<R: BufRead>(
+        self,
+        source: &mut FileSource<R>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FileError> {
         match self {
             Self::Length => source.length(out).map(drop),
             Self::String => source.string(out),
@@ -145,7 +159,7 @@ impl Part {
 
 /// Appends the items of a module's value and their end tag, without decoding them.
 pub(super) fn copy_module_items<R: BufRead>(
-    source: &mut Source<R>,
+    source: &mut FileSource<R>,
     out: &mut Vec<u8>,
 ) -> Result<(), FileError> {
     while copy_module_item(source, out)? {}
@@ -153,7 +167,7 @@ pub(super) fn copy_module_items<R: BufRead>(
 }
 
 /// Skips the items of a module's value. Only one is in memory at a time.
-pub(super) fn skip_module_items<R: BufRead>(source: &mut Source<R>) -> Result<(), FileError> {
+pub(super) fn skip_module_items<R: BufRead>(source: &mut FileSource<R>) -> Result<(), FileError> {
     let mut item = Vec::new();
     while copy_module_item(source, &mut item)? {
         item.clear();
@@ -163,7 +177,7 @@ pub(super) fn skip_module_items<R: BufRead>(source: &mut Source<R>) -> Result<()
 
 /// Copies one item. Returns false at the end of the items.
 fn copy_module_item<R: BufRead>(
-    source: &mut Source<R>,
+    source: &mut FileSource<R>,
     out: &mut Vec<u8>,
 ) -> Result<bool, FileError> {
     match source.length(out)? {
@@ -178,7 +192,7 @@ fn copy_module_item<R: BufRead>(
 }
 
 /// Skips an array of Redis 8.8: its size, maybe a position for insertions, and then index, tag and value of each element.
-pub(super) fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), FileError> {
+pub(super) fn skip_array<R: BufRead>(source: &mut FileSource<R>) -> Result<(), FileError> {
     let elements = source.number()?;
     if source.number()? != 0 {
         source.number()?;
@@ -197,7 +211,7 @@ pub(super) fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), FileE
 /// Copies a stream without decoding it. See [`stream`] for the layout.
 fn copy_stream<R: BufRead>(
     kind: u8,
-    source: &mut Source<R>,
+    source: &mut FileSource<R>,
     out: &mut Vec<u8>,
 ) -> Result<(), FileError> {
     const ID_BYTES: u64 = 16;

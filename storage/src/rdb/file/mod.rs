@@ -37,7 +37,7 @@ use std::io;
 
 pub use head::FileHead;
 pub use reader::{FileKey, FilePart, FileReader};
-pub use save::{SaveFacts, Saved, save, save_all, save_as};
+pub use save::{SaveFacts, SavedFile, save, save_all, save_as};
 pub use writer::FileWriter;
 
 /// The decompressed length of the longest compressed string in a payload's value; 0 without compressed strings. Nothing is decompressed.

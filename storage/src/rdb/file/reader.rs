@@ -2,7 +2,7 @@
 
 use std::io::BufRead;
 
-use super::source::Source;
+use super::source::FileSource;
 use super::{FileError, layout};
 use crate::dataset::{Object, slot_of};
 use crate::ids::SLOT_COUNT;
@@ -141,7 +141,7 @@ impl FileKey {
     /// The module type of the value, if it is a module's.
     pub fn module_type(&self) -> Option<ModuleType> {
         let (&kind, mut input) = self.encoded.split_first()?;
-        module::Reader::begin(kind, &mut input, NEWEST).map(|reader| reader.module_type)
+        module::ModuleReader::begin(kind, &mut input, NEWEST).map(|reader| reader.module_type)
     }
 
     /// Bytes of the value as it is encoded in the file.
@@ -174,7 +174,7 @@ impl FileKey {
 
 /// Reads a file of Redis or of Valkey, key by key.
 pub struct FileReader<R> {
-    source: Source<R>,
+    source: FileSource<R>,
     version: u16,
     is_of_valkey: bool,
     db: u64,
@@ -200,7 +200,7 @@ struct KeyFacts {
 impl<R: BufRead> FileReader<R> {
     /// Reads the beginning.
     pub fn new(input: R) -> Result<Self, FileError> {
-        let mut source = Source::new(input);
+        let mut source = FileSource::new(input);
         let header: [u8; 9] = source.array()?;
         let (version, is_of_valkey) = version(&header).map_err(|why| source.format(why))?;
         Ok(Self {
@@ -449,7 +449,7 @@ impl<R: BufRead> FileReader<R> {
                 return Err(self.source.format("the checksum is wrong"));
             }
         }
-        if !self.takes_base && matches!(self.source.first_of_more()?, Some(b'*' | b'#')) {
+        if !self.takes_base && matches!(self.source.next_trailing_byte()?, Some(b'*' | b'#')) {
             return Err(self.source.format(APPEND_ONLY));
         }
         self.at_end = true;

@@ -31,7 +31,7 @@ pub struct SaveFacts {
 
 /// What was written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Saved {
+pub struct SavedFile {
     /// Keys.
     pub keys: u64,
     /// Keys that had expired, and were left out.
@@ -43,7 +43,7 @@ pub fn save<W: Write + Seek>(
     dataset: &Dataset,
     facts: &SaveFacts,
     out: W,
-) -> Result<(W, Saved), FileError> {
+) -> Result<(W, SavedFile), FileError> {
     save_as(Dialect::Redis, dataset, facts, out)
 }
 
@@ -54,7 +54,7 @@ pub fn save_as<W: Write + Seek>(
     dataset: &Dataset,
     facts: &SaveFacts,
     out: W,
-) -> Result<(W, Saved), FileError> {
+) -> Result<(W, SavedFile), FileError> {
     save_all(dialect, &[dataset], facts, out)
 }
 
@@ -64,7 +64,7 @@ pub fn save_all<W: Write + Seek>(
     datasets: &[&Dataset],
     facts: &SaveFacts,
     out: W,
-) -> Result<(W, Saved), FileError> {
+) -> Result<(W, SavedFile), FileError> {
     let mut writer = FileWriter::new(out, dialect)?;
     for (name, value) in facts.entries() {
         writer.aux(name, value.as_bytes())?;
@@ -76,7 +76,7 @@ pub fn save_all<W: Write + Seek>(
     {
         writer.function(&library.source)?;
     }
-    let mut saved = Saved::default();
+    let mut saved = SavedFile::default();
     writer.set_skew(facts.skew);
     for db in (0..DB_COUNT).map(DbIndex).filter(|_| facts.with_keys) {
         let views = || {
@@ -97,7 +97,7 @@ pub fn save_all<W: Write + Seek>(
 fn save_keys<W: Write + Seek>(
     view: &View<'_>,
     writer: &mut FileWriter<W>,
-    saved: &mut Saved,
+    saved: &mut SavedFile,
 ) -> Result<(), FileError> {
     let mut found = 0;
     let mut failure = None;

@@ -1,6 +1,6 @@
 //! Measures how large the value of a payload is, before it is decoded.
 
-use super::source::Source;
+use super::source::FileSource;
 use super::{FUNCTION, layout};
 use crate::types::Kind;
 use crate::types::codec::{self, string};
@@ -30,8 +30,8 @@ pub fn size(payload: &[u8], most_bytes: usize) -> Size {
 }
 
 /// Reads up to the end of the value, or to its damage. Nothing is decompressed.
-pub(super) fn walk(payload: &[u8]) -> Source<&[u8]> {
-    let mut source = Source::new(payload);
+pub(super) fn walk(payload: &[u8]) -> FileSource<&[u8]> {
+    let mut source = FileSource::new(payload);
     if payload.first() == Some(&FUNCTION) {
         while matches!(source.byte(), Ok(FUNCTION)) && source.string(&mut Vec::new()).is_ok() {}
         return source;

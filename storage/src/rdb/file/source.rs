@@ -9,7 +9,7 @@ use crate::rdb::CRC64;
 use crate::types::codec::string;
 
 /// A file that is being read.
-pub(super) struct Source<R> {
+pub(super) struct FileSource<R> {
     input: R,
     digest: Digest<'static, u64, Table<16>>,
     read: u64,
@@ -18,7 +18,7 @@ pub(super) struct Source<R> {
     inflated: u64,
 }
 
-impl<R: BufRead> Source<R> {
+impl<R: BufRead> FileSource<R> {
     pub(super) fn new(input: R) -> Self {
         Self {
             input,
@@ -73,9 +73,9 @@ impl<R: BufRead> Source<R> {
                 Err(error) => return Err(error.into()),
             };
             let count = len.min(buffered.len() as u64);
-            let (piece, _) = buffered.split_at(count as usize);
-            self.digest.update(piece);
-            take(piece);
+            let (chunk, _) = buffered.split_at(count as usize);
+            self.digest.update(chunk);
+            take(chunk);
             self.input.consume(count as usize);
             self.read += count;
             len -= count;
@@ -86,8 +86,8 @@ impl<R: BufRead> Source<R> {
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], FileError> {
         let mut array = [0; N];
         let mut unfilled = array.iter_mut();
-        self.consume(N as u64, |piece| {
-            piece
+        self.consume(N as u64, |chunk| {
+            chunk
                 .iter()
                 .zip(&mut unfilled)
                 .for_each(|(from, to)| *to = *from);
@@ -96,7 +96,7 @@ impl<R: BufRead> Source<R> {
     }
 
     /// Takes the next byte, if the file goes on. It is added to neither the position nor the checksum.
-    pub(super) fn first_of_more(&mut self) -> io::Result<Option<u8>> {
+    pub(super) fn next_trailing_byte(&mut self) -> io::Result<Option<u8>> {
         let mut byte = [0];
         loop {
             match self.input.read(&mut byte) {

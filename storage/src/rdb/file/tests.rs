@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::{FileError, FileKey, FilePart, FileReader, SaveFacts, Saved, save};
+use super::{FileError, FileKey, FilePart, FileReader, SaveFacts, SavedFile, save};
 use crate::dataset::{Dataset, DatasetOptions};
 use crate::engine::Engine;
 use crate::engine::memory::MemoryEngine;
@@ -70,11 +70,11 @@ fn a_file_of_redis_is_read() {
         );
         assert!(key.value().is_ok(), "{}", key.key.escape_ascii());
     }
-    let told = |name: &[u8]| {
-        let is = |part: &&FilePart| matches!(part, FilePart::Aux(told, _) if told == name);
+    let reported = |name: &[u8]| {
+        let is = |part: &&FilePart| matches!(part, FilePart::Aux(reported, _) if reported == name);
         others.iter().find(is).is_some()
     };
-    assert!(told(b"redis-ver") && told(b"ctime"));
+    assert!(reported(b"redis-ver") && reported(b"ctime"));
     assert!(
         others
             .iter()
@@ -236,7 +236,7 @@ fn an_old_file_ends_with_its_last_byte() {
 }
 
 #[test]
-fn a_key_of_a_module_is_told_with_its_name() {
+fn a_key_of_a_module_is_reported_with_its_name() {
     // The module's number as a length of eight bytes, a tagged number, a tagged string, and the end.
     let value = b"\x81\x44\xde\x49\x38\xe3\x51\x7c\x03\x02\x05\x05\x02{}\x00";
     let file = [
@@ -382,7 +382,7 @@ fn what_is_saved_is_read_again() {
     let (file, saved) = save(&dataset, &facts(1000), Cursor::new(Vec::new())).unwrap();
     assert_eq!(
         saved,
-        Saved {
+        SavedFile {
             keys: 28,
             expired: 0
         }
@@ -409,7 +409,7 @@ fn what_is_saved_is_read_again() {
     let (file, saved) = save(&dataset, &facts(9001), Cursor::new(Vec::new())).unwrap();
     assert_eq!(
         saved,
-        Saved {
+        SavedFile {
             keys: 27,
             expired: 1
         }

@@ -25,10 +25,10 @@ use std::ops::Range;
 pub use blocks::LargeBloom;
 pub(crate) use blocks::{BLOCK_BYTES, ZEROS, block_numbers, header_of_meta};
 pub use header::{Header, Seed, SubFilter, ValkeyOptions};
-pub use sizes::{Plan, TIGHTENING};
+pub use sizes::{BloomPlan, TIGHTENING};
 
 use self::blocks::Blocks;
-use super::codec::module::{ModuleType, Reader};
+use super::codec::module::{ModuleReader, ModuleType};
 use super::codec::{self, Dialect};
 use super::{Collection, DigestFn, Edit, Encoding, Layout, Parts, ValueDigest};
 use crate::level::Level;
@@ -293,6 +293,6 @@ impl Collection for Bloom {
     }
 
     fn read_rdb(code: u8, input: &mut &[u8], level: Level) -> Option<WholeBloom> {
-        rdb::read(Reader::begin(code, input, level)?)
+        rdb::read(ModuleReader::begin(code, input, level)?)
     }
 }

@@ -9,7 +9,7 @@
 
 use super::header::{self, EXACT_SIZES, Header, NON_SCALING, OF_VALKEY, WIDE_HASH};
 use super::{BloomRef, MAX_SUB_FILTERS, Seed, SubFilter, ValkeyOptions, WholeBloom, sizes};
-use crate::types::codec::module::{ModuleType, Reader, Writer};
+use crate::types::codec::module::{ModuleReader, ModuleType, Writer};
 
 pub(super) const REDIS: ModuleType = ModuleType::new(b"MBbloom--", 4);
 pub(super) const VALKEY: ModuleType = ModuleType::new(b"bloomfltr", 1);
@@ -17,7 +17,7 @@ pub(super) const VALKEY: ModuleType = ModuleType::new(b"bloomfltr", 1);
 const VALKEY_BITMAP_VERSION: u8 = 1;
 
 /// `None` if the value is another module's, is damaged, or exceeds the limits.
-pub(super) fn read(mut reader: Reader<'_, '_>) -> Option<WholeBloom> {
+pub(super) fn read(mut reader: ModuleReader<'_, '_>) -> Option<WholeBloom> {
     let filter = match reader.module_type {
         REDIS => read_redis(&mut reader)?,
         VALKEY => read_valkey(&mut reader)?,
@@ -28,12 +28,12 @@ pub(super) fn read(mut reader: Reader<'_, '_>) -> Option<WholeBloom> {
     Some(filter)
 }
 
-fn read_count(reader: &mut Reader<'_, '_>) -> Option<u64> {
+fn read_count(reader: &mut ModuleReader<'_, '_>) -> Option<u64> {
     let count = reader.unsigned();
     count.filter(|count| *count <= MAX_SUB_FILTERS as u64)
 }
 
-fn read_redis(reader: &mut Reader<'_, '_>) -> Option<WholeBloom> {
+fn read_redis(reader: &mut ModuleReader<'_, '_>) -> Option<WholeBloom> {
     let (items, count) = (reader.unsigned()?, read_count(reader)?);
     let options = u32::try_from(reader.unsigned()?).ok();
     let options = options.filter(|options| options & OF_VALKEY == 0)?;
@@ -57,7 +57,7 @@ fn read_redis(reader: &mut Reader<'_, '_>) -> Option<WholeBloom> {
     Some(WholeBloom { header, bitmaps })
 }
 
-fn read_valkey(reader: &mut Reader<'_, '_>) -> Option<WholeBloom> {
+fn read_valkey(reader: &mut ModuleReader<'_, '_>) -> Option<WholeBloom> {
     let (count, expansion) = (read_count(reader)?, reader.unsigned()?.try_into().ok()?);
     let (mut error_rate, tightening) = (reader.double()?, reader.double()?);
     let _is_seed_random = reader.unsigned()?;

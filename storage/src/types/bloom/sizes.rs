@@ -21,7 +21,7 @@ pub const TIGHTENING: f64 = 0.5;
 
 /// The parameters of a new filter.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Plan {
+pub struct BloomPlan {
     /// The rate of false positives: above 0 and below 1.
     pub error_rate: f64,
     /// The capacity of the first sub-filter: at least 1.
@@ -34,7 +34,7 @@ pub struct Plan {
     pub valkey: Option<ValkeyOptions>,
 }
 
-impl Plan {
+impl BloomPlan {
     /// The filter that BF.ADD creates.
     pub const DEFAULT: Self = Self {
         error_rate: 0.01,

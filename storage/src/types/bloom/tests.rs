@@ -2,14 +2,14 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::level::{MODULES, SAFEGUARDS};
-use crate::types::{Follower, Large, Limits, Recorder};
+use crate::types::{Follower, Large, Limits, TestRecorder};
 
-fn plan() -> impl Strategy<Value = Plan> {
+fn plan() -> impl Strategy<Value = BloomPlan> {
     let valkey = (0.1..0.9, any::<Seed>());
     let valkey = valkey.prop_map(|(tightening, seed)| ValkeyOptions { tightening, seed });
     let capacity = prop_oneof![1u64..40, 500u64..5000];
     let parts = (1e-9..0.9, capacity, 0u32..4, proptest::option::of(valkey));
-    parts.prop_map(|(error_rate, capacity, expansion, valkey)| Plan {
+    parts.prop_map(|(error_rate, capacity, expansion, valkey)| BloomPlan {
         error_rate,
         capacity,
         expansion,
@@ -22,7 +22,7 @@ fn item(number: u32) -> Vec<u8> {
     format!("item {number}").into_bytes()
 }
 
-fn stored(whole: &WholeBloom, recorder: &mut Recorder) -> Bloom {
+fn stored(whole: &WholeBloom, recorder: &mut TestRecorder) -> Bloom {
     let mut filter = Bloom::default();
     recorder.edit(&Limits::default(), |edit| {
         filter.replace(whole.header(), whole.bitmaps(), edit);
@@ -30,12 +30,12 @@ fn stored(whole: &WholeBloom, recorder: &mut Recorder) -> Bloom {
     filter
 }
 
-fn add(filter: &mut Bloom, item: &[u8], recorder: &mut Recorder) -> Result<bool, BloomError> {
+fn add(filter: &mut Bloom, item: &[u8], recorder: &mut TestRecorder) -> Result<bool, BloomError> {
     recorder.edit(&Limits::default(), |edit| filter.add(item, edit))
 }
 
-fn filled(plan: Plan, items: u32) -> Bloom {
-    let recorder = &mut Recorder::new();
+fn filled(plan: BloomPlan, items: u32) -> Bloom {
+    let recorder = &mut TestRecorder::new();
     let mut filter = stored(&plan.build().unwrap(), recorder);
     for number in 0..items {
         let _may_be_full = add(&mut filter, &item(number), recorder);
@@ -67,7 +67,7 @@ proptest! {
         plan in plan(),
         steps in proptest::collection::vec((0u32..400, proptest::option::weighted(0.05, (0usize..300, 0u8..2))), 0..150),
     ) {
-        let (recorder, mut follower) = (&mut Recorder::new(), Follower::<LargeBloom>::new());
+        let (recorder, mut follower) = (&mut TestRecorder::new(), Follower::<LargeBloom>::new());
         let mut filter = stored(&plan.build().unwrap(), recorder);
         for (number, chunk) in steps {
             let (header, mut bitmaps) = content(filter.as_ref());
@@ -96,7 +96,7 @@ proptest! {
                 large.meta(&mut meta);
                 let followed = follower.catch_up(recorder, &meta);
                 prop_assert_eq!(content(Bloom::large_ref(followed)), content(filter.as_ref()));
-                let mut copy = Recorder::new();
+                let mut copy = TestRecorder::new();
                 copy.edit(&Limits::default(), |edit| large.write_all(edit));
                 prop_assert_eq!(copy.records(), recorder.records());
             }
@@ -107,7 +107,7 @@ proptest! {
     fn a_filter_comes_back_from_rdb(plan in plan(), items in 0u32..200) {
         let filter = filled(plan, items);
         let bytes = encoded(&filter);
-        let back = stored(&decoded(&bytes, MODULES).unwrap(), &mut Recorder::new());
+        let back = stored(&decoded(&bytes, MODULES).unwrap(), &mut TestRecorder::new());
         prop_assert_eq!(content(back.as_ref()), content(filter.as_ref()));
         prop_assert_eq!(decoded(&bytes, SAFEGUARDS), None);
     }
@@ -128,7 +128,7 @@ proptest! {
         }
         let of_header = Header::parse(&header).map(|_| WholeBloom { header: header.clone(), bitmaps: Vec::new() });
         for whole in decoded(&value, MODULES).into_iter().chain(of_header) {
-            let recorder = &mut Recorder::new();
+            let recorder = &mut TestRecorder::new();
             let mut filter = stored(&whole, recorder);
             for item in (0..20).map(item) {
                 let is_taken = add(&mut filter, &item, recorder).is_ok();
@@ -141,11 +141,11 @@ proptest! {
 
 #[test]
 fn a_new_item_of_a_huge_filter_writes_one_block_for_each_hash() {
-    let plan = Plan {
+    let plan = BloomPlan {
         capacity: 80_000_000,
-        ..Plan::DEFAULT
+        ..BloomPlan::DEFAULT
     };
-    let recorder = &mut Recorder::new();
+    let recorder = &mut TestRecorder::new();
     let mut filter = stored(&plan.build().unwrap(), recorder);
     assert!(filter.as_ref().header.bitmap_bytes() > 100 << 20);
     assert_eq!(recorder.records().len(), 0);
@@ -163,9 +163,9 @@ fn false_positives_stay_near_the_error_rate_while_a_filter_grows() {
     };
     // Valkey gives the whole rate to the first sub-filter.
     for (valkey, expected) in [(None, 100), (Some(valkey), 200)] {
-        let plan = Plan {
+        let plan = BloomPlan {
             valkey,
-            ..Plan::DEFAULT
+            ..BloomPlan::DEFAULT
         };
         let filter = filled(plan, 5000);
         let found = |numbers: Range<u32>| numbers.filter(|it| filter.as_ref().contains(&item(*it)));
@@ -185,13 +185,13 @@ fn a_filter_of_valkey_has_its_bits() {
         tightening: 0.5,
         seed: *b"0123456789abcdefFEDCBA9876543210",
     };
-    let plan = Plan {
+    let plan = BloomPlan {
         error_rate: 0.1,
         capacity: 2,
         valkey: Some(valkey),
-        ..Plan::DEFAULT
+        ..BloomPlan::DEFAULT
     };
-    let recorder = &mut Recorder::new();
+    let recorder = &mut TestRecorder::new();
     let mut filter = stored(&plan.build().unwrap(), recorder);
     for number in 0..5 {
         add(&mut filter, format!("item{number}").as_bytes(), recorder).unwrap();
@@ -202,10 +202,10 @@ fn a_filter_of_valkey_has_its_bits() {
 /// An old filter of Redis, for 10 million items at 1e-7, has 2^29 bits and a capacity of 16,003,208.
 #[test]
 fn an_old_filter_grows_by_powers_of_two() {
-    let plan = Plan {
+    let plan = BloomPlan {
         capacity: 5_000_000,
         error_rate: 4e-7,
-        ..Plan::DEFAULT
+        ..BloomPlan::DEFAULT
     };
     let mut old = header::begin(0, header::WIDE_HASH, 2, None);
     plan.build().unwrap().header().last().append_to(&mut old);

@@ -58,7 +58,7 @@ pub(super) fn compress(data: &[u8], limit: usize) -> Option<Vec<u8>> {
 
 fn compress_with(last_seen: &mut LastSeen, data: &[u8], limit: usize) -> Option<Vec<u8>> {
     last_seen.begin(data.len())?;
-    let mut out = Output::new(limit);
+    let mut out = LzfOutput::new(limit);
     let mut at = 0;
     while let Some(slot) = slot(data, at) {
         let earlier = last_seen.replace(slot, at)?;
@@ -112,14 +112,14 @@ fn find_match(data: &[u8], earlier: usize, at: usize) -> Option<usize> {
     (equal >= MIN_MATCH).then(|| equal.min(longest))
 }
 
-struct Output {
+struct LzfOutput {
     bytes: Vec<u8>,
     limit: usize,
     /// Literals since the byte that will hold their number.
     run: usize,
 }
 
-impl Output {
+impl LzfOutput {
     fn new(limit: usize) -> Self {
         let mut bytes = Vec::with_capacity(limit);
         bytes.push(0);

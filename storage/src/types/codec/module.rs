@@ -59,13 +59,13 @@ impl fmt::Display for ModuleType {
 }
 
 /// Takes the items of a value one by one. Each method returns `None` if the next item is of another kind, or damaged.
-pub(crate) struct Reader<'i, 'b> {
+pub(crate) struct ModuleReader<'i, 'b> {
     /// The module type of the value.
     pub(crate) module_type: ModuleType,
     input: &'i mut &'b [u8],
 }
 
-impl<'i, 'b> Reader<'i, 'b> {
+impl<'i, 'b> ModuleReader<'i, 'b> {
     /// Begins a value of the RDB type `code`. `None` if it is not a module's value, or modules do not exist at `level`.
     pub(crate) fn begin(code: u8, input: &'i mut &'b [u8], level: Level) -> Option<Self> {
         if code != MODULE || level < level::MODULES {

@@ -121,7 +121,7 @@ pub(super) fn set_expiry(triples: &mut Listpack, at: usize, expire_at_ms: Option
 }
 
 /// How many fields have expired at `now_ms`: the first ones.
-pub(super) fn count_over(triples: ListpackRef<'_>, now_ms: u64) -> usize {
+pub(super) fn count_expired(triples: ListpackRef<'_>, now_ms: u64) -> usize {
     Triples(triples.iter())
         .take_while(|(_, _, expire_at_ms)| is_over(*expire_at_ms, now_ms))
         .count()
@@ -129,7 +129,7 @@ pub(super) fn count_over(triples: ListpackRef<'_>, now_ms: u64) -> usize {
 
 /// Removes up to `limit` fields that have expired at `now_ms`; returns how many.
 pub(super) fn remove_over(triples: &mut Listpack, now_ms: u64, limit: usize) -> usize {
-    let count = count_over(triples.as_ref(), now_ms).min(limit);
+    let count = count_expired(triples.as_ref(), now_ms).min(limit);
     let first = triples.as_ref().iter().offset();
     triples.remove(first, count * STEP);
     count

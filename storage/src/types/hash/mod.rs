@@ -17,7 +17,7 @@ use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::{Cursors, Order};
+use super::table::{Cursors, TableOrder};
 use super::{Collection, DigestFn, Large, Layout, Parts, ValueDigest, unordered};
 use crate::level::Level;
 use flat::Triples;
@@ -41,7 +41,7 @@ pub enum Hash {
 pub struct HashRef<'a> {
     source: Source<'a>,
     now_ms: u64,
-    order: Order,
+    order: TableOrder,
 }
 
 #[derive(Clone, Copy)]
@@ -252,7 +252,7 @@ impl<'a> HashRef<'a> {
 
     /// The hash with its fields iterated in this order.
     #[inline]
-    pub fn in_order(self, order: Order) -> Self {
+    pub fn in_order(self, order: TableOrder) -> Self {
         Self { order, ..self }
     }
 
@@ -261,7 +261,7 @@ impl<'a> HashRef<'a> {
         Self {
             source,
             now_ms: 0,
-            order: Order::Any,
+            order: TableOrder::Any,
         }
     }
 
@@ -271,9 +271,9 @@ impl<'a> HashRef<'a> {
         match self.source {
             Source::Listpack(listpack) => listpack.len() / 2,
             Source::ListpackEx(listpack) => {
-                listpack.len() / flat::STEP - flat::count_over(listpack, self.now_ms)
+                listpack.len() / flat::STEP - flat::count_expired(listpack, self.now_ms)
             }
-            Source::Table(table) => table.len() - table.count_over(self.now_ms),
+            Source::Table(table) => table.len() - table.count_expired(self.now_ms),
         }
     }
 
@@ -357,7 +357,7 @@ impl<'a> HashRef<'a> {
             }
             Source::ListpackEx(listpack) => {
                 // Expired fields come first.
-                let over = flat::count_over(listpack, self.now_ms);
+                let over = flat::count_expired(listpack, self.now_ms);
                 let nth = random().checked_rem(self.len() as u64)? as usize + over;
                 let (field, value, _) = Triples(listpack.iter_at(nth * flat::STEP)).next()?;
                 Some((field, value))
@@ -494,7 +494,7 @@ impl Collection for Hash {
     }
 
     #[inline]
-    fn seen(hash: Self::Ref<'_>, now_ms: u64, order: Order) -> Self::Ref<'_> {
+    fn seen(hash: Self::Ref<'_>, now_ms: u64, order: TableOrder) -> Self::Ref<'_> {
         hash.at(now_ms).in_order(order)
     }
 

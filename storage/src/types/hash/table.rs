@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{EXPIRED_TRIES, is_over};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
-use crate::types::table::{HashRange, Keyed, Step, Table};
+use crate::types::table::{HashRange, Keyed, LookupStage, Table};
 use crate::types::{
     Draw, Elements, Large, Missing, MissingExpiries, check_len, count_absent, digest, split_key,
 };
@@ -350,7 +350,7 @@ impl HashTable {
 
     /// How many fields have expired at `now_ms`.
     #[inline]
-    pub(super) fn count_over(&self, now_ms: u64) -> usize {
+    pub(super) fn count_expired(&self, now_ms: u64) -> usize {
         match self.next_expiry() {
             Some(at_ms) if is_over(Some(at_ms), now_ms) => {
                 let over = self.expiries.places.range(..(now_ms, 0));
@@ -426,7 +426,7 @@ impl Large for HashTable {
     ) -> Result<Option<Self>> {
         let mut table = Self::gather(elements)?;
         table.absent = count_absent("hash", meta, table.fields.len())?;
-        let expiring = numbers_of_meta(meta).map_or(0, |told| told.expiring);
+        let expiring = numbers_of_meta(meta).map_or(0, |reported| reported.expiring);
         let absent = usize::try_from(expiring)
             .ok()
             .and_then(|expiring| expiring.checked_sub(table.expiries.fields));
@@ -479,14 +479,14 @@ impl Large for HashTable {
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {
         check_len("hash", meta.get(..8).unwrap_or(meta), self.fields.len())?;
-        let told = numbers_of_meta(meta).map_or(0, |told| told.expiring);
+        let reported = numbers_of_meta(meta).map_or(0, |reported| reported.expiring);
         let expiring = self.expiring();
-        if told == expiring as u64 {
+        if reported == expiring as u64 {
             return Ok(());
         }
         Err(Error::corrupt(
             "hash",
-            format!("{expiring} fields expire where its record says {told}"),
+            format!("{expiring} fields expire where its record says {reported}"),
         ))
     }
 
@@ -500,7 +500,7 @@ impl Large for HashTable {
     }
 
     #[inline]
-    fn prefetch(&self, step: Step, hash: u32) {
+    fn prefetch(&self, step: LookupStage, hash: u32) {
         self.fields.prefetch(step, hash);
     }
 
@@ -538,14 +538,14 @@ fn numbers_of_meta(meta: &[u8]) -> Option<ExpirySummary> {
 
 /// The earliest and the latest expiry of fields, from the key's own record; `None` if no field expires.
 pub(crate) fn expiry_bounds_of_meta(meta: &[u8]) -> Option<(u64, u64)> {
-    numbers_of_meta(meta).map(|told| (told.next, told.latest))
+    numbers_of_meta(meta).map(|reported| (reported.next, reported.latest))
 }
 
 /// The earliest expiry of fields, and the latest one if all have one, from the key's own record.
 pub(crate) fn expiries_of_meta(meta: &[u8]) -> (Option<u64>, Option<u64>) {
-    let Some(told) = numbers_of_meta(meta) else {
+    let Some(reported) = numbers_of_meta(meta) else {
         return (None, None);
     };
-    let last = (told.expiring == told.fields).then_some(told.latest);
-    (Some(told.next), last)
+    let last = (reported.expiring == reported.fields).then_some(reported.latest);
+    (Some(reported.next), last)
 }

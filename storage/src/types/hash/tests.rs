@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{Follower, Large, Limits, Recorder};
+use crate::types::{Follower, Large, Limits, TestRecorder};
 
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
 
@@ -98,7 +98,7 @@ fn step_on(hash: &mut Hash, field: &[u8], step: &Step, edit: &mut Edit<'_>) -> b
     }
 }
 
-fn check_records(table: &HashTable, recorder: &Recorder) {
+fn check_records(table: &HashTable, recorder: &TestRecorder) {
     let mut meta = Vec::new();
     table.meta(&mut meta);
     let loaded: HashTable = recorder.load(&meta).unwrap();
@@ -127,7 +127,7 @@ proptest! {
         steps in proptest::collection::vec((0u8..12, step()), 0..80))
     {
         let limits = Limits { hash_max_listpack_entries: 6, hash_max_listpack_value: 10, ..Limits::default() };
-        let (mut hash, mut recorder, mut model) = (Hash::default(), Recorder::new(), Model::new());
+        let (mut hash, mut recorder, mut model) = (Hash::default(), TestRecorder::new(), Model::new());
         let (mut now_ms, mut follower) = (1000, Follower::<HashTable>::new());
         for (nth, (field, step)) in steps.into_iter().enumerate() {
             let field = format!("field{field}").into_bytes();
@@ -175,7 +175,7 @@ proptest! {
 #[test]
 fn becomes_large_when_redis_s_would() {
     let limits = Limits::default();
-    let mut recorder = Recorder::new();
+    let mut recorder = TestRecorder::new();
     let mut hash = Hash::default();
     recorder.edit(&limits, |edit| {
         for n in 0..512u32 {
@@ -198,7 +198,7 @@ fn becomes_large_when_redis_s_would() {
 #[test]
 fn fields_that_expire_lie_as_in_redis() {
     let limits = Limits::default();
-    let mut recorder = Recorder::new();
+    let mut recorder = TestRecorder::new();
     let mut hash = Hash::default();
     let order = |hash: &Hash| -> Vec<String> {
         let fields = hash.as_ref().iter().map(|(field, _)| field.to_vec());

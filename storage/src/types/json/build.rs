@@ -139,7 +139,10 @@ impl Builder {
 }
 
 /// Removes duplicate names: the first member with a name keeps its place and gets the last value. `None` if all names differ.
-fn without_repeated_names(members: packed::Children<'_>, hashes: &mut Vec<u64>) -> Option<Vec<u8>> {
+fn without_repeated_names(
+    members: packed::PackedChildren<'_>,
+    hashes: &mut Vec<u64>,
+) -> Option<Vec<u8>> {
     hashes.clear();
     hashes.extend(members.clone().map(|(name, _)| xxh3_64(name)));
     hashes.sort_unstable();
@@ -170,7 +173,7 @@ fn without_repeated_names(members: packed::Children<'_>, hashes: &mut Vec<u64>) 
 
 /// The elements as floats of a precision. `None` unless all are numbers.
 fn rounded(
-    elements: packed::Children<'_>,
+    elements: packed::PackedChildren<'_>,
     precision: Precision,
 ) -> Result<Option<Vec<u8>>, JsonError> {
     let number = |(_, value)| match packed::shape(value) {

@@ -30,12 +30,12 @@ mod value;
 use std::ops::Range;
 
 pub use self::build::{JsonError, JsonValue};
-use self::packed::{Change, Spot};
+use self::packed::{PackedChange, Spot};
 pub use self::paged::{PAGE_MAX_BYTES, Paged};
 pub use self::precision::Precision;
 pub use self::print::{Printer, Style, text};
 pub use self::value::{Children, Json, Number, Shape};
-use super::codec::module::Reader;
+use super::codec::module::ModuleReader;
 use super::codec::{self, Dialect};
 use super::{Collection, DigestFn, Edit, Encoding, Layout, ModuleType, Parts, ValueDigest};
 use crate::level::Level;
@@ -87,7 +87,7 @@ impl Document {
     pub fn set(&mut self, way: &[u32], value: Json<'_>, edit: &mut Edit<'_>) {
         debug_assert!(value.paged.is_none());
         if !way.is_empty() {
-            return self.change(way, &Change::Replace(value.packed), edit);
+            return self.change(way, &PackedChange::Replace(value.packed), edit);
         }
         self.remove_root(edit);
         match (packed::children(value.packed), &mut *self) {
@@ -121,7 +121,11 @@ impl Document {
             return;
         }
         let elements: Vec<_> = elements.iter().map(|value| &value.packed[..]).collect();
-        self.change(way, &Change::Splice(positions, &elements.concat()), edit);
+        self.change(
+            way,
+            &PackedChange::Splice(positions, &elements.concat()),
+            edit,
+        );
     }
 
     /// Adds a member after the others, and returns its position. The object must lack the name.
@@ -135,23 +139,23 @@ impl Document {
         debug_assert!(value.paged.is_none());
         let len = self.at(way).map_or(0, Json::len);
         let member = member(name, value);
-        self.change(way, &Change::Splice(len..len, &member), edit);
+        self.change(way, &PackedChange::Splice(len..len, &member), edit);
         len
     }
 
     /// Removes a member of an object. As in Redis, the last member takes its place.
     pub fn remove_member(&mut self, way: &[u32], nth: usize, edit: &mut Edit<'_>) {
-        self.change(way, &Change::SwapRemove(nth), edit);
+        self.change(way, &PackedChange::SwapRemove(nth), edit);
     }
 
     /// Removes ranges of elements from an array, one after the other. No range may begin after the start of an earlier one.
     pub fn remove_elements(&mut self, way: &[u32], ranges: &[Range<usize>], edit: &mut Edit<'_>) {
         if ranges.iter().any(|positions| !positions.is_empty()) {
-            self.change(way, &Change::Remove(ranges), edit);
+            self.change(way, &PackedChange::Remove(ranges), edit);
         }
     }
 
-    fn change(&mut self, mut way: &[u32], change: &Change<'_>, edit: &mut Edit<'_>) {
+    fn change(&mut self, mut way: &[u32], change: &PackedChange<'_>, edit: &mut Edit<'_>) {
         edit.changed();
         let changed = match self {
             Self::Flat(bytes) => Spot::find(bytes, 0..bytes.len(), &mut way)
@@ -173,7 +177,7 @@ impl Document {
         }
     }
 
-    fn page(&mut self, children: packed::Children<'_>, edit: &mut Edit<'_>) {
+    fn page(&mut self, children: packed::PackedChildren<'_>, edit: &mut Edit<'_>) {
         edit.begin();
         *self = Self::Paged(Box::new(Paged::new(children)));
     }
@@ -246,6 +250,6 @@ impl Collection for Document {
     }
 
     fn read_rdb(code: u8, input: &mut &[u8], level: Level) -> Option<JsonValue> {
-        rdb::read(Reader::begin(code, input, level)?)
+        rdb::read(ModuleReader::begin(code, input, level)?)
     }
 }

@@ -7,29 +7,29 @@ use std::collections::btree_map::Entry;
 
 use siphasher::sip::SipHasher13;
 
-use super::packed::{self, Children, Container};
+use super::packed::{self, Container, PackedChildren};
 
 /// The hash of a branch and a name, and the member's position.
-type Key = (u32, u32);
+type NameKey = (u32, u32);
 
 /// Counts the members with each key: those of different branches may have the same one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names(BTreeMap<Key, u32>);
+pub(super) struct NameIndex(BTreeMap<NameKey, u32>);
 
-impl Names {
+impl NameIndex {
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Indexes children of a branch, from the position `first` on. Elements of an array are skipped.
-    pub(super) fn add(&mut self, branch: u64, first: usize, children: Children<'_>) {
+    pub(super) fn add(&mut self, branch: u64, first: usize, children: PackedChildren<'_>) {
         for key in keys(branch, first, children) {
             *self.0.entry(key).or_default() += 1;
         }
     }
 
     /// The reverse of [`Self::add`].
-    pub(super) fn remove(&mut self, branch: u64, first: usize, children: Children<'_>) {
+    pub(super) fn remove(&mut self, branch: u64, first: usize, children: PackedChildren<'_>) {
         for key in keys(branch, first, children) {
             match self.0.entry(key) {
                 Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
@@ -51,7 +51,7 @@ fn hash(branch: u64, name: &[u8]) -> u32 {
     SipHasher13::new_with_keys(branch, 0).hash(name) as u32
 }
 
-fn keys(branch: u64, first: usize, children: Children<'_>) -> impl Iterator<Item = Key> {
+fn keys(branch: u64, first: usize, children: PackedChildren<'_>) -> impl Iterator<Item = NameKey> {
     let members = (children.container == Container::Object).then_some(children);
     let members = members.into_iter().flatten().zip(first as u32..);
     members.map(move |((name, _), position)| (hash(branch, packed::string(name)), position))

@@ -34,7 +34,7 @@ const SHORT_STRING: u8 = 0x80;
 pub(super) const HEADER_BYTES: usize = 5;
 
 /// A link, packed.
-pub(super) type Link = [u8; 9];
+pub(super) type PackedLink = [u8; 9];
 
 /// The kinds of value that have children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,12 +65,12 @@ fn take<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// The children in some bytes, each as its packed name and its packed value. In an array the names are empty.
 #[derive(Clone)]
-pub(super) struct Children<'a> {
+pub(super) struct PackedChildren<'a> {
     pub(super) container: Container,
     pub(super) rest: &'a [u8],
 }
 
-impl<'a> Iterator for Children<'a> {
+impl<'a> Iterator for PackedChildren<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
     #[inline]
@@ -86,8 +86,8 @@ impl<'a> Iterator for Children<'a> {
 impl Container {
     /// The children in these bytes.
     #[inline]
-    pub(super) fn children(self, rest: &[u8]) -> Children<'_> {
-        Children {
+    pub(super) fn children(self, rest: &[u8]) -> PackedChildren<'_> {
+        PackedChildren {
             container: self,
             rest,
         }
@@ -114,7 +114,7 @@ impl Container {
 
 /// The children of a packed array or object.
 #[inline]
-pub(super) fn children(value: &[u8]) -> Option<Children<'_>> {
+pub(super) fn children(value: &[u8]) -> Option<PackedChildren<'_>> {
     match value {
         [ARRAY, _, _, _, _, body @ ..] => Some(Container::Array.children(body)),
         [OBJECT, _, _, _, _, body @ ..] => Some(Container::Object.children(body)),
@@ -181,7 +181,7 @@ pub(super) fn linked(value: &[u8]) -> Option<u64> {
 }
 
 /// A link to this id.
-pub(super) fn link(id: u64) -> Link {
+pub(super) fn link(id: u64) -> PackedLink {
     let [a, b, c, d, e, f, g, h] = id.to_le_bytes();
     [LINK, a, b, c, d, e, f, g, h]
 }
@@ -231,7 +231,7 @@ pub(super) fn grow(buffer: &mut [u8], start: usize, bytes: isize) {
 
 /// A change to a value. All bytes are packed.
 #[derive(Clone, Debug)]
-pub(super) enum Change<'a> {
+pub(super) enum PackedChange<'a> {
     /// Another value takes its place.
     Replace(&'a [u8]),
     /// Other children take the place of those at these positions.
@@ -257,7 +257,7 @@ impl Spot {
             && let value = buffer.get(span.clone())?
             && linked(value).is_none()
         {
-            let Children {
+            let PackedChildren {
                 container,
                 rest: body,
             } = children(value)?;
@@ -270,16 +270,16 @@ impl Spot {
     }
 
     /// Changes the value. `None` if the change concerns children, and the value is not an array or object.
-    pub(super) fn change(mut self, buffer: &mut Vec<u8>, change: &Change<'_>) -> Option<()> {
+    pub(super) fn change(mut self, buffer: &mut Vec<u8>, change: &PackedChange<'_>) -> Option<()> {
         match change {
-            Change::Replace(value) => self.replace(buffer, self.span.clone(), value),
-            Change::Splice(positions, new) => self.splice(buffer, positions.clone(), new)?,
-            Change::Remove(ranges) => {
+            PackedChange::Replace(value) => self.replace(buffer, self.span.clone(), value),
+            PackedChange::Splice(positions, new) => self.splice(buffer, positions.clone(), new)?,
+            PackedChange::Remove(ranges) => {
                 for positions in *ranges {
                     self.splice(buffer, positions.clone(), &[])?;
                 }
             }
-            &Change::SwapRemove(nth) => {
+            &PackedChange::SwapRemove(nth) => {
                 let members = children(buffer.get(self.span.clone())?)?;
                 let (last, (name, value)) = members.enumerate().last()?;
                 let moved = [name, value].concat();
@@ -292,7 +292,7 @@ impl Spot {
 
     /// Replaces some of the value's children.
     fn splice(&mut self, buffer: &mut Vec<u8>, positions: Range<usize>, new: &[u8]) -> Option<()> {
-        let Children { container, rest } = children(buffer.get(self.span.clone())?)?;
+        let PackedChildren { container, rest } = children(buffer.get(self.span.clone())?)?;
         let (span, body) = (
             container.span(rest, positions),
             self.span.start + HEADER_BYTES,

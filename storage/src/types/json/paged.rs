@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::names::Names;
-use super::packed::{self, Change, Children, Container, Link, Spot};
+use super::names::NameIndex;
+use super::packed::{self, Container, PackedChange, PackedChildren, PackedLink, Spot};
 use super::value::Json;
 
 /// A page beyond this is split. Only a page with one long string or name stays larger.
@@ -19,14 +19,14 @@ const PAGE_FILL_BYTES: usize = 1024;
 /// A large document.
 #[derive(Clone, Debug, Default)]
 pub struct Paged {
-    pub(super) root: Link,
+    pub(super) root: PackedLink,
     pub(super) branches: BTreeMap<u64, Branch>,
     pub(super) pages: BTreeMap<u64, Vec<u8>>,
     /// Pages and branches share their ids. No id is reused.
     pub(super) next_id: u64,
     /// The size of all pages.
     pub(super) bytes: usize,
-    pub(super) names: Names,
+    pub(super) names: NameIndex,
     /// The ids whose records are yet to be written or deleted.
     pub(super) unwritten: BTreeSet<u64>,
     /// Ids from here on have never had a record.
@@ -82,7 +82,7 @@ impl Branch {
 
 impl Paged {
     /// A document whose root has these children.
-    pub(super) fn new(children: Children<'_>) -> Self {
+    pub(super) fn new(children: PackedChildren<'_>) -> Self {
         let mut paged = Self::default();
         paged.root = paged.add_branch(children);
         paged
@@ -120,7 +120,7 @@ impl Paged {
     }
 
     /// Changes the value at the end of a way. `None` if there is no such value. The root cannot be replaced here.
-    pub(super) fn change(&mut self, mut way: &[u32], change: &Change<'_>) -> Option<()> {
+    pub(super) fn change(&mut self, mut way: &[u32], change: &PackedChange<'_>) -> Option<()> {
         let mut id = packed::linked(&self.root)?;
         while let [position, rest @ ..] = way {
             way = rest;
@@ -130,7 +130,7 @@ impl Paged {
             let page = self.page(page_id);
             let spot = Spot::find(page, branch.container.value_span(page, at)?, &mut way)?;
             match packed::linked(page.get(spot.span.clone())?) {
-                Some(inner) if !way.is_empty() || !matches!(change, Change::Replace(_)) => {
+                Some(inner) if !way.is_empty() || !matches!(change, PackedChange::Replace(_)) => {
                     id = inner
                 }
                 replaced => {
@@ -143,13 +143,13 @@ impl Paged {
             }
         }
         match change {
-            Change::Replace(_) => None,
-            Change::Splice(positions, new) => {
+            PackedChange::Replace(_) => None,
+            PackedChange::Splice(positions, new) => {
                 self.remove_children(id, std::slice::from_ref(positions))?;
                 self.insert_children(id, positions.start, new)
             }
-            Change::Remove(ranges) => self.remove_children(id, ranges),
-            &Change::SwapRemove(position) => self.swap_remove(id, position),
+            PackedChange::Remove(ranges) => self.remove_children(id, ranges),
+            &PackedChange::SwapRemove(position) => self.swap_remove(id, position),
         }
     }
 
@@ -292,7 +292,7 @@ impl Paged {
         id
     }
 
-    fn add_branch(&mut self, children: Children<'_>) -> Link {
+    fn add_branch(&mut self, children: PackedChildren<'_>) -> PackedLink {
         let (id, container) = (self.new_id(), children.container);
         self.names.add(id, 0, children.clone());
         let pages = self.add_pages(children);
@@ -303,7 +303,7 @@ impl Paged {
     }
 
     /// Fills new pages of a branch with these children.
-    fn add_pages(&mut self, children: Children<'_>) -> Vec<PageRef> {
+    fn add_pages(&mut self, children: PackedChildren<'_>) -> Vec<PageRef> {
         let (mut pages, mut bytes, mut len) = (Vec::new(), Vec::new(), 0);
         let mut end_page = |paged: &mut Self, bytes: &mut Vec<u8>, len: &mut usize| {
             let page = paged.add_page(bytes.clone(), std::mem::take(len));
@@ -313,7 +313,7 @@ impl Paged {
         for (name, value) in children {
             let large = packed::children(value).filter(|_| value.len() > PAGE_MAX_BYTES);
             let link = large.map(|children| self.add_branch(children));
-            let value = link.as_ref().map_or(value, Link::as_slice);
+            let value = link.as_ref().map_or(value, PackedLink::as_slice);
             if len > 0 && bytes.len() + name.len() + value.len() > PAGE_FILL_BYTES {
                 end_page(self, &mut bytes, &mut len);
             }
@@ -357,7 +357,7 @@ impl Paged {
     }
 
     /// Drops the names and branches of children that a branch had from the position `first` on.
-    fn forget_children(&mut self, id: u64, first: usize, children: Children<'_>) {
+    fn forget_children(&mut self, id: u64, first: usize, children: PackedChildren<'_>) {
         self.names.remove(id, first, children.clone());
         for id in children.filter_map(|(_, value)| packed::linked(value)) {
             self.remove_branch(id);

@@ -8,7 +8,7 @@
 //!
 //! Numbers in values have eight bytes, little endian.
 
-use super::names::Names;
+use super::names::NameIndex;
 use super::packed::{self, Container};
 use super::paged::{Branch, PAGE_MAX_BYTES, PageRef, Paged};
 use super::{ELEMENT_BYTES, JsonValue, print};
@@ -19,7 +19,7 @@ const PAGE: u8 = 0;
 const ARRAY: u8 = 1;
 const OBJECT: u8 = 2;
 
-/// What a page or a branch takes in memory besides its content, and what the name of a member takes in [`Names`].
+/// What a page or a branch takes in memory besides its content, and what the name of a member takes in [`NameIndex`].
 const RECORD_OVERHEAD_BYTES: usize = 96;
 const NAME_BYTES: usize = 20;
 
@@ -85,7 +85,7 @@ impl Paged {
 
     /// Rebuilds the counts and names from the records.
     fn count(&mut self) -> Result<()> {
-        (self.names, self.bytes) = (Names::default(), 0);
+        (self.names, self.bytes) = (NameIndex::default(), 0);
         let (mut pages, mut links) = (0, 1);
         for (id, branch) in &mut self.branches {
             let mut start = 0;

@@ -2,7 +2,7 @@ use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
 use super::*;
-use crate::types::{Follower, Large, Limits, Recorder};
+use crate::types::{Follower, Large, Limits, TestRecorder};
 
 /// What a document should hold.
 #[derive(Clone, Debug)]
@@ -140,7 +140,7 @@ proptest! {
     fn memory_and_records_follow_every_change(
         changes in vec((vec(any::<usize>(), 0..4), any::<usize>(), models()), 1..40),
     ) {
-        let (limits, mut recorder, mut follower) = (Limits::default(), Recorder::new(), Follower::<Paged>::new());
+        let (limits, mut recorder, mut follower) = (Limits::default(), TestRecorder::new(), Follower::<Paged>::new());
         let (mut document, mut model) = (Document::default(), Model::Object(Vec::new()));
         recorder.edit(&limits, |edit| document.set(&[], model.value().json(), edit));
         for (nth, (choices, pick, new)) in changes.into_iter().enumerate() {
@@ -162,7 +162,7 @@ proptest! {
             let loaded = follower.catch_up(&recorder, &meta);
             assert_eq!(text(loaded.root()), model.text().as_bytes());
             assert_eq!(loaded.memory_bytes(), paged.memory_bytes());
-            let mut copy = Recorder::new();
+            let mut copy = TestRecorder::new();
             copy.edit(&limits, |edit| paged.write_all(edit));
             assert_eq!(copy.records(), recorder.records());
         }
@@ -206,7 +206,7 @@ fn a_change_in_a_large_document_writes_one_page() {
         .collect();
     let value = JsonValue::parse(format!("{{{}}}", members.join(",")).as_bytes(), None).unwrap();
     let (limits, mut recorder, mut document) =
-        (Limits::default(), Recorder::new(), Document::default());
+        (Limits::default(), TestRecorder::new(), Document::default());
     let mut records_after = |way: &[u32], value: &JsonValue| {
         recorder.edit(&limits, |edit| {
             document.set(way, value.json(), edit);

@@ -195,7 +195,7 @@ impl<'a> Json<'a> {
 
 /// The position and the packed value of a member.
 #[inline]
-fn find_member<'a>(children: packed::Children<'a>, name: &[u8]) -> Option<(usize, &'a [u8])> {
+fn find_member<'a>(children: packed::PackedChildren<'a>, name: &[u8]) -> Option<(usize, &'a [u8])> {
     if children.container != Container::Object {
         return None;
     }
@@ -226,7 +226,7 @@ impl PartialEq for Json<'_> {
 /// An iterator over a value's children and their names. See [`Json::children`].
 #[derive(Clone)]
 pub struct Children<'a> {
-    in_page: packed::Children<'a>,
+    in_page: packed::PackedChildren<'a>,
     later_pages: &'a [PageRef],
     paged: Option<&'a Paged>,
 }

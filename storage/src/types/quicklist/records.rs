@@ -1,6 +1,6 @@
 //! Encodes a large list as records, and rebuilds it from them.
 
-use super::{Absent, ListEnds, Node, QuickList, id_of};
+use super::{AbsentRun, ListEnds, Node, QuickList, id_of};
 use crate::Result;
 use crate::types::listpack::Listpack;
 use crate::types::{Edit, Elements, Encoding, Large, Missing, check_len, count_absent, digest};
@@ -42,7 +42,7 @@ impl Large for QuickList {
                 let id = u64::from_be_bytes(id);
                 (here.map(|node| node.id) != Some(id)).then_some(id)
             };
-            list.absent = Some(Absent {
+            list.absent = Some(AbsentRun {
                 elements,
                 before: missing.gap.as_deref().map_or(Ok(u64::MAX), id_of)?,
                 first: ends

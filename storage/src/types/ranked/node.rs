@@ -62,7 +62,7 @@ pub(super) struct Sibling {
 
 /// Where an entry is.
 #[derive(Clone, Copy)]
-pub(super) enum Locator<'a> {
+pub(super) enum EntryLocator<'a> {
     Rank(usize),
     Member(f64, &'a [u8]),
 }
@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// Removes an entry.
-    pub(super) fn take(&mut self, place: Locator<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(&mut self, place: EntryLocator<'_>, bytes: &mut usize) -> Option<Ranked> {
         let before = self.own_bytes();
         let taken = match self {
             Self::Leaf(entries) => take_from_leaf(entries, place),
@@ -194,10 +194,10 @@ fn insert_into_leaf(entries: &mut Vec<Ranked>, entry: Ranked, ends: Ends) -> Opt
     }
 }
 
-fn take_from_leaf(entries: &mut Vec<Ranked>, place: Locator<'_>) -> Option<Ranked> {
+fn take_from_leaf(entries: &mut Vec<Ranked>, place: EntryLocator<'_>) -> Option<Ranked> {
     let at = match place {
-        Locator::Rank(rank) => rank,
-        Locator::Member(score, member) => {
+        EntryLocator::Rank(rank) => rank,
+        EntryLocator::Member(score, member) => {
             let at = entries.partition_point(|entry| entry.is_before(score, member));
             entries
                 .get(at)
@@ -268,10 +268,12 @@ impl Inner {
         (self.children.len() > MAX_CHILDREN).then_some(self.children.len() / 2)
     }
 
-    pub(super) fn take(&mut self, place: Locator<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(&mut self, place: EntryLocator<'_>, bytes: &mut usize) -> Option<Ranked> {
         let (at, place) = match place {
-            Locator::Rank(mut rank) => (self.child_at_rank(&mut rank), Locator::Rank(rank)),
-            Locator::Member(score, member) => (self.child_of(score, member), place),
+            EntryLocator::Rank(mut rank) => {
+                (self.child_at_rank(&mut rank), EntryLocator::Rank(rank))
+            }
+            EntryLocator::Member(score, member) => (self.child_of(score, member), place),
         };
         let child = self.children.get_mut(at)?;
         let taken = child.take(place, bytes)?;

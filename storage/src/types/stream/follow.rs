@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::load::{self, CONSUMER, DELETED, GROUP, Numbers};
+use super::load::{self, CONSUMER, DELETED, GROUP, GroupNames};
 use super::{DELETED_BYTES, NAMED_BYTES, PENDING_BYTES, StreamId, StreamLog};
 
 impl StreamLog {
@@ -22,7 +22,7 @@ impl StreamLog {
         let Some(value) = record else {
             return Some(());
         };
-        self.load_record(&mut Numbers::new(), kind, rest, value)?;
+        self.load_record(&mut GroupNames::new(), kind, rest, value)?;
         for id in deleted {
             self.set_deleted_record(&id.to_bytes(), Some(&[]))?;
         }
@@ -36,7 +36,7 @@ impl StreamLog {
         if record.is_some() {
             // An entry that is already marked was reported before.
             return match node.mark_of(id) {
-                Some(_) => self.load_record(&mut Numbers::new(), DELETED, rest, &[]),
+                Some(_) => self.load_record(&mut GroupNames::new(), DELETED, rest, &[]),
                 None => Some(()),
             };
         }
@@ -54,7 +54,7 @@ impl StreamLog {
             self.bytes -= name.len() + NAMED_BYTES;
         }
         if let Some(value) = record {
-            self.load_record(&mut Numbers::new(), GROUP, name, value)?;
+            self.load_record(&mut GroupNames::new(), GROUP, name, value)?;
             if let (Some(before), Some(now)) = (before, self.groups.get_mut(name)) {
                 (now.consumers, now.pending) = (before.consumers, before.pending);
                 now.by_age = before.by_age;
@@ -103,10 +103,10 @@ impl StreamLog {
     }
 
     /// The name of the group with this number, also as the map that loading needs.
-    fn group_numbered(&self, number: u64) -> Option<(Box<[u8]>, Numbers)> {
+    fn group_numbered(&self, number: u64) -> Option<(Box<[u8]>, GroupNames)> {
         let mut groups = self.groups.iter();
         let (name, _) = groups.find(|(_, group)| group.number == number)?;
         let name: Box<[u8]> = name[..].into();
-        Some((name.clone(), Numbers::from([(number, name)])))
+        Some((name.clone(), GroupNames::from([(number, name)])))
     }
 }

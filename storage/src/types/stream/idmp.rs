@@ -1,7 +1,7 @@
 //! The messages that a stream remembers, so that XADD with IDMP adds each of them once.
 //!
-//! A producer names each message. The stream remembers the name and the entry's id until the id's time is [`Window::duration_s`] ago, and
-//! for at most [`Window::max_size`] messages of each producer.
+//! A producer names each message. The stream remembers the name and the entry's id until the id's time is [`IdmpWindow::duration_s`] ago, and
+//! for at most [`IdmpWindow::max_size`] messages of each producer.
 //!
 //! An expired message is invisible at once. Its records are deleted later: each new message checks [`SWEPT`] others in turn. So the expired
 //! ones cannot outgrow the rest, and no command has to read all of them.
@@ -28,26 +28,26 @@ pub(crate) const SWEPT: usize = 4;
 /// Bytes that a producer or a message takes besides its name, in two trees.
 const NAME_BYTES: usize = 140;
 
-/// Bytes of [`Head`] in the stream's own record.
+/// Bytes of [`IdmpHead`] in the stream's own record.
 pub(super) const HEAD_BYTES: usize = 57;
 
 /// How long a stream remembers messages, and how many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
+pub struct IdmpWindow {
     /// Seconds from the time in the entry's id.
     pub duration_s: u64,
     /// The most messages of each producer.
     pub max_size: u64,
 }
 
-impl Window {
+impl IdmpWindow {
     /// The valid values of [`Self::duration_s`].
     pub const DURATIONS: RangeInclusive<u64> = 1..=86_400;
     /// The valid values of [`Self::max_size`].
     pub const SIZES: RangeInclusive<u64> = 1..=10_000;
 }
 
-impl Default for Window {
+impl Default for IdmpWindow {
     fn default() -> Self {
         Self {
             duration_s: 100,
@@ -58,8 +58,8 @@ impl Default for Window {
 
 /// What the stream's own record holds about its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Head {
-    pub(crate) window: Window,
+pub(crate) struct IdmpHead {
+    pub(crate) window: IdmpWindow,
     /// The window was set for this stream. Otherwise it came from the directives.
     pub(super) is_own: bool,
     pub(super) added: u64,
@@ -67,16 +67,16 @@ pub(crate) struct Head {
     /// The last number that a producer or a message got.
     numbered: u64,
     /// The next sweep begins here.
-    pub(crate) swept: Place,
+    pub(crate) swept: MessageNumbers,
 }
 
-impl Head {
+impl IdmpHead {
     /// Appends nothing for a stream without such state, whose record stays as older versions write it.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         if *self == Self::default() {
             return;
         }
-        let Window {
+        let IdmpWindow {
             duration_s,
             max_size,
         } = self.window;
@@ -91,7 +91,7 @@ impl Head {
     pub(super) fn read(mut input: &[u8]) -> Option<Self> {
         let mut number = || load::number(&mut input);
         Some(Self {
-            window: Window {
+            window: IdmpWindow {
                 duration_s: number()?,
                 max_size: number()?,
             },
@@ -105,13 +105,13 @@ impl Head {
 }
 
 /// The numbers of a message's producer and of the message. A producer's own place is 0 and its number.
-pub(crate) type Place = (u64, u64);
+pub(crate) type MessageNumbers = (u64, u64);
 
 /// The key of an index record, after its kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Name(Arc<[u8]>);
+struct IndexKey(Arc<[u8]>);
 
-impl Name {
+impl IndexKey {
     fn new(owner: u64, name: &[u8]) -> Self {
         Self([&owner.to_be_bytes()[..], name].concat().into())
     }
@@ -123,45 +123,45 @@ impl Name {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Producer {
-    name: Name,
+    name: IndexKey,
     len: u64,
     /// No message has a smaller number. The reader of a part begins here, and so scans no deleted records.
     from: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Message {
-    name: Name,
+struct IdmpMessage {
+    name: IndexKey,
     id: StreamId,
 }
 
 /// The producers and messages that a stream remembers. In a part it holds only those that one command needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Idmp {
-    pub(super) head: Head,
+    pub(super) head: IdmpHead,
     producers: BTreeMap<u64, Producer>,
-    messages: BTreeMap<Place, Message>,
-    numbers: BTreeMap<Name, u64>,
+    messages: BTreeMap<MessageNumbers, IdmpMessage>,
+    numbers: BTreeMap<IndexKey, u64>,
     pub(super) bytes: usize,
     /// For a decoded payload: whether it included a window.
-    pub(super) is_told: bool,
+    pub(super) is_reported: bool,
 }
 
-fn place_bytes((producer, message): Place) -> [u8; 16] {
+fn place_bytes((producer, message): MessageNumbers) -> [u8; 16] {
     (u128::from(producer) << 64 | u128::from(message)).to_be_bytes()
 }
 
 /// The keys of records, and what the reader of a part needs of their values.
 impl Idmp {
     pub(crate) fn index_key(owner: u64, name: &[u8]) -> Vec<u8> {
-        [&INDEX.to_be_bytes()[..], &Name::new(owner, name).0].concat()
+        [&INDEX.to_be_bytes()[..], &IndexKey::new(owner, name).0].concat()
     }
 
     pub(crate) fn producer_key(number: u64) -> Vec<u8> {
         [&PRODUCER.to_be_bytes()[..], &number.to_be_bytes()].concat()
     }
 
-    pub(crate) fn message_key(place: Place) -> Vec<u8> {
+    pub(crate) fn message_key(place: MessageNumbers) -> Vec<u8> {
         [&MESSAGE.to_be_bytes()[..], &place_bytes(place)].concat()
     }
 
@@ -196,7 +196,7 @@ impl Idmp {
             self.take_producer(first);
             if let Some(mut value) = record {
                 let (len, from) = (load::number(&mut value)?, load::number(&mut value)?);
-                let name = Name::new(0, value);
+                let name = IndexKey::new(0, value);
                 self.keep_name(&name, first);
                 self.producers.insert(first, Producer { name, len, from });
             }
@@ -205,20 +205,20 @@ impl Idmp {
             self.take_message(place);
             if let Some(mut value) = record {
                 let id = load::id(&mut value)?;
-                let name = Name::new(first, value);
+                let name = IndexKey::new(first, value);
                 self.keep_name(&name, place.1);
-                self.messages.insert(place, Message { name, id });
+                self.messages.insert(place, IdmpMessage { name, id });
             }
         }
         Some(())
     }
 
-    fn keep_name(&mut self, name: &Name, number: u64) {
+    fn keep_name(&mut self, name: &IndexKey, number: u64) {
         self.bytes += name.0.len() + NAME_BYTES;
         self.numbers.insert(name.clone(), number);
     }
 
-    fn drop_name(&mut self, name: &Name) {
+    fn drop_name(&mut self, name: &IndexKey) {
         self.bytes -= name.0.len() + NAME_BYTES;
         self.numbers.remove(name);
     }
@@ -229,7 +229,7 @@ impl Idmp {
         Some(gone)
     }
 
-    fn take_message(&mut self, place: Place) -> Option<Message> {
+    fn take_message(&mut self, place: MessageNumbers) -> Option<IdmpMessage> {
         let gone = self.messages.remove(&place)?;
         self.drop_name(&gone.name);
         Some(gone)
@@ -242,8 +242,8 @@ impl Idmp {
         }
     }
 
-    fn put_message(&self, place: Place, edit: &mut Edit<'_>) {
-        if let Some(Message { name, id }) = self.messages.get(&place) {
+    fn put_message(&self, place: MessageNumbers, edit: &mut Edit<'_>) {
+        if let Some(IdmpMessage { name, id }) = self.messages.get(&place) {
             edit.put(MESSAGE, &place_bytes(place), &[&id.to_bytes(), name.text()]);
             edit.put(INDEX, &name.0, &[&place.1.to_le_bytes()]);
         }
@@ -264,22 +264,22 @@ impl Idmp {
         for producer in self.producers.values() {
             out.extend_from_slice(producer.name.text());
         }
-        for Message { name, id } in self.messages.values() {
+        for IdmpMessage { name, id } in self.messages.values() {
             out.extend_from_slice(&name.0);
             out.extend_from_slice(&id.to_bytes());
         }
     }
 
     fn number_of(&self, owner: u64, name: &[u8]) -> Option<u64> {
-        self.numbers.get(&Name::new(owner, name)).copied()
+        self.numbers.get(&IndexKey::new(owner, name)).copied()
     }
 
-    fn place_of(&self, producer: &[u8], name: &[u8]) -> Option<Place> {
+    fn place_of(&self, producer: &[u8], name: &[u8]) -> Option<MessageNumbers> {
         let producer = self.number_of(0, producer)?;
         Some((producer, self.number_of(producer, name)?))
     }
 
-    fn of_producer(&self, number: u64) -> impl Iterator<Item = (&Place, &Message)> {
+    fn of_producer(&self, number: u64) -> impl Iterator<Item = (&MessageNumbers, &IdmpMessage)> {
         self.messages.range((number, 0)..=(number, u64::MAX))
     }
 
@@ -288,16 +288,21 @@ impl Idmp {
     }
 
     /// Adds a message in memory only, after the others of its producer. `None` if the producer has one of this name.
-    pub(super) fn push(&mut self, producer: &[u8], name: &[u8], id: StreamId) -> Option<Place> {
+    pub(super) fn push(
+        &mut self,
+        producer: &[u8],
+        name: &[u8],
+        id: StreamId,
+    ) -> Option<MessageNumbers> {
         let number = self.number_of(0, producer).unwrap_or_else(|| {
             self.head.numbered += 1;
-            let (name, number) = (Name::new(0, producer), self.head.numbered);
+            let (name, number) = (IndexKey::new(0, producer), self.head.numbered);
             self.keep_name(&name, number);
             let (len, from) = (0, number);
             self.producers.insert(number, Producer { name, len, from });
             number
         });
-        let name = Name::new(number, name);
+        let name = IndexKey::new(number, name);
         if self.numbers.contains_key(&name) {
             return None;
         }
@@ -305,12 +310,12 @@ impl Idmp {
         self.head.numbered += 1;
         let place = (number, self.head.numbered);
         self.keep_name(&name, place.1);
-        self.messages.insert(place, Message { name, id });
+        self.messages.insert(place, IdmpMessage { name, id });
         Some(place)
     }
 
     /// Removes a message, and its producer with the last one.
-    fn forget(&mut self, place: Place, edit: &mut Edit<'_>) -> Option<()> {
+    fn forget(&mut self, place: MessageNumbers, edit: &mut Edit<'_>) -> Option<()> {
         let gone = self.take_message(place)?;
         edit.delete(MESSAGE, &place_bytes(place));
         edit.delete(INDEX, &gone.name.0);
@@ -329,7 +334,7 @@ impl Idmp {
     fn sweep(&mut self, edit: &mut Edit<'_>) {
         for _ in 0..SWEPT {
             let Some((&place, message)) = self.messages.range(self.head.swept..).next() else {
-                self.head.swept = Place::default();
+                self.head.swept = MessageNumbers::default();
                 return;
             };
             self.head.swept = (place.0, place.1 + 1);
@@ -353,7 +358,7 @@ impl Idmp {
 
     /// A stream from a payload keeps the payload's window, if there was one. Otherwise it takes the window of the directives.
     pub(super) fn settle_window(&mut self, limits: &Limits) {
-        if !std::mem::take(&mut self.is_told) {
+        if !std::mem::take(&mut self.is_reported) {
             self.head.window = limits.stream_idmp;
         }
         self.head.is_own = self.head.window != limits.stream_idmp;
@@ -367,7 +372,7 @@ impl Stream {
     }
 
     /// Sets another window, and forgets all messages. The stream must be whole.
-    pub fn set_window(&mut self, window: Window, edit: &mut Edit<'_>) {
+    pub fn set_window(&mut self, window: IdmpWindow, edit: &mut Edit<'_>) {
         let idmp = &mut self.0.idmp;
         while let Some((&place, _)) = idmp.messages.first_key_value() {
             idmp.forget(place, edit);
@@ -409,7 +414,7 @@ pub type Remembered<'a> = (&'a [u8], StreamId);
 
 impl<'a> StreamRef<'a> {
     /// How long it remembers messages, and how many.
-    pub fn window(self) -> Window {
+    pub fn window(self) -> IdmpWindow {
         self.0.idmp.head.window
     }
 
@@ -438,7 +443,7 @@ impl<'a> StreamRef<'a> {
     /// The producers by name, each with the messages that are not forgotten, the oldest first.
     pub fn producers(self) -> impl Iterator<Item = (&'a [u8], Vec<Remembered<'a>>)> {
         let (idmp, now_ms) = (&self.0.idmp, self.1);
-        let producers = idmp.numbers.range(..Name::new(1, &[]));
+        let producers = idmp.numbers.range(..IndexKey::new(1, &[]));
         producers.filter_map(move |(name, &number)| {
             let messages = idmp.of_producer(number).map(|(_, message)| message);
             let live = messages.filter(|message| !idmp.has_expired(message.id, now_ms));

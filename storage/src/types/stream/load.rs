@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::group::{Consumer, Group, Pending};
 use super::id::StreamId;
-use super::idmp::{self, Head};
+use super::idmp::{self, IdmpHead};
 use super::node::Node;
 use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
 use crate::types::edit::Edit;
@@ -28,7 +28,7 @@ pub(super) const PENDING_IN_TURN: u32 = 8 << 24;
 
 /// Bytes of an id.
 const ID_BYTES: usize = 16;
-/// Bytes of the first ids of the last and of the first node, near the end of the stream's own record. Only a [`Head`] may follow.
+/// Bytes of the first ids of the last and of the first node, near the end of the stream's own record. Only a [`IdmpHead`] may follow.
 const END_NODES_BYTES: usize = 2 * ID_BYTES;
 
 /// In place of a number that is not known.
@@ -142,17 +142,17 @@ pub(super) fn id(input: &mut &[u8]) -> Option<StreamId> {
 }
 
 /// The summary of a stream's nodes in its own record.
-pub(crate) struct Shape {
+pub(crate) struct StreamShape {
     pub(crate) len: usize,
     pub(crate) last_id: StreamId,
     pub(crate) max_deleted_id: StreamId,
     /// The first ids of the first and of the last node, if they are known.
     pub(crate) first: Option<StreamId>,
     pub(crate) last: Option<StreamId>,
-    pub(crate) idmp: Head,
+    pub(crate) idmp: IdmpHead,
 }
 
-impl Shape {
+impl StreamShape {
     pub(crate) fn of(meta: &[u8]) -> Option<Self> {
         let (log, len, mut ends) = StreamLog::load_meta(meta)?;
         let last = id(&mut ends);
@@ -220,7 +220,7 @@ impl Shape {
 }
 
 /// Names of groups by their numbers.
-pub(super) type Numbers = BTreeMap<u64, Box<[u8]>>;
+pub(super) type GroupNames = BTreeMap<u64, Box<[u8]>>;
 
 /// A number that may not be known.
 fn known(number: u64) -> Option<u64> {
@@ -232,7 +232,7 @@ impl StreamLog {
     fn gather(meta: &[u8], elements: &mut Elements<'_>) -> Result<(Self, usize)> {
         let corrupt = |what: &[u8]| Error::corrupt("stream", format!("{what:02x?}"));
         let (mut log, len, _) = Self::load_meta(meta).ok_or_else(|| corrupt(meta))?;
-        let mut numbers = Numbers::new();
+        let mut numbers = GroupNames::new();
         for element in elements {
             let (key, value) = element?;
             let (kind, rest) = split_key(&key)?;
@@ -254,7 +254,7 @@ impl StreamLog {
             ..Self::default()
         };
         if let Some(ends) = input.len().checked_sub(idmp::HEAD_BYTES) {
-            log.idmp.head = Head::read(input.split_off(ends..)?)?;
+            log.idmp.head = IdmpHead::read(input.split_off(ends..)?)?;
         }
         matches!(input.len(), 0 | ID_BYTES | END_NODES_BYTES).then_some((log, len, input))
     }
@@ -262,7 +262,7 @@ impl StreamLog {
     /// Loads a record. Nodes must come first, then groups, and then consumers, pending entries and deleted entries.
     pub(super) fn load_record(
         &mut self,
-        numbers: &mut Numbers,
+        numbers: &mut GroupNames,
         kind: u32,
         rest: &[u8],
         mut value: &[u8],
@@ -321,7 +321,7 @@ impl StreamLog {
     /// The group whose number is at the start, and what follows.
     fn group_of<'r>(
         &mut self,
-        numbers: &Numbers,
+        numbers: &GroupNames,
         rest: &'r [u8],
     ) -> Option<(&mut Group, &'r [u8])> {
         let (number, rest) = rest.split_first_chunk()?;
@@ -363,7 +363,7 @@ impl Large for StreamLog {
     fn load_part(meta: &[u8], elements: &mut Elements<'_>, _: &Missing) -> Result<Option<Self>> {
         let (mut log, len) = Self::gather(meta, elements)?;
         log.len = len;
-        let ends = Shape::of(meta).map_or([None; 2], |shape| [shape.first, shape.last]);
+        let ends = StreamShape::of(meta).map_or([None; 2], |shape| [shape.first, shape.last]);
         log.absent = ends.map(|end| end.filter(|first| !log.nodes.contains_key(first)));
         Ok(Some(log))
     }
@@ -383,14 +383,15 @@ impl Large for StreamLog {
             PENDING | PENDING_IN_TURN => self.set_pending_record(kind, rest, record),
             PRODUCER | MESSAGE | INDEX => self.idmp.set_record(kind, rest, record),
             DELETED => self.set_deleted_record(rest, record),
-            _ => self.set_node_record(kind, rest, Shape::first_of(key)?, record),
+            _ => self.set_node_record(kind, rest, StreamShape::first_of(key)?, record),
         };
         changed.ok_or_else(|| Error::corrupt("stream", format!("record {key:02x?}")))
     }
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {
-        let told = Self::load_meta(meta).filter(|(_, len, _)| *len == self.len);
-        let (head, ..) = told.ok_or_else(|| Error::corrupt("stream", format!("{meta:02x?}")))?;
+        let reported = Self::load_meta(meta).filter(|(_, len, _)| *len == self.len);
+        let (head, ..) =
+            reported.ok_or_else(|| Error::corrupt("stream", format!("{meta:02x?}")))?;
         self.last_id = head.last_id;
         self.max_deleted_id = head.max_deleted_id;
         self.entries_added = head.entries_added;

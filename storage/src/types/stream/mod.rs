@@ -23,18 +23,18 @@ use std::sync::Arc;
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
 pub(crate) use idmp::{Idmp, SWEPT};
-pub use idmp::{Remembered, Window};
-pub(crate) use load::Shape;
+pub use idmp::{IdmpWindow, Remembered};
+pub(crate) use load::StreamShape;
 pub use node::Entry;
 pub use trim::{References, Trimmed};
 
 use super::codec::Dialect;
 use super::edit::Edit;
 use super::kind::Encoding;
-use super::table::Order;
+use super::table::TableOrder;
 use super::{Collection, DigestFn, Layout, Parts, ValueDigest};
 use crate::level::{Level, NEWER_PAYLOADS};
-use node::{Mark, Node};
+use node::{DeletionMark, Node};
 
 /// Bytes that a pending entry takes: twice in its group and once in its consumer, in nodes of trees that are two thirds full.
 const PENDING_BYTES: usize = 190;
@@ -307,7 +307,13 @@ impl StreamLog {
     }
 
     /// Deletes an entry, and puts a record of that instead of the node's.
-    fn delete_alone(&mut self, first: StreamId, id: StreamId, mark: Mark, edit: &mut Edit<'_>) {
+    fn delete_alone(
+        &mut self,
+        first: StreamId,
+        id: StreamId,
+        mark: DeletionMark,
+        edit: &mut Edit<'_>,
+    ) {
         if let Some(node) = self.nodes.get_mut(&first) {
             let before = node.capacity();
             node.delete_marked(&[mark]);
@@ -474,7 +480,7 @@ impl Collection for Stream {
         large.view()
     }
 
-    fn seen(stream: Self::Ref<'_>, now_ms: u64, _: Order) -> Self::Ref<'_> {
+    fn seen(stream: Self::Ref<'_>, now_ms: u64, _: TableOrder) -> Self::Ref<'_> {
         StreamRef(stream.0, now_ms)
     }
 

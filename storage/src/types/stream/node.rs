@@ -24,7 +24,7 @@ pub(super) struct Node {
 }
 
 /// The master entry, which comes before the entries.
-struct Master<'a> {
+struct MasterEntry<'a> {
     live: usize,
     deleted: usize,
     fields: usize,
@@ -62,7 +62,7 @@ impl<'a> Entry<'a> {
 
 /// The position of an entry that is to be deleted.
 #[derive(Clone, Copy)]
-pub(super) struct Mark {
+pub(super) struct DeletionMark {
     at: usize,
     flags: i64,
 }
@@ -160,7 +160,7 @@ impl Node {
         self.listpack.shrink_to_fit();
     }
 
-    fn master(&self) -> Option<Master<'_>> {
+    fn master(&self) -> Option<MasterEntry<'_>> {
         let mut entries = self.listpack.as_ref().iter();
         let mut number = || usize::try_from(entries.next()?.int()?).ok();
         let (live, deleted, fields) = (number()?, number()?, number()?);
@@ -168,7 +168,7 @@ impl Node {
         for _ in 0..=fields {
             entries.next()?;
         }
-        Some(Master {
+        Some(MasterEntry {
             live,
             deleted,
             fields,
@@ -278,10 +278,10 @@ impl Node {
     }
 
     /// The entry of this id, if it is there.
-    pub(super) fn mark_of(&self, id: StreamId) -> Option<Mark> {
+    pub(super) fn mark_of(&self, id: StreamId) -> Option<DeletionMark> {
         let mut placed = self.placed();
         let found = placed.find(|placed| placed.entry.id >= id)?;
-        (found.entry.id == id && found.flags & DELETED == 0).then_some(Mark {
+        (found.entry.id == id && found.flags & DELETED == 0).then_some(DeletionMark {
             at: found.at,
             flags: found.flags,
         })
@@ -295,7 +295,7 @@ impl Node {
                 continue;
             }
             match goes(entry.id) {
-                Some(true) => marks.push(Mark { at, flags }),
+                Some(true) => marks.push(DeletionMark { at, flags }),
                 Some(false) => {}
                 None => break,
             }
@@ -305,9 +305,9 @@ impl Node {
     }
 
     /// Marks live entries as deleted.
-    pub(super) fn delete_marked(&mut self, marks: &[Mark]) {
+    pub(super) fn delete_marked(&mut self, marks: &[DeletionMark]) {
         let mut buffer = itoa::Buffer::new();
-        for &Mark { at, flags } in marks {
+        for &DeletionMark { at, flags } in marks {
             // A flag is a single byte: offsets stay.
             self.listpack
                 .replace(at, buffer.format(flags | DELETED).as_bytes());

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::idmp::Idmp;
-use super::{Consumer, Group, Pending, StreamId, StreamLog, StreamRef, Window};
+use super::{Consumer, Group, IdmpWindow, Pending, StreamId, StreamLog, StreamRef};
 use crate::level::{Level, NEWEST, REDIS_8};
 use crate::types::codec::{COMMON, Dialect, string};
 
@@ -211,8 +211,8 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
         let id = read_raw_id(&mut first).filter(|_| first.is_empty())?;
         log.push_node(id, string::read(input)?, anew)?;
     }
-    let told = string::read_length(input)?;
-    let len = if anew { log.view().len() } else { told };
+    let reported = string::read_length(input)?;
+    let len = if anew { log.view().len() } else { reported };
     let last_id = read_id(input)?;
     let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, len as u64);
     if kind != STREAM {
@@ -240,7 +240,7 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
 /// Reads the producers into `idmp`. Without `idmp` they are skipped.
 fn read_producers(input: &mut &[u8], mut idmp: Option<&mut Idmp>) -> Option<()> {
     let number = |input: &mut &[u8]| string::read_length(input).map(|number| number as u64);
-    let window = Window {
+    let window = IdmpWindow {
         duration_s: number(input)?,
         max_size: number(input)?,
     };
@@ -258,10 +258,10 @@ fn read_producers(input: &mut &[u8], mut idmp: Option<&mut Idmp>) -> Option<()> 
         return Some(());
     };
     (idmp.head.added, idmp.head.duplicates) = counters;
-    (idmp.head.window, idmp.is_told) = (window, true);
-    idmp.head.is_own = window != Window::default();
-    let is_valid = Window::DURATIONS.contains(&window.duration_s);
-    (is_valid && Window::SIZES.contains(&window.max_size)).then_some(())
+    (idmp.head.window, idmp.is_reported) = (window, true);
+    idmp.head.is_own = window != IdmpWindow::default();
+    let is_valid = IdmpWindow::DURATIONS.contains(&window.duration_s);
+    (is_valid && IdmpWindow::SIZES.contains(&window.max_size)).then_some(())
 }
 
 fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Option<Group> {
@@ -270,8 +270,8 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
         log.view().entries_up_to(last_id, level)
     } else {
         // Any other negative number is a count that has passed the greatest signed number, as in Redis.
-        let told = string::read_length(input)?;
-        Some(told as u64).filter(|_| told != UNKNOWN)
+        let reported = string::read_length(input)?;
+        Some(reported as u64).filter(|_| reported != UNKNOWN)
     };
     // Deliveries that are not yet assigned to a consumer.
     let mut deliveries = BTreeMap::new();
@@ -340,7 +340,7 @@ mod tests {
     use super::*;
     use crate::level::SAFEGUARDS;
     use crate::types::stream::{IdRequest, Stream};
-    use crate::types::{Large, Limits, Recorder};
+    use crate::types::{Large, Limits, TestRecorder};
 
     /// What XADD, XDEL, XGROUP, XREADGROUP and XACK leave.
     fn stream() -> Stream {
@@ -348,7 +348,7 @@ mod tests {
             stream_node_max_entries: 4,
             ..Limits::default()
         };
-        let (mut stream, mut recorder) = (Stream::default(), Recorder::new());
+        let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
         recorder.edit(&limits, |edit| {
             let at = |ms| StreamId { ms, seq: ms % 3 };
             for ms in 1..=10 {
@@ -437,7 +437,7 @@ mod tests {
     #[test]
     fn newer_state_takes_a_newer_type_unless_the_reader_lacks_it() {
         let (mut stream, limits) = (stream(), Limits::default());
-        let (mut recorder, whole) = (Recorder::new(), stream.0.clone());
+        let (mut recorder, whole) = (TestRecorder::new(), stream.0.clone());
         recorder.edit(&limits, |edit| stream.set_whole(&whole, edit));
         let [three, four] = [3, 4].map(|ms| StreamId { ms, seq: ms % 3 });
         assert_eq!(passed_on(&stream, Dialect::Redis, NEWEST).0, STREAM_2);
@@ -499,7 +499,7 @@ mod tests {
 
     #[test]
     fn a_count_beyond_the_greatest_number_comes_back() {
-        let (mut stream, mut recorder) = (Stream::default(), Recorder::new());
+        let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
         let beyond = Some(1 << 63);
         recorder.edit(&Limits::default(), |edit| {
             stream.create_group(b"g", StreamId::default(), beyond, edit)
@@ -513,7 +513,7 @@ mod tests {
     fn counts_what_has_records() {
         let bytes = written(stream().as_ref());
         let log = read(bytes[0], &mut &bytes[1..]).unwrap();
-        let (mut stream, mut recorder) = (Stream::default(), Recorder::new());
+        let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
         recorder.edit(&Limits::default(), |edit| stream.set_whole(&log, edit));
         let mut meta = Vec::new();
         log.meta(&mut meta);
@@ -572,7 +572,7 @@ mod tests {
         ) {
             let mut stream = stream();
             if kind == STREAM_5 {
-                Recorder::new().edit(&Limits::default(), |edit| {
+                TestRecorder::new().edit(&Limits::default(), |edit| {
                     stream.release(b"g", StreamId::MAX, 1, edit);
                     stream.remember(b"p", b"1", StreamId::MAX, edit);
                     stream.remember(b"p", b"2", StreamId::MAX, edit);

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{Follower, Item, Large, Limits, Recorder};
+use crate::types::{Follower, Item, Large, Limits, TestRecorder};
 
 type Fields = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -163,7 +163,7 @@ fn run(step: &Step, stream: &mut Stream, model: &mut Model, edit: &mut Edit<'_>)
         &Step::Window(max_size) => {
             let duration_s = 1;
             stream.set_window(
-                Window {
+                IdmpWindow {
                     duration_s,
                     max_size,
                 },
@@ -223,7 +223,7 @@ fn contents(stream: StreamRef<'_>) -> BTreeMap<StreamId, Fields> {
 }
 
 /// `recorder` is given only if the deferred records have been put.
-fn check(stream: &Stream, model: &Model, recorder: Option<&Recorder>) {
+fn check(stream: &Stream, model: &Model, recorder: Option<&TestRecorder>) {
     let view = stream.as_ref();
     assert_eq!(contents(view), model.entries);
     assert_eq!(
@@ -269,7 +269,7 @@ proptest! {
         steps in proptest::collection::vec(step(), 0..80), bytes in prop_oneof![Just(0usize), Just(60)], entries in 0usize..6)
     {
         let limits = Limits { stream_node_max_bytes: bytes, stream_node_max_entries: entries, ..Limits::default() };
-        let (mut stream, mut recorder, mut model) = (Stream::default(), Recorder::new(), Model::default());
+        let (mut stream, mut recorder, mut model) = (Stream::default(), TestRecorder::new(), Model::default());
         let mut follower = Follower::<StreamLog>::new();
         // Several commands to an entry.
         for (nth, step) in steps.iter().enumerate() {
@@ -297,7 +297,7 @@ proptest! {
 #[test]
 fn nodes_are_those_of_redis() {
     // From DUMP of redis-server 7.0.15: XADD s 1-1 f v; XADD s 1-2 f 5; XADD s 2-0 g 1 h 2.
-    let (mut stream, mut recorder) = (Stream::default(), Recorder::new());
+    let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
     recorder.edit(&Limits::default(), |edit| {
         let add = |stream: &mut Stream, ms, seq, fields: &[[&[u8]; 2]], edit: &mut Edit<'_>| {
             stream.add(IdRequest::Exact(StreamId { ms, seq }), fields, edit);

@@ -1,11 +1,11 @@
 //! Strings: in one buffer, or in chunks if they are large.
 
-mod pieces;
+mod chunks;
 #[cfg(test)]
 mod tests;
 
-pub use pieces::Pieces;
-pub(crate) use pieces::{PIECE_BYTES, len_of_meta, numbers};
+pub use chunks::ChunkedString;
+pub(crate) use chunks::{CHUNK_BYTES, len_of_meta, numbers};
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub enum StringValue {
     /// In one buffer.
     Flat(Vec<u8>),
     /// Longer than [`super::Limits::string_max_flat_bytes`].
-    Pieces(Box<Pieces>),
+    Chunks(Box<ChunkedString>),
 }
 
 /// A string to read.
@@ -30,7 +30,7 @@ pub enum StringRef<'a> {
     /// In one buffer.
     Flat(&'a [u8]),
     /// A large one.
-    Pieces(&'a Pieces),
+    Chunks(&'a ChunkedString),
 }
 
 impl Default for StringValue {
@@ -45,7 +45,7 @@ impl StringValue {
     pub fn as_ref(&self) -> StringRef<'_> {
         match self {
             Self::Flat(bytes) => StringRef::Flat(bytes),
-            Self::Pieces(pieces) => StringRef::Pieces(pieces),
+            Self::Chunks(chunks) => StringRef::Chunks(chunks),
         }
     }
 
@@ -61,7 +61,7 @@ impl StringValue {
                 }
                 edit.changed();
             }
-            Self::Pieces(pieces) => pieces.write(at, bytes, edit),
+            Self::Chunks(chunks) => chunks.write(at, bytes, edit),
         }
     }
 
@@ -89,10 +89,10 @@ impl StringValue {
                 return;
             }
             edit.begin();
-            *self = Self::Pieces(Box::new(Pieces::of(own, edit)));
+            *self = Self::Chunks(Box::new(ChunkedString::of(own, edit)));
         }
-        if let Self::Pieces(pieces) = self {
-            pieces.grow(len, edit);
+        if let Self::Chunks(chunks) = self {
+            chunks.grow(len, edit);
         }
     }
 
@@ -100,7 +100,7 @@ impl StringValue {
     pub fn replace(&mut self, bytes: &[u8], edit: &mut Edit<'_>) {
         if bytes.len() > edit.limits().string_max_flat_bytes {
             edit.begin();
-            *self = Self::Pieces(Box::new(Pieces::of(bytes, edit)));
+            *self = Self::Chunks(Box::new(ChunkedString::of(bytes, edit)));
             return;
         }
         match self {
@@ -109,7 +109,7 @@ impl StringValue {
                 own.extend_from_slice(bytes);
                 edit.changed();
             }
-            Self::Pieces(_) => {
+            Self::Chunks(_) => {
                 edit.end();
                 *self = Self::Flat(bytes.to_vec());
             }
@@ -123,7 +123,7 @@ impl<'a> StringRef<'a> {
     pub fn len(self) -> usize {
         match self {
             Self::Flat(bytes) => bytes.len(),
-            Self::Pieces(pieces) => pieces.len(),
+            Self::Chunks(chunks) => chunks.len(),
         }
     }
 
@@ -137,7 +137,7 @@ impl<'a> StringRef<'a> {
     pub fn byte(self, at: usize) -> Option<u8> {
         match self {
             Self::Flat(bytes) => bytes.get(at).copied(),
-            Self::Pieces(_) => self.slices(at..at + 1).next()?.first().copied(),
+            Self::Chunks(_) => self.slices(at..at + 1).next()?.first().copied(),
         }
     }
 
@@ -149,7 +149,7 @@ impl<'a> StringRef<'a> {
                 let end = range.end.min(bytes.len());
                 Cow::Borrowed(bytes.get(range.start..end).unwrap_or_default())
             }
-            Self::Pieces(_) => {
+            Self::Chunks(_) => {
                 let mut slices = self.slices(range.clone());
                 match (slices.next(), slices.next()) {
                     (None, _) => Cow::Borrowed(&[]),
@@ -171,25 +171,25 @@ impl<'a> StringRef<'a> {
     pub fn bytes(self) -> Cow<'a, [u8]> {
         match self {
             Self::Flat(bytes) => Cow::Borrowed(bytes),
-            Self::Pieces(_) => self.range(0..self.len()),
+            Self::Chunks(_) => self.range(0..self.len()),
         }
     }
 
     /// The bytes of a range as far as they are there, as non-empty slices.
     pub fn slices(self, range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
         let range = range.start..range.end.min(self.len());
-        let (flat, pieces) = match self {
+        let (flat, chunks) = match self {
             Self::Flat(bytes) => (bytes.get(range.clone()), None),
-            Self::Pieces(pieces) => (None, Some(pieces.slices(range))),
+            Self::Chunks(chunks) => (None, Some(chunks.slices(range))),
         };
         let flat = flat.into_iter().filter(|bytes| !bytes.is_empty());
-        flat.chain(pieces.into_iter().flatten())
+        flat.chain(chunks.into_iter().flatten())
     }
 }
 
 impl Collection for StringValue {
-    const LAYOUT: Layout = Layout::Pieces;
-    type Large = Pieces;
+    const LAYOUT: Layout = Layout::Chunks;
+    type Large = ChunkedString;
     type Ref<'a> = StringRef<'a>;
     type Decoded = Vec<u8>;
 
@@ -197,15 +197,15 @@ impl Collection for StringValue {
         Self::Flat(bytes)
     }
 
-    fn from_large(large: Box<Pieces>) -> Self {
-        Self::Pieces(large)
+    fn from_large(large: Box<ChunkedString>) -> Self {
+        Self::Chunks(large)
     }
 
     /// A string that was changed in place is always raw: neither a number nor an embedded string.
-    fn into_parts(self) -> Parts<Pieces> {
+    fn into_parts(self) -> Parts<ChunkedString> {
         match self {
             Self::Flat(bytes) => Parts::Flat(Encoding::Raw, bytes),
-            Self::Pieces(pieces) => Parts::Large(pieces),
+            Self::Chunks(chunks) => Parts::Large(chunks),
         }
     }
 
@@ -213,8 +213,8 @@ impl Collection for StringValue {
         StringRef::Flat(bytes)
     }
 
-    fn large_ref(large: &Pieces) -> StringRef<'_> {
-        StringRef::Pieces(large)
+    fn large_ref(large: &ChunkedString) -> StringRef<'_> {
+        StringRef::Chunks(large)
     }
 
     /// A string may be empty.
@@ -223,11 +223,11 @@ impl Collection for StringValue {
     }
 
     fn element_count(string: StringRef<'_>) -> usize {
-        string.len() / pieces::ELEMENT_BYTES
+        string.len() / chunks::ELEMENT_BYTES
     }
 
     fn element_bytes(_: StringRef<'_>) -> usize {
-        pieces::ELEMENT_BYTES
+        chunks::ELEMENT_BYTES
     }
 
     fn value_digest(string: StringRef<'_>, hash: DigestFn) -> ValueDigest {

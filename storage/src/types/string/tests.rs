@@ -1,9 +1,9 @@
 use proptest::prelude::*;
 
-use super::pieces::PIECE_BYTES;
+use super::chunks::CHUNK_BYTES;
 use super::*;
 use crate::types::table::HashRange;
-use crate::types::{Follower, Large, Limits, Missing, Recorder};
+use crate::types::{Follower, Large, Limits, Missing, TestRecorder};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -62,9 +62,9 @@ fn check(string: StringRef<'_>, model: &[u8], range: Range<usize>) {
     assert_eq!(string.byte(range.start), model.get(range.start).copied());
 }
 
-fn meta(pieces: &Pieces) -> Vec<u8> {
+fn meta(chunks: &ChunkedString) -> Vec<u8> {
     let mut meta = Vec::new();
-    pieces.meta(&mut meta);
+    chunks.meta(&mut meta);
     meta
 }
 
@@ -74,15 +74,15 @@ proptest! {
         steps in proptest::collection::vec(step(), 0..60), longest in 0usize..100, start in 0usize..400, len in 0usize..80)
     {
         let limits = Limits { string_max_flat_bytes: longest, ..Limits::default() };
-        let (mut string, mut recorder, mut model) = (StringValue::default(), Recorder::new(), Vec::new());
-        let mut follower = Follower::<Pieces>::new();
+        let (mut string, mut recorder, mut model) = (StringValue::default(), TestRecorder::new(), Vec::new());
+        let mut follower = Follower::<ChunkedString>::new();
         let mut copies = Vec::new();
         for (nth, step) in steps.iter().enumerate() {
             let is_last = nth % 3 == 0;
             recorder.edit(&limits, |edit| {
                 run(step, &mut string, &mut model, edit);
-                if let (true, StringValue::Pieces(pieces)) = (is_last, &mut string) {
-                    pieces.write_unwritten(edit);
+                if let (true, StringValue::Chunks(chunks)) = (is_last, &mut string) {
+                    chunks.write_unwritten(edit);
                 }
             });
             check(string.as_ref(), &model, start..start + len);
@@ -91,21 +91,21 @@ proptest! {
                     prop_assert!(bytes.len() <= longest);
                     prop_assert!(recorder.records().is_empty());
                 }
-                StringValue::Pieces(pieces) => {
-                    prop_assert!(pieces.memory_bytes() <= 2 * model.len() + 100 * recorder.records().len() + 200);
+                StringValue::Chunks(chunks) => {
+                    prop_assert!(chunks.memory_bytes() <= 2 * model.len() + 100 * recorder.records().len() + 200);
                     if is_last {
-                        let loaded: Pieces = recorder.load(&meta(pieces)).unwrap();
-                        check(StringRef::Pieces(&loaded), &model, start..start + len);
-                        prop_assert_eq!(loaded.digest(), pieces.digest());
-                        check(StringRef::Pieces(follower.catch_up(&recorder, &meta(pieces))), &model, 0..len);
-                        copies.push((pieces.clone(), model.clone()));
+                        let loaded: ChunkedString = recorder.load(&meta(chunks)).unwrap();
+                        check(StringRef::Chunks(&loaded), &model, start..start + len);
+                        prop_assert_eq!(loaded.digest(), chunks.digest());
+                        check(StringRef::Chunks(follower.catch_up(&recorder, &meta(chunks))), &model, 0..len);
+                        copies.push((chunks.clone(), model.clone()));
                     }
                 }
             }
         }
         // Changes of the original do not reach a copy.
         for (copy, model) in &copies {
-            check(StringRef::Pieces(copy), model, start..start + len);
+            check(StringRef::Chunks(copy), model, start..start + len);
         }
     }
 
@@ -114,14 +114,14 @@ proptest! {
         before in proptest::collection::vec(any::<u8>(), 100..300), at in 0usize..400, bytes in proptest::collection::vec(any::<u8>(), 1..60))
     {
         let limits = Limits { string_max_flat_bytes: 50, ..Limits::default() };
-        let mut recorder = Recorder::new();
+        let mut recorder = TestRecorder::new();
         let mut whole = StringValue::default();
         recorder.edit(&limits, |edit| {
             whole.replace(&before, edit);
-            let StringValue::Pieces(pieces) = &mut whole else { panic!("it is long") };
-            pieces.write_unwritten(edit);
+            let StringValue::Chunks(chunks) = &mut whole else { panic!("it is long") };
+            chunks.write_unwritten(edit);
         });
-        let StringValue::Pieces(pieces) = &whole else { panic!("it is long") };
+        let StringValue::Chunks(chunks) = &whole else { panic!("it is long") };
         let looked_at = numbers(&(at..at + bytes.len()));
         let is_looked_at = |key: &[u8]| looked_at.contains(&(u32::from_be_bytes(key.try_into().unwrap()) as usize));
         let records = recorder.records().into_iter().filter(|(key, _)| is_looked_at(key));
@@ -130,19 +130,19 @@ proptest! {
             ..Missing::default()
         };
         let mut records = records.map(|(key, value)| Ok((key.into(), value.into())));
-        let part = Pieces::load_part(&meta(pieces), &mut records, &missing).unwrap().unwrap();
-        let mut part = StringValue::Pieces(Box::new(part));
+        let part = ChunkedString::load_part(&meta(chunks), &mut records, &missing).unwrap().unwrap();
+        let mut part = StringValue::Chunks(Box::new(part));
         recorder.edit(&limits, |edit| {
             part.write(at, &bytes, edit);
-            let StringValue::Pieces(pieces) = &mut part else { panic!("it stays large") };
-            pieces.write_unwritten(edit);
+            let StringValue::Chunks(chunks) = &mut part else { panic!("it stays large") };
+            chunks.write_unwritten(edit);
         });
-        let StringValue::Pieces(pieces) = &part else { panic!("it stays large") };
-        let loaded: Pieces = recorder.load(&meta(pieces)).unwrap();
+        let StringValue::Chunks(chunks) = &part else { panic!("it stays large") };
+        let loaded: ChunkedString = recorder.load(&meta(chunks)).unwrap();
         let mut model = before;
         model.resize(model.len().max(at + bytes.len()), 0);
         model[at..at + bytes.len()].copy_from_slice(&bytes);
-        check(StringRef::Pieces(&loaded), &model, 0..500);
+        check(StringRef::Chunks(&loaded), &model, 0..500);
     }
 }
 
@@ -154,25 +154,26 @@ fn a_part_is_not_read_beyond_what_it_knows() {
         ..Limits::default()
     };
     let mut string = StringValue::default();
-    Recorder::new().edit(&limits, |edit| string.replace(&[1; 100], edit));
-    let StringValue::Pieces(pieces) = &string else {
+    TestRecorder::new().edit(&limits, |edit| string.replace(&[1; 100], edit));
+    let StringValue::Chunks(chunks) = &string else {
         panic!("it is long");
     };
-    let part = Pieces::load_part(&meta(pieces), &mut std::iter::empty(), &Missing::default());
-    StringRef::Pieces(&part.unwrap().unwrap()).byte(5);
+    let part =
+        ChunkedString::load_part(&meta(chunks), &mut std::iter::empty(), &Missing::default());
+    StringRef::Chunks(&part.unwrap().unwrap()).byte(5);
 }
 
 #[test]
 fn zeros_take_no_memory() {
     let mut string = StringValue::default();
-    let mut recorder = Recorder::new();
+    let mut recorder = TestRecorder::new();
     let limits = Limits::default();
     recorder.edit(&limits, |edit| string.write(500 << 20, b"x", edit));
-    let StringValue::Pieces(pieces) = &string else {
+    let StringValue::Chunks(chunks) = &string else {
         panic!("it is long");
     };
-    assert_eq!(pieces.len(), (500 << 20) + 1);
+    assert_eq!(chunks.len(), (500 << 20) + 1);
     // A pointer for each chunk.
-    let most = 2 * (500 << 20) / PIECE_BYTES * size_of::<usize>() + 1000;
-    assert!(pieces.memory_bytes() < most, "{}", pieces.memory_bytes());
+    let most = 2 * (500 << 20) / CHUNK_BYTES * size_of::<usize>() + 1000;
+    assert!(chunks.memory_bytes() < most, "{}", chunks.memory_bytes());
 }

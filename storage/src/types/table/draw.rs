@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Cursors, Keyed, Segment, Step, Table};
+use super::{Cursors, Keyed, LookupStage, Segment, Table};
 use crate::{prefetch, random};
 
 /// A random entry is drawn from a window of the hash space. On average a window holds between half this many entries and this many.
@@ -147,7 +147,7 @@ impl<T> Table<T> {
             .map(|drawn| window(drawn, windows))
             .flat_map(|window| [window.first, window.last])
             .collect();
-        for step in Step::TO_HASHES {
+        for step in LookupStage::TO_HASHES {
             hashes.iter().for_each(|&hash| self.prefetch(step, hash));
         }
         let draw = |&(mut seed): &u64| {

@@ -1,6 +1,6 @@
 //! Undoes splits while a table shrinks. Otherwise a draw or a scan in a table that once was large would visit all its empty segments.
 
-use super::{Directory, SEGMENT_MAX_ENTRIES, Segment, Table};
+use super::{SEGMENT_MAX_ENTRIES, Segment, SegmentDirectory, Table};
 
 /// A segment with more entries does not try to merge with its buddy.
 const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
@@ -22,7 +22,7 @@ impl<T> Table<T> {
     }
 }
 
-impl<T> Directory<T> {
+impl<T> SegmentDirectory<T> {
     /// Moves a sparse segment into its *buddy*, whose prefix differs in the last bit. `None` if it stays.
     fn merge(&mut self, hash: u32) -> Option<isize> {
         let len = self.segment(hash)?.entries.len();

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::tree::SHARED_BYTES;
 use super::*;
-use crate::types::{Follower, Large, Limits, Recorder};
+use crate::types::{Follower, Large, Limits, TestRecorder};
 
 /// Members and scores, in order. Scores are small whole numbers or infinite.
 type Model = Vec<(f64, Vec<u8>)>;
@@ -36,7 +36,7 @@ fn sorted(map: &BTreeMap<Vec<u8>, f64>) -> Model {
     model
 }
 
-fn check_reads(set: SortedSetRef<'_>, model: &Model, recorder: &Recorder) {
+fn check_reads(set: SortedSetRef<'_>, model: &Model, recorder: &TestRecorder) {
     assert_eq!(&contents(set), model);
     for (rank, (score, member)) in model.iter().enumerate() {
         let hash = |member: &[u8]| recorder.hash(member);
@@ -98,7 +98,7 @@ proptest! {
         let limits = Limits {
             zset_max_listpack_entries: listpack, zset_max_listpack_value: 12, ..Limits::default()
         };
-        let (mut set, mut recorder) = (SortedSet::default(), Recorder::new());
+        let (mut set, mut recorder) = (SortedSet::default(), TestRecorder::new());
         let (mut map, mut follower) = (BTreeMap::<Vec<u8>, f64>::new(), Follower::new());
         for (nth, (member, score, action)) in steps.into_iter().enumerate() {
             match action {
@@ -156,7 +156,7 @@ proptest! {
     {
         use MemberBound::{Excluded, Highest, Included, Lowest};
         let limits = Limits { zset_max_listpack_entries: listpack, ..Limits::default() };
-        let (mut set, mut recorder) = (SortedSet::default(), Recorder::new());
+        let (mut set, mut recorder) = (SortedSet::default(), TestRecorder::new());
         for member in &members {
             recorder.edit(&limits, |edit| set.insert(member.as_bytes(), 1.0, edit));
         }
@@ -177,7 +177,7 @@ fn a_flat_one_has_the_bytes_of_redis() {
     // From DUMP of redis-server 7.0.15: ZADD z 1 b 1 a 2.5 5 -3 c
     let limits = Limits::default();
     let mut set = SortedSet::default();
-    Recorder::new().edit(&limits, |edit| {
+    TestRecorder::new().edit(&limits, |edit| {
         for (score, member) in [(1.0, "b"), (1.0, "a"), (2.5, "5"), (-3.0, "c")] {
             set.insert(member.as_bytes(), score, edit);
         }
@@ -204,7 +204,7 @@ fn memory_is_that_of_its_parts() {
         ..Limits::default()
     };
     let mut set = SortedSet::default();
-    let mut recorder = Recorder::new();
+    let mut recorder = TestRecorder::new();
     recorder.edit(&limits, |edit| {
         for n in 0..2000u32 {
             set.insert(&n.to_be_bytes(), f64::from(n % 7), edit);

@@ -7,7 +7,7 @@ use super::Change;
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
 use crate::types::ranked::{self, Ranked, Ranking, order};
-use crate::types::table::{HashRange, Order, Step, Table};
+use crate::types::table::{HashRange, LookupStage, Table, TableOrder};
 use crate::types::{
     Draw, Elements, Large, Missing, MissingScores, check_len, count_absent, digest, split_key,
 };
@@ -21,12 +21,12 @@ pub struct ZSetTree {
     /// Allocated by the table and by members.
     bytes: usize,
     /// For a part: the members that are only on disk.
-    absent: Option<Box<Absent>>,
+    absent: Option<Box<AbsentMembers>>,
 }
 
 /// What a part knows of the members that it does not hold.
 #[derive(Clone)]
-struct Absent {
+struct AbsentMembers {
     /// How many there are; at least 1.
     count: usize,
     /// Their scores, and their ranks relative to the part.
@@ -170,11 +170,11 @@ impl ZSetTree {
     /// member as a part.
     pub(super) fn draw(
         &self,
-        order: Order,
+        order: TableOrder,
         random: &mut dyn FnMut() -> u64,
     ) -> Result<Option<&Ranked>, HashRange> {
         match &self.absent {
-            None if order == Order::Common => {
+            None if order == TableOrder::Common => {
                 let drawn = self.members.draw(0, &[], random)?;
                 Ok(drawn.map(|(_, member)| member))
             }
@@ -268,7 +268,7 @@ impl Large for ZSetTree {
                 format!("{count} members more than have scores"),
             ));
         };
-        tree.absent = Some(Box::new(Absent {
+        tree.absent = Some(Box::new(AbsentMembers {
             count,
             scores,
             complete: missing.complete.clone(),
@@ -279,7 +279,7 @@ impl Large for ZSetTree {
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
         draw.missing_of(self.len(), |random| {
             Ok(self
-                .draw(Order::Any, random)?
+                .draw(TableOrder::Any, random)?
                 .map(|entry| &entry.member[..]))
         })
     }
@@ -311,7 +311,7 @@ impl Large for ZSetTree {
     }
 
     #[inline]
-    fn prefetch(&self, step: Step, hash: u32) {
+    fn prefetch(&self, step: LookupStage, hash: u32) {
         self.members.prefetch(step, hash);
     }
 

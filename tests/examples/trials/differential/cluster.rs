@@ -203,12 +203,12 @@ impl World<'_> {
         };
         let mut replies = first;
         loop {
-            let Ok(told) = replies else {
+            let Ok(reported) = replies else {
                 self.connect();
                 return Ok(Outcome::Unknown);
             };
             // Of a transaction, that of EXEC.
-            let last = told.last();
+            let last = reported.last();
             let begins = |code: &[u8]| {
                 let error = last.filter(|reply| reply.is_error());
                 error.is_some_and(|error| error.as_bytes().unwrap_or_default().starts_with(code))
@@ -217,7 +217,7 @@ impl World<'_> {
                 return Ok(Outcome::Unknown);
             }
             if !begins(b"TRYAGAIN") && !begins(b"CLUSTERDOWN") {
-                return Ok(Outcome::Replies(told));
+                return Ok(Outcome::Replies(reported));
             }
             replies = run(&mut self.through.1, commands);
         }

@@ -205,13 +205,16 @@ fn difference(primary: &mut Client, replica: &mut Client) -> io::Result<Option<D
             let is_exact = matches!(there, Frame::Integer(_) | Frame::Bulk(_))
                 || question[0] == b"HPEXPIRETIME";
             if there != here && (is_exact || !same(question, &there, &here)) {
-                let told = format!(
+                let reported = format!(
                     "{}\n  primary: {}\n  replica: {}",
                     text(question),
                     show(&there),
                     show(&here)
                 );
-                return Ok(Some((question.get(1).cloned().unwrap_or_default(), told)));
+                return Ok(Some((
+                    question.get(1).cloned().unwrap_or_default(),
+                    reported,
+                )));
             }
         }
     }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::BytesMut;
-use machine::{Machine, batch};
+use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message as _;
 use raft::eraftpb::EntryType;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Dataset, DatasetOptions, Obsolete};
+use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
@@ -39,7 +39,7 @@ pub(crate) struct Store {
 impl Store {
     /// Opens the directory of a node; `None` if nobody has served from it yet.
     pub(crate) fn open(dir: &Path) -> anyhow::Result<Option<Self>> {
-        let obsolete = Obsolete::default();
+        let obsolete = FlushedRecords::default();
         let engines = open_engines(dir, &obsolete)?;
         if PeerStorage::store_ident(&engines)?.is_none() {
             return Ok(None);
@@ -154,7 +154,7 @@ impl Store {
         let mut bytes = BytesMut::new();
         for command in commands {
             let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-            batch::push(&mut bytes, &words);
+            framing::push(&mut bytes, &words);
         }
         let entry = RaftCmdRequest {
             requests: vec![Request {
@@ -182,7 +182,7 @@ impl Store {
     }
 }
 
-fn open_engines(dir: &Path, obsolete: &Obsolete) -> anyhow::Result<Engines> {
+fn open_engines(dir: &Path, obsolete: &FlushedRecords) -> anyhow::Result<Engines> {
     let open = |name: &str, options: LsmOptions| -> anyhow::Result<Arc<LsmEngine>> {
         let dir = dir.join(name);
         std::fs::create_dir_all(&dir)?;

@@ -263,7 +263,7 @@ impl Recorded<'_> {
             for worker in 0..WORKERS {
                 let (receiver, failures) = (&receiver, &failures);
                 let dir = places.images.join(worker.to_string());
-                scope.spawn(move || look(receiver, &dir, &places.top, failures));
+                scope.spawn(move || check(receiver, &dir, &places.top, failures));
             }
             let mut done = 0;
             let mut acknowledged = Acknowledged::default();
@@ -297,7 +297,7 @@ impl Recorded<'_> {
 }
 
 /// Looks at cuts until there are no more; after enough failures only takes them.
-fn look(cuts: &Mutex<Receiver<Cut>>, dir: &Path, top: &Path, failures: &AtomicU64) {
+fn check(cuts: &Mutex<Receiver<Cut>>, dir: &Path, top: &Path, failures: &AtomicU64) {
     loop {
         let next = cuts.lock().recv();
         let Ok(cut) = next else { return };
@@ -305,9 +305,9 @@ fn look(cuts: &Mutex<Receiver<Cut>>, dir: &Path, top: &Path, failures: &AtomicU6
         if failures.load(Ordering::Relaxed) >= ENOUGH {
             continue;
         }
-        let looked = catch_unwind(AssertUnwindSafe(|| cut.look(dir)));
-        let looked = looked.unwrap_or_else(|_| Err(anyhow::anyhow!("a panic, see above")));
-        let Err(error) = looked else { continue };
+        let checked = catch_unwind(AssertUnwindSafe(|| cut.check(dir)));
+        let checked = checked.unwrap_or_else(|_| Err(anyhow::anyhow!("a panic, see above")));
+        let Err(error) = checked else { continue };
         let kept = top.join(format!("cut-{}", cut.at));
         for (place, image) in cut.images.iter().enumerate() {
             let _ = image.store(&kept.join((place + 1).to_string()));
@@ -323,7 +323,7 @@ fn look(cuts: &Mutex<Receiver<Cut>>, dir: &Path, top: &Path, failures: &AtomicU6
 }
 
 impl Cut {
-    fn look(&self, dir: &Path) -> anyhow::Result<()> {
+    fn check(&self, dir: &Path) -> anyhow::Result<()> {
         let mut stores = Vec::new();
         for (place, image) in self.images.iter().enumerate() {
             let dir = dir.join((place + 1).to_string());

@@ -97,7 +97,7 @@ fn kill(server: &mut Server) {
 /// Clients that tell their stories until they are stopped.
 pub(crate) struct Tellers {
     stop: Arc<AtomicBool>,
-    told: Arc<AtomicU64>,
+    reported: Arc<AtomicU64>,
     threads: Vec<JoinHandle<(Story, u64)>>,
 }
 
@@ -105,29 +105,29 @@ impl Tellers {
     /// One for each story, at one port after the other.
     pub(crate) fn start(stories: Vec<Story>, ports: &[u16], seed: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let told = Arc::new(AtomicU64::new(0));
+        let reported = Arc::new(AtomicU64::new(0));
         let threads = stories
             .into_iter()
             .enumerate()
             .map(|(at, story)| {
-                let (stop, told) = (Arc::clone(&stop), Arc::clone(&told));
+                let (stop, reported) = (Arc::clone(&stop), Arc::clone(&reported));
                 let port = ports[at % ports.len()];
                 let random = ChaCha8Rng::seed_from_u64(seed ^ story.client);
-                std::thread::spawn(move || (story, tell(story, port, random, &stop, &told)))
+                std::thread::spawn(move || (story, notify(story, port, random, &stop, &reported)))
             })
             .collect();
         Self {
             stop,
-            told,
+            reported,
             threads,
         }
     }
 
     /// Waits until so many commands more are acknowledged.
     pub(crate) fn wait_for(&self, more: u64) {
-        let goal = self.told.load(Ordering::Relaxed) + more;
+        let goal = self.reported.load(Ordering::Relaxed) + more;
         until("clients are acknowledged", || {
-            (self.told.load(Ordering::Relaxed) >= goal).then_some(())
+            (self.reported.load(Ordering::Relaxed) >= goal).then_some(())
         });
     }
 
@@ -142,12 +142,12 @@ impl Tellers {
 }
 
 /// Sends the story's commands until it is stopped or its connection breaks; how many it has sent.
-fn tell(
+fn notify(
     story: Story,
     port: u16,
     mut random: ChaCha8Rng,
     stop: &AtomicBool,
-    told: &AtomicU64,
+    reported: &AtomicU64,
 ) -> u64 {
     let mut client = Client::connect(port).expect("the server accepts connections");
     let label = client.text(&["ECHO", &story.label()]);
@@ -163,7 +163,7 @@ fn tell(
         if client.send(&out).is_err() || (0..count).any(|_| client.reply().is_err()) {
             break;
         }
-        told.fetch_add(count, Ordering::Relaxed);
+        reported.fetch_add(count, Ordering::Relaxed);
     }
     sent
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use tests::process::{Client, Load, PATIENCE, until};
+use tests::process::{Client, Load, TIMEOUT, until};
 
 use crate::torture::faults::Fault;
 use crate::torture::load::{Clients, Habits, Seen};
@@ -146,8 +146,10 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     });
     totals.report(started.elapsed());
     if options.sharded {
-        let [done, given_up, reseats] = shards::logged_moves(dir);
-        println!("moves: {done} done, {given_up} given up; {reseats} of a Region to another node");
+        let [done, given_up, replica_moves] = shards::logged_moves(dir);
+        println!(
+            "moves: {done} done, {given_up} given up; {replica_moves} of a Region to another node"
+        );
     }
     let (cycle, seed) = (totals.cycles, options.seed);
     result.map_err(|what| format!("in cycle {cycle} of seed {seed}: {what}"))
@@ -217,7 +219,7 @@ pub(crate) fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
         writers_at: [0, nodes.count().min(2) - 1],
         spare_port: nodes.spare_port(),
         terms: Terms {
-            patience: PATIENCE.as_secs(),
+            patience: TIMEOUT.as_secs(),
             busy: true,
             sharded,
             placed: nodes.is_placed(),
@@ -225,7 +227,7 @@ pub(crate) fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
         },
     };
     let stage = Stage::new(setting, &nodes.addresses());
-    stage.hurry(PATIENCE);
+    stage.hurry(TIMEOUT);
     Arc::new(stage)
 }
 

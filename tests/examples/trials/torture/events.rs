@@ -129,7 +129,7 @@ impl Target {
 
     /// Its place among the first nodes.
     pub(crate) fn place(self, leader: usize, terms: Terms) -> usize {
-        (leader + self as usize) % terms.founders()
+        (leader + self as usize) % terms.initial_members()
     }
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn start_cluster(dir: &Path, rows: &[&Row], free: FreePorts, terms: T
         .chain(shards::options(terms.sharded, terms.placed));
     let options = words.map(|word| word.replace("DIR", &dir.display().to_string()));
     let nodes = Nodes::start(
-        terms.founders(),
+        terms.initial_members(),
         dir,
         &Arc::new(Network::Direct),
         free,
@@ -276,11 +276,11 @@ impl<'a> Play<'a> {
                 Health::Removed
             }
             Event::Handover => {
-                let heir = match self.target {
+                let recovered = match self.target {
                     Target::Leader => Target::Third.place(self.leader, self.stage.setting.terms),
                     _ => place,
                 };
-                self.stage.lead(heir)?;
+                self.stage.lead(recovered)?;
                 Health::Serves
             }
             Event::Move => Health::Serves,
@@ -293,7 +293,7 @@ impl<'a> Play<'a> {
         Ok(Blow {
             event: self.event,
             place,
-            founders: self.stage.setting.terms.founders(),
+            initial_members: self.stage.setting.terms.initial_members(),
             began,
             struck,
             healed: None,

@@ -64,7 +64,7 @@ pub(crate) struct Nodes {
     /// Directories used so far.
     generation: usize,
     /// Nodes that the cluster began with.
-    founders: usize,
+    initial_members: usize,
     moves: Option<Moves>,
 }
 
@@ -98,7 +98,7 @@ impl Nodes {
             free,
             options,
             generation: 0,
-            founders: count,
+            initial_members: count,
             moves: None,
         };
         for (place, &ports) in ports.iter().enumerate() {
@@ -262,7 +262,7 @@ impl Nodes {
 
     /// A node more asks through `through` to join; nobody waits for it.
     pub(crate) fn grow(&mut self, through: usize) {
-        if self.count() >= self.founders + MOST_GUESTS || self.places[through].joining {
+        if self.count() >= self.initial_members + MOST_GUESTS || self.places[through].joining {
             return;
         }
         let place = self.count();
@@ -276,7 +276,8 @@ impl Nodes {
     /// The node that joined last is to be removed, says another one; nobody waits for it.
     pub(crate) fn shrink(&mut self) {
         let last = self.count() - 1;
-        if last < self.founders || !self.alive().contains(&last) || self.places[last].joining {
+        if last < self.initial_members || !self.alive().contains(&last) || self.places[last].joining
+        {
             return;
         }
         let id = self.id(last).to_string();

@@ -33,7 +33,7 @@ const PARTS: usize = 3;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Between two commands of the operator.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn ask(node: SocketAddr, command: &str) -> Option<String> {
     let mut client = Client::connect_to(node).ok()?;
@@ -110,8 +110,8 @@ pub(crate) fn wait_for_equal_replicas(nodes: &[SocketAddr], is_placed: bool) {
             .expect("an id")
     };
     let ids: Vec<u64> = nodes.iter().map(id).collect();
-    let is_equal = |(region, seated): &(String, Vec<u64>)| {
-        let replicas = nodes.iter().zip(&ids).filter(|(_, id)| seated.contains(id));
+    let is_equal = |(region, placed): &(String, Vec<u64>)| {
+        let replicas = nodes.iter().zip(&ids).filter(|(_, id)| placed.contains(id));
         have_equal_digests(
             &replicas.map(|(node, _)| *node).collect::<Vec<_>>(),
             &[region],
@@ -226,7 +226,7 @@ impl Operator {
 
     /// The reply; empty if the node has failed.
     fn ask(&mut self, command: &str) -> Option<String> {
-        thread::sleep(LOOK_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
         if self.progress.stop.load(Ordering::Relaxed) {
             return None;
         }

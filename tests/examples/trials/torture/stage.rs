@@ -14,7 +14,7 @@ use tests::process::Client;
 use crate::torture::events::Event;
 
 /// Between two looks at a condition.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Unix time that never goes back. It is printed as in the nodes' logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,7 @@ pub(crate) struct Blow {
     /// The node that it was aimed at.
     pub(crate) place: usize,
     /// The number of nodes before it.
-    pub(crate) founders: usize,
+    pub(crate) initial_members: usize,
     /// Just before it.
     pub(crate) began: Moment,
     /// Just after it: the process was gone or frozen, or the change was made.
@@ -79,7 +79,7 @@ impl Blow {
 
     /// The same, and that node has not just joined.
     pub(crate) fn is_bystander(self, place: usize) -> bool {
-        self.spares(place) && place < self.founders
+        self.spares(place) && place < self.initial_members
     }
 
     /// A kill of a node that has no clients, for forgeries.
@@ -87,7 +87,7 @@ impl Blow {
         Self {
             event: Event::Kill,
             place: usize::MAX,
-            founders: usize::MAX,
+            initial_members: usize::MAX,
             began: at,
             struck: at,
             healed: Some(at),
@@ -118,7 +118,7 @@ pub(crate) struct Terms {
 
 impl Terms {
     /// Nodes of a cluster before the event.
-    pub(crate) fn founders(self) -> usize {
+    pub(crate) fn initial_members(self) -> usize {
         if self.placed { self.nodes } else { 3 }
     }
 }
@@ -242,11 +242,14 @@ impl Stage {
     }
 
     /// Looks until all is well. When patience ends, the last complaint is the error.
-    pub(crate) fn wait<T>(&self, mut look: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    pub(crate) fn wait<T>(
+        &self,
+        mut check: impl FnMut() -> Result<T, String>,
+    ) -> Result<T, String> {
         let deadline = Instant::now() + self.patience();
         loop {
-            match look() {
-                Err(_) if Instant::now() < deadline => std::thread::sleep(LOOK_INTERVAL),
+            match check() {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 result => return result,
             }
         }

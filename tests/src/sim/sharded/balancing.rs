@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ops::sharding::placement::{self, Health, Node, Nodes, Task};
-use ops::sharding::{balancer, founded, voters};
+use ops::sharding::placement::{self, NodeHealth, NodeInfo, NodeInfos, PlacementTask};
+use ops::sharding::{balancer, new_region, voters};
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, StoreId};
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Move, SlotRange};
 use storage::shard::Slots;
 
@@ -21,18 +21,18 @@ struct Silences(BTreeMap<StoreId, u64>);
 
 impl Silences {
     /// The Stores as of now. A Store is long away after half the time that makes it lost.
-    fn look(&mut self, status: &Status, placing: Placing, now_ns: u64) -> Nodes {
-        let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.0));
+    fn check(&mut self, status: &Status, placing: Placing, now_ns: u64) -> NodeInfos {
+        let (mut nodes, before) = (NodeInfos::new(), std::mem::take(&mut self.0));
         for peer in status.peers.iter().filter(|it| it.voter || it.observer) {
             let mut node = placing.node(peer.store);
             if !peer.active {
                 let since_ns = before.get(&peer.store).copied().unwrap_or(now_ns);
                 self.0.insert(peer.store, since_ns);
-                node = Node {
+                node = NodeInfo {
                     health: match (now_ns - since_ns) / 1_000_000 {
-                        ms if ms >= placing.replace_after_ms => Health::Lost,
-                        ms if ms >= placing.replace_after_ms / 2 => Health::LongAway,
-                        _ => Health::Away,
+                        ms if ms >= placing.replace_after_ms => NodeHealth::Lost,
+                        ms if ms >= placing.replace_after_ms / 2 => NodeHealth::LongAway,
+                        _ => NodeHealth::Away,
                     },
                     ..node
                 };
@@ -48,27 +48,30 @@ impl Store {
     pub(super) async fn balance(self: Rc<Self>) -> Option<()> {
         let (scene, mut at_rest, mut silences) = (&self.scene, None, Silences::default());
         loop {
-            scene.until_next_look().await;
+            scene.until_next_poll().await;
             if !self.leads(FIRST_REGION) {
                 silences = Silences::default();
                 continue;
             }
             for region in self.regions() {
-                if self.look(region, |it| it.seat) == Some(0) {
+                if self.inspect(region, |it| it.replica_id) == Some(0) {
                     self.send_catalog(region).await;
                 }
             }
             let (root, replicas) = (self.root(), scene.replicas.get());
             let revision = root.map().revision;
             if root.map().is_wanted && ![0, root.map().replicas].contains(&replicas) {
-                self.step(FIRST_REGION, Action::Replicas(replicas), revision)
+                self.propose_shard_command(FIRST_REGION, Action::Replicas(replicas), revision)
                     .await;
                 continue;
             }
-            let (status, now) = (self.look(FIRST_REGION, |it| it.peer.status())?, self.now());
+            let (status, now) = (
+                self.inspect(FIRST_REGION, |it| it.peer.status())?,
+                self.now(),
+            );
             let nodes = scene
                 .placing
-                .map(|placing| silences.look(&status, placing, now.monotonic_ns));
+                .map(|placing| silences.check(&status, placing, now.monotonic_ns));
             if let Some((placing, nodes)) = scene.placing.zip(nodes.as_ref()) {
                 let level = self.machine(FIRST_REGION)?.level();
                 let change = voters::next_change(&root, level, &status, nodes, placing.root_voters);
@@ -88,7 +91,8 @@ impl Store {
             match scene.meter.time_decision(decide) {
                 Some(task) => {
                     let action = action_of(task, &status, scene.batch_slots.get());
-                    self.step(FIRST_REGION, action, revision).await;
+                    self.propose_shard_command(FIRST_REGION, action, revision)
+                        .await;
                 }
                 None => at_rest = Some(state),
             }
@@ -97,21 +101,23 @@ impl Store {
 }
 
 /// The step for a task of the Root's leader with this `status`. A move gets `batch_slots` at most.
-pub(super) fn action_of(task: Task, status: &Status, batch_slots: usize) -> Action {
-    let add_region = |is_founder: &dyn Fn(StoreId) -> bool| {
-        Action::AddRegion(founded(
+pub(super) fn action_of(task: PlacementTask, status: &Status, batch_slots: usize) -> Action {
+    let add_region = |is_initial_member: &dyn Fn(StoreId) -> bool| {
+        Action::AddRegion(new_region(
             &status.members,
             HASH_SEED.to_vec().into(),
-            is_founder,
+            is_initial_member,
         ))
     };
     match task {
-        Task::Found(stores) => add_region(&|it| stores.contains(&it)),
-        Task::Reseat(reseat) => Action::Reseat(reseat),
-        Task::Lead(leaders) => Action::Leaders(leaders),
-        Task::Slots(balancer::Task::AddRegion) => add_region(&|_| true),
-        Task::Slots(balancer::Task::Weigh(_)) => unreachable!("no slot is weighed"),
-        Task::Slots(balancer::Task::Plan(plan)) => {
+        PlacementTask::Found(stores) => add_region(&|it| stores.contains(&it)),
+        PlacementTask::MoveReplica(move_replica) => Action::MoveReplica(move_replica),
+        PlacementTask::Lead(leaders) => Action::Leaders(leaders),
+        PlacementTask::Slots(balancer::BalancerTask::AddRegion) => add_region(&|_| true),
+        PlacementTask::Slots(balancer::BalancerTask::Weigh(_)) => {
+            unreachable!("no slot is weighed")
+        }
+        PlacementTask::Slots(balancer::BalancerTask::Plan(plan)) => {
             let all = Slots::of(&plan.slots);
             let batch: Slots = all.iter().take(batch_slots).map(SlotRange::of).collect();
             Action::Plan(Move {
@@ -119,7 +125,9 @@ pub(super) fn action_of(task: Task, status: &Status, batch_slots: usize) -> Acti
                 ..plan
             })
         }
-        Task::Slots(balancer::Task::RemoveRegion(id)) => Action::RemoveRegion(id.get()),
-        Task::Slots(balancer::Task::Settle) => Action::Settle(Empty {}),
+        PlacementTask::Slots(balancer::BalancerTask::RemoveRegion(id)) => {
+            Action::RemoveRegion(id.get())
+        }
+        PlacementTask::Slots(balancer::BalancerTask::Settle) => Action::Settle(Empty {}),
     }
 }

@@ -10,7 +10,7 @@ use raftstore::cut::Cutting;
 use storage::dataset::slot_of;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::shard::Shard;
 
 use super::clients::request_of;
@@ -36,9 +36,9 @@ pub enum MoveStep {
     Begin,
     Purge,
     Expect,
-    Piece,
+    Chunk,
     Hold,
-    LastPiece,
+    LastChunk,
     Commit,
     Release,
     Finish,
@@ -51,9 +51,9 @@ impl MoveStep {
         Self::Begin,
         Self::Purge,
         Self::Expect,
-        Self::Piece,
+        Self::Chunk,
         Self::Hold,
-        Self::LastPiece,
+        Self::LastChunk,
         Self::Commit,
         Self::Release,
         Self::Finish,
@@ -65,8 +65,8 @@ impl MoveStep {
             Action::Begin(_) => Self::Begin,
             Action::Purge(_) => Self::Purge,
             Action::Expect(_) => Self::Expect,
-            Action::Piece(piece) if piece.total_keys.is_some() => Self::LastPiece,
-            Action::Piece(_) => Self::Piece,
+            Action::Chunk(chunk) if chunk.total_keys.is_some() => Self::LastChunk,
+            Action::Chunk(_) => Self::Chunk,
             Action::Hold(_) => Self::Hold,
             Action::Commit(_) => Self::Commit,
             Action::Release(_) => Self::Release,
@@ -100,7 +100,7 @@ pub struct Summary {
     /// Snapshots that arrived.
     pub snapshots: u64,
     /// Peers that were made for a seat in a Region that was there before.
-    pub seats: u64,
+    pub replicas: u64,
     /// Of those, the ones that replace a lost Store.
     pub replacements: u64,
     /// Of those, the ones on a Store that has had the Region before.
@@ -126,7 +126,7 @@ impl std::iter::Sum for Summary {
             ended: sum.ended + run.ended,
             cuts: sum.cuts + run.cuts,
             snapshots: sum.snapshots + run.snapshots,
-            seats: sum.seats + run.seats,
+            replicas: sum.replicas + run.replicas,
             replacements: sum.replacements + run.replacements,
             returns: sum.returns + run.returns,
             verdicts: sum.verdicts + run.verdicts,
@@ -219,7 +219,7 @@ impl Scene {
             .requests;
         for action in requests
             .iter()
-            .filter_map(|it| it.step.as_ref()?.action.as_ref())
+            .filter_map(|it| it.shard_command.as_ref()?.action.as_ref())
         {
             tracing::info!(target: "sim", "Region {region} executes at {index}: {:.120}", format!("{action:?}"));
             record.steps.extend(MoveStep::of(action));
@@ -284,7 +284,7 @@ impl Scene {
             .filter(|it| it.id != at && it.has_lease(region))
         {
             assert!(
-                other.look(region, |it| it.peer.applied()) >= Some(index),
+                other.inspect(region, |it| it.peer.applied()) >= Some(index),
                 "{at} has executed entry {index} of Region {region} before {}, which holds a lease",
                 other.id
             );
@@ -301,11 +301,11 @@ impl Scene {
     }
 
     /// No Store deletes a Peer whose vote the Region still counts on.
-    pub(super) fn check_deletion(&self, region: RegionId, store: StoreId, seat: u64) {
+    pub(super) fn check_deletion(&self, region: RegionId, store: StoreId, replica_id: u64) {
         let record = self.record.borrow();
         let member = record.members.get(&region).and_then(|it| it.get(store));
         assert!(
-            !member.is_some_and(|it| it.voter && it.seat == seat),
+            !member.is_some_and(|it| it.voter && it.replica_id == replica_id),
             "{store} deletes a voter of Region {region}"
         );
     }

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use base::session::Reads;
 use bytes::BytesMut;
-use machine::batch;
-use node::region::outcome;
-use node::region::segment::Segment;
+use machine::framing;
+use node::region::batch::CommandBatch;
+use node::region::failure;
 use node::route::sender::{Destination, Purpose, Route};
 use prost::Message;
 use resp::{Frame, FrameDecoder};
@@ -33,7 +33,7 @@ const LAST_WITH_CLIENTS: u64 = 16;
 pub(super) fn request_of(db: u32, lines: &[String]) -> Request {
     let mut commands = BytesMut::new();
     for line in lines {
-        batch::push(
+        framing::push(
             &mut commands,
             &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
         );
@@ -142,9 +142,9 @@ impl Store {
     /// The `count` replies to a request.
     pub(super) async fn ask(self: &Rc<Self>, request: Request, count: usize) -> Vec<Frame> {
         let mut decoder = FrameDecoder::new();
-        match self.run(&Segment::own(request)).await {
+        match self.run(&CommandBatch::own(request)).await {
             Ok(response) => decoder.push(&response.replies),
-            Err(failure) => return vec![Frame::Error(outcome::text(&failure).into()); count],
+            Err(failure) => return vec![Frame::Error(failure::text(&failure).into()); count],
         }
         let replies: Vec<_> =
             std::iter::from_fn(|| decoder.next_frame().expect("a reply")).collect();
@@ -262,17 +262,17 @@ impl Store {
             Purpose::Commands(Reads::Leader),
             Destination::Slot(Some(slot)),
         );
-        let mut sender = self.sender(Segment::own(question), purpose, to);
+        let mut sender = self.sender(CommandBatch::own(question), purpose, to);
         let response = self.send(&mut sender, None).await.ok()?;
-        let told = Transaction::decode(response.replies).expect("the answer to WATCH");
+        let reported = Transaction::decode(response.replies).expect("the answer to WATCH");
         let region = sender.route().region();
         let mut watch = None;
         self.machine(region)?.dataset().read().watch(
-            told.watched,
-            LogIndex(told.unchanged_up_to),
+            reported.watched,
+            LogIndex(reported.unchanged_up_to),
             &mut watch,
         );
-        watch.as_mut()?.last_commit = told.last_commit;
+        watch.as_mut()?.last_commit = reported.last_commit;
         match self.perform(key, Client::Read).await {
             Outcome::Value(seen) => Some(Watched {
                 key,
@@ -286,7 +286,7 @@ impl Store {
     /// MULTI, SET and EXEC. Whether the key has moved is left to the log, as on a Store that lags.
     pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
         let Some(known) = self
-            .look(watch.region(), |it| {
+            .inspect(watch.region(), |it| {
                 it.machine.dataset().read().unchanged_up_to(&watch)
             })
             .flatten()

@@ -3,21 +3,21 @@
 use std::rc::Rc;
 
 use node::route::sender::{NodeView, Route};
-use node::route::step_request;
+use node::route::shard_request;
 use ops::sharding::mover::Mover;
 use prost::Message;
-use raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
+use raftstore::cut::{self, Cutting, LogMark, STOP_LIMITS_MS, Validity};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::command::{Request, SettingChange};
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Decision, Empty, Move, Owner, ShardState, StepOutcome};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Decision, Empty, Move, Owner, ShardCommandResult, ShardState};
 
 use super::store::Store;
 use crate::sim::Sabotage;
 use crate::sim::route::HOLD;
 
 /// About a dozen records, so that a move takes several pieces.
-const PIECE_BYTES: usize = 2_000;
+const CHUNK_BYTES: usize = 2_000;
 const PURGE_KEYS: u32 = 8;
 
 impl Store {
@@ -27,23 +27,23 @@ impl Store {
         region: RegionId,
         action: Action,
         revision: u64,
-    ) -> Option<StepOutcome> {
+    ) -> Option<ShardCommandResult> {
         let response = self
-            .log_in(region, step_request(region, action, revision))
+            .log_in(region, shard_request(region, action, revision))
             .await
             .ok()?;
-        let outcome = StepOutcome::decode(response.replies).expect("the outcome of a step");
+        let outcome = ShardCommandResult::decode(response.replies).expect("the outcome of a step");
         self.learn(outcome.state.as_ref().map_or(&[], |it| &it.owners));
         Some(outcome)
     }
 
     /// The same. In foul weather a copy may follow: at once, or when its move is long over.
-    pub(super) async fn step(
+    pub(super) async fn propose_shard_command(
         self: &Rc<Self>,
         region: RegionId,
         action: Action,
         revision: u64,
-    ) -> Option<StepOutcome> {
+    ) -> Option<ShardCommandResult> {
         if self.scene.any(0..100) < self.scene.network.borrow().weather.repeated_permille.into() {
             let (action, most_ms) = (action.clone(), 1 << self.scene.any(2..12));
             self.spawn(async move |store| {
@@ -74,8 +74,8 @@ impl Store {
     pub(super) async fn move_out_of(self: Rc<Self>, region: RegionId) -> Option<()> {
         let (machine, mut last_move) = (self.machine(region)?, 0);
         loop {
-            self.scene.until_next_look().await;
-            if !self.look(region, |it| it.peer.is_leader())? {
+            self.scene.until_next_poll().await;
+            if !self.inspect(region, |it| it.peer.is_leader())? {
                 continue;
             }
             let (own, root) = (machine.shard(), self.root());
@@ -90,7 +90,7 @@ impl Store {
                 .filter(|_| own.is_held() && self.breaks(Sabotage::DropCopyAfterTimeout))
             {
                 self.scene.rest_ms(50..51).await;
-                self.step(
+                self.propose_shard_command(
                     region,
                     Action::Release(Decision {
                         id: plan.id,
@@ -100,7 +100,8 @@ impl Store {
                 )
                 .await;
             } else if machine.dataset().read().has_leftovers() {
-                self.step(region, Action::Purge(PURGE_KEYS), 0).await;
+                self.propose_shard_command(region, Action::Purge(PURGE_KEYS), 0)
+                    .await;
             }
         }
     }
@@ -108,26 +109,26 @@ impl Store {
     async fn carry_out(self: &Rc<Self>, plan: &Move) -> Option<()> {
         let (source, mut mover) = (
             self.machine(RegionId(plan.source))?,
-            Mover::new(plan.clone(), PIECE_BYTES),
+            Mover::new(plan.clone(), CHUNK_BYTES),
         );
         while self.root().map().last_move < plan.id || self.root().map().moves.contains(plan) {
             let (region, action) = mover.next_step(&source).expect("the engine works")?;
             if matches!(action, Action::Expect(_)) {
                 self.bring_catalog(region).await;
             }
-            let outcome = match mover.patience(self.now().monotonic_ns) {
+            let outcome = match mover.timeout(self.now().monotonic_ns) {
                 _ if matches!(action, Action::Commit(_))
                     && self.breaks(Sabotage::CommitOutsideTheLog) =>
                 {
                     Some(made_up_commit(plan))
                 }
-                Some(patience) => self
+                Some(timeout) => self
                     .scene
                     .tasks
-                    .timeout(patience, self.step(region, action, 0))
+                    .timeout(timeout, self.propose_shard_command(region, action, 0))
                     .await
                     .flatten(),
-                None => self.step(region, action, 0).await,
+                None => self.propose_shard_command(region, action, 0).await,
             };
             if outcome.is_none() {
                 self.scene.rest_ms(5..15).await;
@@ -141,7 +142,7 @@ impl Store {
     }
 
     /// Only a replica can tell what a Region lacks. Without one, its leader is asked to.
-    async fn bring_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
+    async fn bring_catalog(self: &Rc<Self>, region: RegionId) -> Option<ShardCommandResult> {
         let route = self.route(region)?;
         if route.remote().is_none() {
             return self.send_catalog(region).await;
@@ -151,16 +152,21 @@ impl Store {
     }
 
     /// One try, if the Region seems to lack something.
-    pub(super) async fn send_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
-        self.look(region, |it| {
+    pub(super) async fn send_catalog(
+        self: &Rc<Self>,
+        region: RegionId,
+    ) -> Option<ShardCommandResult> {
+        self.inspect(region, |it| {
             it.peer
                 .leader_store()
                 .filter(|_| it.machine.shard().catalog() < self.root().catalog())
         })??;
         let whole = self.machine(FIRST_REGION)?.dataset().read().catalog();
-        self.step(FIRST_REGION, Action::Look(Empty {}), 0).await?;
+        self.propose_shard_command(FIRST_REGION, Action::GetState(Empty {}), 0)
+            .await?;
         let lacking = self.machine(region)?.dataset().read().lacking_of(whole);
-        self.step(region, Action::Catalog(lacking), 0).await
+        self.propose_shard_command(region, Action::Catalog(lacking), 0)
+            .await
     }
 
     /// Every Store takes cuts, so some overlap.
@@ -204,25 +210,25 @@ impl Store {
     }
 
     /// One leader after the other, so that much can happen in between.
-    async fn ask_marks(&self, regions: &[RegionId], stop_ms: u32) -> Vec<Option<Mark>> {
+    async fn ask_marks(&self, regions: &[RegionId], stop_ms: u32) -> Vec<Option<LogMark>> {
         let mut marks = Vec::new();
         for &region in regions {
             let ask = async {
-                let leader = self.look(region, |it| it.peer.leader_store())??;
+                let leader = self.inspect(region, |it| it.peer.leader_store())??;
                 let asked = self.call(leader, async move |leader| {
                     leader.propose(region, cut::question(region, stop_ms)).await
                 });
-                Mark::of(&asked.await.ok()?.ok()?)
+                LogMark::of(&asked.await.ok()?.ok()?)
             };
             marks.push(ask.await);
         }
         marks
     }
 
-    fn executed(&self, region: RegionId) -> Option<Mark> {
-        self.look(region, |it| {
+    fn executed(&self, region: RegionId) -> Option<LogMark> {
+        self.inspect(region, |it| {
             let dataset = it.machine.dataset().read();
-            Mark {
+            LogMark {
                 index: LogIndex(dataset.apply_state().applied_index),
                 term: Term(dataset.apply_state().applied_term),
             }
@@ -230,13 +236,13 @@ impl Store {
     }
 }
 
-fn made_up_commit(plan: &Move) -> StepOutcome {
+fn made_up_commit(plan: &Move) -> ShardCommandResult {
     let owners = vec![Owner {
         version: plan.id,
         ..Owner::default()
     }];
-    StepOutcome {
-        has_counted: true,
+    ShardCommandResult {
+        took_effect: true,
         state: Some(ShardState {
             owners,
             ..ShardState::default()

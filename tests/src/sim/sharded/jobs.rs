@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use machine::Machine;
-use node::region::outcome::Failure;
-use node::region::segment::Segment;
+use node::region::batch::CommandBatch;
+use node::region::failure::Failure;
 use node::route::sender::{Destination, Purpose};
 use resp::{Frame, FrameDecoder};
 use storage::dataset::slot_of;
@@ -86,7 +86,7 @@ impl Store {
         };
         let purpose = Purpose::Blocking(Some(Duration::from_millis(scene.any(1..800))));
         let released_ns = scene.tasks.time_ns() + scene.any(0..1_600) * 1_000_000;
-        let mut sender = self.sender(Segment::own(request), purpose, to);
+        let mut sender = self.sender(CommandBatch::own(request), purpose, to);
         let jobs = match self.send(&mut sender, Some(released_ns)).await {
             Err(Failure::Unknown) => return,
             Ok(response) if !response.still_waits => {

@@ -8,7 +8,7 @@ use node::route::sender::NodeView;
 use raftstore::first_descriptor;
 use storage::engine::Engine;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::peer_storage::life::{self, Life, Record};
+use storage::peer_storage::life::{self, Life, LifeRecord};
 use storage::proto::shard::{Map, Reason};
 use storage::proto::store::Region;
 use tokio::sync::watch;
@@ -36,19 +36,19 @@ impl Store {
             }
             if self.breaks(Sabotage::MakePeerTwice) {
                 life::delete_log(&*raft, region)?;
-                life::begin(&*raft, region, record.seat)?;
+                life::begin(&*raft, region, record.replica_id)?;
             } else {
-                self.open(region, record.seat)?;
+                self.open(region, record.replica_id)?;
             }
         }
         Ok(())
     }
 
-    fn open(self: &Rc<Self>, region: RegionId, seat: u64) -> storage::Result<()> {
+    fn open(self: &Rc<Self>, region: RegionId, replica_id: u64) -> storage::Result<()> {
         let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
         let running = self.node().open(
             region,
-            seat,
+            replica_id,
             replicas.get(&FIRST_REGION),
             scene.tasks.time_ns(),
             scene.snapshots.path(),
@@ -75,7 +75,7 @@ impl Store {
         }
         let raft = self.node().engines(FIRST_REGION, sabotage).raft;
         for (region, record) in life::read(&*raft)? {
-            if map.is_over(region, record.seat) {
+            if map.is_over(region, record.replica_id) {
                 self.delete(&*raft, map, region, record)?;
             }
         }
@@ -83,25 +83,30 @@ impl Store {
         for listed in &map.regions {
             let region = RegionId(listed.id);
             let record = records.get(&region).copied();
-            if let Some(seat) = map.seat_id(region, self.id)
-                && life::is_due(record, seat)
+            if let Some(replica_id) = map.replica_id(region, self.id)
+                && life::is_due(record, replica_id)
             {
-                self.make(&*raft, listed, seat)?;
-                self.count_seat(map, region, record);
+                self.make(&*raft, listed, replica_id)?;
+                self.count_replica(map, region, record);
             }
         }
         Ok(())
     }
 
-    fn make(self: &Rc<Self>, raft: &dyn Engine, listed: &Region, seat: u64) -> storage::Result<()> {
+    fn make(
+        self: &Rc<Self>,
+        raft: &dyn Engine,
+        listed: &Region,
+        replica_id: u64,
+    ) -> storage::Result<()> {
         let (region, id) = (RegionId(listed.id), self.id);
-        tracing::info!(target: "sim", "{id} makes Region {region}, with seat {seat}");
-        life::begin(raft, region, seat)?;
+        tracing::info!(target: "sim", "{id} makes Region {region}, with seat {replica_id}");
+        life::begin(raft, region, replica_id)?;
         self.node().kv.remove(&region);
-        let first = first_descriptor(listed, id, seat, &self.root_members());
+        let first = first_descriptor(listed, id, replica_id, &self.root_members());
         let engines = self.node().engines(region, self.scene.options.sabotage);
-        life::make(&engines, &first, seat)?;
-        self.open(region, seat)
+        life::make(&engines, &first, replica_id)?;
+        self.open(region, replica_id)
     }
 
     /// Also deletes what a crash has left.
@@ -110,20 +115,20 @@ impl Store {
         raft: &dyn Engine,
         map: &Map,
         region: RegionId,
-        Record { life, seat }: Record,
+        LifeRecord { life, replica_id }: LifeRecord,
     ) -> storage::Result<()> {
         if let Some(machine) = self.machine(region) {
-            tracing::info!(target: "sim", "{} deletes Region {region}, with seat {seat}", self.id);
+            tracing::info!(target: "sim", "{} deletes Region {region}, with seat {replica_id}", self.id);
             if map.has(region) {
-                self.scene.check_deletion(region, self.id, seat);
+                self.scene.check_deletion(region, self.id, replica_id);
             }
             self.stir(region, |peer, _| peer.stop());
-            machine.outstanding().forget();
+            machine.pending_requests().forget();
             self.replicas.borrow_mut().remove(&region);
             self.kept.borrow_mut().alive.remove(&region);
         }
         if life != Life::Ended {
-            life::end(raft, region, seat)?;
+            life::end(raft, region, replica_id)?;
         }
         if self.node().kv.contains_key(&region) {
             life::delete_log(raft, region)?;
@@ -133,13 +138,13 @@ impl Store {
     }
 
     /// Counts a new replica that is no founder. The Store had the record `before`.
-    fn count_seat(&self, map: &Map, region: RegionId, before: Option<Record>) {
-        let seat = map.placement(region).and_then(|it| it.seat_of(self.id));
+    fn count_replica(&self, map: &Map, region: RegionId, before: Option<LifeRecord>) {
+        let replica_id = map.placement(region).and_then(|it| it.replica_of(self.id));
         let is_empty = self.members(region).is_some_and(|it| it.list.is_empty());
-        if let Some(seat) = seat.filter(|_| is_empty) {
+        if let Some(replica_id) = replica_id.filter(|_| is_empty) {
             let mut summary = self.scene.summary.borrow_mut();
-            summary.seats += 1;
-            summary.replacements += u64::from(seat.reason() == Reason::Lost);
+            summary.replicas += 1;
+            summary.replacements += u64::from(replica_id.reason() == Reason::Lost);
             summary.returns += u64::from(before.is_some_and(|it| it.life == Life::Ended));
         }
     }

@@ -16,9 +16,9 @@ use storage::engine::{Durability, Engines, WriteBatch};
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::keys;
 use storage::peer_storage::life;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, ShardState};
-use storage::proto::store::{FoundingState, RaftApplyState, RegionLocalState};
+use storage::proto::store::{BootstrapState, RaftApplyState, RegionLocalState};
 use storage::shard::Shard;
 
 use super::balancing::action_of;
@@ -114,21 +114,21 @@ impl Layout {
     fn write(&self, node: &mut Node) -> storage::Result<()> {
         node.bootstrap(Sabotage::None)?;
         let root = node.engines(FIRST_REGION, Sabotage::None);
-        let admitted = FoundingState {
+        let admitted = BootstrapState {
             admitted: true,
-            ..FoundingState::default()
+            ..BootstrapState::default()
         };
         let mut batch = WriteBatch::new();
-        batch.put(keys::founding_state(), admitted.encode_to_vec());
+        batch.put(keys::bootstrap_state(), admitted.encode_to_vec());
         root.raft.write(batch, Durability::Synced)?;
         write_state(&root, FIRST_REGION, &self.root.to_state())?;
         write_observers(&root)?;
         for listed in &self.root.map().regions {
             let region = RegionId(listed.id);
-            if let Some(seat) = self.root.map().seat_id(region, node.store) {
+            if let Some(replica_id) = self.root.map().replica_id(region, node.store) {
                 let engines = node.engines(region, Sabotage::None);
-                let first = first_descriptor(listed, node.store, seat, &self.members);
-                life::make(&engines, &first, seat)?;
+                let first = first_descriptor(listed, node.store, replica_id, &self.members);
+                life::make(&engines, &first, replica_id)?;
                 write_state(&engines, region, &self.state_of(region))?;
             }
         }
@@ -159,7 +159,7 @@ impl ShardedWorld {
             ..Options::new(0)
         };
         let mut scene = Scene::new(options, Some(PLACING));
-        scene.look_ms = 50..100;
+        scene.poll_ms = 50..100;
         for id in scene.ids() {
             let node = scene.node(id);
             let mut node = node.borrow_mut();
@@ -198,7 +198,7 @@ fn voter(store: StoreId) -> Member {
         bus_port: 0,
         voter: true,
         observer: false,
-        seat: 0,
+        replica_id: 0,
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
-use node::route::step_request;
-use ops::cluster::follow_root::{self, Next};
+use node::route::shard_request;
+use ops::cluster::follow_root::{self, MembershipAction};
 use ops::sharding::leaders;
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving};
 use storage::proto::store::StoreAddress;
 
@@ -22,11 +22,11 @@ impl Store {
     pub(super) async fn lead(self: Rc<Self>, region: RegionId) -> Option<()> {
         let mut next_transfer_ns = 0;
         loop {
-            self.scene.until_next_look().await;
+            self.scene.until_next_poll().await;
             if !self.leads(region) {
                 continue;
             }
-            let (status, root) = (self.look(region, |it| it.peer.status())?, self.root());
+            let (status, root) = (self.inspect(region, |it| it.peer.status())?, self.root());
             let (map, now_ns) = (root.map(), self.now().monotonic_ns);
             let may_hand_over = || map.is_wanted && !map.is_paused && map.is_free(region);
             if let Some(step) = self.next_for_members(&status) {
@@ -44,16 +44,16 @@ impl Store {
         }
     }
 
-    fn next_for_members(&self, status: &Status) -> Option<Next> {
+    fn next_for_members(&self, status: &Status) -> Option<MembershipAction> {
         follow_root::next_step(&self.root(), status, |region| self.members(region))
     }
 
     /// Takes a step, if it is still right when this Store has caught up. Unlike the server, it gives a removal up at once.
-    async fn take(self: &Rc<Self>, status: &Status, step: Next) -> Option<()> {
+    async fn take(self: &Rc<Self>, status: &Status, step: MembershipAction) -> Option<()> {
         let region = status.region;
-        if let (FIRST_REGION, Next::Remove(_)) = (region, step) {
+        if let (FIRST_REGION, MembershipAction::Remove(_)) = (region, step) {
             for other in self.regions().split_off(1) {
-                if self.look(other, |it| it.seat)? == 0 {
+                if self.inspect(other, |it| it.replica_id)? == 0 {
                     self.barrier(other).await.ok()?;
                     self.save(other).await?;
                 }
@@ -63,19 +63,29 @@ impl Store {
         self.next_for_members(status).filter(|it| *it == step)?;
         tracing::info!(target: "sim", "{} leads Region {region}: {step:?}", self.id);
         let request = match step {
-            Next::Add(store, seat) => status.change_request(MemberAction::AddLearner, store, seat),
-            Next::Remove(store) => status.change_request(MemberAction::Remove, store, 0),
-            Next::Seated(seat) => return self.report(status, Action::Seated(seat)).await,
-            Next::Unseated(seat) => return self.report(status, Action::Unseated(seat)).await,
-            Next::HandOver(to) => {
+            MembershipAction::Add(store, replica_id) => {
+                status.change_request(MemberAction::AddLearner, store, replica_id)
+            }
+            MembershipAction::Remove(store) => {
+                status.change_request(MemberAction::Remove, store, 0)
+            }
+            MembershipAction::ReplicaAdded(replica_id) => {
+                return self.report(status, Action::ReplicaAdded(replica_id)).await;
+            }
+            MembershipAction::ReplicaRemoved(replica_id) => {
+                return self
+                    .report(status, Action::ReplicaRemoved(replica_id))
+                    .await;
+            }
+            MembershipAction::HandOver(to) => {
                 return self.stir(region, |peer, now| peer.transfer_leader_to(to, now));
             }
-            Next::Finish(store) | Next::GiveUp(store) => {
+            MembershipAction::Finish(store) | MembershipAction::GiveUp(store) => {
                 let over = Leaving {
                     store: store.get(),
                     is_over: true,
                 };
-                step_request(FIRST_REGION, Action::Leaving(over), 0)
+                shard_request(FIRST_REGION, Action::Leaving(over), 0)
             }
         };
         self.propose(region, request).await.ok().map(drop)
@@ -83,13 +93,15 @@ impl Store {
 
     /// Tells the Root of a change of members, once that is synced and in a checkpoint.
     async fn report(self: &Rc<Self>, status: &Status, news: Action) -> Option<()> {
-        let look = Request {
+        let inspect = Request {
             made_for: Some(Box::new(status.leadership().made_for(true))),
-            ..step_request(status.region, Action::Look(Empty {}), 0)
+            ..shard_request(status.region, Action::GetState(Empty {}), 0)
         };
-        self.propose(status.region, look).await.ok()?;
+        self.propose(status.region, inspect).await.ok()?;
         self.save(status.region).await?;
-        self.step(FIRST_REGION, news, 0).await.map(drop)
+        self.propose_shard_command(FIRST_REGION, news, 0)
+            .await
+            .map(drop)
     }
 
     /// A Store that knows no members asks any other one to add it, until its first snapshot is there.
@@ -104,7 +116,7 @@ impl Store {
                 tls_port: 0,
                 announced: None,
             }),
-            seat: 0,
+            replica_id: 0,
         };
         let request = Request {
             membership: Some(Box::new(MembershipChange { steps: vec![step] })),

@@ -2,7 +2,7 @@
 //! unless the world is [placed](ShardedWorld::placed).
 //!
 //! The server's own code decides: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`, the life of a
-//! replica, `Cutting`, and routing (`Division`, `Flush`, `RequestSender`). The world only carries their decisions out, with its own network
+//! replica, `Cutting`, and routing (`BatchSplit`, `Flush`, `RequestSender`). The world only carries their decisions out, with its own network
 //! and time. Nodes, disks, the network and the checkers of histories are those of the
 //! [world of one Region](super::World).
 //!

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use ops::sharding::placement::{Health, Node};
+use ops::sharding::placement::{NodeHealth, NodeInfo};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::command::Request;
-use storage::proto::shard::step::Action;
-use storage::proto::shard::{Map, Placement, Reseat};
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Map, MoveReplica, Placement};
 
 use super::scene::Scene;
 use super::store::Store;
@@ -31,11 +31,11 @@ pub struct Placing {
 
 impl Placing {
     /// A Store that answers, as the balancer sees it.
-    pub(super) fn node(self, store: StoreId) -> Node {
+    pub(super) fn node(self, store: StoreId) -> NodeInfo {
         let zone = store.get().checked_rem(self.zones);
-        Node {
+        NodeInfo {
             zone: zone.map(|it| it.to_string()).unwrap_or_default(),
-            health: Health::Up,
+            health: NodeHealth::Up,
         }
     }
 }
@@ -43,7 +43,7 @@ impl Placing {
 impl ShardedWorld {
     /// Like [`Self::new`], but the Regions get seats once the cluster is sharded. It takes no cuts.
     pub fn placed(options: Options, placing: Placing) -> Self {
-        Self::found(Scene::new(options, Some(placing)))
+        Self::bootstrap(Scene::new(options, Some(placing)))
     }
 
     /// Starts a new Store, which asks to be added.
@@ -58,7 +58,7 @@ impl ShardedWorld {
             return;
         };
         // Otherwise the members may be newer than the map.
-        let has_executed_all = leader.look(FIRST_REGION, |it| {
+        let has_executed_all = leader.inspect(FIRST_REGION, |it| {
             it.peer.applied() == it.peer.storage().last_index()
         });
         let (members, root) = (leader.root_members(), leader.root());
@@ -83,13 +83,13 @@ impl ShardedWorld {
                 peer.report_unreachable(StoreId(store))
             });
         }
-        let has_seat = |it: &Placement| it.seat_of(StoreId(store)).is_some();
+        let has_replica = |it: &Placement| it.replica_of(StoreId(store)).is_some();
         let witness = Rc::clone(&self.scene.running()[0]);
         let mut looked_at = None;
         self.run_until("a Store is replaced", || {
             let root = witness.root();
             looked_at.replace(root.map().revision) != Some(root.map().revision)
-                && !root.map().placements.values().any(has_seat)
+                && !root.map().placements.values().any(has_replica)
         });
     }
 
@@ -112,7 +112,7 @@ impl ShardedWorld {
     pub fn until_all_have_executed_the_root(&self) {
         let applied = || {
             let stores = self.scene.running().into_iter();
-            stores.filter_map(|store| store.look(FIRST_REGION, |it| it.peer.applied()))
+            stores.filter_map(|store| store.inspect(FIRST_REGION, |it| it.peer.applied()))
         };
         let (newest, begun) = (applied().max(), self.age());
         self.run_until("all have executed the Root", || applied().min() >= newest);
@@ -133,8 +133,8 @@ impl ShardedWorld {
     }
 
     /// Lists a seat for the Store `to` in the place of `from`, as the balancer would. Waits until the Root has executed that.
-    pub fn reseat(&self, region: u64, from: u64, to: u64) {
-        let action = Action::Reseat(Reseat {
+    pub fn move_replica(&self, region: u64, from: u64, to: u64) {
+        let action = Action::MoveReplica(MoveReplica {
             region,
             from,
             to,
@@ -148,8 +148,8 @@ impl ShardedWorld {
                     .step_once(FIRST_REGION, action.clone(), revision)
                     .await
                 {
-                    Some(outcome) if outcome.has_counted => return,
-                    _ => store.scene.until_next_look().await,
+                    Some(outcome) if outcome.took_effect => return,
+                    _ => store.scene.until_next_poll().await,
                 }
             }
         });
@@ -193,14 +193,14 @@ impl ShardedWorld {
     /// The term of a Region's leader.
     pub fn term(&self, region: u64) -> Option<Term> {
         self.store(self.leader(region)?)
-            .look(RegionId(region), |it| it.peer.term())
+            .inspect(RegionId(region), |it| it.peer.term())
     }
 
     /// The Root's leader, as this Store knows it.
     pub fn leader_at(&self, store: u64) -> Option<u64> {
         let known = self
             .store(store)
-            .look(FIRST_REGION, |it| it.peer.leader_store());
+            .inspect(FIRST_REGION, |it| it.peer.leader_store());
         known.flatten().map(StoreId::get)
     }
 

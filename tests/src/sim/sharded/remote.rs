@@ -5,25 +5,25 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::Verdict;
-use node::route::Remote;
+use machine::Outcome;
+use node::route::RemoteRegion;
 use node::route::sender::Route;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
-use storage::proto::remote::{Outcome, Sight};
+use storage::proto::remote::{LeaderInfo, OutcomeQuery};
 
 use super::store::Store;
 use crate::sim::route::SimRoute;
 
 impl Store {
-    pub(super) fn remote(&self, region: RegionId) -> Arc<Remote> {
+    pub(super) fn remote(&self, region: RegionId) -> Arc<RemoteRegion> {
         let mut remotes = self.remotes.borrow_mut();
         Arc::clone(remotes.entry(region).or_insert_with(|| {
             let (root, seed) = (self.machine(FIRST_REGION), self.scene.any(0..u64::MAX));
-            Arc::new(Remote::new(
+            Arc::new(RemoteRegion::new(
                 region,
                 self.id,
                 seed,
-                root.expect("the Root").notices(),
+                root.expect("the Root").events(),
             ))
         }))
     }
@@ -36,10 +36,10 @@ impl Store {
         stores.filter(|it| *it != self.id).collect()
     }
 
-    fn sight(&self, region: RegionId) -> Option<Sight> {
-        self.look(region, |it| {
+    fn leader_info(&self, region: RegionId) -> Option<LeaderInfo> {
+        self.inspect(region, |it| {
             let known = it.peer.status().leadership();
-            Sight {
+            LeaderInfo {
                 leader: known.leader.map_or(0, StoreId::get),
                 term: known.term.get(),
                 epoch: Some(known.epoch),
@@ -49,13 +49,13 @@ impl Store {
         })
     }
 
-    fn learn_leader(&self, region: RegionId, sight: &Sight) {
-        self.remote(region).learn(sight);
+    fn learn_leader(&self, region: RegionId, leader_info: &LeaderInfo) {
+        self.remote(region).learn(leader_info);
         self.changed.notify_waiters();
     }
 
     /// Asks all replicas for the leader, in the background. A node with a replica needs no help.
-    pub(super) fn look_for_leader(&self, route: &SimRoute) {
+    pub(super) fn find_leader(&self, route: &SimRoute) {
         let (Some(own), Some(remote)) = (self.scene.store(self.id), route.remote()) else {
             return;
         };
@@ -63,9 +63,9 @@ impl Store {
         for other in self.other_replicas(region) {
             if self.asked_for_leader.borrow_mut().insert((region, other)) {
                 own.spawn(async move |own| {
-                    let asked = own.call(other, async move |other| other.sight(region));
-                    if let Ok(Some(sight)) = asked.await {
-                        own.learn_leader(region, &sight);
+                    let asked = own.call(other, async move |other| other.leader_info(region));
+                    if let Ok(Some(leader_info)) = asked.await {
+                        own.learn_leader(region, &leader_info);
                     }
                     own.asked_for_leader.borrow_mut().remove(&(region, other));
                 });
@@ -76,17 +76,21 @@ impl Store {
     /// A new leader announces itself. To keep large worlds quick, only to the nodes that have used its Region without a replica.
     pub(super) fn announce(self: &Rc<Self>, region: RegionId) {
         let has_used = |it: &Rc<Self>| it.remotes.borrow().contains_key(&region);
-        let sight = self.sight(region).expect("it leads");
+        let leader_info = self.leader_info(region).expect("it leads");
         for other in self.scene.running().into_iter().filter(has_used) {
             let (to, learn) = (other.id, async move |other: Rc<Self>| {
-                other.learn_leader(region, &sight)
+                other.learn_leader(region, &leader_info)
             });
             self.spawn(async move |store| store.call(to, learn).await);
         }
     }
 
     /// The outcome of a request. It takes until one replica is certain, or all say that they never will be.
-    pub(super) async fn ask_for_verdict(&self, region: RegionId, question: Outcome) -> Verdict {
+    pub(super) async fn ask_for_outcome(
+        &self,
+        region: RegionId,
+        question: OutcomeQuery,
+    ) -> Outcome {
         let origin = question.origin.expect("a forwarded request");
         let answer = async move |other: Rc<Self>| {
             if question.is_dismissed {
@@ -94,28 +98,28 @@ impl Store {
             }
             let machine = other.machine(region)?;
             let is_over =
-                question.is_dismissed || machine.outstanding().has_passed(Term(origin.term));
+                question.is_dismissed || machine.pending_requests().has_passed(Term(origin.term));
             machine
                 .kept_replies()
-                .verdict(&origin, LogIndex(question.since), is_over)
+                .outcome(&origin, LogIndex(question.since), is_over)
         };
         let ask = async |other| {
             while self.other_replicas(region).contains(&other) {
                 match self.call(other, answer).await {
-                    Ok(Some(verdict)) => return verdict,
+                    Ok(Some(outcome)) => return outcome,
                     Ok(None) | Err(_) => self.scene.rest_ms(5..30).await,
                 }
             }
-            Verdict::Unknown
+            Outcome::Unknown
         };
         let mut answers: FuturesUnordered<_> =
             self.other_replicas(region).into_iter().map(ask).collect();
-        while let Some(verdict) = answers.next().await {
-            if verdict != Verdict::Unknown {
+        while let Some(outcome) = answers.next().await {
+            if outcome != Outcome::Unknown {
                 self.scene.summary.borrow_mut().verdicts += 1;
-                return verdict;
+                return outcome;
             }
         }
-        Verdict::Unknown
+        Outcome::Unknown
     }
 }

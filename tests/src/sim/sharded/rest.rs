@@ -157,15 +157,16 @@ fn unrest_of(
     root: &Shard,
     all: &[StoreId],
 ) -> Option<&'static str> {
-    let leads =
-        |store: &&Rc<Store>| store.look(region, |it| it.peer.leads_with_all()) == Some(true);
+    let leads = |store: &&Rc<Store>| {
+        store.inspect(region, |it| it.peer.is_leader_and_applied()) == Some(true)
+    };
     let Some(leader) = stores.iter().find(leads) else {
         return Some("a Region has no leader");
     };
     let placement = root.map().placement(region);
     let listed: BTreeSet<_> = match placement {
         Some(placement) => placement
-            .seats
+            .replicas
             .iter()
             .map(|it| (StoreId(it.store), it.id))
             .collect(),
@@ -173,16 +174,20 @@ fn unrest_of(
     };
     let there = stores
         .iter()
-        .filter_map(|store| store.look(region, |it| (store.id, it.seat)));
+        .filter_map(|store| store.inspect(region, |it| (store.id, it.replica_id)));
     let (members, machine) = (leader.members(region)?, leader.machine(region)?);
-    let end = leader.look(region, |it| it.peer.storage().last_index());
+    let end = leader.inspect(region, |it| it.peer.storage().last_index());
     let reasons = [
         (
             !there.eq(listed.iter().copied()),
             "other Stores have a Region than the map lists",
         ),
         (
-            !members.list.iter().map(|it| (it.store, it.seat)).eq(listed)
+            !members
+                .list
+                .iter()
+                .map(|it| (it.store, it.replica_id))
+                .eq(listed)
                 || members.list.iter().any(|it| !it.has_joined()),
             "a Region has other voters than the map lists",
         ),
@@ -193,7 +198,7 @@ fn unrest_of(
         (
             stores
                 .iter()
-                .any(|store| store.look(region, |it| it.peer.applied()) != end),
+                .any(|store| store.inspect(region, |it| it.peer.applied()) != end),
             "a replica is behind",
         ),
         (machine.shard().open().is_some(), "a move is open"),

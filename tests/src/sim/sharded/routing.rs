@@ -1,4 +1,4 @@
-//! Drives the server's routing ([`Division`], [`Flush`], [`Sender`]) with this world's network and time.
+//! Drives the server's routing ([`BatchSplit`], [`Flush`], [`Sender`]) with this world's network and time.
 
 use std::borrow::Cow;
 use std::future::pending;
@@ -10,13 +10,14 @@ use std::time::Duration;
 use base::session::Reads;
 use commands::spread::Cover;
 use futures_util::future::join_all;
-use node::region::outcome::{self, Failure};
-use node::region::segment::{Segment, response_of};
-use node::route::Answer;
-use node::route::division::{Division, Next};
+use node::region::batch::{CommandBatch, response_of};
+use node::region::failure::{self, Failure};
+use node::route::RouteResult;
+use node::route::division::{BatchSplit, SplitAction};
 use node::route::flush::{self, Flush};
 use node::route::sender::{
-    Action, Destination, Event, ForwardEvent, Forwarded, Listen, NodeView, Purpose, Route, Sent,
+    Action, Destination, Event, ForwardEvent, Forwarded, Listen, NodeView, Purpose, Route,
+    SentRequest,
 };
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
@@ -55,14 +56,14 @@ impl NodeView for Store {
         Arc::clone(&self.owners.borrow())
     }
 
-    fn learn(&self, told: &[Owner]) {
-        if self.owners.borrow().lacks(told) {
-            Arc::make_mut(&mut self.owners.borrow_mut()).learn(told);
+    fn learn(&self, reported: &[Owner]) {
+        if self.owners.borrow().lacks(reported) {
+            Arc::make_mut(&mut self.owners.borrow_mut()).learn(reported);
         }
     }
 
     fn status(&self, route: &SimRoute) -> Option<Status> {
-        let own = self.look(route.region(), |it| it.peer.status());
+        let own = self.inspect(route.region(), |it| it.peer.status());
         own.filter(|_| route.remote().is_none())
     }
 
@@ -71,7 +72,7 @@ impl NodeView for Store {
         let root = self.root();
         let placement = root.map().placement(region);
         let is_taken = placement.is_none_or(|it| it.taken().any(|store| store == self.id));
-        let own = self.look(region, SimRoute::of);
+        let own = self.inspect(region, SimRoute::of);
         own.filter(|_| is_taken || self.leads(region))
             .or_else(|| placement.map(|_| SimRoute::Remote(self.remote(region))))
     }
@@ -79,49 +80,51 @@ impl NodeView for Store {
 
 impl Store {
     /// Runs a client's batch.
-    pub(super) async fn run(self: &Rc<Self>, segment: &Segment) -> Answer {
+    pub(super) async fn run(self: &Rc<Self>, batch: &CommandBatch) -> RouteResult {
         if !self.root().is_sharded() {
-            match self.run_in(FIRST_REGION, segment).await {
+            match self.run_in(FIRST_REGION, batch).await {
                 Err(Failure::Elsewhere) => {}
                 answer => return answer,
             }
         }
-        let mut division = Division::new(segment, self.scene.any(0..4) == 0, &**self);
+        let mut division = BatchSplit::new(batch, self.scene.any(0..4) == 0, &**self);
         loop {
             match division.next(&**self) {
-                Next::Done(response) => return Ok(response),
-                Next::WaitForOwners(delay) => self.wait_for_owners(delay).await,
-                Next::Parts(parts) => {
+                SplitAction::Done(response) => return Ok(response),
+                SplitAction::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+                SplitAction::Parts(parts) => {
                     let run = parts
                         .iter()
-                        .map(|part| self.run_in(part.region, &part.segment));
+                        .map(|part| self.run_in(part.region, &part.batch));
                     for (part, answer) in parts.iter().zip(join_all(run).await) {
                         division.answer(&part.items, answer);
                     }
                 }
-                Next::Everywhere(Cover::Flush, part) => {
-                    division.answer(&part.items, self.flush(&part.segment).await)
+                SplitAction::Everywhere(Cover::Flush, part) => {
+                    division.answer(&part.items, self.flush(&part.batch).await)
                 }
-                Next::Everywhere(..) | Next::Catalog(_) => {
+                SplitAction::Everywhere(..) | SplitAction::Catalog(_) => {
                     unreachable!("all other commands of these clients have keys")
                 }
             }
         }
     }
 
-    async fn flush(self: &Rc<Self>, segment: &Segment) -> Answer {
-        let mut flush = Flush::new(segment, &**self);
+    async fn flush(self: &Rc<Self>, batch: &CommandBatch) -> RouteResult {
+        let mut flush = Flush::new(batch, &**self);
         let is_careless = self.breaks(Sabotage::FlushWhileSlotsMove);
         loop {
             match flush.next(&**self) {
-                flush::Next::Done(reply) => return Ok(response_of(reply)),
-                flush::Next::WaitForOwners(delay) => self.wait_for_owners(delay).await,
-                flush::Next::Step(..) if is_careless => flush.answer_step(Ok(Default::default())),
-                flush::Next::Step(region, action) => {
-                    let outcome = self.step(region, action, 0).await;
-                    flush.answer_step(outcome.ok_or(outcome::AGAIN));
+                flush::FlushAction::Done(reply) => return Ok(response_of(reply)),
+                flush::FlushAction::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+                flush::FlushAction::ShardCommand(..) if is_careless => {
+                    flush.answer_shard_command(Ok(Default::default()))
                 }
-                flush::Next::Parts(parts) => {
+                flush::FlushAction::ShardCommand(region, action) => {
+                    let outcome = self.propose_shard_command(region, action, 0).await;
+                    flush.answer_shard_command(outcome.ok_or(failure::AGAIN));
+                }
+                flush::FlushAction::Parts(parts) => {
                     let run = parts.iter().cloned().map(async |mut part| {
                         if is_careless {
                             (part.request.slots, part.request.names_all_slots) =
@@ -138,24 +141,24 @@ impl Store {
     }
 
     /// Runs a batch at the leader of one Region.
-    async fn run_in(self: &Rc<Self>, region: RegionId, segment: &Segment) -> Answer {
+    async fn run_in(self: &Rc<Self>, region: RegionId, batch: &CommandBatch) -> RouteResult {
         let (purpose, to) = (
             Purpose::Commands(Reads::Leader),
             Destination::Region(region),
         );
-        self.send(&mut self.sender(segment.clone(), purpose, to), None)
+        self.send(&mut self.sender(batch.clone(), purpose, to), None)
             .await
     }
 
     /// Puts the server's own request into a Region's log.
-    pub(super) async fn log_in(self: &Rc<Self>, region: RegionId, request: Request) -> Answer {
-        let (segment, to) = (Segment::step(request), Destination::Region(region));
-        self.send(&mut self.sender(segment, Purpose::Internal, to), None)
+    pub(super) async fn log_in(self: &Rc<Self>, region: RegionId, request: Request) -> RouteResult {
+        let (batch, to) = (CommandBatch::admin(request), Destination::Region(region));
+        self.send(&mut self.sender(batch, Purpose::Internal, to), None)
             .await
     }
 
-    pub(super) fn sender(&self, segment: Segment, purpose: Purpose, to: Destination) -> Sender {
-        Sender::new(Cow::Owned(segment), purpose, to, self)
+    pub(super) fn sender(&self, batch: CommandBatch, purpose: Purpose, to: Destination) -> Sender {
+        Sender::new(Cow::Owned(batch), purpose, to, self)
     }
 
     /// Drives a request to its result. A blocked client has a time of the world at which it is released.
@@ -163,7 +166,7 @@ impl Store {
         self: &Rc<Self>,
         sender: &mut Sender,
         released_ns: Option<u64>,
-    ) -> Answer {
+    ) -> RouteResult {
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, &**self) {
@@ -173,22 +176,29 @@ impl Store {
                     Event::Ready
                 }
                 Action::RunHere => {
-                    let mut segment = sender.segment().clone();
-                    segment.request.waiting =
+                    let mut batch = sender.batch().clone();
+                    batch.request.waiting =
                         released_ns.map(|_| sender.blocked_times(&**self).to_message());
-                    let served = self.serve(sender.route().region(), segment, released_ns);
+                    let served = self.serve(sender.route().region(), batch, released_ns);
                     Event::Answer(served.await.map_err(Failure::from))
                 }
                 Action::Forward(attempt, request) => {
-                    let facts = sender.segment().facts;
+                    let properties = sender.batch().properties;
                     Event::Answer(
-                        self.forward(attempt, Segment { request, facts }, released_ns)
-                            .await,
+                        self.forward(
+                            attempt,
+                            CommandBatch {
+                                request,
+                                properties,
+                            },
+                            released_ns,
+                        )
+                        .await,
                     )
                 }
                 Action::WaitForLeader(tried, delay) => {
                     let route = sender.route();
-                    self.look_for_leader(route);
+                    self.find_leader(route);
                     let changed = self.until(|| self.leader_on(route) != tried);
                     self.scene.tasks.timeout(delay, changed).await;
                     Event::Ready
@@ -206,9 +216,9 @@ impl Store {
     async fn forward(
         self: &Rc<Self>,
         mut attempt: Forwarded<SimRoute>,
-        segment: Segment,
+        batch: CommandBatch,
         released_ns: Option<u64>,
-    ) -> Answer {
+    ) -> RouteResult {
         let (region, leader) = (attempt.sent.route.region(), attempt.sent.leader);
         // The link of a blocked client breaks at any time, and the leader does not notice.
         let limit = released_ns.map_or(SILENCE, |_| {
@@ -219,8 +229,8 @@ impl Store {
         let answer = async {
             let served = self.call_within(limit, leader, async move |leader| {
                 drop(on_the_way);
-                let served = leader.serve(region, segment, None).await;
-                served.map_err(outcome::to_forward_error)
+                let served = leader.serve(region, batch, None).await;
+                served.map_err(failure::to_forward_error)
             });
             let served = served.await.flatten();
             Ok(served.map_err(|error| reported(error, self.scene.options.sabotage))?)
@@ -244,10 +254,10 @@ impl Store {
     async fn drive_forwarded(
         &self,
         attempt: &mut Forwarded<SimRoute>,
-        answer: impl Future<Output = Answer>,
+        answer: impl Future<Output = RouteResult>,
         released_ns: Option<u64>,
         has_arrived: &impl Fn() -> bool,
-    ) -> Answer {
+    ) -> RouteResult {
         let (mut answer, sent) = (pin!(answer), attempt.sent.clone());
         let mut renewal = pin!(self.scene.rest_ms(100..1_000));
         let is_replaced = || match sent.route.remote() {
@@ -276,14 +286,18 @@ impl Store {
         }
     }
 
-    async fn ask_replicas(&self, sent: &Sent<SimRoute>, listen: &Listen) -> Option<ForwardEvent> {
-        let outcome = self.ask_for_verdict(sent.route.region(), listen.replicas?);
+    async fn ask_replicas(
+        &self,
+        sent: &SentRequest<SimRoute>,
+        listen: &Listen,
+    ) -> Option<ForwardEvent> {
+        let outcome = self.ask_for_outcome(sent.route.region(), listen.replicas?);
         Some(ForwardEvent::Outcome(outcome.await))
     }
 
     async fn dismiss(
         &self,
-        sent: &Sent<SimRoute>,
+        sent: &SentRequest<SimRoute>,
         listen: &Listen,
         has_arrived: &impl Fn() -> bool,
     ) -> Option<ForwardEvent> {
@@ -301,7 +315,7 @@ impl Store {
         });
         let is_dismissed = dismissed.await.is_ok();
         if !is_dismissed {
-            self.look_for_leader(&sent.route);
+            self.find_leader(&sent.route);
         }
         Some(ForwardEvent::Dismissed(is_dismissed))
     }
@@ -316,7 +330,7 @@ impl Store {
     fn leader_on(&self, route: &SimRoute) -> Option<StoreId> {
         match route.remote() {
             Some(remote) => remote.leadership().leader,
-            None => self.look(route.region(), |it| it.peer.leader_store())?,
+            None => self.inspect(route.region(), |it| it.peer.leader_store())?,
         }
     }
 

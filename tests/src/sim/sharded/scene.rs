@@ -44,7 +44,7 @@ pub(super) struct Scene {
     /// The most slots of a move.
     pub(super) batch_slots: Cell<usize>,
     /// Between two looks of a Store for work.
-    pub(super) look_ms: Range<u64>,
+    pub(super) poll_ms: Range<u64>,
     /// Stores that are down, and are not started with the others.
     pub(super) absent: RefCell<BTreeSet<StoreId>>,
     nodes: RefCell<BTreeMap<StoreId, Rc<RefCell<Node>>>>,
@@ -73,16 +73,16 @@ impl Scene {
             has_load: false.into(),
             first_register: 0.into(),
             batch_slots: Cell::new(SLOT_COUNT.into()),
-            look_ms: 5..30,
+            poll_ms: 5..30,
             absent: RefCell::default(),
             nodes: RefCell::default(),
             last_store: Cell::default(),
             stores: RefCell::default(),
             rng: ChaCha8Rng::seed_from_u64(options.seed).into(),
         };
-        let founders: Vec<_> = (1..=options.stores).map(StoreId).collect();
-        for _ in &founders {
-            scene.add_node(founders.clone());
+        let initial_members: Vec<_> = (1..=options.stores).map(StoreId).collect();
+        for _ in &initial_members {
+            scene.add_node(initial_members.clone());
         }
         scene
     }
@@ -104,8 +104,8 @@ impl Scene {
             .await;
     }
 
-    pub(super) async fn until_next_look(&self) {
-        self.rest_ms(self.look_ms.clone()).await;
+    pub(super) async fn until_next_poll(&self) {
+        self.rest_ms(self.poll_ms.clone()).await;
     }
 
     /// All Stores, whether they run or not.
@@ -117,13 +117,13 @@ impl Scene {
         Rc::clone(&self.nodes.borrow()[&id])
     }
 
-    /// A machine with the next id. One that joins has no `founders`.
-    pub(super) fn add_node(&self, founders: Vec<StoreId>) -> StoreId {
+    /// A machine with the next id. One that joins has no `initial_members`.
+    pub(super) fn add_node(&self, initial_members: Vec<StoreId>) -> StoreId {
         self.last_store.set(self.last_store.get() + 1);
         let id = StoreId(self.last_store.get());
         let mut node = Node::new(
             id,
-            founders,
+            initial_members,
             self.options.log_retention_bytes,
             self.options.durability,
             &mut self.rng.borrow_mut(),

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use commands::waiting::Ready;
-use machine::waits::{self, Take, Waited};
-use machine::{Call, Machine, ReadEffects, batch};
-use node::region::segment::{Segment, response_of};
-use node::region::{Wait, header_of};
+use machine::waits::{self, Pop, Waited};
+use machine::{Call, Machine, ReadEffects, framing};
+use node::region::batch::{CommandBatch, response_of};
+use node::region::{WaitTimes, header_of};
 use prost::Message;
 use raftstore::{Error, Proposal};
 use resp::{Protocol, Writer};
@@ -25,7 +25,10 @@ impl Store {
     pub(super) async fn serve(
         &self,
         region: RegionId,
-        Segment { mut request, facts }: Segment,
+        CommandBatch {
+            mut request,
+            properties,
+        }: CommandBatch,
         released_ns: Option<u64>,
     ) -> raftstore::Result<RaftCmdResponse> {
         let refusal = |elsewhere| {
@@ -34,22 +37,22 @@ impl Store {
                 ..RaftCmdResponse::default()
             })
         };
-        if !facts.writes && !self.has_lease(region) {
+        if !properties.writes && !self.has_lease(region) {
             self.barrier(region).await?;
         }
         let machine = self.machine(region).ok_or(Error::RegionNotFound)?;
-        let is_checked = facts.writes || !self.breaks(Sabotage::ReadForeignKeys);
+        let is_checked = properties.writes || !self.breaks(Sabotage::ReadForeignKeys);
         if is_checked && !machine.shard().accepts(&request) {
             return refusal(machine.shard().refusal(&request));
         }
-        if !facts.writes {
+        if !properties.writes {
             return Ok(response_of(read(&machine.dataset().read(), &request)));
         }
         if let Some(waiting) = request.waiting {
-            let times = Wait::of_message(&waiting);
+            let times = WaitTimes::of_message(&waiting);
             return self.wait(&machine, request, times, released_ns).await;
         }
-        if facts.commands > 0 && self.scene.any(0..4) == 0 {
+        if properties.commands > 0 && self.scene.any(0..4) == 0 {
             // An admission that takes time.
             self.scene.rest_ms(0..20).await;
         }
@@ -64,7 +67,7 @@ impl Store {
         &self,
         machine: &Machine,
         mut request: Request,
-        times: Wait,
+        times: WaitTimes,
         released_ns: Option<u64>,
     ) -> raftstore::Result<RaftCmdResponse> {
         let (region, tasks) = (machine.shard().region(), &self.scene.tasks);
@@ -73,7 +76,7 @@ impl Store {
         }
         let header = header_of(&mut request);
         request.waiting = Some(Waiting::default());
-        let (mut waiting, take) = {
+        let (mut waiting, pop) = {
             let (dataset, since_ms) = (
                 machine.dataset().read(),
                 times.since_ms(self.now().monotonic_ns),
@@ -85,7 +88,7 @@ impl Store {
                 .waits()
                 .enter(&dataset, request.clone(), header, since_ms, is_ready)
         };
-        self.propose_takes(machine, Vec::from_iter(take));
+        self.propose_pops(machine, Vec::from_iter(pop));
         let deadline_ns = times
             .left
             .map(|left| tasks.time_ns() + left.as_nanos() as u64);
@@ -119,13 +122,13 @@ impl Store {
         loop {
             let memory = || machine.dataset().read();
             let due = machine.waits().take_due(memory, || memory().now_ms()).await;
-            self.propose_takes(&machine, due.expect("the engine works"));
+            self.propose_pops(&machine, due.expect("the engine works"));
         }
     }
 
-    fn propose_takes(&self, machine: &Machine, takes: Vec<Take>) {
-        for take in takes {
-            let proposal = Proposal::of_take(take, machine.waits());
+    fn propose_pops(&self, machine: &Machine, pops: Vec<Pop>) {
+        for pop in pops {
+            let proposal = Proposal::of_pop(pop, machine.waits());
             self.stir(machine.shard().region(), |peer, now| {
                 peer.propose_raft_command(vec![proposal], now)
             });
@@ -137,26 +140,26 @@ impl Store {
         region: RegionId,
         mut request: Request,
     ) -> raftstore::Result<RaftCmdResponse> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let proposal = Proposal::new(
             header_of(&mut request),
             request,
-            Box::new(|result| drop(tell.send(result))),
+            Box::new(|result| drop(sender.send(result))),
         );
         self.stir(region, |peer, now| {
             peer.propose_raft_command(vec![proposal], now)
         })
         .ok_or(Error::RegionNotFound)?;
-        told.await.unwrap_or(Err(Error::StaleCommand))
+        receiver.await.unwrap_or(Err(Error::StaleCommand))
     }
 
     /// Ready when this Store's replica has all that was acknowledged before.
     pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.stir(region, |peer, _| {
-            peer.read_index(Box::new(|result| drop(tell.send(result))))
+            peer.read_index(Box::new(|result| drop(sender.send(result))))
         });
-        told.await.unwrap_or(Err(Error::RegionNotFound))
+        receiver.await.unwrap_or(Err(Error::RegionNotFound))
     }
 }
 
@@ -164,7 +167,7 @@ impl Store {
 pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
     let (db, now_ms, mut replies) = (DbIndex(request.db as u8), dataset.now_ms(), BytesMut::new());
     if let Some(asked) = &request.transaction {
-        let told = Transaction {
+        let reported = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
             last_commit: dataset.shard().last_commit(),
             watched: asked
@@ -178,9 +181,9 @@ pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
                 .collect(),
             ..Transaction::default()
         };
-        return told.encode_to_vec().into();
+        return reported.encode_to_vec().into();
     }
-    for args in batch::iter(&request.commands).flatten() {
+    for args in framing::iter(&request.commands).flatten() {
         let (call, mut out) = (
             Call::find(&args).expect("a data command"),
             Writer::new(&mut replies, Protocol::Resp2),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
-use node::route::Remote;
+use node::route::RemoteRegion;
 use node::route::sender::NodeView;
 use raftstore::clock::Now;
 use raftstore::{ApplyTask, Members, Outbox, Peer, Upkeep, handle_raft_readies};
@@ -39,7 +39,7 @@ pub(super) struct Store {
     /// The newest that it knows of all slots.
     pub(super) owners: RefCell<Arc<Owners>>,
     /// The Regions that it has reached without a replica.
-    pub(super) remotes: RefCell<BTreeMap<RegionId, Arc<Remote>>>,
+    pub(super) remotes: RefCell<BTreeMap<RegionId, Arc<RemoteRegion>>>,
     /// The nodes that it is asking for the leader of a Region.
     pub(super) asked_for_leader: RefCell<BTreeSet<(RegionId, StoreId)>>,
     /// The last term in which it has announced that it leads a Region.
@@ -51,7 +51,7 @@ pub(super) struct Store {
     learnt: Cell<u64>,
     /// The Peers that have had an input since their last Ready.
     stirred: RefCell<BTreeSet<RegionId>>,
-    bell: Notify,
+    notifier: Notify,
     clock: Clock,
     node: Rc<RefCell<Node>>,
 }
@@ -74,7 +74,7 @@ impl Store {
             kept: RefCell::default(),
             learnt: Cell::default(),
             stirred: RefCell::default(),
-            bell: Notify::new(),
+            notifier: Notify::new(),
             clock,
             node,
         });
@@ -127,8 +127,12 @@ impl Store {
     }
 
     /// Looks at a replica, if this Store has it.
-    pub(super) fn look<T>(&self, region: RegionId, look: impl FnOnce(&Running) -> T) -> Option<T> {
-        self.replicas.borrow().get(&region).map(look)
+    pub(super) fn inspect<T>(
+        &self,
+        region: RegionId,
+        inspect: impl FnOnce(&Running) -> T,
+    ) -> Option<T> {
+        self.replicas.borrow().get(&region).map(inspect)
     }
 
     /// Gives a Peer an input. Its Ready is handled soon.
@@ -138,7 +142,7 @@ impl Store {
         input: impl FnOnce(&mut Peer, Now) -> T,
     ) -> Option<T> {
         self.stirred.borrow_mut().insert(region);
-        self.bell.notify_one();
+        self.notifier.notify_one();
         let (peer, now) = (&mut self.replica(region)?.peer, self.now());
         Some(self.scene.meter.charge(self.id, || input(peer, now)))
     }
@@ -155,7 +159,7 @@ impl Store {
     }
 
     pub(super) fn machine(&self, region: RegionId) -> Option<Machine> {
-        self.look(region, |it| it.machine.clone())
+        self.inspect(region, |it| it.machine.clone())
     }
 
     pub(super) fn root(&self) -> Arc<Shard> {
@@ -164,7 +168,7 @@ impl Store {
 
     /// The members of a Region, if this Store has it.
     pub(super) fn members(&self, region: RegionId) -> Option<Arc<Members>> {
-        self.look(region, |it| Arc::clone(it.peer.members()))
+        self.inspect(region, |it| Arc::clone(it.peer.members()))
     }
 
     /// Empty until a Store that joins has its first snapshot.
@@ -173,11 +177,11 @@ impl Store {
     }
 
     pub(super) fn leads(&self, region: RegionId) -> bool {
-        self.look(region, |it| it.peer.is_leader()) == Some(true)
+        self.inspect(region, |it| it.peer.is_leader()) == Some(true)
     }
 
     pub(super) fn has_lease(&self, region: RegionId) -> bool {
-        self.look(region, |it| it.lease.is_valid_at(self.now().monotonic_ns)) == Some(true)
+        self.inspect(region, |it| it.lease.is_valid_at(self.now().monotonic_ns)) == Some(true)
     }
 
     pub(super) fn node(&self) -> RefMut<'_, Node> {
@@ -206,7 +210,7 @@ impl Store {
                 self.propose_expired(region);
                 // A new member waits for a snapshot that lists it.
                 let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
-                if self.look(region, is_new) == Some(true) {
+                if self.inspect(region, is_new) == Some(true) {
                     self.checkpoint(region);
                 }
             }
@@ -255,13 +259,13 @@ impl Store {
 
     async fn drive(self: Rc<Self>) -> storage::Result<()> {
         loop {
-            self.bell.notified().await;
+            self.notifier.notified().await;
             // Inputs of other Regions come meanwhile, and share the write.
             self.scene.rest_ms(0..1).await;
             let stirred = self.stirred.borrow().clone();
             self.handle_readies()?;
             for region in stirred.into_iter().filter(|region| self.leads(*region)) {
-                let term = self.look(region, |it| it.peer.term()).expect("it leads");
+                let term = self.inspect(region, |it| it.peer.term()).expect("it leads");
                 if self.announced.borrow_mut().insert(region, term) != Some(term) {
                     self.announce(region);
                 }
@@ -325,9 +329,9 @@ impl Store {
         if let Some(peer) = message
             .to_peer
             .as_mut()
-            .filter(|_| self.breaks(Sabotage::IgnoreSeats))
+            .filter(|_| self.breaks(Sabotage::IgnoreReplicaIds))
         {
-            peer.seat = 0;
+            peer.replica_id = 0;
         }
         self.scene.meter.count(self.id, to.id, &message);
         for delay in self.scene.delays(self.id, to.id) {
@@ -408,8 +412,8 @@ impl Store {
 
     /// Ready when a checkpoint has all that the replica has executed by now.
     pub(super) async fn save(self: &Rc<Self>, region: RegionId) -> Option<()> {
-        let applied = self.look(region, |it| it.peer.applied())?;
-        while self.look(region, |it| it.peer.storage().checkpoint_index())? < applied {
+        let applied = self.inspect(region, |it| it.peer.applied())?;
+        while self.inspect(region, |it| it.peer.storage().checkpoint_index())? < applied {
             self.checkpoint(region);
             self.scene.rest_ms(5..20).await;
         }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving, Owner};
 
 use super::store::Store;
@@ -86,7 +86,7 @@ fn options(seed: u64, stores: u64, sabotage: Sabotage) -> Options {
 struct Swarm {
     world: ShardedWorld,
     /// Stores whose logs may lack their ends.
-    forgetful: BTreeSet<StoreId>,
+    may_lack_tail: BTreeSet<StoreId>,
     /// Stores whose removal was asked for.
     dismissed: BTreeSet<StoreId>,
     /// When the Store that stays away may return.
@@ -97,7 +97,7 @@ impl Swarm {
     fn begin(world: ShardedWorld) -> Self {
         let swarm = Self {
             world,
-            forgetful: BTreeSet::new(),
+            may_lack_tail: BTreeSet::new(),
             dismissed: BTreeSet::new(),
             away_until_ns: 0,
         };
@@ -225,7 +225,7 @@ impl Swarm {
             (0..3, _) => self.fail(id),
             (3, _) => {
                 self.world.black_out();
-                self.forgetful.extend(scene.ids());
+                self.may_lack_tail.extend(scene.ids());
                 self.world.restart_all();
             }
             (4..6, _) => {
@@ -264,14 +264,14 @@ impl Swarm {
     fn fail(&mut self, id: StoreId) {
         let scene = &self.world.scene;
         let ids = scene.ids();
-        self.forgetful.retain(|id| ids.contains(id));
-        self.forgetful.retain(|id| {
+        self.may_lack_tail.retain(|id| ids.contains(id));
+        self.may_lack_tail.retain(|id| {
             scene.store(*id).is_none_or(|store| {
                 store
                     .replicas
                     .borrow()
                     .values()
-                    .any(|it| it.peer.is_forgetful())
+                    .any(|it| it.peer.may_lack_tail())
             })
         });
         let copies = if scene.placing.is_some() {
@@ -279,9 +279,10 @@ impl Swarm {
         } else {
             ids.len()
         };
-        if scene.options.durability == Durability::Synced || self.forgetful.len() < (copies - 1) / 2
+        if scene.options.durability == Durability::Synced
+            || self.may_lack_tail.len() < (copies - 1) / 2
         {
-            self.forgetful.insert(id);
+            self.may_lack_tail.insert(id);
             scene.end(id, &End::PowerFailed);
         } else {
             scene.end(id, &End::Killed);

@@ -27,12 +27,12 @@ struct Task {
     waker: Waker,
 }
 
-struct Bell {
+struct Notifier {
     task: u64,
     woken: Arc<Mutex<VecDeque<u64>>>,
 }
 
-impl Wake for Bell {
+impl Wake for Notifier {
     fn wake(self: Arc<Self>) {
         self.woken.lock().push_back(self.task);
     }
@@ -59,13 +59,13 @@ impl Tasks {
         process: &Rc<Process>,
         work: impl Future<Output = T> + 'static,
     ) -> oneshot::Receiver<T> {
-        let (task, (tell, told)) = (self.next_number(), oneshot::channel());
-        let waker = Waker::from(Arc::new(Bell {
+        let (task, (sender, receiver)) = (self.next_number(), oneshot::channel());
+        let waker = Waker::from(Arc::new(Notifier {
             task,
             woken: Arc::clone(&self.woken),
         }));
         waker.wake_by_ref();
-        let future = Box::pin(async move { drop(tell.send(work.await)) });
+        let future = Box::pin(async move { drop(sender.send(work.await)) });
         self.all.borrow_mut().insert(
             task,
             Task {
@@ -74,7 +74,7 @@ impl Tasks {
                 waker,
             },
         );
-        told
+        receiver
     }
 
     pub(super) async fn sleep(&self, time: Duration) {

@@ -7,7 +7,7 @@ use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level;
 use storage::proto::shard::Owner;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 
 use super::checks::{FIXED_DB, MoveStep, Summary, fixed_keys};
 use super::clients::{REGISTERS, request_of};
@@ -18,10 +18,10 @@ use crate::sim::power::End;
 use crate::sim::{Client, Options, Outcome};
 
 /// Whatever a test waits for happens within this time.
-const PATIENCE_MS: u64 = 20_000;
+const TIMEOUT_MS: u64 = 20_000;
 
 /// Between two looks at whether the cluster rests.
-const LOOK_MS: u64 = 20;
+const POLL_MS: u64 = 20;
 
 /// Several Stores with several Regions, their network, clocks and disks.
 pub struct ShardedWorld {
@@ -31,10 +31,10 @@ pub struct ShardedWorld {
 impl ShardedWorld {
     /// A cluster with a leader and some keys. It is not sharded yet, and its clients are quiet.
     pub fn new(options: Options) -> Self {
-        Self::found(Scene::new(options, None))
+        Self::bootstrap(Scene::new(options, None))
     }
 
-    pub(super) fn found(scene: Scene) -> Self {
+    pub(super) fn bootstrap(scene: Scene) -> Self {
         let world = Self {
             scene: Rc::new(scene),
         };
@@ -66,7 +66,7 @@ impl ShardedWorld {
     }
 
     pub(super) fn run_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
-        let end_ns = self.scene.tasks.time_ns() + PATIENCE_MS * 1_000_000;
+        let end_ns = self.scene.tasks.time_ns() + TIMEOUT_MS * 1_000_000;
         while !condition() {
             assert!(
                 self.scene.tasks.step_until(end_ns),
@@ -111,11 +111,11 @@ impl ShardedWorld {
                     (store.id, shard.slots(), shard.open(), &shard.map().moves);
                 let members = peer.members().list.iter();
                 let members: Vec<_> = members
-                    .map(|it| (it.store.get(), it.seat, it.voter))
+                    .map(|it| (it.store.get(), it.replica_id, it.voter))
                     .collect();
-                let (seat, gap) = (it.seat, peer.is_forgetful());
+                let (replica_id, gap) = (it.replica_id, peer.may_lack_tail());
                 lines.push(format!(
-                    "{id}, Region {region}: seat {seat}, members {members:?}, leader {leader:?}, applied {applied} of {last}, gap {gap}, \
+                    "{id}, Region {region}: seat {replica_id}, members {members:?}, leader {leader:?}, applied {applied} of {last}, gap {gap}, \
                      {slots:?} {open:?} {moves:?}"
                 ));
             }
@@ -132,7 +132,7 @@ impl ShardedWorld {
         self.complete(async move |store| {
             loop {
                 match store.step_once(FIRST_REGION, action.clone(), 0).await {
-                    Some(outcome) => return outcome.has_counted,
+                    Some(outcome) => return outcome.took_effect,
                     None => store.scene.rest_ms(5..15).await,
                 }
             }
@@ -165,7 +165,7 @@ impl ShardedWorld {
             .into_iter()
             .filter(|store| store.leads(RegionId(region)));
         leaders
-            .max_by_key(|store| store.look(RegionId(region), |it| it.peer.term()))
+            .max_by_key(|store| store.inspect(RegionId(region), |it| it.peer.term()))
             .map(|store| store.id.get())
     }
 
@@ -264,16 +264,16 @@ impl ShardedWorld {
         let (scene, mut waited_ms) = (&self.scene, 0);
         while let Some(why) = scene.unrest() {
             assert!(
-                waited_ms < PATIENCE_MS,
+                waited_ms < TIMEOUT_MS,
                 "the cluster does not come to rest: {why}\n{}",
                 self.describe()
             );
             if scene.running()[0].root().map().is_paused {
                 self.order(Action::Pause(false));
             }
-            self.run_ms(LOOK_MS);
+            self.run_ms(POLL_MS);
             self.retire_removed();
-            waited_ms += LOOK_MS;
+            waited_ms += POLL_MS;
         }
     }
 

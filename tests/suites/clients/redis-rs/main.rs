@@ -12,7 +12,7 @@ use redis::aio::ConnectionManager;
 use redis::{Client, Cmd, FromRedisValue, RedisError};
 
 /// How long the node may be away.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Between two tries while the node is away.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -114,7 +114,7 @@ impl Program {
 
     /// Runs a command that may run twice, until it is answered.
     async fn again<T: FromRedisValue>(&mut self, command: &Cmd) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(value) = self.once(command).await {
                 return value;

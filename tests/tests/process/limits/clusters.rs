@@ -55,7 +55,7 @@ fn a_follower_holds_few_replies() {
 }
 
 #[test]
-fn a_copy_executes_a_burst_of_large_writes_in_pieces() {
+fn a_copy_executes_a_burst_of_large_writes_in_chunks() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let primary = Server::start(dirs[0].path(), &[]);
     let copy = Server::start(dirs[1].path(), &OPTIONS);

@@ -15,10 +15,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use node::services::registry::{Found, Runs};
+use node::services::registry::{CommandHandler, Lookup};
 use resp::{Frame, encode_command};
 use rustix::process::Signal;
-use tests::process::{Client, PATIENCE, Server};
+use tests::process::{Client, Server, TIMEOUT};
 
 use crate::manual::registry;
 
@@ -73,10 +73,10 @@ fn send(client: &mut Client, text: &str) -> usize {
         count += 1;
     }
     // The node's CPU time is what counts, and the machine may be busy.
-    let (socket, patience) = (client.stream(), Some(5 * PATIENCE));
+    let (socket, timeout) = (client.stream(), Some(5 * TIMEOUT));
     socket
-        .set_read_timeout(patience)
-        .and(socket.set_write_timeout(patience))
+        .set_read_timeout(timeout)
+        .and(socket.set_write_timeout(timeout))
         .expect("a socket");
     client
         .send(&bytes)
@@ -227,7 +227,7 @@ fn an_oversized_transaction_leaves_its_neighbours_their_replies() {
 }
 
 #[test]
-fn a_backlog_is_delivered_in_pieces() {
+fn a_backlog_is_delivered_in_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Server::start(dir.path(), &["--command-max-memory", "1mb"]);
     let mut client = node.client();
@@ -263,7 +263,7 @@ fn every_data_command_has_a_case_or_a_reason() {
     for command in steps.flat_map(|step| step.text().split(';')) {
         let from_name = command.trim_start_matches(|it: char| !it.is_ascii_uppercase());
         let words: Vec<_> = from_name.split(' ').map(str::as_bytes).collect();
-        if let Found::Command(entry, _) = registry.find(&words) {
+        if let Lookup::Command(entry, _) = registry.find(&words) {
             covered.insert(entry.spec.name);
         }
     }
@@ -271,10 +271,9 @@ fn every_data_command_has_a_case_or_a_reason() {
     let listed: BTreeSet<_> = reasons
         .flat_map(|(_, names)| names.split_whitespace())
         .collect();
-    let data = registry
-        .entries()
-        .iter()
-        .filter(|it| matches!(it.runs, Runs::Data(command) if command.subcommands.is_empty()));
+    let data = registry.entries().iter().filter(
+        |it| matches!(it.runs, CommandHandler::Data(command) if command.subcommands.is_empty()),
+    );
     let data: BTreeSet<_> = data.map(|entry| entry.spec.name).collect();
     assert_eq!(
         &(&data - &covered) - &listed,

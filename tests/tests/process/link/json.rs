@@ -102,7 +102,7 @@ fn a_copy_of_redis_follows_the_rules_of_its_version() {
 }
 
 #[test]
-fn without_info_the_file_tells_the_module_also_after_a_restart() {
+fn without_info_the_file_reports_the_module_also_after_a_restart() {
     let (primary, (mut node, _dir)) = (Primary::start(), node());
     primary.state().refuses = vec!["INFO"];
     let copy = &mut node.client();

@@ -94,7 +94,7 @@ const DIVIDED: &[(&str, &str)] = &[
 ];
 
 /// `b` and `f` have different slots of one Region.
-const ONE_STEP: &[(&str, &str)] = &[
+const ATOMIC: &[(&str, &str)] = &[
     ("RPUSH b 1", "1"),
     ("RENAME b f", "CROSSSLOT"),
     ("BLPOP b f 1", "CROSSSLOT"),
@@ -143,7 +143,7 @@ fn every_node_divides_what_can_be_divided_and_refuses_the_rest() {
     for (node, talk) in cluster
         .nodes
         .iter()
-        .flat_map(|node| [(node, DIVIDED), (node, ONE_STEP)])
+        .flat_map(|node| [(node, DIVIDED), (node, ATOMIC)])
     {
         expect(&mut node.client(), talk);
         let mut client = node.client();

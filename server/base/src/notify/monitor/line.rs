@@ -5,15 +5,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use commands::secrets;
 
-use super::Origin;
+use super::CommandOrigin;
 
-pub(super) fn of(origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<u8> {
+pub(super) fn of(origin: CommandOrigin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<u8> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     let origin = match origin {
-        Origin::Client(address) => address,
-        Origin::Script(_) => "lua",
+        CommandOrigin::Client(address) => address,
+        CommandOrigin::Script(_) => "lua",
     };
     let mut line = Vec::new();
     // Writing to memory does not fail.
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     /// What follows the time.
-    fn shown(origin: Origin<'_>, args: &[&[u8]]) -> String {
+    fn shown(origin: CommandOrigin<'_>, args: &[&[u8]]) -> String {
         let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
         let line = String::from_utf8(of(origin, 3, &name, args)).expect("text");
         let (time, rest) = line.split_once(' ').expect("a time");
@@ -72,7 +72,7 @@ mod tests {
     fn any_byte_can_be_shown() {
         assert_eq!(
             shown(
-                Origin::Client("127.0.0.1:5"),
+                CommandOrigin::Client("127.0.0.1:5"),
                 &[b"SET", b"", b"b\x00\n\"q\\\xc3\t\x07\x08\x1f'\r ~\x7f"]
             ),
             "[3 127.0.0.1:5] \"SET\" \"\" \"b\\x00\\n\\\"q\\\\\\xc3\\t\\a\\b\\x1f'\\r ~\\x7f\"\r\n"
@@ -96,7 +96,7 @@ mod tests {
             let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
             let expected = expected.replace('*', "(redacted)").replace(' ', "\" \"");
             assert_eq!(
-                shown(Origin::Script(&[]), &args),
+                shown(CommandOrigin::Script(&[]), &args),
                 format!("[3 lua] \"{expected}\"\r\n")
             );
         }

@@ -23,7 +23,7 @@ const MOST_WAITING_BYTES: u64 = 64 << 20;
 
 /// Where a command comes from.
 #[derive(Clone, Copy, Debug)]
-pub enum Origin<'a> {
+pub enum CommandOrigin<'a> {
     /// A client with this address.
     Client(&'a str),
     /// The script that this command runs.
@@ -31,7 +31,7 @@ pub enum Origin<'a> {
 }
 
 /// A monitor's client, as its feed sees it.
-pub trait Watcher: fmt::Debug + Send + Sync {
+pub trait MonitorClient: fmt::Debug + Send + Sync {
     /// Notes the bytes that wait for it.
     fn note_waiting(&self, bytes: usize);
     /// Closes the client's connection, because `bytes` bytes wait for it.
@@ -41,7 +41,7 @@ pub trait Watcher: fmt::Debug + Send + Sync {
 /// A part of the server that sees the same commands as monitors.
 pub trait Observer: fmt::Debug + Send + Sync {
     /// Called by the thread that executes the command. See [`Monitors::show`].
-    fn see(&self, origin: Origin<'_>, name: &str, args: &[&[u8]]);
+    fn see(&self, origin: CommandOrigin<'_>, name: &str, args: &[&[u8]]);
 }
 
 /// An [`Observer`] sees commands until this is dropped.
@@ -57,7 +57,7 @@ impl Drop for Observing<'_> {
 
 #[derive(Debug, Default)]
 struct Audience {
-    feeds: Vec<Arc<Lines>>,
+    feeds: Vec<Arc<MonitorLines>>,
     observers: Vec<Arc<dyn Observer>>,
 }
 
@@ -76,14 +76,18 @@ impl Monitors {
     }
 
     /// Adds a monitor, until its feed is dropped.
-    pub fn add(self: &Arc<Self>, watcher: Arc<dyn Watcher>, config: &Arc<Config>) -> Feed {
-        let lines = Arc::new(Lines {
+    pub fn add(
+        self: &Arc<Self>,
+        watcher: Arc<dyn MonitorClient>,
+        config: &Arc<Config>,
+    ) -> MonitorFeed {
+        let lines = Arc::new(MonitorLines {
             watcher,
             config: Arc::clone(config),
             waiting: Mutex::default(),
         });
         self.change(|all| all.feeds.push(Arc::clone(&lines)));
-        Feed {
+        MonitorFeed {
             monitors: Arc::clone(self),
             lines,
         }
@@ -96,7 +100,7 @@ impl Monitors {
     }
 
     /// Shows a command that runs in `db`. `name` is its real name, even if it was renamed, so that its secret arguments are hidden.
-    pub fn show(&self, origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) {
+    pub fn show(&self, origin: CommandOrigin<'_>, db: u8, name: &str, args: &[&[u8]]) {
         let all = self.audience.read();
         for observer in &all.observers {
             observer.see(origin, name, args);
@@ -110,7 +114,7 @@ impl Monitors {
         }
     }
 
-    fn remove(&self, lines: &Arc<Lines>) {
+    fn remove(&self, lines: &Arc<MonitorLines>) {
         self.change(|all| all.feeds.retain(|known| !Arc::ptr_eq(known, lines)));
     }
 
@@ -126,14 +130,14 @@ impl Monitors {
 
 /// The lines that wait for one monitor.
 #[derive(Debug)]
-struct Lines {
-    watcher: Arc<dyn Watcher>,
+struct MonitorLines {
+    watcher: Arc<dyn MonitorClient>,
     config: Arc<Config>,
-    waiting: Mutex<Backlog>,
+    waiting: Mutex<MonitorBacklog>,
 }
 
 #[derive(Debug, Default)]
-struct Backlog {
+struct MonitorBacklog {
     text: BytesMut,
     /// Since when there has been more than the soft limit.
     over_since: Option<Instant>,
@@ -143,7 +147,7 @@ struct Backlog {
     task: Option<Waker>,
 }
 
-impl Backlog {
+impl MonitorBacklog {
     /// Whether the waiting lines exceed a hard limit, or have exceeded the soft limit for too long.
     fn is_too_much(&mut self, limit: Limit) -> bool {
         let bytes = self.text.len() as u64;
@@ -160,7 +164,7 @@ impl Backlog {
     }
 }
 
-impl Lines {
+impl MonitorLines {
     fn put(&self, line: &[u8]) {
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
@@ -186,12 +190,12 @@ impl Lines {
 
 /// The receiving end of a monitor's lines.
 #[derive(Debug)]
-pub struct Feed {
+pub struct MonitorFeed {
     monitors: Arc<Monitors>,
-    lines: Arc<Lines>,
+    lines: Arc<MonitorLines>,
 }
 
-impl Feed {
+impl MonitorFeed {
     /// Waits until there are lines.
     pub async fn arrived(&self) {
         poll_fn(|context| {
@@ -221,7 +225,7 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for MonitorFeed {
     fn drop(&mut self) {
         self.monitors.remove(&self.lines);
         self.lines.watcher.note_waiting(0);
@@ -240,7 +244,7 @@ mod tests {
         closed_at: AtomicUsize,
     }
 
-    impl Watcher for Noted {
+    impl MonitorClient for Noted {
         fn note_waiting(&self, bytes: usize) {
             self.waiting.store(bytes, Ordering::Relaxed);
         }
@@ -255,7 +259,7 @@ mod tests {
         let (monitors, config) = (Arc::new(Monitors::default()), Arc::new(Config::default()));
         assert!(!monitors.is_any());
         let noted = [(); 2].map(|()| Arc::new(Noted::default()));
-        let watchers = noted.clone().map(|noted| noted as Arc<dyn Watcher>);
+        let watchers = noted.clone().map(|noted| noted as Arc<dyn MonitorClient>);
         let [quick, slow] = watchers.map(|watcher| monitors.add(watcher, &config));
         assert!(monitors.is_any());
         config
@@ -263,7 +267,7 @@ mod tests {
             .expect("set");
         let mut shown = 0;
         while noted[1].closed_at.load(Ordering::Relaxed) == 0 {
-            monitors.show(Origin::Script(&[]), 0, "ping", &[b"PING"]);
+            monitors.show(CommandOrigin::Script(&[]), 0, "ping", &[b"PING"]);
             quick.arrived().await;
             let mut out = BytesMut::new();
             quick.take(&mut out);

@@ -8,10 +8,10 @@ use commands::glob;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use super::frame::Frame;
-use super::mailbox::Mailbox;
-use super::start::{Age, Said, Start};
-use super::{Message, Places, Space};
+use super::frame::PushFrame;
+use super::mailbox::SubscriberMailbox;
+use super::start::{Age, MessageOrigin, SubscriptionStart};
+use super::{LogPositions, PubSubMessage, Space};
 use crate::config::settings::Limit;
 
 /// All subscriptions of this node's clients.
@@ -21,29 +21,29 @@ use crate::config::settings::Limit;
 #[derive(Debug, Default)]
 pub struct Broker {
     /// By [`Space`].
-    spaces: RwLock<[Names; 3]>,
+    spaces: RwLock<[SubscribedNames; 3]>,
     /// Notified when a subscription is made whose start in the log is not known.
     has_open_start: Notify,
     /// The log positions from [`Self::note_message_behind`].
-    passed: Mutex<Places>,
+    passed: Mutex<LogPositions>,
 }
 
-type Names = HashMap<Box<[u8]>, Receivers>;
+type SubscribedNames = HashMap<Box<[u8]>, Receivers>;
 
 /// The subscribers of one name, ascending by client id. Never empty.
 #[derive(Debug, Default)]
-struct Receivers(Vec<Receiver>);
+struct Receivers(Vec<Subscriber>);
 
 #[derive(Debug)]
-struct Receiver {
-    mailbox: Arc<Mailbox>,
-    start: Start,
+struct Subscriber {
+    mailbox: Arc<SubscriberMailbox>,
+    start: SubscriptionStart,
     since: Instant,
 }
 
-impl Receiver {
-    fn age(&self, said: Said) -> Age {
-        said.age(&self.start, self.since)
+impl Subscriber {
+    fn age(&self, origin: MessageOrigin) -> Age {
+        origin.age(&self.start, self.since)
     }
 }
 
@@ -53,10 +53,10 @@ impl Receivers {
             .binary_search_by_key(&client, |receiver| receiver.mailbox.client)
     }
 
-    fn put(&self, frame: &Frame, said: Said, limit: Limit, delivery: &mut Delivery) {
+    fn put(&self, frame: &PushFrame, origin: MessageOrigin, limit: Limit, delivery: &mut Delivery) {
         for receiver in &self.0 {
             let mailbox = &receiver.mailbox;
-            match receiver.age(said) {
+            match receiver.age(origin) {
                 Age::Old => {}
                 Age::Unsure => delivery.unsure.push(mailbox.client),
                 Age::New => {
@@ -83,16 +83,16 @@ pub struct Delivery {
 
 impl Broker {
     /// Puts a message into the mailboxes of all clients that were subscribed to its channel when it was published.
-    pub fn publish(&self, message: &Message<'_>, limit: Limit) -> Delivery {
+    pub fn publish(&self, message: &PubSubMessage<'_>, limit: Limit) -> Delivery {
         let (channel, text) = (message.channel, message.text);
         let mut delivery = Delivery::default();
         self.each_of(message, |pattern, receivers| {
             let frame = match (pattern, message.space) {
-                (Some(pattern), _) => Frame::of_pattern(pattern, channel, text),
-                (None, Space::ShardChannels) => Frame::of_channel("smessage", channel, text),
-                (None, _) => Frame::of_channel("message", channel, text),
+                (Some(pattern), _) => PushFrame::of_pattern(pattern, channel, text),
+                (None, Space::ShardChannels) => PushFrame::of_channel("smessage", channel, text),
+                (None, _) => PushFrame::of_channel("message", channel, text),
             };
-            receivers.put(&frame, message.said, limit, &mut delivery);
+            receivers.put(&frame, message.origin, limit, &mut delivery);
         });
         delivery
     }
@@ -100,7 +100,7 @@ impl Broker {
     /// Call before offering a message that follows these entries. Later subscribers miss the message, so they must not get the messages of
     /// these entries either. That would leave a hole among the messages of one client.
     #[inline]
-    pub fn note_message_behind(&self, entries: &Places) {
+    pub fn note_message_behind(&self, entries: &LogPositions) {
         if !entries.is_empty() {
             let mut passed = self.passed.lock();
             entries
@@ -110,23 +110,23 @@ impl Broker {
     }
 
     /// How many subscribers would get a message, counted as in [`Delivery::receivers`].
-    pub fn receivers(&self, message: &Message<'_>) -> u64 {
+    pub fn receivers(&self, message: &PubSubMessage<'_>) -> u64 {
         let mut count = 0;
         self.each_of(message, |_, receivers| {
             count += receivers
                 .0
                 .iter()
-                .filter(|it| it.age(message.said) == Age::New)
+                .filter(|it| it.age(message.origin) == Age::New)
                 .count()
         });
         count as u64
     }
 
     /// Whether any receiver of `message` also gets a message that was published at `earlier`.
-    pub fn has_receiver_since(&self, message: &Message<'_>, earlier: Said) -> bool {
+    pub fn has_receiver_since(&self, message: &PubSubMessage<'_>, earlier: MessageOrigin) -> bool {
         let mut has_one = false;
         let hears_both =
-            |it: &Receiver| it.age(message.said) == Age::New && it.age(earlier) == Age::New;
+            |it: &Subscriber| it.age(message.origin) == Age::New && it.age(earlier) == Age::New;
         self.each_of(message, |_, receivers| {
             has_one |= receivers.0.iter().any(hears_both)
         });
@@ -134,7 +134,11 @@ impl Broker {
     }
 
     /// Visits the subscribers of a message's channel, and those of each pattern that matches it.
-    fn each_of(&self, message: &Message<'_>, mut visit: impl FnMut(Option<&[u8]>, &Receivers)) {
+    fn each_of(
+        &self,
+        message: &PubSubMessage<'_>,
+        mut visit: impl FnMut(Option<&[u8]>, &Receivers),
+    ) {
         let spaces = self.spaces.read();
         if let Some(receivers) = spaces[message.space as usize].get(message.channel) {
             visit(None, receivers);
@@ -148,7 +152,13 @@ impl Broker {
         }
     }
 
-    pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, mut start: Start) {
+    pub(super) fn add(
+        &self,
+        space: Space,
+        name: &[u8],
+        mailbox: &Arc<SubscriberMailbox>,
+        mut start: SubscriptionStart,
+    ) {
         let names = &mut self.spaces.write()[space as usize];
         // Under the lock, so that any message that is not noted yet will find this subscriber.
         start.pass(&self.passed.lock());
@@ -158,7 +168,7 @@ impl Broker {
             None => names.entry(name.into()).or_default(),
         };
         if let Err(at) = receivers.find(mailbox.client) {
-            let receiver = Receiver {
+            let receiver = Subscriber {
                 mailbox: Arc::clone(mailbox),
                 start,
                 since: Instant::now(),
@@ -196,7 +206,7 @@ impl Broker {
     }
 
     /// Bounds the unknown starts. `later` was found after `asked`, so subscriptions made before `asked` get the entries after `later`.
-    pub fn close_starts(&self, asked: Instant, later: &Start) {
+    pub fn close_starts(&self, asked: Instant, later: &SubscriptionStart) {
         let spaces = &mut *self.spaces.write();
         let all = spaces.iter_mut().flat_map(HashMap::values_mut);
         for receiver in all.flat_map(|receivers| &mut receivers.0) {
@@ -211,12 +221,12 @@ impl Broker {
         self.spaces.read().iter().any(|names| !names.is_empty())
     }
 
-    /// Whether any subscription may be older than `said`.
-    pub fn is_any_since(&self, said: Said) -> bool {
+    /// Whether any subscription may be older than `origin`.
+    pub fn is_any_since(&self, origin: MessageOrigin) -> bool {
         let spaces = self.spaces.read();
         let all = spaces.iter().flat_map(HashMap::values);
         all.flat_map(|receivers| &receivers.0)
-            .any(|receiver| receiver.age(said) != Age::Old)
+            .any(|receiver| receiver.age(origin) != Age::Old)
     }
 
     /// How many names of a kind have subscribers.
@@ -241,13 +251,13 @@ impl Broker {
             .collect()
     }
 
-    /// All clients that may have subscribed to anything before `said`.
-    pub fn clients(&self, said: Said) -> Vec<u64> {
+    /// All clients that may have subscribed to anything before `origin`.
+    pub fn clients(&self, origin: MessageOrigin) -> Vec<u64> {
         let spaces = self.spaces.read();
         let all = spaces.iter().flat_map(HashMap::values);
         let mut clients: Vec<u64> = all
             .flat_map(|receivers| &receivers.0)
-            .filter(|receiver| receiver.age(said) != Age::Old)
+            .filter(|receiver| receiver.age(origin) != Age::Old)
             .map(|receiver| receiver.mailbox.client)
             .collect();
         clients.sort_unstable();
@@ -265,18 +275,23 @@ mod tests {
     #[test]
     fn a_subscriber_hears_no_entry_before_a_message_that_it_has_missed() {
         let broker = Broker::default();
-        let start = Start::after(LogIndex(5), FIRST_REGION);
+        let start = SubscriptionStart::after(LogIndex(5), FIRST_REGION);
         // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.
-        let mut behind = Places::default();
+        let mut behind = LogPositions::default();
         behind.raise(FIRST_REGION, LogIndex(6));
         broker.note_message_behind(&behind);
-        broker.add(Space::Channels, b"c", &Arc::new(Mailbox::new(1)), start);
+        broker.add(
+            Space::Channels,
+            b"c",
+            &Arc::new(SubscriberMailbox::new(1)),
+            start,
+        );
         let hearers = [6, 7].map(|index| {
-            let message = Message {
+            let message = PubSubMessage {
                 space: Space::Channels,
                 channel: b"c",
                 text: b"of a script",
-                said: Said::InEntry(FIRST_REGION, LogIndex(index)),
+                origin: MessageOrigin::InEntry(FIRST_REGION, LogIndex(index)),
             };
             broker.receivers(&message)
         });

@@ -3,16 +3,16 @@
 use bytes::{Bytes, BytesMut};
 use resp::{Protocol, Writer};
 
-use super::Hears;
+use super::PushSupport;
 
 /// Room for the words and lengths around a message.
 const ENVELOPE_BYTES: usize = 64;
 
 /// An encoded message without its first byte, which is all that differs between RESP2 and RESP3. Copies share its bytes.
 #[derive(Clone, Debug)]
-pub struct Frame(Bytes);
+pub struct PushFrame(Bytes);
 
-impl Frame {
+impl PushFrame {
     /// The frame for subscribers of a channel (`message`) or shard channel (`smessage`).
     pub(super) fn of_channel(word: &str, channel: &[u8], text: &[u8]) -> Self {
         Self::encode(&[word.as_bytes(), channel, text])
@@ -24,19 +24,19 @@ impl Frame {
     }
 
     /// An invalidation of these keys, or of all keys. `None` if the client cannot receive one.
-    pub fn forget(keys: Option<&[&[u8]]>, hears: Hears) -> Option<Self> {
+    pub fn forget(keys: Option<&[&[u8]]>, hears: PushSupport) -> Option<Self> {
         let bytes: usize = keys.into_iter().flatten().map(|key| key.len()).sum();
         let mut encoded = BytesMut::with_capacity(bytes + 2 * ENVELOPE_BYTES);
         let mut out = match hears {
-            Hears::Nothing => return None,
-            Hears::Messages => {
+            PushSupport::Nothing => return None,
+            PushSupport::Messages => {
                 let mut out = Writer::new(&mut encoded, Protocol::Resp2);
                 out.array(3);
                 out.bulk(b"message");
                 out.bulk(b"__redis__:invalidate");
                 out
             }
-            Hears::Pushes => {
+            PushSupport::Pushes => {
                 let mut out = Writer::new(&mut encoded, Protocol::Resp3);
                 out.push(2);
                 out.bulk(b"invalidate");

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use resp::Protocol;
 
-use super::frame::Frame;
+use super::frame::PushFrame;
 use crate::config::settings::Limit;
 
 /// Output up to this does not count for `client-output-buffer-limit`: Redis has a fixed buffer of this size for each client,
@@ -30,7 +30,7 @@ pub fn is_over(limit_bytes: u64, waiting: usize) -> bool {
 /// What a client can receive besides replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Hears {
+pub enum PushSupport {
     /// Nothing: RESP2 has replies only.
     Nothing,
     /// Channel messages: the client is a RESP2 subscriber.
@@ -41,7 +41,7 @@ pub enum Hears {
 
 /// Publishers put messages in, the connection's task takes them out.
 #[derive(Debug)]
-pub struct Mailbox {
+pub struct SubscriberMailbox {
     /// The client's id.
     pub client: u64,
     mail: Mutex<Mail>,
@@ -49,7 +49,7 @@ pub struct Mailbox {
     waiting_bytes: AtomicUsize,
     /// Messages may arrive. Until this is set, the connection does not check the mailbox.
     is_open: AtomicBool,
-    /// A [`Hears`] value.
+    /// A [`PushSupport`] value.
     hears: AtomicU8,
     /// The connection has ended.
     has_ended: AtomicBool,
@@ -57,7 +57,7 @@ pub struct Mailbox {
 
 #[derive(Debug, Default)]
 struct Mail {
-    waiting: VecDeque<Frame>,
+    waiting: VecDeque<PushFrame>,
     bytes: usize,
     /// Since when there has been more than the soft limit.
     over_since: Option<Instant>,
@@ -81,7 +81,7 @@ impl Mail {
         since.elapsed() > Duration::from_secs(limit.soft_seconds)
     }
 
-    fn next(&mut self) -> Option<Frame> {
+    fn next(&mut self) -> Option<PushFrame> {
         let frame = self.waiting.pop_front()?;
         self.bytes -= frame.len();
         if self.waiting.is_empty() && self.waiting.capacity() > KEEP_MESSAGES {
@@ -90,7 +90,7 @@ impl Mail {
         Some(frame)
     }
 
-    fn next_small(&mut self) -> Option<Frame> {
+    fn next_small(&mut self) -> Option<PushFrame> {
         let next = self.waiting.front()?;
         if next.len() >= SHARED_FROM_BYTES {
             return None;
@@ -105,7 +105,7 @@ impl Mail {
     }
 }
 
-impl Mailbox {
+impl SubscriberMailbox {
     /// The mailbox of a new client. It is not open yet.
     pub fn new(client: u64) -> Self {
         Self {
@@ -113,7 +113,7 @@ impl Mailbox {
             mail: Mutex::default(),
             waiting_bytes: AtomicUsize::new(0),
             is_open: AtomicBool::new(false),
-            hears: AtomicU8::new(Hears::Nothing as u8),
+            hears: AtomicU8::new(PushSupport::Nothing as u8),
             has_ended: AtomicBool::new(false),
         }
     }
@@ -141,16 +141,16 @@ impl Mailbox {
     }
 
     /// Notes what the client can be sent.
-    pub fn note_hears(&self, hears: Hears) {
+    pub fn note_hears(&self, hears: PushSupport) {
         self.hears.store(hears as u8, Ordering::Relaxed);
     }
 
     /// What the client can be sent.
-    pub fn hears(&self) -> Hears {
+    pub fn hears(&self) -> PushSupport {
         match self.hears.load(Ordering::Relaxed) {
-            2 => Hears::Pushes,
-            1 => Hears::Messages,
-            _ => Hears::Nothing,
+            2 => PushSupport::Pushes,
+            1 => PushSupport::Messages,
+            _ => PushSupport::Nothing,
         }
     }
 
@@ -160,7 +160,7 @@ impl Mailbox {
     }
 
     /// Adds a message. Returns false, once, if the connection reads too slowly and must end. The connection also notices that itself.
-    pub fn put(&self, frame: &Frame, limit: Limit) -> bool {
+    pub fn put(&self, frame: &PushFrame, limit: Limit) -> bool {
         let mut mail = self.mail.lock();
         if mail.is_closed {
             return true;
@@ -209,7 +209,7 @@ impl Mailbox {
         while out.len() < most
             && let Some(frame) = mail.next()
         {
-            out.put_u8(Frame::first(protocol));
+            out.put_u8(PushFrame::first(protocol));
             if frame.len() >= SHARED_FROM_BYTES {
                 self.show(&mail);
                 return Some(frame.rest().clone());
@@ -226,7 +226,7 @@ impl Mailbox {
         while out.len() < most
             && let Some(frame) = mail.next_small()
         {
-            out.put_u8(Frame::first(protocol));
+            out.put_u8(PushFrame::first(protocol));
             out.put_slice(frame.rest());
         }
         self.show(&mail);
@@ -248,8 +248,8 @@ impl Mailbox {
 mod tests {
     use super::*;
 
-    fn frame(bytes: usize) -> Frame {
-        Frame::of_channel("message", b"c", &vec![b'x'; bytes])
+    fn frame(bytes: usize) -> PushFrame {
+        PushFrame::of_channel("message", b"c", &vec![b'x'; bytes])
     }
 
     const NO_LIMIT: Limit = Limit {
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn messages_come_out_in_order_and_large_ones_are_shared() {
-        let mailbox = Mailbox::new(1);
+        let mailbox = SubscriberMailbox::new(1);
         let large = frame(SHARED_FROM_BYTES);
         for frame in [&frame(1), &frame(2), &large, &frame(3)] {
             assert!(mailbox.put(frame, NO_LIMIT));
@@ -288,7 +288,7 @@ mod tests {
             hard_bytes: 50_000,
             ..NO_LIMIT
         };
-        let mailbox = Mailbox::new(1);
+        let mailbox = SubscriberMailbox::new(1);
         let kept = (0..100).take_while(|_| mailbox.put(&frame(1_000), hard));
         assert_eq!(kept.count(), 48);
         assert!(mailbox.put(&frame(1_000), hard), "nobody is told twice");
@@ -299,7 +299,7 @@ mod tests {
             soft_seconds: 1_000,
             ..NO_LIMIT
         };
-        let mailbox = Mailbox::new(2);
+        let mailbox = SubscriberMailbox::new(2);
         assert!((0..100).all(|_| mailbox.put(&frame(1_000), soft)));
         let at_once = Limit {
             soft_seconds: 0,

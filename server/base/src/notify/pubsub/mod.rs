@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `frame` | a message as subscribers get it |
 //! | `mailbox` | the messages that wait for one connection |
-//! | `start`, `places` | whether a message is older than a subscription; positions in the Regions' logs |
+//! | `start`, `log_positions` | whether a message is older than a subscription; positions in the Regions' logs |
 //! | [`broker`] | the mailboxes by channel and pattern |
 //! | [`subscriptions`] | what one connection has subscribed to |
 //!
@@ -22,21 +22,21 @@
 
 pub mod broker;
 mod frame;
+mod log_positions;
 mod mailbox;
-mod places;
 mod start;
 pub mod subscriptions;
 
 pub use broker::Broker;
-pub use frame::Frame;
-pub use mailbox::{Hears, Mailbox, is_over};
-pub use places::Places;
-pub use start::{Said, Span, Start};
-pub use subscriptions::{Counts, Subscriptions};
+pub use frame::PushFrame;
+pub use log_positions::LogPositions;
+pub use mailbox::{PushSupport, SubscriberMailbox, is_over};
+pub use start::{MessageOrigin, StartSpan, SubscriptionStart};
+pub use subscriptions::{SubscriptionCounts, Subscriptions};
 
 /// A message on its way.
 #[derive(Clone, Copy, Debug)]
-pub struct Message<'m> {
+pub struct PubSubMessage<'m> {
     /// Channels or shard channels.
     pub space: Space,
     /// The name of the channel.
@@ -44,7 +44,7 @@ pub struct Message<'m> {
     /// The payload.
     pub text: &'m [u8],
     /// When it was published.
-    pub said: Said,
+    pub origin: MessageOrigin,
 }
 
 /// The kinds of names that clients subscribe to. A channel and a shard channel of the same name are unrelated.

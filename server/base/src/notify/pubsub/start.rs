@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use storage::ids::{FIRST_REGION, LogIndex, RegionId};
 
-use super::Places;
+use super::LogPositions;
 
 /// When a message was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum MessageOrigin {
     /// Its publisher still waits for the reply.
     Now,
     /// At this moment, outside the log.
@@ -21,19 +21,19 @@ pub enum Said {
 
 /// Where in one Region's log a subscription begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Span {
+pub struct StartSpan {
     /// Entries up to this one are older than the subscription.
     pub(super) after: LogIndex,
     /// Entries after this one are newer than the subscription. Entries between the two bounds may be older or newer.
     pub(super) unsure_up_to: LogIndex,
 }
 
-/// [`Span::unsure_up_to`] until a leader is found.
+/// [`StartSpan::unsure_up_to`] until a leader is found.
 const UNKNOWN: LogIndex = LogIndex(u64::MAX);
 /// A position after all entries of a Region that has ended.
 const END: LogIndex = LogIndex(u64::MAX - 1);
 
-impl Span {
+impl StartSpan {
     /// Begins right after this entry.
     pub fn after(index: LogIndex) -> Self {
         Self {
@@ -77,39 +77,39 @@ impl Span {
 
 /// Where a subscription begins in the logs of all Regions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Start {
-    root: Span,
+pub struct SubscriptionStart {
+    root: StartSpan,
     /// `None` if the Root was the only Region ever.
-    others: Option<Arc<Others>>,
+    others: Option<Arc<OtherRegions>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Others {
-    listed: BTreeMap<RegionId, Span>,
+struct OtherRegions {
+    listed: BTreeMap<RegionId, StartSpan>,
     /// Regions with greater ids were created after the subscription, so all their entries are newer.
     last_region: RegionId,
     /// The span of all remaining Regions.
-    unlisted: Span,
+    unlisted: StartSpan,
 }
 
-impl Start {
+impl SubscriptionStart {
     /// Begins right after this entry of the Root, which has created Regions up to `last_region`. Regions not [set](Self::set) have ended.
     pub fn after(root: LogIndex, last_region: RegionId) -> Self {
-        Self::new(Span::after(root), last_region, Span::after(END))
+        Self::new(StartSpan::after(root), last_region, StartSpan::after(END))
     }
 
     /// Begins somewhere after this entry of the Root. No leader has reported where, or which Regions exist.
     pub fn somewhere_after(root: LogIndex) -> Self {
         Self::new(
-            Span::somewhere_after(root),
+            StartSpan::somewhere_after(root),
             RegionId(u64::MAX),
-            Span::somewhere_after(LogIndex(0)),
+            StartSpan::somewhere_after(LogIndex(0)),
         )
     }
 
-    fn new(root: Span, last_region: RegionId, unlisted: Span) -> Self {
+    fn new(root: StartSpan, last_region: RegionId, unlisted: StartSpan) -> Self {
         let others = || {
-            Arc::new(Others {
+            Arc::new(OtherRegions {
                 listed: BTreeMap::new(),
                 last_region,
                 unlisted,
@@ -122,7 +122,7 @@ impl Start {
     }
 
     /// Sets where the subscription begins in one Region.
-    pub fn set(&mut self, region: RegionId, span: Span) {
+    pub fn set(&mut self, region: RegionId, span: StartSpan) {
         if region == FIRST_REGION {
             self.root = span;
         } else if self.of(region) != span {
@@ -132,11 +132,11 @@ impl Start {
         }
     }
 
-    pub(super) fn of(&self, region: RegionId) -> Span {
+    pub(super) fn of(&self, region: RegionId) -> StartSpan {
         if region == FIRST_REGION {
             return self.root;
         }
-        let of_others = |others: &Others| {
+        let of_others = |others: &OtherRegions| {
             let unlisted = (region <= others.last_region).then_some(others.unlisted);
             others.listed.get(&region).copied().or(unlisted)
         };
@@ -155,7 +155,7 @@ impl Start {
     }
 
     /// Makes all entries up to these positions older than the subscription.
-    pub(super) fn pass(&mut self, entries: &Places) {
+    pub(super) fn pass(&mut self, entries: &LogPositions) {
         for (region, index) in entries.iter() {
             self.set(region, self.of(region).not_before(index));
         }
@@ -178,7 +178,7 @@ impl Start {
             closed = Self::new(
                 self.root,
                 last_region,
-                Span {
+                StartSpan {
                     after: LogIndex(0),
                     unsure_up_to: END,
                 },
@@ -201,9 +201,9 @@ pub(super) enum Age {
     Unsure,
 }
 
-impl Said {
+impl MessageOrigin {
     /// The message's age for a subscription that was made at `since`.
-    pub(super) fn age(self, start: &Start, since: Instant) -> Age {
+    pub(super) fn age(self, start: &SubscriptionStart, since: Instant) -> Age {
         match self {
             Self::At(at) if at < since => Age::Old,
             Self::InEntry(region, index) if index <= start.of(region).after => Age::Old,
@@ -218,28 +218,29 @@ mod tests {
     use super::*;
 
     /// The age of entry 7 in each of the Regions 1 to 4.
-    fn ages(start: &Start) -> [Age; 4] {
-        [1, 2, 3, 4]
-            .map(|region| Said::InEntry(RegionId(region), LogIndex(7)).age(start, Instant::now()))
+    fn ages(start: &SubscriptionStart) -> [Age; 4] {
+        [1, 2, 3, 4].map(|region| {
+            MessageOrigin::InEntry(RegionId(region), LogIndex(7)).age(start, Instant::now())
+        })
     }
 
     #[test]
     fn a_region_that_has_ended_is_old_and_a_later_one_is_new() {
-        let mut start = Start::after(LogIndex(100), RegionId(3));
-        start.set(RegionId(3), Span::after(LogIndex(6)));
+        let mut start = SubscriptionStart::after(LogIndex(100), RegionId(3));
+        start.set(RegionId(3), StartSpan::after(LogIndex(6)));
         assert_eq!(ages(&start), [Age::Old, Age::Old, Age::New, Age::New]);
     }
 
     #[test]
     fn each_leader_closes_the_start_in_its_region() {
-        let start = Start::somewhere_after(LogIndex(3));
+        let start = SubscriptionStart::somewhere_after(LogIndex(3));
         assert_eq!(ages(&start), [Age::Unsure; 4]);
-        let mut later = Start::after(LogIndex(5), RegionId(3));
-        later.set(RegionId(3), Span::somewhere_after(LogIndex(9)));
+        let mut later = SubscriptionStart::after(LogIndex(5), RegionId(3));
+        later.set(RegionId(3), StartSpan::somewhere_after(LogIndex(9)));
         let start = start.closed_by(&later);
         assert_eq!(ages(&start), [Age::New, Age::Unsure, Age::Unsure, Age::New]);
         assert!(start.is_open());
-        later.set(RegionId(3), Span::after(LogIndex(6)));
+        later.set(RegionId(3), StartSpan::after(LogIndex(6)));
         let start = start.closed_by(&later);
         assert_eq!(ages(&start), [Age::New, Age::Unsure, Age::New, Age::New]);
         assert!(!start.is_open());

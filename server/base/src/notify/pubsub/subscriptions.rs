@@ -10,35 +10,35 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use resp::Protocol;
 
-use super::mailbox::Mailbox;
-use super::{Broker, Space, Start};
+use super::mailbox::SubscriberMailbox;
+use super::{Broker, Space, SubscriptionStart};
 use crate::config::settings::Limit;
 
 /// How often a connection that cannot write checks whether its mailbox has exceeded the soft limit for too long.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The subscriptions of one connection. They end when this is dropped.
 #[derive(Debug)]
 pub struct Subscriptions {
-    mailbox: Arc<Mailbox>,
+    mailbox: Arc<SubscriberMailbox>,
     /// Set at the first subscription.
-    open: Option<Box<Open>>,
+    open: Option<Box<ActiveSubscriptions>>,
     /// The reply of EXEC is being written. Messages may come before or after it, but not inside it.
     pub is_within_exec: bool,
     /// Where in the log the next subscriptions begin.
-    pub start: Start,
+    pub start: SubscriptionStart,
 }
 
 /// The state of a connection that has subscribed to something.
 #[derive(Debug)]
-struct Open {
+struct ActiveSubscriptions {
     broker: Arc<Broker>,
     client: u64,
     /// By [`Space`].
     names: [BTreeSet<Box<[u8]>>; 3],
 }
 
-impl Drop for Open {
+impl Drop for ActiveSubscriptions {
     fn drop(&mut self) {
         for (space, names) in Space::ALL.into_iter().zip(&self.names) {
             let names = names.iter().map(|name| &**name);
@@ -49,12 +49,12 @@ impl Drop for Open {
 
 impl Subscriptions {
     /// No subscriptions yet, for the client with this mailbox.
-    pub fn new(mailbox: Arc<Mailbox>) -> Self {
+    pub fn new(mailbox: Arc<SubscriberMailbox>) -> Self {
         Self {
             mailbox,
             open: None,
             is_within_exec: false,
-            start: Start::default(),
+            start: SubscriptionStart::default(),
         }
     }
 
@@ -89,7 +89,7 @@ impl Subscriptions {
     pub fn add(&mut self, broker: &Arc<Broker>, space: Space, name: &[u8]) {
         self.mailbox.open();
         let open = self.open.get_or_insert_with(|| {
-            Box::new(Open {
+            Box::new(ActiveSubscriptions {
                 broker: Arc::clone(broker),
                 client: self.mailbox.client,
                 names: Default::default(),
@@ -162,19 +162,19 @@ impl Subscriptions {
             return std::future::pending().await;
         }
         while !self.mailbox.has_outgrown(limit) {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// How many subscriptions a client has, for other threads to read. Written by its own thread.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct SubscriptionCounts {
     /// By [`Space`].
     subscriptions: [AtomicUsize; 3],
 }
 
-impl Counts {
+impl SubscriptionCounts {
     /// Updates the counts.
     pub fn note(&self, subscriptions: &Subscriptions) {
         for (space, count) in Space::ALL.into_iter().zip(&self.subscriptions) {
@@ -200,7 +200,7 @@ mod tests {
     use storage::ids::{FIRST_REGION, LogIndex};
 
     use super::*;
-    use crate::notify::pubsub::{Message, Said};
+    use crate::notify::pubsub::{MessageOrigin, PubSubMessage};
 
     const NO_LIMIT: Limit = Limit {
         hard_bytes: 0,
@@ -212,22 +212,25 @@ mod tests {
     fn a_message_reaches_channels_and_patterns_until_they_are_left() {
         let broker = Arc::new(Broker::default());
         let publish = |space, channel: &str, text: &str| {
-            let message = Message {
+            let message = PubSubMessage {
                 space,
                 channel: channel.as_bytes(),
                 text: text.as_bytes(),
-                said: Said::Now,
+                origin: MessageOrigin::Now,
             };
             broker.publish(&message, NO_LIMIT).receivers
         };
-        let of_client = |id| Subscriptions::new(Arc::new(Mailbox::new(id)));
+        let of_client = |id| Subscriptions::new(Arc::new(SubscriberMailbox::new(id)));
         let (mut one, mut other) = (of_client(1), of_client(2));
         one.add(&broker, Space::Channels, b"news");
         one.add(&broker, Space::Channels, b"news");
         one.add(&broker, Space::Patterns, b"n*");
         other.add(&broker, Space::ShardChannels, b"news");
         assert_eq!(
-            (one.confirmed(Space::Channels), broker.clients(Said::Now)),
+            (
+                one.confirmed(Space::Channels),
+                broker.clients(MessageOrigin::Now)
+            ),
             (2, vec![1, 2])
         );
         assert_eq!(publish(Space::Channels, "news", "a"), 2);
@@ -248,43 +251,46 @@ mod tests {
         out.clear();
         assert!(other.take(Protocol::Resp3, &mut out, 100).is_none());
         assert_eq!(out, ">3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$1\r\nb\r\n");
-        assert_eq!(broker.clients(Said::Now), [2]);
+        assert_eq!(broker.clients(MessageOrigin::Now), [2]);
     }
 
     #[test]
     fn only_what_is_newer_than_a_subscription_is_heard() {
         let broker = Arc::new(Broker::default());
-        let publish = |said| {
-            let message = Message {
+        let publish = |origin| {
+            let message = PubSubMessage {
                 space: Space::Channels,
                 channel: b"c",
                 text: b"m",
-                said,
+                origin,
             };
             let delivery = broker.publish(&message, NO_LIMIT);
             (delivery.receivers, delivery.unsure)
         };
-        let in_entry = |index| publish(Said::InEntry(FIRST_REGION, LogIndex(index)));
+        let in_entry = |index| publish(MessageOrigin::InEntry(FIRST_REGION, LogIndex(index)));
         let subscribe = |id, start| {
-            let mut subscriptions = Subscriptions::new(Arc::new(Mailbox::new(id)));
+            let mut subscriptions = Subscriptions::new(Arc::new(SubscriberMailbox::new(id)));
             subscriptions.start = start;
             subscriptions.add(&broker, Space::Channels, b"c");
             subscriptions
         };
         let before = Instant::now() - Duration::from_millis(1);
-        let _sure = subscribe(1, Start::after(LogIndex(5), FIRST_REGION));
-        let _unsure = subscribe(2, Start::somewhere_after(LogIndex(3)));
-        assert_eq!(publish(Said::At(before)), (0, vec![]));
-        assert_eq!(publish(Said::At(Instant::now())), (2, vec![]));
+        let _sure = subscribe(1, SubscriptionStart::after(LogIndex(5), FIRST_REGION));
+        let _unsure = subscribe(2, SubscriptionStart::somewhere_after(LogIndex(3)));
+        assert_eq!(publish(MessageOrigin::At(before)), (0, vec![]));
+        assert_eq!(publish(MessageOrigin::At(Instant::now())), (2, vec![]));
         assert_eq!(in_entry(3), (0, vec![]));
         assert_eq!(in_entry(5), (0, vec![2]));
-        broker.close_starts(before, &Start::after(LogIndex(7), FIRST_REGION));
+        broker.close_starts(before, &SubscriptionStart::after(LogIndex(7), FIRST_REGION));
         assert_eq!(in_entry(8), (1, vec![2]), "asked before it subscribed");
-        broker.close_starts(Instant::now(), &Start::after(LogIndex(7), FIRST_REGION));
+        broker.close_starts(
+            Instant::now(),
+            &SubscriptionStart::after(LogIndex(7), FIRST_REGION),
+        );
         assert_eq!(in_entry(7), (1, vec![2]));
         assert_eq!(in_entry(8), (2, vec![]));
         assert_eq!(
-            broker.clients(Said::InEntry(FIRST_REGION, LogIndex(5))),
+            broker.clients(MessageOrigin::InEntry(FIRST_REGION, LogIndex(5))),
             [2]
         );
     }

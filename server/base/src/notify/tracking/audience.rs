@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use crate::config::{Limit, OutputLimits};
-use crate::notify::pubsub::{Frame, Hears, Mailbox};
+use crate::notify::pubsub::{PushFrame, PushSupport, SubscriberMailbox};
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub enum TrackingMode {
     /// All keys that it has read.
     #[default]
     Reads,
@@ -25,53 +25,53 @@ pub struct Redirect {
     /// Its id.
     pub client: u64,
     /// Its mailbox.
-    pub mailbox: Arc<Mailbox>,
+    pub mailbox: Arc<SubscriberMailbox>,
 }
 
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Debug)]
-pub struct Wishes {
+pub struct TrackingOptions {
     /// The keys for which the client gets invalidations.
-    pub mode: Mode,
+    pub mode: TrackingMode,
     /// NOLOOP: no invalidations for its own writes.
     pub no_loop: bool,
-    /// The prefixes for [`Mode::Prefixes`]. The empty prefix matches all keys.
+    /// The prefixes for [`TrackingMode::Prefixes`]. The empty prefix matches all keys.
     pub prefixes: Vec<Box<[u8]>>,
     /// Its own mailbox.
-    pub mailbox: Arc<Mailbox>,
+    pub mailbox: Arc<SubscriberMailbox>,
     /// The client that gets the invalidations instead.
     pub redirect: Option<Redirect>,
 }
 
 /// A tracking client.
 #[derive(Debug)]
-pub(super) struct Listener {
-    pub(super) wishes: Wishes,
+pub(super) struct TrackingListener {
+    pub(super) options: TrackingOptions,
     /// The target of the redirection is gone.
     pub(super) is_broken: bool,
 }
 
-impl Listener {
-    pub(super) fn new(wishes: Wishes) -> Self {
+impl TrackingListener {
+    pub(super) fn new(options: TrackingOptions) -> Self {
         Self {
-            wishes,
+            options,
             is_broken: false,
         }
     }
 
-    pub(super) fn change(&mut self, mut wishes: Wishes) {
-        let known = std::mem::take(&mut self.wishes.prefixes);
-        wishes.prefixes.extend(known);
-        *self = Self::new(wishes);
+    pub(super) fn change(&mut self, mut options: TrackingOptions) {
+        let known = std::mem::take(&mut self.options.prefixes);
+        options.prefixes.extend(known);
+        *self = Self::new(options);
     }
 
     /// Sends an invalidation to the client, or to its redirection. A connection that exceeds its output limit ends by itself.
-    pub(super) fn tell(&mut self, forget: &mut Forget<'_>, limits: &OutputLimits) {
-        let own = &self.wishes.mailbox;
-        let Some(redirect) = &self.wishes.redirect else {
+    pub(super) fn notify(&mut self, forget: &mut Invalidation<'_>, limits: &OutputLimits) {
+        let own = &self.options.mailbox;
+        let Some(redirect) = &self.options.redirect else {
             // A RESP2 client would mistake the message for a reply.
-            if own.hears() == Hears::Pushes
-                && let Some(frame) = forget.frame(Hears::Pushes)
+            if own.hears() == PushSupport::Pushes
+                && let Some(frame) = forget.frame(PushSupport::Pushes)
             {
                 own.put(frame, limits.normal);
             }
@@ -85,28 +85,28 @@ impl Listener {
             return;
         }
         self.is_broken = true;
-        if own.hears() == Hears::Pushes {
-            let frame = Frame::redirect_is_broken(redirect.client);
+        if own.hears() == PushSupport::Pushes {
+            let frame = PushFrame::redirect_is_broken(redirect.client);
             own.put(&frame, limits.normal);
         }
     }
 }
 
-fn limit_of(hears: Hears, limits: &OutputLimits) -> Limit {
+fn limit_of(hears: PushSupport, limits: &OutputLimits) -> Limit {
     match hears {
-        Hears::Messages => limits.pubsub,
-        Hears::Nothing | Hears::Pushes => limits.normal,
+        PushSupport::Messages => limits.pubsub,
+        PushSupport::Nothing | PushSupport::Pushes => limits.normal,
     }
 }
 
 /// An invalidation, encoded once for each protocol.
-pub(super) struct Forget<'k> {
+pub(super) struct Invalidation<'k> {
     keys: Option<&'k [&'k [u8]]>,
-    message: Option<Frame>,
-    push: Option<Frame>,
+    message: Option<PushFrame>,
+    push: Option<PushFrame>,
 }
 
-impl<'k> Forget<'k> {
+impl<'k> Invalidation<'k> {
     /// Invalidates these keys.
     pub(super) fn keys(keys: &'k [&'k [u8]]) -> Self {
         Self {
@@ -126,17 +126,17 @@ impl<'k> Forget<'k> {
     }
 
     /// The frame for a client. `None` if there are no keys, or the client cannot receive it.
-    fn frame(&mut self, hears: Hears) -> Option<&Frame> {
+    fn frame(&mut self, hears: PushSupport) -> Option<&PushFrame> {
         if self.keys.is_some_and(<[&[u8]]>::is_empty) {
             return None;
         }
         let encoded = match hears {
-            Hears::Nothing => return None,
-            Hears::Messages => &mut self.message,
-            Hears::Pushes => &mut self.push,
+            PushSupport::Nothing => return None,
+            PushSupport::Messages => &mut self.message,
+            PushSupport::Pushes => &mut self.push,
         };
         if encoded.is_none() {
-            *encoded = Frame::forget(self.keys, hears);
+            *encoded = PushFrame::forget(self.keys, hears);
         }
         encoded.as_ref()
     }

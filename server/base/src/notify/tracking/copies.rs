@@ -7,19 +7,19 @@ use storage::random;
 use storage::shard::Slots;
 
 /// Ids of clients; nearly always one.
-pub type Clients = SmallVec<[u64; 1]>;
+pub type ClientIds = SmallVec<[u64; 1]>;
 
 /// The clients by key name alone, as in Redis: a key of that name in another database counts too.
 #[derive(Debug, Default)]
-pub struct Copies {
-    by_key: IndexMap<Box<[u8]>, Clients>,
+pub struct TrackedKeys {
+    by_key: IndexMap<Box<[u8]>, ClientIds>,
     items: usize,
     /// `tracking-table-max-keys`; 0: no limit.
     most_keys: u64,
     random: u64,
 }
 
-impl Copies {
+impl TrackedKeys {
     /// Sets how many keys may be remembered; 0: no limit. See [`Self::excess`].
     pub fn limit(&mut self, most_keys: u64) {
         self.most_keys = most_keys;
@@ -38,7 +38,7 @@ impl Copies {
     }
 
     /// Forgets a key, and returns the clients that may have cached it.
-    pub fn take(&mut self, key: &[u8]) -> Option<Clients> {
+    pub fn take(&mut self, key: &[u8]) -> Option<ClientIds> {
         let clients = self.by_key.swap_remove(key)?;
         self.items -= clients.len();
         Some(clients)

@@ -40,10 +40,10 @@ use storage::dataset::{Changed, Dataset};
 use storage::shard::Slots;
 
 use crate::config::Settings;
-use audience::{Forget, Listener};
-use copies::Copies;
+use audience::{Invalidation, TrackingListener};
+use copies::TrackedKeys;
 
-pub use audience::{Mode, Redirect, Wishes};
+pub use audience::{Redirect, TrackingMode, TrackingOptions};
 
 /// This node's tracking clients, and the keys that they cache.
 #[derive(Debug, Default)]
@@ -52,13 +52,13 @@ pub struct Tracking {
     clients: AtomicUsize,
     /// See [`Self::has_unannounced`].
     has_unannounced: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<TrackingState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    listeners: HashMap<u64, Listener>,
-    copies: Copies,
+struct TrackingState {
+    listeners: HashMap<u64, TrackingListener>,
+    copies: TrackedKeys,
     /// The BCAST clients by prefix. They get invalidations for all keys with that prefix, read or not.
     prefixes: BTreeMap<Box<[u8]>, Vec<u64>>,
     /// The present request's changes, for BCAST clients. Keyed by the executing thread, because Regions run in parallel.
@@ -81,7 +81,7 @@ pub struct Figures {
 
 impl Tracking {
     /// Applies `tracking-table-max-keys` and `client-output-buffer-limit`.
-    pub fn heed(&self, settings: &Settings) {
+    pub fn apply_settings(&self, settings: &Settings) {
         let state = &mut *self.state.lock();
         state.output = settings.client_output_buffer_limit;
         state.copies.limit(settings.tracking_table_max_keys);
@@ -95,18 +95,20 @@ impl Tracking {
     }
 
     /// Turns tracking on for a client, with these options. New prefixes are added to its existing ones.
-    pub fn begin(&self, client: u64, wishes: Wishes) {
+    pub fn begin(&self, client: u64, options: TrackingOptions) {
         let state = &mut *self.state.lock();
-        for prefix in &wishes.prefixes {
+        for prefix in &options.prefixes {
             let clients = state.prefixes.entry(prefix.clone()).or_default();
             if !clients.contains(&client) {
                 clients.push(client);
             }
         }
         match state.listeners.get_mut(&client) {
-            Some(listener) => listener.change(wishes),
+            Some(listener) => listener.change(options),
             None => {
-                state.listeners.insert(client, Listener::new(wishes));
+                state
+                    .listeners
+                    .insert(client, TrackingListener::new(options));
                 self.clients.fetch_add(1, Ordering::Release);
             }
         }
@@ -121,7 +123,7 @@ impl Tracking {
         let Some(listener) = state.listeners.remove(&client) else {
             return;
         };
-        for prefix in &listener.wishes.prefixes {
+        for prefix in &listener.options.prefixes {
             if let Some(clients) = state.prefixes.get_mut(prefix) {
                 clients.retain(|other| *other != client);
                 if clients.is_empty() {
@@ -135,10 +137,10 @@ impl Tracking {
     }
 
     /// A client's options, and whether the target of its redirection is gone. `None` if it does not track.
-    pub fn wishes(&self, client: u64) -> Option<(Wishes, bool)> {
+    pub fn options(&self, client: u64) -> Option<(TrackingOptions, bool)> {
         let state = self.state.lock();
         let listener = state.listeners.get(&client)?;
-        Some((listener.wishes.clone(), listener.is_broken))
+        Some((listener.options.clone(), listener.is_broken))
     }
 
     /// All clients that track.
@@ -221,17 +223,17 @@ impl Tracking {
             if all.is_empty() {
                 continue;
             }
-            let (mut to_all, mut to_writer) = (Forget::keys(&all), None);
+            let (mut to_all, mut to_writer) = (Invalidation::keys(&all), None);
             let expired = distinct(expired.filter(begins));
             for client in clients {
                 let Some(listener) = state.listeners.get_mut(client) else {
                     continue;
                 };
-                let forget = match listener.wishes.no_loop && *client == writer {
-                    true => to_writer.get_or_insert_with(|| Forget::keys(&expired)),
+                let forget = match listener.options.no_loop && *client == writer {
+                    true => to_writer.get_or_insert_with(|| Invalidation::keys(&expired)),
                     false => &mut to_all,
                 };
-                listener.tell(forget, &state.output);
+                listener.notify(forget, &state.output);
             }
         }
     }
@@ -261,26 +263,26 @@ fn distinct<'k>(keys: impl Iterator<Item = &'k [u8]>) -> SmallVec<[&'k [u8]; 4]>
     keys
 }
 
-impl State {
+impl TrackingState {
     fn forget_key(&mut self, key: &[u8], writer: u64) {
         let Some(clients) = self.copies.take(key) else {
             return;
         };
         let keys = [key];
-        let mut forget = Forget::keys(&keys);
+        let mut forget = Invalidation::keys(&keys);
         for client in clients {
             let Some(listener) = self.listeners.get_mut(&client) else {
                 continue;
             };
-            if listener.wishes.mode == Mode::Prefixes {
+            if listener.options.mode == TrackingMode::Prefixes {
                 continue;
             }
-            if listener.wishes.no_loop && client == writer {
+            if listener.options.no_loop && client == writer {
                 // The writer's copy is the value that it wrote. It stays tracked until another client writes.
                 self.copies.add(key, client);
                 continue;
             }
-            listener.tell(&mut forget, &self.output);
+            listener.notify(&mut forget, &self.output);
         }
     }
 
@@ -292,9 +294,9 @@ impl State {
 
     fn forget_all(&mut self) {
         self.copies.clear();
-        let mut forget = Forget::all();
+        let mut forget = Invalidation::all();
         for listener in self.listeners.values_mut() {
-            listener.tell(&mut forget, &self.output);
+            listener.notify(&mut forget, &self.output);
         }
     }
 
@@ -308,9 +310,9 @@ impl State {
 
 /// The client whose commands are executed, if it caches the keys that they read.
 #[derive(Clone, Debug, Default)]
-pub struct Keeper(Option<(Arc<Tracking>, u64)>);
+pub struct TrackingClient(Option<(Arc<Tracking>, u64)>);
 
-impl Keeper {
+impl TrackingClient {
     /// No client caches the reads.
     pub const NOBODY: Self = Self(None);
 

@@ -4,15 +4,15 @@ use bytes::BytesMut;
 use resp::Protocol;
 
 use super::*;
-use crate::notify::pubsub::{Hears, Mailbox, Subscriptions};
+use crate::notify::pubsub::{PushSupport, SubscriberMailbox, Subscriptions};
 
 /// A RESP3 client, and the messages that it has received.
-struct Heard(Arc<Mailbox>, Subscriptions);
+struct Heard(Arc<SubscriberMailbox>, Subscriptions);
 
 impl Heard {
     fn new(client: u64) -> Self {
-        let mailbox = Arc::new(Mailbox::new(client));
-        mailbox.note_hears(Hears::Pushes);
+        let mailbox = Arc::new(SubscriberMailbox::new(client));
+        mailbox.note_hears(PushSupport::Pushes);
         mailbox.open();
         Self(Arc::clone(&mailbox), Subscriptions::new(mailbox))
     }
@@ -27,8 +27,8 @@ impl Heard {
         words.join(" ")
     }
 
-    fn wishes(&self, mode: Mode) -> Wishes {
-        Wishes {
+    fn options(&self, mode: TrackingMode) -> TrackingOptions {
+        TrackingOptions {
             mode,
             no_loop: false,
             prefixes: Vec::new(),
@@ -50,8 +50,8 @@ fn read(tracking: &Tracking, client: u64, keys: &[&str]) {
 fn a_client_is_told_once_of_what_it_has_read() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
-    tracking.begin(1, one.wishes(Mode::Reads));
-    tracking.begin(2, other.wishes(Mode::Reads));
+    tracking.begin(1, one.options(TrackingMode::Reads));
+    tracking.begin(2, other.options(TrackingMode::Reads));
     read(&tracking, 1, &["a", "b"]);
     read(&tracking, 2, &["a"]);
     assert_eq!((tracking.figures().keys, tracking.figures().items), (2, 3));
@@ -74,11 +74,11 @@ fn a_client_is_told_once_of_what_it_has_read() {
 fn a_writer_without_loop_hears_of_the_next_write_of_another() {
     let tracking = Tracking::default();
     let one = Heard::new(1);
-    let wishes = Wishes {
+    let options = TrackingOptions {
         no_loop: true,
-        ..one.wishes(Mode::Reads)
+        ..one.options(TrackingMode::Reads)
     };
-    tracking.begin(1, wishes);
+    tracking.begin(1, options);
     read(&tracking, 1, &["a"]);
     tracking.changed(written("a"), 1);
     assert_eq!(one.take(), "");
@@ -87,16 +87,16 @@ fn a_writer_without_loop_hears_of_the_next_write_of_another() {
 }
 
 #[test]
-fn prefixes_are_told_of_together_at_the_end_of_a_request() {
+fn prefixes_are_reported_together_at_the_end_of_a_request() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
-    let of_prefixes = |heard: &Heard, prefixes: &[&str], no_loop| Wishes {
+    let of_prefixes = |heard: &Heard, prefixes: &[&str], no_loop| TrackingOptions {
         no_loop,
         prefixes: prefixes
             .iter()
             .map(|prefix| prefix.as_bytes().into())
             .collect(),
-        ..heard.wishes(Mode::Prefixes)
+        ..heard.options(TrackingMode::Prefixes)
     };
     tracking.begin(1, of_prefixes(&one, &["a:", "b:"], false));
     tracking.begin(2, of_prefixes(&other, &[""], true));
@@ -121,12 +121,12 @@ fn prefixes_are_told_of_together_at_the_end_of_a_request() {
 fn beyond_the_limit_copies_are_forgotten_until_it_holds() {
     let tracking = Tracking::default();
     let one = Heard::new(1);
-    tracking.begin(1, one.wishes(Mode::Reads));
+    tracking.begin(1, one.options(TrackingMode::Reads));
     let settings = Settings {
         tracking_table_max_keys: 3,
         ..Settings::default()
     };
-    tracking.heed(&settings);
+    tracking.apply_settings(&settings);
     let names: Vec<String> = (0..10).map(|number| format!("k{number}")).collect();
     let keys: Vec<&str> = names.iter().map(String::as_str).collect();
     read(&tracking, 1, &keys);
@@ -138,16 +138,16 @@ fn beyond_the_limit_copies_are_forgotten_until_it_holds() {
 fn another_client_is_told_in_its_place_until_it_is_gone() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
-    other.0.note_hears(Hears::Messages);
+    other.0.note_hears(PushSupport::Messages);
     let redirect = Redirect {
         client: 2,
         mailbox: Arc::clone(&other.0),
     };
-    let wishes = Wishes {
+    let options = TrackingOptions {
         redirect: Some(redirect),
-        ..one.wishes(Mode::Reads)
+        ..one.options(TrackingMode::Reads)
     };
-    tracking.begin(1, wishes);
+    tracking.begin(1, options);
     read(&tracking, 1, &["a", "b"]);
     tracking.changed(written("a"), 2);
     let heard = [one.take(), other.take()];
@@ -155,7 +155,7 @@ fn another_client_is_told_in_its_place_until_it_is_gone() {
     other.0.end();
     tracking.changed(written("b"), 2);
     assert_eq!(one.take(), "tracking-redir-broken :2");
-    assert!(tracking.wishes(1).is_some_and(|(_, is_broken)| is_broken));
+    assert!(tracking.options(1).is_some_and(|(_, is_broken)| is_broken));
 }
 
 #[test]
@@ -164,10 +164,10 @@ fn a_writer_without_loop_hears_what_another_region_changes_meanwhile() {
     let one = Heard::new(1);
     tracking.begin(
         1,
-        Wishes {
+        TrackingOptions {
             no_loop: true,
             prefixes: vec![Box::default()],
-            ..one.wishes(Mode::Prefixes)
+            ..one.options(TrackingMode::Prefixes)
         },
     );
     tracking.changed(written("a"), 2);

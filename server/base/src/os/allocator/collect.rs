@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// After a collection, a thread pauses for this multiple of the time that it took. Requests during the pause are served afterwards.
-const PAUSE_PER_LOOK: u32 = 100;
+const PAUSE_PER_CHECK: u32 = 100;
 
 /// The shortest pause, because more memory is likely to be freed soon.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -86,7 +86,7 @@ fn collect_at(started: Instant, asked: u64) {
             collect();
         }
         let took = thread_cpu().saturating_sub(before);
-        NEXT.set(Some(started + (took * PAUSE_PER_LOOK).max(MIN_PAUSE)));
+        NEXT.set(Some(started + (took * PAUSE_PER_CHECK).max(MIN_PAUSE)));
     }
 }
 

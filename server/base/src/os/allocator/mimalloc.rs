@@ -153,7 +153,7 @@ unsafe fn move_to_new(block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
 pub fn set_up() {
     // SAFETY: sets an integer of mimalloc; there is no other thread yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
-    collect::install(look_again);
+    collect::install(recheck);
 }
 
 /// mimalloc's own table of statistics.
@@ -170,7 +170,7 @@ pub fn statistics() -> Vec<u8> {
 }
 
 #[expect(unsafe_code, reason = "mimalloc has no other way")]
-fn look_again() {
+fn recheck() {
     // SAFETY: looks at the calling thread's own pages, and may be called at any time.
     unsafe { mi_collect(false) };
 }

@@ -23,7 +23,7 @@ pub use recurring::Recurring;
 /// An error says which file cannot be written.
 pub fn start(config: &Config) -> Result<(), String> {
     let settings = config.load();
-    let output = Output::open(&settings)?;
+    let output = LogOutput::open(&settings)?;
     let (subscriber, level) = subscriber(&settings, output.clone());
     tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())?;
     OUTPUT.get_or_init(|| output);
@@ -54,12 +54,12 @@ pub fn counted(count: usize, noun: &str) -> String {
 }
 
 /// Where the process logs to.
-static OUTPUT: OnceLock<Output> = OnceLock::new();
+static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
 
 /// Reopens `logfile`, which log rotation may have renamed. After an error the old file stays in use.
 pub fn reopen(settings: &Settings) -> Result<(), String> {
     match OUTPUT.get() {
-        Some(Output::File(current)) => {
+        Some(LogOutput::File(current)) => {
             current.store(Arc::new(open(settings)?));
             Ok(())
         }
@@ -108,12 +108,12 @@ fn filter(level: LogLevel) -> LevelFilter {
 
 /// Where lines go. Each line is one write, so that lines of several threads do not mix and none waits in a buffer.
 #[derive(Clone)]
-enum Output {
+enum LogOutput {
     Stdout,
     File(Arc<ArcSwap<File>>),
 }
 
-impl Output {
+impl LogOutput {
     fn open(settings: &Settings) -> Result<Self, String> {
         if settings.logfile.is_empty() {
             return Ok(Self::Stdout);
@@ -130,7 +130,7 @@ fn open(settings: &Settings) -> Result<File, String> {
     file.map_err(|error| format!("logfile {}: {error}", settings.logfile))
 }
 
-impl<'w> MakeWriter<'w> for Output {
+impl<'w> MakeWriter<'w> for LogOutput {
     type Writer = Self;
 
     fn make_writer(&'w self) -> Self {
@@ -138,7 +138,7 @@ impl<'w> MakeWriter<'w> for Output {
     }
 }
 
-impl io::Write for Output {
+impl io::Write for LogOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = match self {
             Self::Stdout => io::stdout().write(bytes),
@@ -223,7 +223,7 @@ mod tests {
             logfile,
             ..Settings::default()
         };
-        let (subscriber, _) = subscriber(&settings, Output::open(&settings).expect("opened"));
+        let (subscriber, _) = subscriber(&settings, LogOutput::open(&settings).expect("opened"));
         tracing::subscriber::with_default(subscriber, || tracing::info!("after"));
         let text = std::fs::read_to_string(&path).expect("read");
         assert!(
@@ -235,6 +235,6 @@ mod tests {
             logfile: "/nonexistent/log".to_owned(),
             ..Settings::default()
         };
-        assert!(Output::open(&settings).is_err_and(|error| error.contains("/nonexistent/log")));
+        assert!(LogOutput::open(&settings).is_err_and(|error| error.contains("/nonexistent/log")));
     }
 }

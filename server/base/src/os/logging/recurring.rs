@@ -15,11 +15,11 @@ const MAX_THINGS: usize = 32;
 
 /// Throttles the warnings of one place in the program, which clients or other nodes can cause at any rate.
 #[derive(Debug, Default)]
-pub struct Recurring(Mutex<BTreeMap<String, Seen>>);
+pub struct Recurring(Mutex<BTreeMap<String, Occurrences>>);
 
 /// The occurrences of an event since it was last logged.
 #[derive(Debug, Default)]
-struct Seen {
+struct Occurrences {
     times: u64,
     /// The details of the last occurrence.
     last: String,
@@ -46,13 +46,13 @@ impl Recurring {
             return;
         }
         tracing::warn!("{what} ({whom})");
-        seen.insert(what.clone(), Seen::default());
+        seen.insert(what.clone(), Occurrences::default());
         drop(seen);
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move {
                 loop {
                     tokio::time::sleep(INTERVAL).await;
-                    if !self.look(&what) {
+                    if !self.check(&what) {
                         return;
                     }
                 }
@@ -61,7 +61,7 @@ impl Recurring {
     }
 
     /// Logs the occurrences since the last check. False if there were no occurrences.
-    fn look(&self, what: &str) -> bool {
+    fn check(&self, what: &str) -> bool {
         let mut all = self.0.lock();
         let Some(seen) = all.get_mut(what) else {
             return false;
@@ -79,9 +79,9 @@ impl Recurring {
             seen.times,
             seen.last
         );
-        *seen = Seen {
+        *seen = Occurrences {
             is_repeated: true,
-            ..Seen::default()
+            ..Occurrences::default()
         };
         true
     }
@@ -96,21 +96,21 @@ mod tests {
     static TROUBLES: Recurring = Recurring::new();
 
     #[test]
-    fn a_flood_is_told_when_it_begins_goes_on_and_ends() {
+    fn a_flood_is_reported_when_it_begins_goes_on_and_ends() {
         // Without a runtime, only the test runs the checks.
         let text = logged(LogLevel::Notice, |_| {
             for port in 1..=70 {
                 TROUBLES.warn("refused", port);
             }
             TROUBLES.warn("another thing", 1);
-            assert!(TROUBLES.look("refused") && !TROUBLES.look("refused"));
-            assert!(!TROUBLES.look("another thing"));
+            assert!(TROUBLES.check("refused") && !TROUBLES.check("refused"));
+            assert!(!TROUBLES.check("another thing"));
             TROUBLES.warn("refused", 71);
         });
         let lines: Vec<&str> = text
             .lines()
             .filter_map(|line| line.split_once("refused"))
-            .map(|(_, told)| told)
+            .map(|(_, reported)| reported)
             .collect();
         let expected = [
             " (1)",

@@ -50,14 +50,14 @@ pub(super) struct Material {
     /// For the port for clients.
     pub(super) clients: Arc<ServerConfig>,
     /// For links to other nodes, if authorities are configured.
-    pub(super) links: Option<Links>,
+    pub(super) links: Option<LinkTls>,
     /// Links without TLS are refused.
     pub(super) links_must: bool,
 }
 
 /// Both sides of a link.
 #[derive(Debug)]
-pub(super) struct Links {
+pub(super) struct LinkTls {
     pub(super) accept: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
 }
@@ -71,7 +71,7 @@ impl Material {
         let base = Base {
             provider: Arc::new(suites::provider(settings)?),
             versions: suites::versions(settings)?,
-            own: Own::read(
+            own: OwnCertificate::read(
                 ("tls-cert-file", &settings.cert_file),
                 ("tls-key-file", &settings.key_file),
             )?,
@@ -90,7 +90,7 @@ impl Material {
 struct Base {
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
-    own: Own,
+    own: OwnCertificate,
 }
 
 impl Base {
@@ -118,7 +118,7 @@ impl Base {
         Ok(config)
     }
 
-    fn links(&self, settings: &TlsSettings, roots: Arc<RootCertStore>) -> Result<Links, Error> {
+    fn links(&self, settings: &TlsSettings, roots: Arc<RootCertStore>) -> Result<LinkTls, Error> {
         let accept = self.server(self.client_verifier(Arc::clone(&roots), false)?)?;
         let provider = Arc::clone(&self.provider);
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
@@ -126,7 +126,7 @@ impl Base {
         let shown = if settings.client_cert_file.is_empty() {
             self.own.clone()
         } else {
-            Own::read(
+            OwnCertificate::read(
                 ("tls-client-cert-file", &settings.client_cert_file),
                 ("tls-client-key-file", &settings.client_key_file),
             )?
@@ -137,7 +137,7 @@ impl Base {
             .with_custom_certificate_verifier(Arc::new(AnyName(verifier)))
             .with_client_auth_cert(shown.chain.clone(), shown.key.clone_key())
             .map_err(|error| shown.mismatch(&error))?;
-        Ok(Links {
+        Ok(LinkTls {
             accept: Arc::new(accept),
             dial: Arc::new(dial),
         })
@@ -174,7 +174,7 @@ fn unusable_authorities(error: rustls::server::VerifierBuilderError) -> Error {
 }
 
 /// A certificate with its chain, and its key.
-struct Own {
+struct OwnCertificate {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     directive: &'static str,
@@ -182,7 +182,7 @@ struct Own {
     key_path: String,
 }
 
-impl Clone for Own {
+impl Clone for OwnCertificate {
     fn clone(&self) -> Self {
         Self {
             chain: self.chain.clone(),
@@ -194,7 +194,7 @@ impl Clone for Own {
     }
 }
 
-impl Own {
+impl OwnCertificate {
     fn read(cert: (&'static str, &str), key: (&'static str, &str)) -> Result<Self, Error> {
         Ok(Self {
             chain: certificates(cert.0, Path::new(cert.1))?,

@@ -80,12 +80,12 @@ mod tests {
 
     #[test]
     fn errors_become_sentences() {
-        let told = |error| reason(&io::Error::new(io::ErrorKind::InvalidData, error));
-        assert!(told(Error::NoCertificatesPresented).contains("no certificate"));
+        let message = |error| reason(&io::Error::new(io::ErrorKind::InvalidData, error));
+        assert!(message(Error::NoCertificatesPresented).contains("no certificate"));
         let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        assert!(told(unknown).contains("tls-ca-cert-file"));
+        assert!(message(unknown).contains("tls-ca-cert-file"));
         let alert = Error::AlertReceived(AlertDescription::UnknownCA);
-        assert!(told(alert).contains("authority of this node"));
+        assert!(message(alert).contains("authority of this node"));
         assert_eq!(reason(&io::Error::other("TLS is off")), "TLS is off");
     }
 }

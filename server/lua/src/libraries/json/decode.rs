@@ -78,12 +78,12 @@ impl Decoder<'_> {
     }
 
     fn next(&mut self) -> Token {
-        self.lua.take_steps(1);
+        self.lua.use_fuel(1);
         self.token_at = self.at;
         while matches!(self.byte(self.at), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
         }
-        self.lua.take_steps((self.at - self.token_at) >> 2);
+        self.lua.use_fuel((self.at - self.token_at) >> 2);
         self.token_at = self.at;
         let single = match self.byte(self.at) {
             b'{' => Token::ObjectBegin,
@@ -145,7 +145,7 @@ impl Decoder<'_> {
         match unsafe { numbers::parse(&self.json[self.at..]) } {
             (_, 0) => Token::Error("invalid number"),
             (number, len) => {
-                self.lua.take_steps_for_bytes(len * 8);
+                self.lua.use_fuel_for_bytes(len * 8);
                 self.at += len;
                 Token::Number(number)
             }
@@ -161,7 +161,7 @@ impl Decoder<'_> {
                 .iter()
                 .position(|byte| matches!(byte, b'"' | b'\\' | 0));
             let plain = plain.unwrap_or(rest.len());
-            self.lua.take_steps_for_bytes(plain);
+            self.lua.use_fuel_for_bytes(plain);
             text.add(&rest[..plain]);
             self.at += plain;
             match self.byte(self.at) {

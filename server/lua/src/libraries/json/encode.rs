@@ -44,7 +44,7 @@ impl Encoder<'_> {
     /// Encodes the value on the top of the stack, and pops it.
     fn value(&mut self) {
         let lua = self.lua;
-        lua.take_steps(1);
+        lua.use_fuel(1);
         match lua.kind(-1) {
             Kind::String => self.string(-1),
             Kind::Number => self.number(-1),
@@ -60,7 +60,7 @@ impl Encoder<'_> {
 
     fn string(&mut self, index: c_int) {
         let text = self.lua.text(index).unwrap_or_default();
-        self.lua.take_steps_for_bytes(text.len() * 4);
+        self.lua.use_fuel_for_bytes(text.len() * 4);
         self.json.add(b"\"");
         let mut rest = text;
         while let Some(at) = rest.iter().position(|byte| escape(*byte).is_some()) {
@@ -132,7 +132,7 @@ impl Encoder<'_> {
         let (mut highest, mut count) = (0.0, 0.0);
         lua.push_nil();
         while lua.next(-2) {
-            lua.take_steps(1);
+            lua.use_fuel(1);
             lua.pop(1);
             let key = lua.number(-1);
             if lua.kind(-1) != Kind::Number || key < 1.0 || key.fract() != 0.0 {

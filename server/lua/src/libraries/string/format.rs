@@ -9,7 +9,7 @@ use std::ffi::{CStr, c_char, c_int};
 const MAX_ITEM: usize = 512;
 
 /// Fuel for an item that the C library formats.
-const STEPS_PER_ITEM: usize = 12;
+const FUEL_PER_ITEM: usize = 12;
 
 /// A specification such as `%-5.2f`, for C.
 struct Specification {
@@ -35,7 +35,7 @@ pub(super) extern "C-unwind" fn format(lua: Stack) -> c_int {
         if argument > top {
             lua.fail_argument(argument, c"no value");
         }
-        lua.take_steps_since_second(STEPS_PER_ITEM);
+        lua.use_fuel_since_second(FUEL_PER_ITEM);
         let mut specification = Specification::read(lua, &mut rest);
         let conversion = rest.first().copied().unwrap_or(0);
         rest = rest.get(1..).unwrap_or_default();
@@ -73,7 +73,7 @@ impl Specification {
             lua.fail(&[b"invalid format (width or precision too long)"]);
         }
         *rest = &start[len..];
-        lua.take_steps_since_second(STEPS_PER_ITEM);
+        lua.use_fuel_since_second(FUEL_PER_ITEM);
         let mut specification = Specification {
             text: [0; 20],
             len: 0,

@@ -68,7 +68,7 @@ extern "C-unwind" fn sub(lua: Stack) -> c_int {
 fn push_changed(lua: Stack, change: fn(&mut [u8])) -> c_int {
     let mut text = Buffer::new(lua);
     text.add(lua.check_text(1));
-    lua.take_steps_for_bytes(text.len());
+    lua.use_fuel_for_bytes(text.len());
     change(text.bytes_mut());
     text.push();
     1
@@ -181,12 +181,12 @@ fn find_plain(lua: Stack, subject: &[u8], wanted: &[u8], start: usize) -> c_int 
         Some((first, _)) => {
             let mut at = start;
             loop {
-                lua.take_steps(1);
+                lua.use_fuel(1);
                 let Some(next) = subject[at..].iter().position(|byte| byte == first) else {
-                    lua.take_steps_for_bytes(subject.len() - at);
+                    lua.use_fuel_for_bytes(subject.len() - at);
                     break None;
                 };
-                lua.take_steps_for_bytes(next + wanted.len());
+                lua.use_fuel_for_bytes(next + wanted.len());
                 at += next;
                 if subject[at..].starts_with(wanted) {
                     break Some(at);

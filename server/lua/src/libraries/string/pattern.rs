@@ -39,7 +39,7 @@ pub(super) struct Matcher<'a> {
     captures: [Capture; MAX_CAPTURES],
     captured: usize,
     depth: u32,
-    steps: u32,
+    fuel: u32,
 }
 
 impl<'a> Matcher<'a> {
@@ -55,7 +55,7 @@ impl<'a> Matcher<'a> {
             }; MAX_CAPTURES],
             captured: 0,
             depth: 0,
-            steps: 0,
+            fuel: 0,
         }
     }
 
@@ -76,11 +76,11 @@ impl<'a> Matcher<'a> {
     }
 
     #[inline]
-    fn take_step(&mut self) {
-        self.steps += 1;
-        if self.steps == STRIDE {
-            self.steps = 0;
-            self.lua.take_steps(STRIDE as usize);
+    fn use_one_fuel(&mut self) {
+        self.fuel += 1;
+        if self.fuel == STRIDE {
+            self.fuel = 0;
+            self.lua.use_fuel(STRIDE as usize);
         }
     }
 
@@ -108,7 +108,7 @@ impl<'a> Matcher<'a> {
 
     fn items(&mut self, mut at: usize, mut item: usize) -> Option<usize> {
         loop {
-            self.take_step();
+            self.use_one_fuel();
             match (self.item(item), self.item(item + 1)) {
                 (0, _) => return Some(at),
                 (b'(', b')') => return self.open_capture(at, item + 2, Extent::Position),
@@ -152,7 +152,7 @@ impl<'a> Matcher<'a> {
     fn longest(&mut self, start: usize, item: usize, end: usize) -> Option<usize> {
         let mut at = start;
         while at < self.subject.len() && self.fits(self.byte(at), item, end) {
-            self.take_step();
+            self.use_one_fuel();
             at += 1;
         }
         loop {
@@ -220,7 +220,7 @@ impl<'a> Matcher<'a> {
             }) => return None,
             _ => self.fail("invalid capture index"),
         };
-        self.lua.take_steps_for_bytes(capture.len());
+        self.lua.use_fuel_for_bytes(capture.len());
         self.subject[at..]
             .starts_with(capture)
             .then_some(at + capture.len())
@@ -237,7 +237,7 @@ impl<'a> Matcher<'a> {
         }
         let mut depth = 1;
         for at in at + 1..self.subject.len() {
-            self.take_step();
+            self.use_one_fuel();
             let byte = self.byte(at);
             if byte == close {
                 depth -= 1;
@@ -272,7 +272,7 @@ impl<'a> Matcher<'a> {
                 let mut at = item + 1 + usize::from(self.item(item + 1) == b'^');
                 // A `]` that comes first belongs to the set.
                 loop {
-                    self.take_step();
+                    self.use_one_fuel();
                     let is_escape = self.item(at) == ESCAPE;
                     if self.item(at) == 0 {
                         self.fail("malformed pattern (missing ']')");
@@ -306,7 +306,7 @@ impl<'a> Matcher<'a> {
         let is_complement = self.item(item + 1) == b'^';
         let mut at = item + 1 + usize::from(is_complement);
         while at < last {
-            self.take_step();
+            self.use_one_fuel();
             let (first, next) = (self.item(at), self.item(at + 1));
             let is_in = if first == ESCAPE {
                 at += 2;

@@ -65,7 +65,7 @@ impl Replica {
         let mut commands = BytesMut::new();
         for line in lines {
             let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            batch::push(&mut commands, &args);
+            framing::push(&mut commands, &args);
         }
         let entry = RaftCmdRequest {
             header: Some(RequestHeader::default()),
@@ -104,10 +104,10 @@ impl Replica {
 }
 
 fn with_numbers(pattern: &str, seed: &mut u64) -> String {
-    let mut pieces = pattern.split('N');
-    let first = pieces.next().unwrap_or_default().to_owned();
-    pieces.fold(first, |line, piece| {
-        format!("{line}{}{piece}", random::next(seed) % (2 * ELEMENTS))
+    let mut chunks = pattern.split('N');
+    let first = chunks.next().unwrap_or_default().to_owned();
+    chunks.fold(first, |line, chunk| {
+        format!("{line}{}{chunk}", random::next(seed) % (2 * ELEMENTS))
     })
 }
 

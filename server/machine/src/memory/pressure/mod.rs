@@ -16,7 +16,7 @@ use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 
-use self::parts::{Division, Usage};
+use self::parts::{MemorySplit, RegionUsage};
 
 /// Writers wait once the excess is above the limit divided by this. They go on when it has fallen to half of that.
 const HIGH_PARTS: u64 = 64;
@@ -27,7 +27,7 @@ const MOVING_PARTS: u64 = 8;
 /// The memory pressure on one Region. Shared by the threads that execute entries, the eviction, and waiting writers.
 pub struct Pressure {
     own: Arc<Gauge>,
-    store: Arc<Common>,
+    store: Arc<SharedPressure>,
 }
 
 #[derive(Default)]
@@ -51,8 +51,8 @@ pub struct Asked {
 }
 
 #[derive(Default)]
-struct Common {
-    regions: Mutex<Vec<Member>>,
+struct SharedPressure {
+    regions: Mutex<Vec<RegionPressure>>,
     /// The node exceeds its limit.
     is_over: AtomicBool,
     /// The excess is more than the usual lag of the leaders explains.
@@ -62,9 +62,9 @@ struct Common {
 }
 
 #[derive(Default)]
-struct Member {
+struct RegionPressure {
     gauge: Arc<Gauge>,
-    usage: Usage,
+    usage: RegionUsage,
     is_moving: bool,
 }
 
@@ -107,17 +107,17 @@ impl Gauge {
 }
 
 impl Pressure {
-    fn of(store: Arc<Common>, has_seats: bool) -> Self {
-        let mut member = Member::default();
-        member.usage.has_seats = has_seats;
+    fn of(store: Arc<SharedPressure>, is_placed: bool) -> Self {
+        let mut member = RegionPressure::default();
+        member.usage.is_placed = is_placed;
         let own = Arc::clone(&member.gauge);
         store.regions.lock().push(member);
         Self { own, store }
     }
 
     /// Creates the pressure of another Region of this node.
-    pub(crate) fn beside(&self, has_seats: bool) -> Self {
-        Self::of(Arc::clone(&self.store), has_seats)
+    pub(crate) fn beside(&self, is_placed: bool) -> Self {
+        Self::of(Arc::clone(&self.store), is_placed)
     }
 
     /// Whether the node has other Regions.
@@ -126,12 +126,12 @@ impl Pressure {
     }
 
     /// Recomputes the pressure. Call it under the lock whenever the data, the limit or the policy may have changed.
-    pub fn look(&self, dataset: &Dataset) {
+    pub fn check(&self, dataset: &Dataset) {
         if !dataset.is_meant_as_cache() && !self.is_over() {
             return;
         }
         if self.is_shared() {
-            return self.look_at_all(dataset);
+            return self.check_all(dataset);
         }
         let over = dataset.bytes_to_evict();
         if over > 0 || self.is_over() {
@@ -150,7 +150,7 @@ impl Pressure {
         }
     }
 
-    fn look_at_all(&self, dataset: &Dataset) {
+    fn check_all(&self, dataset: &Dataset) {
         let (bytes, evictable_bytes) = match dataset.is_cache() {
             true => (dataset.data_bytes(), dataset.evictable_bytes()),
             false => (0, 0),
@@ -165,7 +165,7 @@ impl Pressure {
         {
             let intake_bytes = own.usage.intake_bytes + bytes.saturating_sub(own.usage.bytes);
             (own.usage, own.is_moving) = (
-                Usage {
+                RegionUsage {
                     bytes,
                     evictable_bytes,
                     intake_bytes,
@@ -179,7 +179,7 @@ impl Pressure {
         } else {
             u64::MAX
         };
-        let division = Division::new(limit, regions.iter().map(|it| it.usage));
+        let division = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
         if division.all.intake_bytes > limit {
             regions.iter_mut().for_each(|it| it.usage.intake_bytes /= 2);
         }

@@ -16,32 +16,35 @@ const DOUBT_PARTS: u64 = 8;
 
 /// The memory use of one Region.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Usage {
+pub(super) struct RegionUsage {
     pub(super) bytes: u64,
     pub(super) evictable_bytes: u64,
     /// The Region's recent growth. Deletions are not subtracted.
     pub(super) intake_bytes: u64,
-    pub(super) has_seats: bool,
+    pub(super) is_placed: bool,
 }
 
 /// The totals from which each Region's share of the eviction is computed.
-pub(super) struct Division {
+pub(super) struct MemorySplit {
     limit: u64,
     floor: u64,
     /// The sum over all Regions.
-    pub(super) all: Usage,
+    pub(super) all: RegionUsage,
     above_quotas: u64,
     above_floors: u64,
 }
 
-impl Division {
-    pub(super) fn new(limit: u64, regions: impl ExactSizeIterator<Item = Usage> + Clone) -> Self {
-        let sum = |of: &dyn Fn(Usage) -> u64| regions.clone().map(of).sum();
+impl MemorySplit {
+    pub(super) fn new(
+        limit: u64,
+        regions: impl ExactSizeIterator<Item = RegionUsage> + Clone,
+    ) -> Self {
+        let sum = |of: &dyn Fn(RegionUsage) -> u64| regions.clone().map(of).sum();
         let mut division = Self {
             limit,
             floor: limit / FLOOR_PARTS / regions.len() as u64,
-            all: Usage {
-                has_seats: false,
+            all: RegionUsage {
+                is_placed: false,
                 bytes: sum(&|it| it.bytes),
                 evictable_bytes: sum(&|it| it.evictable_bytes),
                 intake_bytes: sum(&|it| it.intake_bytes),
@@ -75,7 +78,7 @@ impl Division {
     }
 
     /// The bytes that a Region has to evict. All together evict `spare` more than they must.
-    pub(super) fn part(&self, region: Usage, spare: u64) -> u64 {
+    pub(super) fn part(&self, region: RegionUsage, spare: u64) -> u64 {
         if self.over() == 0 {
             return 0;
         }
@@ -86,14 +89,14 @@ impl Division {
         match self.above_quotas {
             // The Regions above their quotas have no evictable key.
             0 => by_size(self.over() + spare),
-            all if region.has_seats => scale(self.over() + spare, self.above_quota(region), all),
+            all if region.is_placed => scale(self.over() + spare, self.above_quota(region), all),
             all => scale(self.over() + spare, self.above_quota(region), all).max(by_size(
                 self.over().saturating_sub(self.limit / SLACK_PARTS),
             )),
         }
     }
 
-    fn above_quota(&self, region: Usage) -> u64 {
+    fn above_quota(&self, region: RegionUsage) -> u64 {
         let quota = self.floor
             + scale(
                 self.limit - self.limit / FLOOR_PARTS,
@@ -106,7 +109,7 @@ impl Division {
             .min(region.evictable_bytes)
     }
 
-    fn above_floor(&self, region: Usage) -> u64 {
+    fn above_floor(&self, region: RegionUsage) -> u64 {
         region
             .bytes
             .saturating_sub(self.floor)
@@ -124,18 +127,18 @@ mod tests {
     use super::*;
 
     /// The limit is 24,000. Each Region is given as its bytes, its evictable bytes and its intake.
-    fn usages(regions: [(u64, u64, u64); 3]) -> [Usage; 3] {
-        regions.map(|(bytes, evictable_bytes, intake_bytes)| Usage {
+    fn usages(regions: [(u64, u64, u64); 3]) -> [RegionUsage; 3] {
+        regions.map(|(bytes, evictable_bytes, intake_bytes)| RegionUsage {
             bytes,
             evictable_bytes,
             intake_bytes,
-            has_seats: false,
+            is_placed: false,
         })
     }
 
     fn parts(regions: [(u64, u64, u64); 3]) -> [u64; 3] {
         let regions = usages(regions);
-        let division = Division::new(24_000, regions.into_iter());
+        let division = MemorySplit::new(24_000, regions.into_iter());
         regions.map(|region| division.part(region, 0))
     }
 
@@ -156,7 +159,7 @@ mod tests {
     fn keys_that_are_never_evicted_do_not_let_the_others_grow_for_ever() {
         let is_full = |kept: u64, evictable: u64| {
             let regions = usages([(kept, 0, 9), (evictable, evictable, 0), (0, 0, 0)]);
-            Division::new(24_000, regions.into_iter()).is_full(0)
+            MemorySplit::new(24_000, regions.into_iter()).is_full(0)
         };
         assert!(is_full(24_001, 0) && !is_full(24_000, 0));
         assert!(is_full(27_001, 5_000) && !is_full(27_000, 5_000));

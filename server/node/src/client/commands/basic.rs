@@ -1,6 +1,6 @@
 //! PING ECHO HELLO AUTH SELECT QUIT RESET.
 
-use base::acl::{DEFAULT_USER, Refusal};
+use base::acl::{AclRefusal, DEFAULT_USER};
 use base::os::version;
 use base::session::Session;
 use commands::args::Args;
@@ -199,7 +199,7 @@ fn authenticate(
     if session.log_in(&users, requirepass.expose(), user, Some(password)) {
         return Ok(());
     }
-    users::log(shared, session, Refusal::of_login(command, user));
+    users::log(shared, session, AclRefusal::of_login(command, user));
     Err(CommandError::reply(
         "WRONGPASS invalid username-password pair or user is disabled.",
     ))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use base::notify::monitor::Watcher;
+use base::notify::monitor::MonitorClient;
 use base::session::Session;
 use commands::args::Args;
 use commands::error::CommandResult;
@@ -34,7 +34,7 @@ fn monitor(
         let client = Arc::clone(&session.client);
         client.is_monitor.store(true, Ordering::Relaxed);
         client.listens.store(true, Ordering::Relaxed);
-        let watcher = client as Arc<dyn Watcher>;
+        let watcher = client as Arc<dyn MonitorClient>;
         session.monitor = Some(
             shared
                 .store

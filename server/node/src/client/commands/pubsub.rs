@@ -10,7 +10,7 @@ use commands::spec::{Flags, Group};
 use resp::{Protocol, Writer};
 
 use crate::client::redirect;
-use crate::services::registry::Runs;
+use crate::services::registry::CommandHandler;
 use crate::services::{SessionCommand, SessionHandler, Shared};
 
 /// The command table of this file.
@@ -104,7 +104,7 @@ pub fn leave_moved_channels(shared: &Shared, session: &mut Session, out: &mut By
         out,
     );
     session.closing = session.client.last_command().is_some_and(|id| {
-        matches!(shared.registry.entries()[id].runs, Runs::Session(it) if it.traits.while_subscribed)
+        matches!(shared.registry.entries()[id].runs, CommandHandler::Session(it) if it.traits.while_subscribed)
     });
 }
 

@@ -22,10 +22,10 @@ use crate::rpc::NoAnswer;
 use crate::services::Shared;
 
 /// Checks this node. It avoids the Region's lock, because findings are needed most when something hangs.
-type Look = fn(&Shared) -> Vec<Finding>;
+type HealthCheck = fn(&Shared) -> Vec<Finding>;
 
 /// The subjects of findings, each with its check, the most serious first.
-pub const SUBJECTS: &[(&str, Look)] = &[
+pub const SUBJECTS: &[(&str, HealthCheck)] = &[
     ("replication", replication::of_replication),
     ("safeguards", safeguards::of_safeguards),
     ("disk", node::of_disk),
@@ -80,7 +80,7 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
 
 /// Returns this node's findings, the most serious first.
 pub(super) fn of_store(shared: &Shared, slow: &[SlowCommand]) -> Vec<Finding> {
-    let found = SUBJECTS.iter().flat_map(|(_, look)| look(shared));
+    let found = SUBJECTS.iter().flat_map(|(_, check)| check(shared));
     found.chain(slow::of_slow_log(shared, slow)).collect()
 }
 

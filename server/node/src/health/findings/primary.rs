@@ -5,7 +5,7 @@ use storage::proto::store::Primary;
 
 use super::finding;
 use crate::services::Shared;
-use crate::services::link::{Seen, advice_on_stop, cause_of_stop, how_to_unfence, name_of};
+use crate::services::link::{LinkSnapshot, advice_on_stop, cause_of_stop, how_to_unfence, name_of};
 
 pub(super) fn of_primary(shared: &Shared) -> Vec<Finding> {
     let led = shared.regions.each().into_iter().filter(|it| it.leads());
@@ -14,7 +14,7 @@ pub(super) fn of_primary(shared: &Shared) -> Vec<Finding> {
     found.flatten().collect()
 }
 
-fn of_switch(seen: &Seen) -> Option<Finding> {
+fn of_switch(seen: &LinkSnapshot) -> Option<Finding> {
     let source = name_of(&seen.primary);
     seen.has_broken_switch().then(|| {
         finding(

@@ -1,7 +1,7 @@
 //! Findings about the leader, the members and their clocks.
 
 use base::os::logging::list;
-use raftstore::{CatchingUp, Stage, Status};
+use raftstore::{CatchUpStage, CatchingUp, Status};
 use storage::proto::insight::Finding;
 
 use super::finding;
@@ -101,9 +101,9 @@ fn of_lag(status: &Status) -> Vec<Finding> {
 fn of_catching_up(member: &CatchingUp) -> Finding {
     let store = member.store;
     let stage = match member.stage {
-        Stage::Snapshot { percent } => format!("it has {percent} % of a snapshot"),
-        Stage::Install => "it installs a snapshot".to_owned(),
-        Stage::Log => format!(
+        CatchUpStage::Snapshot { percent } => format!("it has {percent} % of a snapshot"),
+        CatchUpStage::Install => "it installs a snapshot".to_owned(),
+        CatchUpStage::Log => format!(
             "it lacks {} MB of the log",
             member.log_bytes.div_ceil(1 << 20)
         ),

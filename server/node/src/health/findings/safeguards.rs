@@ -10,17 +10,17 @@ use super::finding;
 use crate::services::{Shared, good_replicas};
 
 /// How long a check waits for the Region's lock. After that it reports nothing.
-const LOCK_PATIENCE: Duration = Duration::from_millis(20);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub(super) fn of_safeguards(shared: &Shared) -> Vec<Finding> {
-    let looks = [
+    let checks = [
         of_replicas,
         of_orders,
         of_sentinels,
         of_priority,
         of_databases,
     ];
-    looks.iter().filter_map(|look| look(shared)).collect()
+    checks.iter().filter_map(|check| check(shared)).collect()
 }
 
 fn of_replicas(shared: &Shared) -> Option<Finding> {
@@ -63,7 +63,7 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
     }
     let mut used = BTreeSet::new();
     for region in shared.regions.each() {
-        let dataset = region.try_memory(LOCK_PATIENCE)?;
+        let dataset = region.try_memory(LOCK_TIMEOUT)?;
         used.extend(
             (shared.store.databases.get()..DB_COUNT)
                 .filter(|db| !dataset.view(DbIndex(*db), 0).is_empty()),

@@ -1,7 +1,7 @@
 //! Findings about settings that are not the same on all nodes.
 
 use base::config::directives::Directive;
-use base::config::kind::{Kind, format_memory};
+use base::config::kind::{DirectiveKind, format_memory};
 use base::config::lines;
 use storage::proto::insight::Finding;
 
@@ -53,7 +53,7 @@ fn describe(
 /// A value as an operator would write it.
 fn shown(row: &Directive, value: &str) -> String {
     match (&row.kind, value.parse()) {
-        (Kind::Memory { .. }, Ok(bytes)) => format_memory(bytes),
+        (DirectiveKind::Memory { .. }, Ok(bytes)) => format_memory(bytes),
         _ => lines::quote(value),
     }
 }

@@ -68,9 +68,9 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         ));
     }
     for (store, _) in &reports.missing {
-        let seated = map.placements.iter();
-        let seated = seated.filter(|(_, it)| it.seat_of(*store).is_some());
-        let regions: Vec<_> = seated.map(|(region, _)| region).collect();
+        let placed = map.placements.iter();
+        let placed = placed.filter(|(_, it)| it.replica_of(*store).is_some());
+        let regions: Vec<_> = placed.map(|(region, _)| region).collect();
         if !regions.is_empty() {
             let advice = format!(
                 "Start it. After {} s of silence they are copied to other nodes, if there are any.",

@@ -6,7 +6,7 @@ use storage::proto::insight::{Finding, SlowCommand};
 
 use super::finding;
 use crate::services::Shared;
-use crate::services::registry::Runs;
+use crate::services::registry::CommandHandler;
 
 /// Older slow commands cause no finding.
 const RECENT_MS: u64 = 60_000;
@@ -18,7 +18,7 @@ pub(super) fn of_slow_log(shared: &Shared, slow: &[SlowCommand]) -> Option<Findi
             .args
             .first()
             .and_then(|name| shared.registry.by_name(name));
-        entry.is_some_and(|entry| matches!(entry.runs, Runs::Data(_)))
+        entry.is_some_and(|entry| matches!(entry.runs, CommandHandler::Data(_)))
     };
     of_slow_commands(slow.iter().filter(is_data), wall_ms())
 }

@@ -3,22 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::Verdict;
+use machine::Outcome;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
-use storage::proto::remote::verdict::Is;
-use storage::proto::remote::{self as pb, Batch, Link, Look, Outcome, Scripts, Sight};
+use storage::proto::remote::outcome_reply::Is;
+use storage::proto::remote::{
+    self as pb, LeaderInfo, LeaderQuery, OutcomeQuery, PrimaryInfo, Scripts, SlotBatch,
+};
 use tokio::time::{Instant, sleep};
 
-use super::sight_of;
+use super::leader_info_of;
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure};
+use crate::region::failure::{AGAIN, Failure};
 use crate::route::{Regions, catalog};
 use crate::rpc::remote::RegionCall;
 
 /// How long a query for an outcome waits here, and the poll interval. After the timeout the other node asks again.
-const OUTCOME_PATIENCE: Duration = Duration::from_millis(500);
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const OUTCOME_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Regions {
     /// The encoded answer to a question of the node `from`. After a failure that node asks again, or another one.
@@ -31,19 +33,26 @@ impl Regions {
         use RegionCall as Call;
         let region = || self.get(id).ok_or(AGAIN);
         Ok(match call {
-            Call::Look(look, method) => method.respond(self.look(&*region()?, look).await?),
-            Call::Elected(sight, method) => {
-                self.remote(id).inspect(|remote| remote.learn(&sight));
+            Call::LeaderQuery(query, method) => {
+                method.respond(self.leader_info(&*region()?, query).await?)
+            }
+            Call::Elected(leader_info, method) => {
+                self.remote(id).inspect(|remote| remote.learn(&leader_info));
                 self.note_change();
                 method.respond(())
             }
-            Call::Outcome(outcome, method) => method.respond(verdict(&*region()?, outcome).await?),
-            Call::Lodge(lodge, method) => {
-                method.respond(self.lodgings.lodge(from, &*region()?, lodge))
+            Call::Outcome(outcome, method) => {
+                method.respond(find_outcome(&*region()?, outcome).await?)
             }
-            Call::CheckWatch(watch, method) => method.respond(self.check_lodged(from, watch).await),
+            Call::RemoteWatch(request, method) => method.respond(
+                self.hosted_watches
+                    .add_remote_watch(from, &*region()?, request),
+            ),
+            Call::CheckWatch(watch, method) => {
+                method.respond(self.check_remote_watch(from, watch).await)
+            }
             Call::EndWatch(watch, method) => {
-                self.lodgings.end(from, watch);
+                self.hosted_watches.end(from, watch);
                 method.respond(())
             }
             Call::Scripts(digest, method) => {
@@ -55,21 +64,23 @@ impl Regions {
                 self.take_catalog(self.current(id).await?, synced).await?;
                 method.respond(())
             }
-            Call::Batch(batch, method) => {
+            Call::SlotBatch(batch, method) => {
                 let slots = self.fit(self.current(id).await?, batch).await?;
-                method.respond(Batch { slots, bytes: 0 })
+                method.respond(SlotBatch { slots, bytes: 0 })
             }
             Call::Excess(excess, method) => {
-                region()?.heed_excess(excess);
+                region()?.on_excess(excess);
                 method.respond(())
             }
             Call::Fits(limit, method) => method.respond(self.data_fits(limit).await),
-            Call::Link(_, method) => method.respond(Link {
+            Call::Link(_, method) => method.respond(PrimaryInfo {
                 primary: region()?.link(),
             }),
-            Call::Remains(_, method) => method.respond(region()?.remains().await.ok_or(AGAIN)?),
+            Call::ReplicaState(_, method) => {
+                method.respond(region()?.replica_state().await.ok_or(AGAIN)?)
+            }
             // `services` answers these.
-            Call::Poll(..) | Call::Loan(_) => return Err(AGAIN),
+            Call::Poll(..) | Call::RemoteSnapshotQuery(_) => return Err(AGAIN),
         })
     }
 
@@ -82,45 +93,49 @@ impl Regions {
         Ok(region)
     }
 
-    async fn look(&self, region: &Region, look: Look) -> Result<Sight, Failure> {
-        if !look.confirms {
-            return Ok(sight_of(region));
+    async fn leader_info(
+        &self,
+        region: &Region,
+        query: LeaderQuery,
+    ) -> Result<LeaderInfo, Failure> {
+        if !query.confirms {
+            return Ok(leader_info_of(region));
         }
         self.current(region.id()).await?;
         // An entry is answered before it counts as executed.
-        let executed = region.notices().begun();
-        if look.syncs {
+        let executed = region.events().begun();
+        if query.syncs {
             region.want_synced(executed);
         }
-        Ok(Sight {
+        Ok(LeaderInfo {
             executed: executed.get(),
-            ..sight_of(region)
+            ..leader_info_of(region)
         })
     }
 }
 
-async fn verdict(region: &Region, outcome: Outcome) -> Result<pb::Verdict, Failure> {
+async fn find_outcome(region: &Region, query: OutcomeQuery) -> Result<pb::OutcomeReply, Failure> {
     let (origin, deadline) = (
-        outcome.origin.unwrap_or_default(),
-        Instant::now() + OUTCOME_PATIENCE,
+        query.origin.unwrap_or_default(),
+        Instant::now() + OUTCOME_TIMEOUT,
     );
-    if outcome.is_dismissed {
+    if query.is_dismissed {
         region.barrier().await?;
     }
     loop {
         // Read this before the kept replies: by then, all entries of the request's term are kept.
-        let is_over = outcome.is_dismissed || region.outstanding().has_passed(Term(origin.term));
+        let is_over = query.is_dismissed || region.pending_requests().has_passed(Term(origin.term));
         let kept = region.machine().kept_replies();
         let is =
-            kept.verdict(&origin, LogIndex(outcome.since), is_over)
-                .map(|verdict| match verdict {
-                    Verdict::Executed(response) => Is::Executed(response),
-                    Verdict::Lost => Is::Lost(Default::default()),
-                    Verdict::Unknown => Is::Unknown(Default::default()),
+            kept.outcome(&origin, LogIndex(query.since), is_over)
+                .map(|outcome| match outcome {
+                    Outcome::Executed(response) => Is::Executed(response),
+                    Outcome::Lost => Is::Lost(Default::default()),
+                    Outcome::Unknown => Is::Unknown(Default::default()),
                 });
         if is.is_some() || Instant::now() >= deadline {
-            return Ok(pb::Verdict { is });
+            return Ok(pb::OutcomeReply { is });
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

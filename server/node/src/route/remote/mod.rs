@@ -19,33 +19,33 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::Verdict;
+use machine::Outcome;
 use storage::ids::{LogIndex, RegionId, StoreId};
-use storage::proto::remote::verdict::Is;
-use storage::proto::remote::{self as pb, Look, Outcome, Sight};
+use storage::proto::remote::outcome_reply::Is;
+use storage::proto::remote::{self as pb, LeaderInfo, LeaderQuery, OutcomeQuery};
 use tokio::time::{sleep, timeout};
 
 use super::{Regions, Target};
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure};
+use crate::region::failure::{AGAIN, Failure};
 use crate::rpc::Rpc;
 use crate::rpc::remote::{announce_leader, get_leader, get_outcome};
 
-pub use state::Remote;
+pub use state::RemoteRegion;
 
 /// The delay between two queries for an outcome to a node that does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timeout for asking a leader about its disks. A slower leader may be frozen.
-const LOOK_PATIENCE: Duration = Duration::from_millis(250);
+const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 
-fn sight_of(region: &Region) -> Sight {
+fn leader_info_of(region: &Region) -> LeaderInfo {
     let known = region.leadership();
-    Sight {
+    LeaderInfo {
         leader: known.leader.map_or(0, StoreId::get),
         term: known.term.get(),
         epoch: Some(known.epoch),
-        executed: region.notices().executed().get(),
+        executed: region.events().executed().get(),
         is_low_on_disk: region.is_low_on_disk(),
     }
 }
@@ -64,17 +64,21 @@ impl Regions {
             let asked = question.call(&self.store, leader);
             target.answer_of(leader, asked).await
         };
-        self.held_in(target, true, attempt).await
+        self.retry_at_leader(target, true, attempt).await
     }
 
     /// Returns an index that covers every write acknowledged in a Region. Its leader is known afterwards. With `syncs`, all replicas are
     /// asked to sync their logs up to that index.
-    pub async fn confirm(&self, remote: &Arc<Remote>, syncs: bool) -> Result<LogIndex, Failure> {
+    pub async fn confirm(
+        &self,
+        remote: &Arc<RemoteRegion>,
+        syncs: bool,
+    ) -> Result<LogIndex, Failure> {
         let (target, confirms) = (Target::Remote(Arc::clone(remote)), true);
-        let look = Look { confirms, syncs };
-        let sight = self.ask_leader_of(&target, get_leader, look).await?;
-        remote.learn(&sight);
-        Ok(LogIndex(sight.executed))
+        let query = LeaderQuery { confirms, syncs };
+        let leader_info = self.ask_leader_of(&target, get_leader, query).await?;
+        remote.learn(&leader_info);
+        Ok(LogIndex(leader_info.executed))
     }
 
     /// Whether a Region's disks are too full to take slots. Without placement, all Regions share the disks. False if no leader responds.
@@ -84,9 +88,10 @@ impl Regions {
         };
         match target.leader() {
             Some(leader) if leader != self.store.id => {
-                let question = get_leader(id, Look::default());
-                let answer = timeout(LOOK_PATIENCE, question.call(&self.store, leader)).await;
-                matches!(answer, Ok(Ok(sight)) if sight.is_low_on_disk)
+                let question = get_leader(id, LeaderQuery::default());
+                let answer =
+                    timeout(LEADER_QUERY_TIMEOUT, question.call(&self.store, leader)).await;
+                matches!(answer, Ok(Ok(leader_info)) if leader_info.is_low_on_disk)
             }
             _ => target
                 .replica()
@@ -95,7 +100,7 @@ impl Regions {
     }
 
     /// Asks all replicas for the leader, in the background. Does nothing if the route is a local replica.
-    pub fn look_for_leader(&self, target: &Target) {
+    pub fn find_leader(&self, target: &Target) {
         let Target::Remote(remote) = target else {
             return;
         };
@@ -103,9 +108,9 @@ impl Regions {
             if store != self.store.id && remote.asked.lock().insert(store) {
                 let (own, remote) = (Arc::clone(&self.store), Arc::clone(remote));
                 self.store.background.spawn(async move {
-                    let question = get_leader(remote.id, Look::default());
-                    if let Ok(sight) = question.call(&own, store).await {
-                        remote.learn(&sight);
+                    let question = get_leader(remote.id, LeaderQuery::default());
+                    if let Ok(leader_info) = question.call(&own, store).await {
+                        remote.learn(&leader_info);
                     }
                     remote.asked.lock().remove(&store);
                 });
@@ -115,24 +120,30 @@ impl Regions {
 
     /// Tells all nodes that this one leads a Region. Otherwise they would go on sending requests to a leader that is frozen.
     pub(super) fn announce(&self, region: &Region) {
-        let (id, sight) = (region.id(), sight_of(region));
+        let (id, leader_info) = (region.id(), leader_info_of(region));
         for store in self.store.others() {
             let own = Arc::clone(&self.store);
             // A node that misses the announcement asks later.
-            let tell = async move { announce_leader(id, sight).call(&own, store).await };
-            self.store.background.spawn(tell);
+            let notify = async move { announce_leader(id, leader_info).call(&own, store).await };
+            self.store.background.spawn(notify);
         }
     }
 
     /// Asks the replicas for a request's outcome. Waits until one is certain, or all report that they never will be.
-    pub(super) async fn ask_for_verdict(&self, remote: &Remote, outcome: Outcome) -> Verdict {
+    pub(super) async fn ask_for_outcome(
+        &self,
+        remote: &RemoteRegion,
+        outcome: OutcomeQuery,
+    ) -> Outcome {
         let question = &get_outcome(remote.id, outcome);
         let ask = |store| async move {
             loop {
                 match question.call(&self.store, store).await {
-                    Ok(pb::Verdict { is: Some(is) }) => return is,
+                    Ok(pb::OutcomeReply { is: Some(is) }) => return is,
                     Ok(_) => {}
-                    Err(_) if self.was_removed() || remote.placement().seat_of(store).is_none() => {
+                    Err(_)
+                        if self.was_removed() || remote.placement().replica_of(store).is_none() =>
+                    {
                         return Is::Unknown(Default::default());
                     }
                     Err(_) => sleep(RETRY_INTERVAL).await,
@@ -145,12 +156,12 @@ impl Regions {
         loop {
             tokio::select! {
                 answer = answers.next() => match answer {
-                    Some(Is::Executed(response)) => return Verdict::Executed(response),
-                    Some(Is::Lost(_)) => return Verdict::Lost,
+                    Some(Is::Executed(response)) => return Outcome::Executed(response),
+                    Some(Is::Lost(_)) => return Outcome::Lost,
                     Some(Is::Unknown(_)) => {}
-                    None => return Verdict::Unknown,
+                    None => return Outcome::Unknown,
                 },
-                () = remote.ended() => return Verdict::Unknown,
+                () = remote.ended() => return Outcome::Unknown,
             }
         }
     }

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use machine::{Notices, Outstanding};
+use machine::{EventQueue, PendingRequests};
 use parking_lot::Mutex;
 use raftstore::Leadership;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
-use storage::proto::remote::Sight;
+use storage::proto::remote::LeaderInfo;
 use storage::proto::shard::Placement;
 use tokio::sync::watch;
 
 /// A placed Region, as any node knows it.
-pub struct Remote {
+pub struct RemoteRegion {
     pub(super) id: RegionId,
     /// The placement according to this node's replica of the Root.
     placement: ArcSwap<Placement>,
@@ -26,23 +26,23 @@ pub struct Remote {
     executed: AtomicU64,
     /// The nodes that are being asked for the leader.
     pub(super) asked: Mutex<BTreeSet<StoreId>>,
-    outstanding: Arc<Outstanding>,
-    notices: Notices,
+    pending_requests: Arc<PendingRequests>,
+    events: EventQueue,
     has_ended: watch::Sender<bool>,
 }
 
-impl Remote {
+impl RemoteRegion {
     /// The state of the node `own`, which has heard nothing yet. `seed` is a random number.
-    pub fn new(id: RegionId, own: StoreId, seed: u64, root: &Notices) -> Self {
+    pub fn new(id: RegionId, own: StoreId, seed: u64, root: &EventQueue) -> Self {
         Self {
             id,
             placement: ArcSwap::default(),
             is_taken_here: AtomicBool::default(),
-            leadership: watch::Sender::new(leadership_of(id, &Sight::default())),
+            leadership: watch::Sender::new(leadership_of(id, &LeaderInfo::default())),
             executed: AtomicU64::default(),
             asked: Mutex::default(),
-            outstanding: Arc::new(Outstanding::with_lanes(own, seed)),
-            notices: root.without_replica(id),
+            pending_requests: Arc::new(PendingRequests::with_forward_sessions(own, seed)),
+            events: root.without_replica(id),
             has_ended: watch::Sender::new(false),
         }
     }
@@ -81,8 +81,8 @@ impl Remote {
     }
 
     /// The requests that are under way to the Region.
-    pub fn outstanding(&self) -> &Arc<Outstanding> {
-        &self.outstanding
+    pub fn pending_requests(&self) -> &Arc<PendingRequests> {
+        &self.pending_requests
     }
 
     /// An index that covers all writes acknowledged to this node. Later requests get higher indexes.
@@ -93,19 +93,20 @@ impl Remote {
     /// Records the entry that a response names.
     pub fn note_answer(&self, response: &RaftCmdResponse) {
         self.executed.fetch_max(response.index, Ordering::Relaxed);
-        if response.notices_index > 0 {
-            self.notices.note_newest(LogIndex(response.notices_index));
+        if response.events_index > 0 {
+            self.events.note_newest(LogIndex(response.events_index));
         }
     }
 
     /// Records leader info. Only a later leader replaces a known one. A candidate's term is ignored: the candidate may be cut off.
-    pub fn learn(&self, sight: &Sight) {
-        self.executed.fetch_max(sight.executed, Ordering::Relaxed);
-        let told = leadership_of(self.id, sight);
+    pub fn learn(&self, leader_info: &LeaderInfo) {
+        self.executed
+            .fetch_max(leader_info.executed, Ordering::Relaxed);
+        let reported = leadership_of(self.id, leader_info);
         self.leadership.send_if_modified(|known| {
-            let is_better = told.leader.is_some() && told.term > known.term;
+            let is_better = reported.leader.is_some() && reported.term > known.term;
             if is_better {
-                *known = told;
+                *known = reported;
             }
             is_better
         });
@@ -113,7 +114,7 @@ impl Remote {
 
     pub(in crate::route) fn end(&self) {
         self.has_ended.send_replace(true);
-        self.notices.end();
+        self.events.end();
     }
 
     /// Ready when the Region has ended.
@@ -123,11 +124,11 @@ impl Remote {
     }
 }
 
-fn leadership_of(region: RegionId, sight: &Sight) -> Leadership {
+fn leadership_of(region: RegionId, leader_info: &LeaderInfo) -> Leadership {
     Leadership {
-        leader: (sight.leader > 0).then_some(StoreId(sight.leader)),
-        term: Term(sight.term),
-        epoch: sight.epoch.unwrap_or_default(),
+        leader: (leader_info.leader > 0).then_some(StoreId(leader_info.leader)),
+        term: Term(leader_info.term),
+        epoch: leader_info.epoch.unwrap_or_default(),
         region,
     }
 }

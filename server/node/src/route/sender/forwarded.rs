@@ -1,7 +1,7 @@
 //! One attempt that is forwarded to the leader. This file keeps the promise that no write is executed twice.
 //!
 //! A write is bound to the leader's term, and no other term appends it. If the leader does not answer, the log shows the outcome: the
-//! write is there, or an entry of a later term is there without it ([`machine::Outstanding`]). Only in the second case is it sent again.
+//! write is there, or an entry of a later term is there without it ([`machine::PendingRequests`]). Only in the second case is it sent again.
 //!
 //! | what happens | a read | a write | a blocked client |
 //! |---|---|---|---|
@@ -13,15 +13,15 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use machine::{Claim, Verdict};
+use machine::{Outcome, PendingRequest};
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::proto::command::{Origin, RaftCmdResponse, Request};
-use storage::proto::remote::Outcome;
+use storage::proto::remote::OutcomeQuery;
 
 use super::{NodeView, Route};
-use crate::region::outcome::{AGAIN, Failure, Refusal};
-use crate::region::segment::NO_DATA_COMMAND;
-use crate::route::Answer;
+use crate::region::batch::NO_DATA_COMMAND;
+use crate::region::failure::{AGAIN, Failure, Refusal};
+use crate::route::RouteResult;
 
 /// The delay between two checks of how far the replica has applied the log.
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,7 +44,7 @@ pub struct Listen {
     /// The outcome in this node's log: see [`Forwarded::next_outcome`].
     pub own_log: bool,
     /// The outcome from the replicas of a remote Region, which get this question.
-    pub replicas: Option<Outcome>,
+    pub replicas: Option<OutcomeQuery>,
     /// The end of a read barrier on this node's replica.
     pub barrier: bool,
     /// The release of the blocked client.
@@ -61,11 +61,11 @@ pub struct Listen {
 #[derive(Debug)]
 pub enum ForwardEvent {
     /// The leader has answered, or the link has failed.
-    Answer(Answer),
+    Answer(RouteResult),
     /// The leader has a successor.
     Successor,
     /// This node's log or the replicas have reported the outcome.
-    Outcome(Verdict),
+    Outcome(Outcome),
     /// The replica has applied everything that was committed before the barrier.
     Barrier,
     /// The blocked client waits no longer.
@@ -80,7 +80,7 @@ pub enum ForwardEvent {
 
 /// Where a request was sent.
 #[derive(Clone)]
-pub struct Sent<R> {
+pub struct SentRequest<R> {
     /// The route to its Region.
     pub route: R,
     /// The node that leads the Region.
@@ -94,9 +94,9 @@ pub struct Sent<R> {
 /// The state of a forwarded attempt.
 pub struct Forwarded<R> {
     /// Where it was sent.
-    pub sent: Sent<R>,
+    pub sent: SentRequest<R>,
     /// `None` for reads, and for the requests whose outcome only the leader knows: see [`Self::new`].
-    claim: Option<Claim>,
+    pending: Option<PendingRequest>,
     /// An entry of a remote Region that was applied before the request was sent.
     since: LogIndex,
     sent_ns: u64,
@@ -104,14 +104,14 @@ pub struct Forwarded<R> {
     needs_level: bool,
     has_successor: bool,
     /// The log has reported that it cannot tell the outcome.
-    is_claim_void: bool,
-    blocked: Option<Blocked>,
+    is_pending_void: bool,
+    blocked: Option<BlockedRequest>,
     /// `Some` once the link has broken.
     unanswered: Option<Unanswered>,
 }
 
 #[derive(Default)]
-struct Blocked {
+struct BlockedRequest {
     is_released: bool,
     /// The leader appends nothing for the client any more.
     is_dismissed: bool,
@@ -137,42 +137,42 @@ impl<R: Route> Forwarded<R> {
         reads_only: bool,
         sent_ns: u64,
     ) -> Result<Self, Failure> {
-        let (known, mut claim) = (route.leadership(), None);
+        let (known, mut pending) = (route.leadership(), None);
         if known.leader != Some(leader) {
             return Err(AGAIN);
         }
         if !reads_only || request.waiting.is_some() {
             let changes_members = request.membership.is_some();
             request.made_for = Some(Box::new(known.made_for(changes_members)));
-            if !changes_members && request.step.is_none() {
-                claim = Some(route.outstanding().claim(known.term).ok_or(AGAIN)?);
-                request.origin = claim.as_ref().map(|it| Box::new(it.origin()));
+            if !changes_members && request.shard_command.is_none() {
+                pending = Some(route.pending_requests().register(known.term).ok_or(AGAIN)?);
+                request.origin = pending.as_ref().map(|it| Box::new(it.origin()));
             }
         }
         Ok(Self {
             since: route.remote().map_or(LogIndex(0), |it| it.executed()),
-            sent: Sent {
+            sent: SentRequest {
                 route,
                 leader,
                 term: known.term,
-                origin: claim.as_ref().map(Claim::origin),
+                origin: pending.as_ref().map(PendingRequest::origin),
             },
-            claim,
+            pending,
             sent_ns,
             reads_only,
             needs_level: request.needs_level > 0,
             has_successor: false,
-            is_claim_void: false,
-            blocked: request.waiting.map(|_| Blocked::default()),
+            is_pending_void: false,
+            blocked: request.waiting.map(|_| BlockedRequest::default()),
             unanswered: None,
         })
     }
 
     /// Ready when this node's log shows the outcome. It may be cancelled and called again.
-    pub async fn next_outcome(&mut self) -> Verdict {
-        match &mut self.claim {
-            Some(claim) => claim.next_verdict().await,
-            None => Verdict::Unknown,
+    pub async fn next_outcome(&mut self) -> Outcome {
+        match &mut self.pending {
+            Some(pending) => pending.next_outcome().await,
+            None => Outcome::Unknown,
         }
     }
 
@@ -189,28 +189,28 @@ impl<R: Route> Forwarded<R> {
         );
         let blocked = self.blocked.as_ref();
         let is_dismissed = !has_link && blocked.is_some_and(|it| it.is_dismissed);
-        let asks = self.claim.is_some()
-            && !self.is_claim_void
+        let asks = self.pending.is_some()
+            && !self.is_pending_void
             && match blocked {
                 // The replicas can only tell once nothing more can be appended.
                 Some(_) => !is_remote || self.has_successor || is_dismissed,
                 // The leader's answer is preferred, because it has the times for the statistics.
                 None => self.has_successor || !has_link,
             };
-        let leaves = |it: &&Blocked| it.is_released || self.is_claim_void || !has_link;
+        let leaves = |it: &&BlockedRequest| it.is_released || self.is_pending_void || !has_link;
         let deadline_ns = self.unanswered.as_ref().and_then(|it| it.deadline_ns);
         Listen {
             answer: has_link,
-            successor: !self.has_successor && (self.reads_only || self.claim.is_some()),
+            successor: !self.has_successor && (self.reads_only || self.pending.is_some()),
             own_log: asks && !is_remote,
-            replicas: (asks && is_remote).then(|| Outcome {
+            replicas: (asks && is_remote).then(|| OutcomeQuery {
                 origin: self.sent.origin,
                 since: self.since.get(),
                 is_dismissed,
             }),
             barrier: is_dismissed && !is_remote,
             release: has_link && blocked.is_some_and(|it| !it.is_released),
-            renewal: has_link && is_remote && blocked.is_some() && !self.is_claim_void,
+            renewal: has_link && is_remote && blocked.is_some() && !self.is_pending_void,
             dismissal: blocked
                 .filter(|it| leaves(it) && !it.is_dismissed)
                 .map(|it| it.dismiss_delay),
@@ -223,24 +223,24 @@ impl<R: Route> Forwarded<R> {
         &mut self,
         event: ForwardEvent,
         node: &impl NodeView<Route = R>,
-    ) -> ControlFlow<Answer> {
+    ) -> ControlFlow<RouteResult> {
         match (event, &mut self.blocked) {
             (ForwardEvent::Answer(Ok(response)), _) => return Break(self.answered(response)),
             (ForwardEvent::Answer(Err(failure)), _) => return self.failed(failure, node),
-            (ForwardEvent::Successor, _) if self.claim.is_none() => return Break(Err(AGAIN)),
+            (ForwardEvent::Successor, _) if self.pending.is_none() => return Break(Err(AGAIN)),
             (ForwardEvent::Successor, _) => self.has_successor = true,
-            (ForwardEvent::Outcome(Verdict::Unknown) | ForwardEvent::Renewal, _)
+            (ForwardEvent::Outcome(Outcome::Unknown) | ForwardEvent::Renewal, _)
                 if self.unanswered.is_none() =>
             {
-                self.is_claim_void = true;
+                self.is_pending_void = true;
             }
             (ForwardEvent::Outcome(outcome), _) => return Break(answer_of(outcome)),
             // The client was dismissed before the barrier, so the replica has seen every entry for it.
-            (ForwardEvent::Barrier, _) => return Break(self.outcome_or(Verdict::Lost)),
+            (ForwardEvent::Barrier, _) => return Break(self.outcome_or(Outcome::Lost)),
             (ForwardEvent::Timeout, _) => return self.timed_out(node),
             (ForwardEvent::Released, Some(blocked)) => blocked.is_released = true,
             (ForwardEvent::Dismissed(true), Some(blocked)) => blocked.is_dismissed = true,
-            (ForwardEvent::Dismissed(false), Some(Blocked { dismiss_delay, .. })) => {
+            (ForwardEvent::Dismissed(false), Some(BlockedRequest { dismiss_delay, .. })) => {
                 *dismiss_delay =
                     (*dismiss_delay * 2).clamp(FIRST_DISMISS_DELAY, LONGEST_DISMISS_DELAY);
             }
@@ -249,10 +249,10 @@ impl<R: Route> Forwarded<R> {
         Continue(())
     }
 
-    fn answered(&self, mut response: RaftCmdResponse) -> Answer {
+    fn answered(&self, mut response: RaftCmdResponse) -> RouteResult {
         match (&self.blocked, &mut response.times) {
             // It was dismissed only to be sent again.
-            (Some(it), _) if response.still_waits && self.is_claim_void && !it.is_released => {
+            (Some(it), _) if response.still_waits && self.is_pending_void && !it.is_released => {
                 return Err(AGAIN);
             }
             // The leader has measured from the request's arrival.
@@ -262,15 +262,15 @@ impl<R: Route> Forwarded<R> {
         Ok(response)
     }
 
-    fn failed(&mut self, failure: Failure, node: &impl NodeView) -> ControlFlow<Answer> {
-        let is_bound_write = self.claim.is_some() && !self.reads_only;
+    fn failed(&mut self, failure: Failure, node: &impl NodeView) -> ControlFlow<RouteResult> {
+        let is_bound_write = self.pending.is_some() && !self.reads_only;
         // The replicas of a remote Region may know more by now.
-        let can_ask = !self.is_claim_void || self.sent.route.remote().is_some();
+        let can_ask = !self.is_pending_void || self.sent.route.remote().is_some();
         match failure {
             Failure::Unknown if is_bound_write && can_ask => {
-                self.is_claim_void = false;
+                self.is_pending_void = false;
                 // A dismissal counts only if it was sent after the link had broken.
-                self.blocked = self.blocked.take().map(|_| Blocked::default());
+                self.blocked = self.blocked.take().map(|_| BlockedRequest::default());
                 self.unanswered = Some(Unanswered {
                     deadline_ns: Some(after(node, node.election_hold())),
                     last_index: None,
@@ -291,7 +291,7 @@ impl<R: Route> Forwarded<R> {
     }
 
     /// A write waits on until its replica has applied the entries that it has by now. The write may be a long script, or stand behind one.
-    fn timed_out(&mut self, node: &impl NodeView<Route = R>) -> ControlFlow<Answer> {
+    fn timed_out(&mut self, node: &impl NodeView<Route = R>) -> ControlFlow<RouteResult> {
         let unanswered = self.unanswered.as_mut().expect("only then is time limited");
         if self.blocked.is_some() {
             unanswered.deadline_ns = None;
@@ -309,20 +309,20 @@ impl<R: Route> Forwarded<R> {
                 return Continue(());
             }
         }
-        Break(self.outcome_or(Verdict::Unknown))
+        Break(self.outcome_or(Outcome::Unknown))
     }
 
-    fn outcome_or(&mut self, otherwise: Verdict) -> Answer {
-        let logged = self.claim.as_mut().and_then(Claim::try_verdict);
+    fn outcome_or(&mut self, otherwise: Outcome) -> RouteResult {
+        let logged = self.pending.as_mut().and_then(PendingRequest::try_outcome);
         answer_of(logged.unwrap_or(otherwise))
     }
 }
 
-fn answer_of(outcome: Verdict) -> Answer {
+fn answer_of(outcome: Outcome) -> RouteResult {
     match outcome {
-        Verdict::Executed(response) => Ok(response),
-        Verdict::Lost => Err(AGAIN),
-        Verdict::Unknown => Err(Failure::Unknown),
+        Outcome::Executed(response) => Ok(response),
+        Outcome::Lost => Err(AGAIN),
+        Outcome::Unknown => Err(Failure::Unknown),
     }
 }
 

@@ -33,13 +33,13 @@ use storage::proto::command::Request;
 use storage::proto::shard::SlotRange;
 use storage::proto::store::Pause;
 
-use super::{Answer, unit};
-use crate::region::Wait;
-use crate::region::outcome::{AGAIN, Failure};
-use crate::region::segment::Segment;
+use super::{RouteResult, routed_command};
+use crate::region::WaitTimes;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{AGAIN, Failure};
 use retry::elapsed;
 
-pub use forwarded::{ForwardEvent, Forwarded, Listen, RENEWAL_INTERVAL, Sent};
+pub use forwarded::{ForwardEvent, Forwarded, Listen, RENEWAL_INTERVAL, SentRequest};
 pub use retry::{LONGEST_HOLD, LeaderRetry, SlotRetry};
 pub use view::{NodeView, Route};
 
@@ -87,7 +87,7 @@ pub enum Action<R> {
     /// The request has met this pause, and was not executed. Wait for its end, then report [`Event::Ready`].
     WaitForUnpause(Box<Pause>),
     /// The request has this result.
-    Done(Answer),
+    Done(RouteResult),
 }
 
 /// The result of an [`Action`].
@@ -95,7 +95,7 @@ pub enum Event {
     /// Go on. This is also the first event.
     Ready,
     /// The attempt has ended.
-    Answer(Answer),
+    Answer(RouteResult),
 }
 
 #[derive(Clone, Copy)]
@@ -108,7 +108,7 @@ enum State {
 
 /// One request on its way to a leader.
 pub struct RequestSender<'s, R> {
-    segment: Cow<'s, Segment>,
+    batch: Cow<'s, CommandBatch>,
     purpose: Purpose,
     destination: Destination,
     state: State,
@@ -124,13 +124,13 @@ pub struct RequestSender<'s, R> {
 impl<'s, R: Route> RequestSender<'s, R> {
     /// A request that is not sent yet.
     pub fn new(
-        segment: Cow<'s, Segment>,
+        batch: Cow<'s, CommandBatch>,
         purpose: Purpose,
         destination: Destination,
         node: &impl NodeView,
     ) -> Self {
         Self {
-            segment,
+            batch,
             purpose,
             destination,
             state: State::Waiting,
@@ -146,13 +146,13 @@ impl<'s, R: Route> RequestSender<'s, R> {
     }
 
     /// The request, addressed to the Region of the present attempt.
-    pub fn segment(&self) -> &Segment {
-        &self.segment
+    pub fn batch(&self) -> &CommandBatch {
+        &self.batch
     }
 
     /// The request, for changes during [`Action::Prepare`].
     pub fn request_mut(&mut self) -> &mut Request {
-        &mut self.segment.to_mut().request
+        &mut self.batch.to_mut().request
     }
 
     /// The route of the present attempt. Panics before the first [`Action::Prepare`].
@@ -166,9 +166,9 @@ impl<'s, R: Route> RequestSender<'s, R> {
     }
 
     /// How long a blocked client has waited, and how long it still may.
-    pub fn blocked_times(&self, node: &impl NodeView) -> Wait {
+    pub fn blocked_times(&self, node: &impl NodeView) -> WaitTimes {
         let waited = elapsed(node, self.began_ns);
-        Wait {
+        WaitTimes {
             waited,
             goes_on: self.was_queued,
             left: match self.purpose {
@@ -204,7 +204,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
                     // A blocked client may follow its slot through any number of moves.
                     retry.reset();
                 }
-                let region = unit::region_of(slot, &retry.owners);
+                let region = routed_command::region_of(slot, &retry.owners);
                 address(self.request_mut(), region, slot);
                 region
             }
@@ -220,7 +220,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
         let (leader, is_remote) = (self.route().leader(), self.route().remote().is_some());
         self.leader_retry.begin(leader.is_some() || is_remote, node);
         self.state = State::Attempting(leader);
-        let reads_here = self.segment.reads_only()
+        let reads_here = self.batch.reads_only()
             && matches!(self.purpose, Purpose::Commands(reads) if reads.are_local());
         let action = match leader {
             Some(leader) if !is_remote && (leader == node.id() || reads_here) => {
@@ -234,11 +234,11 @@ impl<'s, R: Route> RequestSender<'s, R> {
     }
 
     fn forward(&self, leader: StoreId, node: &impl NodeView) -> Result<Action<R>, Failure> {
-        let (mut request, reads_only) = (self.segment.request.clone(), self.segment.reads_only());
+        let (mut request, reads_only) = (self.batch.request.clone(), self.batch.reads_only());
         if let Purpose::Blocking(_) = self.purpose {
             request.waiting = Some(self.blocked_times(node).to_message());
         } else if !reads_only {
-            request.heeds_pause.get_or_insert(true);
+            request.respects_pause.get_or_insert(true);
         }
         let (route, now_ns) = (self.route().clone(), self.leader_retry.began_ns);
         let attempt = Forwarded::new(route, leader, &mut request, reads_only, now_ns)?;
@@ -248,7 +248,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
     fn end_attempt(
         &mut self,
         leader: Option<StoreId>,
-        answer: Answer,
+        answer: RouteResult,
         node: &impl NodeView<Route = R>,
     ) -> Action<R> {
         let mut response = match answer {
@@ -281,7 +281,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
         failure: Failure,
         node: &impl NodeView<Route = R>,
     ) -> Action<R> {
-        let reads_only = self.segment.reads_only();
+        let reads_only = self.batch.reads_only();
         if failure == Failure::Elsewhere {
             return self.refused(node);
         }
@@ -307,7 +307,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
     fn refused(&mut self, node: &impl NodeView<Route = R>) -> Action<R> {
         (self.state, self.leader_retry) = (State::Waiting, LeaderRetry::default());
         let next = match (self.destination, &mut self.slot_retry) {
-            (Destination::Unsharded, _) => unit::slot_of_only(&self.segment).map(|slot| {
+            (Destination::Unsharded, _) => routed_command::slot_of_only(&self.batch).map(|slot| {
                 self.destination = Destination::Slot(slot);
                 self.locate(node)
             }),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use storage::shard::Owners;
 
 use super::NodeView;
-use crate::region::outcome::{Failure, Refusal};
+use crate::region::failure::{Failure, Refusal};
 
 /// The delay when a known leader refuses: it has not finished its election, or hands over. Also the delay between two polls for the leader
 /// of a remote Region.

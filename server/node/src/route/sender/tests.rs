@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::BytesMut;
-use machine::{Outstanding, Verdict, batch};
+use machine::{Outcome, PendingRequests, framing};
 use raftstore::{Leadership, Status};
 use storage::ids::{FIRST_REGION, RegionId, Slot, StoreId, Term};
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -18,9 +18,9 @@ use storage::shard::Owners;
 use super::{
     Action, Destination, Event, ForwardEvent, Forwarded, NodeView, Purpose, RequestSender, Route,
 };
-use crate::region::outcome::{AGAIN, Failure, Refusal};
-use crate::region::segment::Segment;
-use crate::route::Remote;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{AGAIN, Failure, Refusal};
+use crate::route::RemoteRegion;
 
 const OWN: StoreId = StoreId(1);
 const LEADER: StoreId = StoreId(2);
@@ -31,11 +31,11 @@ pub(in crate::route) struct Node {
     now: Cell<Duration>,
     leader: Cell<Option<StoreId>>,
     owners: RefCell<Arc<Owners>>,
-    outstanding: Arc<Outstanding>,
+    pending_requests: Arc<PendingRequests>,
 }
 
 #[derive(Clone)]
-pub(in crate::route) struct Replica(Leadership, Arc<Outstanding>);
+pub(in crate::route) struct Replica(Leadership, Arc<PendingRequests>);
 
 impl Node {
     pub(in crate::route) fn follower() -> Self {
@@ -43,14 +43,14 @@ impl Node {
             now: Cell::default(),
             leader: Cell::new(Some(LEADER)),
             owners: RefCell::default(),
-            outstanding: Arc::new(Outstanding::of(OWN, 1)),
+            pending_requests: Arc::new(PendingRequests::of(OWN, 1)),
         }
     }
 
     fn sender(&self, line: &str, to: Destination) -> RequestSender<'static, Replica> {
         let (mut commands, args) = (BytesMut::new(), line.split(' ').map(str::as_bytes));
-        batch::push(&mut commands, &args.collect::<Vec<_>>());
-        let segment = Segment::own(Request {
+        framing::push(&mut commands, &args.collect::<Vec<_>>());
+        let batch = CommandBatch::own(Request {
             commands: commands.freeze(),
             ..Request::default()
         });
@@ -58,7 +58,7 @@ impl Node {
             true => Purpose::Blocking(None),
             false => Purpose::Commands(Reads::Leader),
         };
-        RequestSender::new(Cow::Owned(segment), purpose, to, self)
+        RequestSender::new(Cow::Owned(batch), purpose, to, self)
     }
 
     /// The first action of a sender's next attempt.
@@ -114,7 +114,7 @@ impl NodeView for Node {
             epoch: Default::default(),
             region,
         };
-        Some(Replica(known, Arc::clone(&self.outstanding)))
+        Some(Replica(known, Arc::clone(&self.pending_requests)))
     }
 }
 
@@ -131,11 +131,11 @@ impl Route for Replica {
         self.0
     }
 
-    fn outstanding(&self) -> &Arc<Outstanding> {
+    fn pending_requests(&self) -> &Arc<PendingRequests> {
         &self.1
     }
 
-    fn remote(&self) -> Option<&Arc<Remote>> {
+    fn remote(&self) -> Option<&Arc<RemoteRegion>> {
         None
     }
 
@@ -154,7 +154,7 @@ fn a_write_is_sent_again_only_if_the_log_lacks_it() {
         assert!(!attempt.listen(&node).own_log);
         assert_eq!(attempt.handle(cause(), &node), Continue(()));
         assert!(attempt.listen(&node).own_log);
-        let lost = attempt.handle(ForwardEvent::Outcome(Verdict::Lost), &node);
+        let lost = attempt.handle(ForwardEvent::Outcome(Outcome::Lost), &node);
         assert_eq!(lost, Break(Err(AGAIN)));
         let next = sender.handle(Event::Answer(Err(AGAIN)), &node);
         assert!(matches!(next, Action::WaitForLeader(Some(LEADER), _)));
@@ -244,5 +244,5 @@ fn a_request_follows_its_slot() {
     let next = sender.handle(Event::Answer(Ok(refusal)), &node);
     assert!(matches!(next, Action::WaitForOwners(Duration::ZERO)));
     assert!(matches!(node.attempt(&mut sender), Action::RunHere));
-    assert_eq!(sender.segment().request.region, 2);
+    assert_eq!(sender.batch().request.region, 2);
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::Outstanding;
+use machine::PendingRequests;
 use raftstore::{Leadership, Status};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::shard::Owner;
 use storage::shard::Owners;
 
-use crate::route::Remote;
+use crate::route::RemoteRegion;
 
 /// The node that a client is connected to.
 pub trait NodeView {
@@ -44,11 +44,11 @@ pub trait NodeView {
     /// Whether a Region has ended, or has another route than this one by now.
     fn is_outdated(&self, route: &Self::Route) -> bool {
         let now = self.route(route.region());
-        now.is_none_or(|now| !Arc::ptr_eq(now.outstanding(), route.outstanding()))
+        now.is_none_or(|now| !Arc::ptr_eq(now.pending_requests(), route.pending_requests()))
     }
 }
 
-/// A node's route to a Region: its own replica, or else a [`Remote`].
+/// A node's route to a Region: its own replica, or else a [`RemoteRegion`].
 pub trait Route: Clone {
     /// The Region.
     fn region(&self) -> RegionId;
@@ -60,10 +60,10 @@ pub trait Route: Clone {
     fn leadership(&self) -> Leadership;
 
     /// The requests that were forwarded on this route. Each route has its own table.
-    fn outstanding(&self) -> &Arc<Outstanding>;
+    fn pending_requests(&self) -> &Arc<PendingRequests>;
 
     /// `None` if the route is a replica.
-    fn remote(&self) -> Option<&Arc<Remote>>;
+    fn remote(&self) -> Option<&Arc<RemoteRegion>>;
 
     /// Records a response, so that later requests and messages are ordered behind its entry.
     fn note_answer(&self, response: &RaftCmdResponse);

@@ -10,14 +10,14 @@ use tokio::time::sleep;
 use crate::route::Regions;
 
 /// The poll interval while the removal is neither done nor given up.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Counts the remote waiters: clients that may be in the queue of a Region that this node lacks.
 #[derive(Default)]
-pub(in crate::route) struct Abroad(AtomicUsize);
+pub(in crate::route) struct RemoteWaiters(AtomicUsize);
 
 /// Counts one remote waiter until it is dropped.
-pub(super) struct Permit<'a>(&'a Abroad);
+pub(super) struct Permit<'a>(&'a RemoteWaiters);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
@@ -31,25 +31,28 @@ impl Regions {
         let (shard, own) = (self.root.shard(), self.store.id);
         let map = shard.map();
         map.leaving.first() == Some(&own.get())
-            && map.placements.values().all(|it| it.seat_of(own).is_none())
+            && map
+                .placements
+                .values()
+                .all(|it| it.replica_of(own).is_none())
     }
 
     /// Whether this node knows that it departs, and no element can be on its way to it.
     pub fn is_ready_to_depart(&self) -> bool {
-        self.departs() && self.abroad.0.load(Ordering::SeqCst) == 0
+        self.departs() && self.remote_waiters.0.load(Ordering::SeqCst) == 0
     }
 
     /// Ready when a client may enter a remote queue. `None` once this node is removed.
     pub(super) async fn permit(&self) -> Option<Permit<'_>> {
         while !self.was_removed() {
             // Count before the check, so that `is_ready_to_depart` cannot miss this client.
-            self.abroad.0.fetch_add(1, Ordering::SeqCst);
-            let permit = Permit(&self.abroad);
+            self.remote_waiters.0.fetch_add(1, Ordering::SeqCst);
+            let permit = Permit(&self.remote_waiters);
             if !self.departs() {
                 return Some(permit);
             }
             drop(permit);
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         None
     }

@@ -18,13 +18,13 @@ use futures_util::FutureExt;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout};
 
-pub(super) use self::departure::Abroad;
+pub(super) use self::departure::RemoteWaiters;
 use super::driver::{Sender, replica_of};
-use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, Sent};
-use super::{Answer, Regions, Target};
+use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, SentRequest};
+use super::{Regions, RouteResult, Target};
 use crate::region::Served;
-use crate::region::outcome::{AGAIN, Failure, Refusal};
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::rpc::marks::GIVE_UP;
 
 /// The delay between two checks whether the outcome of an abandoned wait can still be learned.
@@ -35,12 +35,12 @@ impl Regions {
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     pub async fn wait(
         &self,
-        segment: &Segment,
+        batch: &CommandBatch,
         limit: Option<Duration>,
         released: impl AsyncFn(),
     ) -> Served {
-        let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(segment)?);
-        let mut sender = Sender::new(Cow::Borrowed(segment), purpose, to, self);
+        let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(batch)?);
+        let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
         let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
         loop {
             event = match sender.handle(event, self) {
@@ -61,8 +61,8 @@ impl Regions {
                     Event::Ready
                 }
                 Action::RunHere => {
-                    let (segment, times) = (sender.segment().clone(), sender.blocked_times(self));
-                    let served = replica_of(&sender).wait(segment, times, released()).await;
+                    let (batch, times) = (sender.batch().clone(), sender.blocked_times(self));
+                    let served = replica_of(&sender).wait(batch, times, released()).await;
                     Event::Answer(served.map(|it| it.unwrap_or_else(still_waiting)))
                 }
                 Action::Forward(attempt, request) => {
@@ -83,7 +83,7 @@ impl Regions {
         mut attempt: Forwarded<Target>,
         request: Request,
         released: impl Future<Output = ()>,
-    ) -> Answer {
+    ) -> RouteResult {
         let (transport, sent) = (self.store.transport().ok_or(AGAIN)?, attempt.sent.clone());
         let answer = transport.forward_waiting(sent.leader, request.clone());
         let renewal = self.until_renewal(&sent.route);
@@ -110,7 +110,7 @@ impl Regions {
     }
 
     /// Asks the leader to take a blocked client out of its queue. True if it has.
-    pub(super) async fn dismiss(&self, sent: &Sent<Target>) -> bool {
+    pub(super) async fn dismiss(&self, sent: &SentRequest<Target>) -> bool {
         let dismissal = GIVE_UP.with(Request {
             origin: sent.origin.map(Box::new),
             region: sent.route.id().get(),
@@ -120,7 +120,7 @@ impl Regions {
             return true;
         }
         // Another leader ends the wait too, and its announcement may be lost.
-        self.look_for_leader(&sent.route);
+        self.find_leader(&sent.route);
         false
     }
 

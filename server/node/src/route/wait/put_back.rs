@@ -7,61 +7,61 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::BytesMut;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use resp::FrameDecoder;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep};
 
-use crate::region::outcome::{self, Failure, Refusal};
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{self, Failure, Refusal};
 use crate::route::Regions;
 
 /// How long the write is retried while there is no leader, or no room. Then a warning in the log reports the loss.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The delay between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Regions {
     /// Undoes a blocking command, if its reply holds the only copy of an element. Runs on a thread that serves clients.
-    pub async fn put_back(&self, taker: &Request, response: &RaftCmdResponse) {
-        let Some(command) = undoing(taker, response) else {
+    pub async fn put_back(&self, blocked_client: &Request, response: &RaftCmdResponse) {
+        let Some(command) = undoing(blocked_client, response) else {
             return;
         };
         let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &args);
-        let segment = Segment::own(Request {
-            db: taker.db,
+        framing::push(&mut commands, &args);
+        let batch = CommandBatch::own(Request {
+            db: blocked_client.db,
             protocol: 2,
             commands: commands.freeze(),
             // The element exists nowhere else, and this node may stop before the pause ends.
-            heeds_pause: Some(false),
+            respects_pause: Some(false),
             ..Request::default()
         });
-        if let Err(reason) = write(self, &segment).await {
+        if let Err(reason) = write(self, &batch).await {
             let key = args[1].escape_ascii();
             tracing::warn!(
                 "a client went away while an element of '{key}' in database {} was taken for it, and that could not be put back: {reason}",
-                taker.db
+                blocked_client.db
             );
         }
     }
 }
 
 /// The command that puts back what a reply holds.
-fn undoing(taker: &Request, response: &RaftCmdResponse) -> Option<Vec<Vec<u8>>> {
-    let args = batch::iter(&taker.commands).next()?.ok()?;
+fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Option<Vec<Vec<u8>>> {
+    let args = framing::iter(&blocked_client.commands).next()?.ok()?;
     let put_back = Call::find(&args)?.command.traits.waits?.put_back?;
     let mut decoder = FrameDecoder::new();
     decoder.push(&response.replies);
     put_back(&args, &decoder.next_frame().ok()??)
 }
 
-async fn write(regions: &Regions, segment: &Segment) -> Result<(), String> {
+async fn write(regions: &Regions, batch: &CommandBatch) -> Result<(), String> {
     let begun = Instant::now();
     loop {
-        let failure = match regions.run(segment, Reads::Leader).await {
+        let failure = match regions.run(batch, Reads::Leader).await {
             Ok(response) => {
                 return match response.replies.strip_prefix(b"-") {
                     Some(error) => Err(error.trim_ascii().escape_ascii().to_string()),
@@ -75,8 +75,8 @@ async fn write(regions: &Regions, segment: &Segment) -> Result<(), String> {
             failure,
             Failure::Unknown | Failure::Refused(Refusal::NoMember)
         );
-        if is_final || begun.elapsed() > PATIENCE {
-            return Err(outcome::text(&failure));
+        if is_final || begun.elapsed() > TIMEOUT {
+            return Err(failure::text(&failure));
         }
         sleep(RETRY_INTERVAL).await;
     }

@@ -10,14 +10,14 @@
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
 //! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
 //!
-//! Without a replica, the client's node leaves all this to another node, as a remote watch (`lodged`).
+//! Without a replica, the client's node leaves all this to another node, as a remote watch (`remote_watch`).
 
-mod lodged;
+mod remote;
 
 use std::borrow::Cow;
 use std::time::Duration;
 
-use base::session::{Reads, Watch};
+use base::session::{Reads, SessionWatch};
 use bytes::Bytes;
 use prost::Message;
 use storage::dataset::{self, Dataset};
@@ -28,11 +28,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::driver::Sender;
 use super::sender::{Destination, Purpose};
 use super::{Regions, Target};
-use crate::region::outcome::{Failure, Refusal};
-use crate::region::segment::Segment;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::{Failure, Refusal};
 use crate::store::unreadable;
 
-pub(super) use lodged::Lodgings;
+pub(super) use remote::HostedWatches;
 
 /// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
 const MOST_TRIES: usize = 16;
@@ -47,7 +47,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(5);
 pub async fn begin(
     regions: &Regions,
     db: DbIndex,
-    watch: &mut Option<Watch>,
+    watch: &mut Option<SessionWatch>,
     keys: &[&[u8]],
 ) -> Result<(), Failure> {
     let asked = keys.iter().map(|key| WatchedKey {
@@ -61,30 +61,32 @@ pub async fn begin(
     asked.extend(earlier.and_then(|watch| watch.keys().pop()));
     let question = question(asked);
     for tries in 1.. {
-        let (target, told) =
+        let (target, response) =
             ask_leader(regions, &question, regions.destination_of(&question)?).await?;
-        let mut lodged = match (watch.take(), &target) {
-            (Some(Watch::Lodged(lodged)), _) if !lodged.keys.is_empty() => lodged,
-            (Some(Watch::Here(here)), _) => {
+        let mut remote_watch = match (watch.take(), &target) {
+            (Some(SessionWatch::RemoteWatch(remote_watch)), _) if !remote_watch.keys.is_empty() => {
+                remote_watch
+            }
+            (Some(SessionWatch::Here(here)), _) => {
                 return keep(
                     watch,
-                    begin_here(regions, &target, db, Some(here), keys, told).await,
+                    begin_here(regions, &target, db, Some(here), keys, response).await,
                 );
             }
             (_, Target::Replica(_)) => {
                 return keep(
                     watch,
-                    begin_here(regions, &target, db, None, keys, told).await,
+                    begin_here(regions, &target, db, None, keys, response).await,
                 );
             }
-            (_, Target::Remote(_)) => lodged::new(regions, &target, &told),
+            (_, Target::Remote(_)) => remote::new(regions, &target, &response),
         };
-        let is_lost = lodged.region != target.id() || tries > MOST_TRIES;
+        let is_lost = remote_watch.region != target.id() || tries > MOST_TRIES;
         if is_lost {
-            lodged::remember(&mut lodged, &told, None);
+            remote::remember(&mut remote_watch, &response, None);
         }
-        let is_done = is_lost || lodged::add(regions, &mut lodged, &told).await;
-        *watch = Some(Watch::Lodged(lodged));
+        let is_done = is_lost || remote::add(regions, &mut remote_watch, &response).await;
+        *watch = Some(SessionWatch::RemoteWatch(remote_watch));
         if is_done {
             break;
         }
@@ -95,8 +97,8 @@ pub async fn begin(
 /// A watch, and whether WATCH has succeeded. After a failure the watch counts as changed.
 type Begun = (Option<dataset::Watch>, Result<(), Failure>);
 
-fn keep(place: &mut Option<Watch>, (watch, outcome): Begun) -> Result<(), Failure> {
-    *place = watch.map(Watch::Here);
+fn keep(place: &mut Option<SessionWatch>, (watch, outcome): Begun) -> Result<(), Failure> {
+    *place = watch.map(SessionWatch::Here);
     outcome
 }
 
@@ -107,20 +109,22 @@ async fn begin_here(
     db: DbIndex,
     mut watch: Option<dataset::Watch>,
     keys: &[&[u8]],
-    told: Transaction,
+    response: Transaction,
 ) -> Begun {
     let Target::Replica(region) = target else {
         // The replica that follows the earlier keys leaves.
         return (watch.inspect(dataset::Watch::count_as_changed), Ok(()));
     };
-    let last_commit = watch.as_ref().map_or(told.last_commit, |it| it.last_commit);
-    let (mut watched, looked_at) = (told.watched, LogIndex(told.unchanged_up_to));
+    let last_commit = watch
+        .as_ref()
+        .map_or(response.last_commit, |it| it.last_commit);
+    let (mut watched, looked_at) = (response.watched, LogIndex(response.unchanged_up_to));
     let since = {
         let (dataset, mut since) = (region.memory(), looked_at);
         if !dataset.remembers_changes_since(looked_at) {
             // Too much has changed since the leader read the keys. WATCH is not answered yet, so the watch may begin now instead.
-            let look = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
-            let found: storage::Result<_> = keys.iter().map(look).collect();
+            let check = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
+            let found: storage::Result<_> = keys.iter().map(check).collect();
             watched = found.unwrap_or_else(unreadable);
             since = LogIndex(dataset.apply_state().applied_index);
         }
@@ -138,13 +142,13 @@ async fn begin_here(
     }
 }
 
-fn question(watched: Vec<WatchedKey>) -> Segment {
+fn question(watched: Vec<WatchedKey>) -> CommandBatch {
     let asked = Transaction {
         watched,
         begins: true,
         ..Transaction::default()
     };
-    Segment::own(Request {
+    CommandBatch::own(Request {
         transaction: Some(Box::new(asked)),
         ..Request::default()
     })
@@ -153,16 +157,16 @@ fn question(watched: Vec<WatchedKey>) -> Segment {
 /// The state of some keys in the leader's memory, which the client's reads will see, and as of which entry. Also the route to that leader.
 async fn ask_leader(
     regions: &Regions,
-    question: &Segment,
+    question: &CommandBatch,
     to: Destination,
 ) -> Result<(Target, Transaction), Failure> {
     let purpose = Purpose::Commands(Reads::Leader);
     let mut sender = Sender::new(Cow::Borrowed(question), purpose, to, regions);
     let response = Box::pin(regions.send_commands(&mut sender, Reads::Leader)).await?;
-    let told = Transaction::decode(response.replies).map_err(|error| {
+    let reported = Transaction::decode(response.replies).map_err(|error| {
         Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
     })?;
-    Ok((sender.route().clone(), told))
+    Ok((sender.route().clone(), reported))
 }
 
 /// Waits until the leader has executed the entry `index`, for [`LAG_LIMIT`] at most.
@@ -184,27 +188,27 @@ async fn until_leader_has(
     Ok(())
 }
 
-/// Runs the transaction in `segment` unless a watched key has changed. `None` if one has: then nothing was written.
+/// Runs the transaction in `batch` unless a watched key has changed. `None` if one has: then nothing was written.
 pub async fn run_if_unchanged(
     regions: &Regions,
-    mut segment: Segment,
-    watch: &Watch,
+    mut batch: CommandBatch,
+    watch: &SessionWatch,
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    let transaction = segment.request.transaction.get_or_insert_default();
+    let transaction = batch.request.transaction.get_or_insert_default();
     (transaction.watched, transaction.last_commit) = (watch.keys(), watch.last_commit());
     let (mut unchanged, mut deadline) = (unchanged_up_to(regions, watch), None);
     for _ in 0..MOST_TRIES {
         let Some(known) = unchanged else {
             break;
         };
-        if let Some(response) = send(regions, &mut segment, known, reads).await? {
+        if let Some(response) = send(regions, &mut batch, known, reads).await? {
             return Ok(Some(response));
         }
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + LAG_LIMIT);
         unchanged = unchanged_now(regions, watch, deadline).await;
-        if unchanged.is_some() && segment.reads_only() {
-            let read = send(regions, &mut segment, LogIndex(u64::MAX), reads).await?;
+        if unchanged.is_some() && batch.reads_only() {
+            let read = send(regions, &mut batch, LogIndex(u64::MAX), reads).await?;
             let holds = read.is_some() && unchanged_now(regions, watch, deadline).await.is_some();
             return Ok(read.filter(|_| holds));
         }
@@ -215,22 +219,22 @@ pub async fn run_if_unchanged(
 /// Sends the transaction once. `None` if a watched key has expired, or may have changed after the entry `known`.
 async fn send(
     regions: &Regions,
-    segment: &mut Segment,
+    batch: &mut CommandBatch,
     known: LogIndex,
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    let transaction = segment.request.transaction.get_or_insert_default();
+    let transaction = batch.request.transaction.get_or_insert_default();
     transaction.unchanged_up_to = known.get();
-    let response = regions.run(segment, reads).await?;
+    let response = regions.run(batch, reads).await?;
     let is_null = response.replies.starts_with(b"_") || response.replies.starts_with(b"*-");
     Ok((!is_null).then_some(response))
 }
 
 /// The entry up to which this node knows the keys to be unchanged. `None` if one has changed, expired or moved.
-fn unchanged_up_to(regions: &Regions, watch: &Watch) -> Option<LogIndex> {
+fn unchanged_up_to(regions: &Regions, watch: &SessionWatch) -> Option<LogIndex> {
     match watch {
-        Watch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
-        Watch::Lodged(watch) => watch.unchanged_up_to,
+        SessionWatch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
+        SessionWatch::RemoteWatch(watch) => watch.unchanged_up_to,
     }
 }
 
@@ -241,13 +245,17 @@ fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
 }
 
 /// Like `unchanged_up_to`, after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
-async fn unchanged_now(regions: &Regions, watch: &Watch, deadline: Instant) -> Option<LogIndex> {
+async fn unchanged_now(
+    regions: &Regions,
+    watch: &SessionWatch,
+    deadline: Instant,
+) -> Option<LogIndex> {
     // A known change needs no question.
     unchanged_up_to(regions, watch)?;
     let asked = async {
         match watch {
-            Watch::Lodged(lodged) => lodged::check(regions, lodged).await,
-            Watch::Here(here) => {
+            SessionWatch::RemoteWatch(remote_watch) => remote::check(regions, remote_watch).await,
+            SessionWatch::Here(here) => {
                 regions
                     .catch_up_in(&regions.get(here.region())?)
                     .await

@@ -22,7 +22,7 @@ use storage::proto::command::SettingChange;
 
 use super::{Shared, settings};
 use crate::region::Region;
-use crate::region::eviction::{Evictor, Exceeded, Stand};
+use crate::region::eviction::{CacheStatus, Evictor, Exceeded};
 use crate::rpc::remote::{data_fits, report_excess};
 use vote::Vote;
 
@@ -41,18 +41,18 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
 }
 
 async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
-    let (mut keeper, mut evictor) = (Keeper::default(), Evictor::default());
+    let (mut keeper, mut evictor) = (CacheState::default(), Evictor::default());
     let mut leads = false;
     loop {
         // Still a leader while its lease lapses. A follower would drop keys from memory, and dropped keys do not count for the limit.
-        leads = region.is_in_office() || (leads && region.leads());
+        leads = region.has_leader_duties() || (leads && region.leads());
         let is_known = match region.id() {
-            FIRST_REGION => keeper.take_stand(shared, leads).await,
+            FIRST_REGION => keeper.update_cache_status(shared, leads).await,
             _ => keeper.follow_root(shared, region, leads),
         };
         if !leads {
             evictor.give_up(region);
-            tell_excess(shared, region).await;
+            send_excess(shared, region).await;
         }
         if !leads || !is_known || !evictor.make_room(region).await {
             let interval =
@@ -69,7 +69,7 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
     }
 }
 
-async fn tell_excess(shared: &Shared, region: &Region) {
+async fn send_excess(shared: &Shared, region: &Region) {
     if let Some((excess, leader)) = region.excess().zip(region.leader()) {
         let report = report_excess(region.id(), excess);
         // After a failure, the next check reports it again.
@@ -79,7 +79,7 @@ async fn tell_excess(shared: &Shared, region: &Region) {
 
 /// The state that is kept between checks.
 #[derive(Default)]
-struct Keeper {
+struct CacheState {
     /// Either no key is ever evicted, or this node chooses the keys to evict.
     is_settled: bool,
     /// Neither this node's policy nor the log asks for a cache.
@@ -89,7 +89,7 @@ struct Keeper {
     exceeded: Exceeded,
 }
 
-impl Keeper {
+impl CacheState {
     /// Makes a Region follow the Root's limit and decision. Returns false if its keys may not be evicted.
     fn follow_root(&mut self, shared: &Shared, region: &Region, leads: bool) -> bool {
         let root = shared.regions.root();
@@ -103,37 +103,37 @@ impl Keeper {
 
     /// Brings the data set, the marker file and the log up to date with the role and the votes. False if it is not known yet whether
     /// keys may be evicted.
-    async fn take_stand(&mut self, shared: &Shared, leads: bool) -> bool {
+    async fn update_cache_status(&mut self, shared: &Shared, leads: bool) -> bool {
         self.is_settled = false;
         let is_over = shared
             .regions
-            .any(|region| region.is_over_limit() && region.is_in_office());
+            .any(|region| region.is_over_limit() && region.has_leader_duties());
         self.exceeded
-            .look(is_over, Instant::now(), &shared.store.stats);
+            .check(is_over, Instant::now(), &shared.store.stats);
         let Some(vote) = Vote::count(shared) else {
             return false;
         };
         let is_disputed = vote.disputes(shared);
-        let Some(stand) = shared.regions.root().choose_victims(leads, is_disputed) else {
+        let Some(cache_status) = shared.regions.root().choose_victims(leads, is_disputed) else {
             return vote.is_declared || is_disputed == Some(false);
         };
-        self.is_settled = !stand.is_meant_as_cache || (leads && stand.is_cache);
+        self.is_settled = !cache_status.is_meant_as_cache || (leads && cache_status.is_cache);
         self.is_plain_store =
             !vote.is_declared && !shared.store.config.load().maxmemory_policy.evicts();
-        if self.marked != Some(stand.is_cache) {
-            self.marked = Some(stand.is_cache);
-            set_mark(shared, stand.is_cache).await;
+        if self.marked != Some(cache_status.is_cache) {
+            self.marked = Some(cache_status.is_cache);
+            set_mark(shared, cache_status.is_cache).await;
         }
         if leads
-            && stand.may_declare
+            && cache_status.may_declare
             && let Some(change) = vote.declaration()
             && (change.value.is_none()
-                || stand.is_presumed
-                || (stand.is_meant_as_cache && may_become_sharded_cache(shared).await))
+                || cache_status.is_presumed
+                || (cache_status.is_meant_as_cache && may_become_sharded_cache(shared).await))
         {
             declare(shared, change).await;
         }
-        note_held_back(shared, &stand);
+        note_held_back(shared, &cache_status);
         vote.is_known()
     }
 }
@@ -163,15 +163,15 @@ async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
 }
 
 /// Records for the findings whether this node leads and may not evict data that exceeds its limit.
-fn note_held_back(shared: &Shared, stand: &Stand) {
+fn note_held_back(shared: &Shared, cache_status: &CacheStatus) {
     let leads = shared.regions.root().leads();
     let was = shared.eviction_is_held_back.load(Ordering::Relaxed);
     // Memory falls below the limit for a moment when objects are dropped. And the Root of a placed cluster has no keys.
     let goes_on = (was || shared.regions.is_placed())
-        && stand.is_meant_as_cache
-        && !stand.is_cache
-        && (stand.has_cold_keys || shared.regions.any(Region::may_be_cold));
-    let is = leads && (stand.is_kept || goes_on);
+        && cache_status.is_meant_as_cache
+        && !cache_status.is_cache
+        && (cache_status.has_cold_keys || shared.regions.any(Region::may_be_cold));
+    let is = leads && (cache_status.is_kept || goes_on);
     shared.eviction_is_held_back.store(is, Ordering::Relaxed);
     if is && !was {
         let (problem, advice) = why_held_back(&shared.store.config.load());

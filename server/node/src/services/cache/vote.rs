@@ -18,11 +18,11 @@ pub(super) struct Vote {
     /// This node's own policy evicts.
     evicts: bool,
     /// `None` while a majority is silent.
-    outcome: Option<Outcome>,
+    outcome: Option<VoteResult>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum VoteResult {
     /// A majority has a policy that evicts.
     Cache,
     /// A majority has a policy that does not evict.
@@ -33,7 +33,7 @@ enum Outcome {
     Unopposed,
 }
 
-impl Outcome {
+impl VoteResult {
     /// `votes` has one item for each voter that has answered: whether its policy evicts.
     fn of(votes: &[bool], older: usize, voters: usize) -> Option<Self> {
         let is_majority = |count: usize| 2 * count > voters;
@@ -61,8 +61,8 @@ impl Vote {
         let of_cluster = settings.values.get(POLICY).map(|set| evicts(&set.value));
         let evicts = shared.store.config.load().maxmemory_policy.evicts();
         let outcome = match of_cluster {
-            Some(true) => Some(Outcome::Cache),
-            Some(false) => Some(Outcome::Store),
+            Some(true) => Some(VoteResult::Cache),
+            Some(false) => Some(VoteResult::Store),
             None => of_voters(shared, settings.version, evicts),
         };
         Some(Self {
@@ -81,7 +81,7 @@ impl Vote {
     /// for that node, as long as it leads.
     pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
         let leads = shared.regions.root().leads();
-        let is_opposed = matches!(self.outcome?, Outcome::Store | Outcome::Split);
+        let is_opposed = matches!(self.outcome?, VoteResult::Store | VoteResult::Split);
         Some(self.evicts && is_opposed && !(leads && shared.store.config.is_set_here(POLICY)))
     }
 
@@ -89,8 +89,8 @@ impl Vote {
     /// cache becomes a store only under a leader whose own policy does not evict.
     pub(super) fn declaration(&self) -> Option<SettingChange> {
         let value = match self.outcome? {
-            Outcome::Cache if !self.is_declared => Some(String::new()),
-            Outcome::Store if self.is_declared && !self.evicts => None,
+            VoteResult::Cache if !self.is_declared => Some(String::new()),
+            VoteResult::Store if self.is_declared && !self.evicts => None,
             _ => return None,
         };
         let name = CACHE_SETTING.to_owned();
@@ -98,17 +98,17 @@ impl Vote {
     }
 }
 
-fn of_voters(shared: &Shared, version: u64, own: bool) -> Option<Outcome> {
+fn of_voters(shared: &Shared, version: u64, own: bool) -> Option<VoteResult> {
     let (members, round) = (
         shared.regions.root().members(),
         shared.settings.round(version),
     );
     let is_voter = |store| members.get(store).is_some_and(|member| member.voter);
     let others = round.answers.iter().filter(|(store, _)| is_voter(*store));
-    let policies = others.filter_map(|(_, told)| told.values.get(POLICY));
+    let policies = others.filter_map(|(_, reported)| reported.values.get(POLICY));
     let mut votes: Vec<_> = policies.map(|policy| evicts(policy)).collect();
     votes.extend(is_voter(shared.store.id).then_some(own));
     let older = round.older.iter().filter(|store| is_voter(**store));
     let voters = members.list.iter().filter(|member| member.voter);
-    Outcome::of(&votes, older.count(), voters.count())
+    VoteResult::of(&votes, older.count(), voters.count())
 }

@@ -24,7 +24,7 @@ const OF_REDIS: [&str; 7] = ["ID", "TYPE", "USER", "ADDR", "LADDR", "SKIPME", "M
 
 /// Selects the connections that satisfy all given conditions.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct ClientFilter {
     /// The ids to select, in the order of the output.
     ids: Option<Vec<u64>>,
     excluded_ids: Vec<u64>,
@@ -36,7 +36,7 @@ pub struct Filter {
     pub is_of_valkey: bool,
 }
 
-impl Filter {
+impl ClientFilter {
     /// `[filter value ...]`
     pub(super) fn of_list(args: &mut Args<'_>) -> CommandResult<Self> {
         let mut filter = Self::default();
@@ -323,9 +323,9 @@ fn text(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn ids(words: &[&[u8]]) -> Filter {
+    fn ids(words: &[&[u8]]) -> ClientFilter {
         let args = [&[b"client".as_slice(), b"list", b"id"], words].concat();
-        Filter::of_list(&mut Args::of_subcommand(&args)).expect("a list")
+        ClientFilter::of_list(&mut Args::of_subcommand(&args)).expect("a list")
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
         let filter = ids(&[b"5", second.as_bytes(), b"-1"]);
         let asked = [1, 2, 3].map(|store| filter.may_choose_of(StoreId(store)));
         assert_eq!(asked, [true, true, false]);
-        assert!(Filter::default().may_choose_of(StoreId(3)));
+        assert!(ClientFilter::default().may_choose_of(StoreId(3)));
         assert!(!ids(&[b"-1"]).may_choose_of(StoreId(1)));
     }
 
@@ -361,9 +361,9 @@ mod tests {
             let words = ["client"].into_iter().chain(line.split(' '));
             let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
             let parse = if line.starts_with("list") {
-                Filter::of_list
+                ClientFilter::of_list
             } else {
-                Filter::of_kill
+                ClientFilter::of_kill
             };
             let filter = parse(&mut Args::of_subcommand(&words)).expect(line);
             assert_eq!(filter.is_of_valkey, is_of_valkey, "{line}");
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn lines_come_in_the_order_of_the_ids() {
         let lines = "id=1 a\nid=3 c\nid=2 b\n".to_owned();
-        assert_eq!(Filter::default().arrange(lines.clone()), lines);
+        assert_eq!(ClientFilter::default().arrange(lines.clone()), lines);
         let filter = ids(&[b"2", b"9", b"1", b"2"]);
         assert_eq!(filter.arrange(lines), "id=2 b\nid=1 a\nid=2 b\n");
     }

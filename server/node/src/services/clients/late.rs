@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use storage::ids::StoreId;
 
 use super::pause::SETTLE_LIMIT;
-use super::{PATIENCE, command};
+use super::{TIMEOUT, command};
 use crate::rpc::NoAnswer;
 use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
-use crate::store::pause::Mode;
+use crate::store::pause::PauseMode;
 
 /// The time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Late(Mutex<BTreeMap<StoreId, Instant>>);
 
 /// Notifies a node as soon as it answers, unless `until` passes first.
-pub(super) fn tell(shared: &Arc<Shared>, store: StoreId, until: Instant) {
+pub(super) fn notify(shared: &Arc<Shared>, store: StoreId, until: Instant) {
     let known = {
         let mut late = shared.late.0.lock();
         let latest = late.get(&store).map_or(until, |known| until.max(*known));
@@ -34,7 +34,7 @@ pub(super) fn tell(shared: &Arc<Shared>, store: StoreId, until: Instant) {
         shared.store.background.spawn(async move {
             while !has_ended(&own, store) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
-                if is_told(&own, store).await {
+                if try_notify(&own, store).await {
                     own.late.0.lock().remove(&store);
                     return;
                 }
@@ -57,7 +57,7 @@ fn has_ended(shared: &Shared, store: StoreId) -> bool {
 }
 
 /// Tries to send a node the current pause state. Returns false if it does not answer.
-async fn is_told(shared: &Shared, store: StoreId) -> bool {
+async fn try_notify(shared: &Shared, store: StoreId) -> bool {
     loop {
         let paused = shared.store.pause.present();
         if !say(shared, store, paused).await {
@@ -72,14 +72,14 @@ async fn is_told(shared: &Shared, store: StoreId) -> bool {
     }
 }
 
-async fn say(shared: &Shared, store: StoreId, paused: Option<(Mode, Instant)>) -> bool {
+async fn say(shared: &Shared, store: StoreId, paused: Option<(PauseMode, Instant)>) -> bool {
     let left_ms = |until: Instant| until.saturating_duration_since(Instant::now()).as_millis();
     let words = match paused {
         Some((mode, until)) => format!("client pause {} {}", left_ms(until), mode.name()),
         None => "client unpause".to_owned(),
     };
     let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    let (rpc, limit) = (command(shared, CLIENTS, &args), SETTLE_LIMIT + PATIENCE);
+    let (rpc, limit) = (command(shared, CLIENTS, &args), SETTLE_LIMIT + TIMEOUT);
     let answers = rpc.call_each(&shared.store, &[store], Some(limit)).await;
     !answers.contains(&(store, Err(NoAnswer::Silent)))
 }

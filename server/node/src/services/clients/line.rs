@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use base::notify::pubsub::Space;
-use base::notify::tracking::Mode;
+use base::notify::tracking::TrackingMode;
 use base::session::Client;
 
 use crate::services::Shared;
@@ -14,8 +14,8 @@ pub fn of(client: &Client, shared: &Shared) -> String {
     let (buffers, traffic) = (client.buffers(), &client.traffic);
     // All subscribers share the bytes of a message.
     let shared_bytes = client.mailbox.waiting_bytes().min(buffers.output);
-    let redirect = match shared.store.tracking.wishes(client.id) {
-        Some((wishes, _)) => wishes.redirect.map_or(0, |target| target.client as i64),
+    let redirect = match shared.store.tracking.options(client.id) {
+        Some((options, _)) => options.redirect.map_or(0, |target| target.client as i64),
         None => -1,
     };
     let command = client
@@ -81,8 +81,8 @@ pub(super) fn capabilities(client: &Client) -> &'static str {
 
 /// The field `flags`.
 pub(super) fn flags(client: &Client, shared: &Shared) -> String {
-    let (wishes, is_broken) = shared.store.tracking.wishes(client.id).unzip();
-    let mode = wishes.map(|wishes| wishes.mode);
+    let (options, is_broken) = shared.store.tracking.options(client.id).unzip();
+    let mode = options.map(|options| options.mode);
     let set = [
         (client.is_monitor.load(Ordering::Relaxed), 'O'),
         (client.is_replica(), 'S'),
@@ -91,7 +91,7 @@ pub(super) fn flags(client: &Client, shared: &Shared) -> String {
         (client.waits(), 'b'),
         (mode.is_some(), 't'),
         (is_broken == Some(true), 'R'),
-        (mode == Some(Mode::Prefixes), 'B'),
+        (mode == Some(TrackingMode::Prefixes), 'B'),
         (client.address.is_unix, 'U'),
         (client.is_readonly.load(Ordering::Relaxed), 'r'),
         (client.no_evict.load(Ordering::Relaxed), 'e'),

@@ -9,7 +9,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | this one | a command on its way to all nodes |
-//! | `errand` | a parsed command, and its execution on a node's own clients |
+//! | `command` | a parsed command, and its execution on a node's own clients |
 //! | `filter` | which connections a command selects |
 //! | `line` | the line of a connection |
 //! | `pause` | a pause that holds for all nodes, even unreachable ones |
@@ -18,7 +18,7 @@
 
 pub mod line;
 
-mod errand;
+mod command;
 mod filter;
 mod late;
 mod pause;
@@ -35,13 +35,13 @@ use super::Shared;
 use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
 use crate::rpc::{self, Answer, Method, NoAnswer, Rpc};
 
-pub use errand::{Errand, arrived};
-pub use filter::Filter;
+pub use command::{ClientCommand, arrived};
+pub use filter::ClientFilter;
 pub use late::Late;
 pub use pause::{pause, unpause};
 
 /// A live node scans its clients within this time.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 static LEFT_OUT: Recurring = Recurring::new();
 
@@ -57,11 +57,11 @@ pub struct ClientsCommand<'a> {
 }
 
 /// Returns the lines of the matching connections. They are ordered by id, unless the filter gives another order.
-pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
-    let own = errand::list(asked.shared, filter, Some(asked.by));
+pub async fn list(asked: ClientsCommand<'_>, filter: &ClientFilter) -> String {
+    let own = command::list(asked.shared, filter, Some(asked.by));
     let mut lists = vec![(asked.shared.store.id, own)];
     let others = asked.others(|store| filter.may_choose_of(store));
-    for (store, answer) in asked.ask(LIST_CLIENTS, &others, PATIENCE).await {
+    for (store, answer) in asked.ask(LIST_CLIENTS, &others, TIMEOUT).await {
         lists.push((store, answer.unwrap_or_default()));
     }
     lists.sort_unstable_by_key(|(store, _)| *store);
@@ -69,15 +69,15 @@ pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
 }
 
 /// Closes the matching connections and returns their number.
-pub async fn kill(asked: ClientsCommand<'_>, filter: &Filter) -> u64 {
-    let closed = errand::kill(asked.shared, filter, Some(asked.by));
+pub async fn kill(asked: ClientsCommand<'_>, filter: &ClientFilter) -> u64 {
+    let closed = command::kill(asked.shared, filter, Some(asked.by));
     let others = asked.others(|store| filter.may_choose_of(store));
     closed + asked.count(&others).await
 }
 
 /// Unblocks a blocked client. Returns false if no such client is blocked.
 pub async fn unblock(asked: ClientsCommand<'_>, id: u64, with_error: bool) -> bool {
-    if errand::unblock(asked.shared, id, with_error) {
+    if command::unblock(asked.shared, id, with_error) {
         return true;
     }
     let others = asked.others(|store| base::session::ids::may_be_of(id, store));
@@ -99,10 +99,10 @@ impl ClientsCommand<'_> {
         &self,
         method: Method<R>,
         stores: &[StoreId],
-        patience: Duration,
+        timeout: Duration,
     ) -> Vec<(StoreId, Answer<R>)> {
         let (own, command) = (&self.shared.store, command(self.shared, method, self.args));
-        let answers = command.call_each(own, stores, Some(patience)).await;
+        let answers = command.call_each(own, stores, Some(timeout)).await;
         for (store, answer) in &answers {
             let why = match answer {
                 Ok(_) => continue,
@@ -120,7 +120,7 @@ impl ClientsCommand<'_> {
 
     /// Returns the sum of the numbers that `stores` respond with.
     async fn count(&self, stores: &[StoreId]) -> u64 {
-        let answers = self.ask(CLIENTS, stores, PATIENCE).await.into_iter();
+        let answers = self.ask(CLIENTS, stores, TIMEOUT).await.into_iter();
         answers.filter_map(|(_, answer)| answer.ok()?).sum()
     }
 }
@@ -134,14 +134,14 @@ fn command<R>(shared: &Shared, method: Method<R>, args: &[&[u8]]) -> Rpc<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::segment::Facts;
+    use crate::region::batch::BatchProperties;
 
     #[test]
     fn an_older_version_refuses_what_it_does_not_know() {
         for words in [&["client", "list"][..], &["client", "hold-back", "1"]] {
             let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
             assert!(
-                Facts::of(&rpc::commands(&[&args, &[b""]])).is_err(),
+                BatchProperties::of(&rpc::commands(&[&args, &[b""]])).is_err(),
                 "{words:?}"
             );
         }

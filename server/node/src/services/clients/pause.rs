@@ -26,12 +26,12 @@ use storage::proto::command::{PauseChange, Request};
 use tokio::time::{sleep, timeout};
 
 use super::super::users;
-use super::errand::LEARN;
-use super::{ClientsCommand, PATIENCE, command, unlogged};
-use crate::region::outcome::{self, Failure, Refusal};
+use super::command::LEARN;
+use super::{ClientsCommand, TIMEOUT, command, unlogged};
+use crate::region::failure::{self, Failure, Refusal};
 use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
-use crate::store::pause::{self, ANY_VERSION, Mode};
+use crate::store::pause::{self, ANY_VERSION, PauseMode};
 
 /// Longest wait of CLIENT PAUSE for writes that have begun: without a majority they may take long.
 pub(super) const SETTLE_LIMIT: Duration = Duration::from_secs(1);
@@ -40,10 +40,10 @@ pub(super) const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// How long to wait for a node that can also learn of the pause from the log.
-const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
+const BRIEF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long the entry may take. A leader without a majority does not answer.
-const LOG_PATIENCE: Duration = Duration::from_secs(3);
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The time between two attempts to log the entry.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -57,21 +57,21 @@ enum NotLogged {
 }
 
 /// Pauses the clients of all nodes. Returns an error if some clients may not be paused.
-pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> CommandResult {
+pub async fn pause(asked: ClientsCommand<'_>, mode: PauseMode, length: Duration) -> CommandResult {
     let (shared, begun) = (asked.shared, Instant::now());
     pause::begin(&shared.store, mode, length, &[], ANY_VERSION);
-    let patience = match shared.regions.root().level() >= PAUSES {
-        true => BRIEF_PATIENCE,
-        false => SETTLE_LIMIT + PATIENCE,
+    let timeout = match shared.regions.root().level() >= PAUSES {
+        true => BRIEF_TIMEOUT,
+        false => SETTLE_LIMIT + TIMEOUT,
     };
     let others = asked.others(|_| true);
-    let (answers, ()) = tokio::join!(asked.ask(CLIENTS, &others, patience), settled(shared));
+    let (answers, ()) = tokio::join!(asked.ask(CLIENTS, &others, timeout), settled(shared));
     if shared.store.cluster_enabled {
         return Ok(());
     }
     let change = PauseChange {
         ends: false,
-        all: mode == Mode::All,
+        all: mode == PauseMode::All,
         length_ms: length.as_millis() as u64,
     };
     let Err(not_logged) = log(shared, change).await else {
@@ -80,7 +80,7 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> C
         change.until_all_have(&shared.store, lease).await;
         return Ok(());
     };
-    unlogged::tell_later(shared, &answers, shared.store.pause.present());
+    unlogged::notify_later(shared, &answers, shared.store.pause.present());
     let left = length.saturating_sub(begun.elapsed());
     let why = match not_logged {
         NotLogged::Older if unlogged::cover(shared, &answers, mode, left).await => return Ok(()),
@@ -104,9 +104,9 @@ pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
         ..PauseChange::default()
     };
     let logged = log(shared, change).await;
-    let answers = asked.ask(CLIENTS, &asked.others(|_| true), PATIENCE).await;
+    let answers = asked.ask(CLIENTS, &asked.others(|_| true), TIMEOUT).await;
     if logged.is_err() {
-        unlogged::tell_later(shared, &answers, ended);
+        unlogged::notify_later(shared, &answers, ended);
     }
     match logged {
         Ok(()) | Err(NotLogged::Older) => Ok(()),
@@ -136,21 +136,21 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
                     Ok(response) => return Ok(response),
                     Err(Failure::TryAgain { .. } | Failure::Unknown) => sleep(RETRY_INTERVAL).await,
                     Err(Failure::Refused(Refusal::Remote(_))) => return Err(NotLogged::Older),
-                    Err(failure) => return Err(NotLogged::Failed(outcome::text(&failure))),
+                    Err(failure) => return Err(NotLogged::Failed(failure::text(&failure))),
                 },
                 Ok(()) = leaders.changed() => {}
             }
         }
     };
     let late = |_| NotLogged::Failed("no majority answers".to_owned());
-    let response = timeout(LOG_PATIENCE, tries).await.map_err(late)??;
+    let response = timeout(LOG_TIMEOUT, tries).await.map_err(late)??;
     // A leader of the first release runs it as a batch without commands, and returns no pause.
     pause::learn(&shared.store, &*response.pause.ok_or(NotLogged::Older)?);
     shared
         .regions
         .spread_catalog()
         .await
-        .map_err(|failure| NotLogged::Failed(outcome::text(&failure)))
+        .map_err(|failure| NotLogged::Failed(failure::text(&failure)))
 }
 
 /// Waits for the writes that had begun before a pause.

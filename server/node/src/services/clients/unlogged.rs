@@ -13,58 +13,63 @@ use std::time::{Duration, Instant};
 use storage::ids::StoreId;
 use storage::proto::command::Request;
 
-use super::errand::HOLD_BACK;
+use super::command::HOLD_BACK;
 use super::pause::SETTLE_LIMIT;
-use super::{PATIENCE, command, late};
+use super::{TIMEOUT, command, late};
 use crate::rpc::marks::CLIENTS;
 use crate::rpc::{Answer, NoAnswer};
 use crate::services::Shared;
-use crate::store::pause::{self, ANY_VERSION, Mode};
+use crate::store::pause::{self, ANY_VERSION, PauseMode};
 
 /// Enforces the `left` time of a pause for the nodes that have not answered. Returns false if the leader's clients may write.
 pub(super) async fn cover(
     shared: &Shared,
     answers: &[(StoreId, Answer<Option<u64>>)],
-    mode: Mode,
+    mode: PauseMode,
     left: Duration,
 ) -> bool {
-    let untold = answers.iter().filter(|(_, answer)| answer.is_err());
-    let untold: Vec<StoreId> = untold.map(|(store, _)| *store).collect();
-    untold.is_empty() || left.is_zero() || hold_all_back(shared, mode, left, &untold).await
+    let unnotified = answers.iter().filter(|(_, answer)| answer.is_err());
+    let unnotified: Vec<StoreId> = unnotified.map(|(store, _)| *store).collect();
+    unnotified.is_empty() || left.is_zero() || hold_all_back(shared, mode, left, &unnotified).await
 }
 
 /// Arranges to notify the nodes that did not answer, until the pause would have ended.
-pub(super) fn tell_later(
+pub(super) fn notify_later(
     shared: &Arc<Shared>,
     answers: &[(StoreId, Answer<Option<u64>>)],
-    pause: Option<(Mode, Instant)>,
+    pause: Option<(PauseMode, Instant)>,
 ) {
     let Some((_, until)) = pause else {
         return;
     };
     for (store, answer) in answers {
         if *answer == Err(NoAnswer::Silent) {
-            late::tell(shared, *store, until);
+            late::notify(shared, *store, until);
         }
     }
 }
 
-/// Makes the leader hold back the writes of the `untold` nodes. Returns false if no leader confirms that.
-async fn hold_all_back(shared: &Shared, mode: Mode, length: Duration, untold: &[StoreId]) -> bool {
-    let is_told = |store: &StoreId| !untold.contains(store);
+/// Makes the leader hold back the writes of the `unnotified` nodes. Returns false if no leader confirms that.
+async fn hold_all_back(
+    shared: &Shared,
+    mode: PauseMode,
+    length: Duration,
+    unnotified: &[StoreId],
+) -> bool {
+    let try_notify = |store: &StoreId| !unnotified.contains(store);
     // If the unreachable node was the leader, wait for a new one. If none is elected, the responses will show it.
     let mut leaders = shared.regions.root().subscribe_leader();
-    let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(is_told));
-    let _ = tokio::time::timeout(PATIENCE, found).await;
-    let mut told = shared.store.others();
-    told.retain(|store| is_told(store));
-    pause::begin(&shared.store, mode, length, untold, ANY_VERSION);
+    let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(try_notify));
+    let _ = tokio::time::timeout(TIMEOUT, found).await;
+    let mut reported = shared.store.others();
+    reported.retain(|store| try_notify(store));
+    pause::begin(&shared.store, mode, length, unnotified, ANY_VERSION);
     let mut words = vec![length.as_millis().to_string(), mode.name().to_owned()];
-    words.extend(untold.iter().map(StoreId::to_string));
+    words.extend(unnotified.iter().map(StoreId::to_string));
     let mut args: Vec<&[u8]> = vec![b"client", HOLD_BACK];
     args.extend(words.iter().map(String::as_bytes));
     let hold_back = command(shared, CLIENTS, &args);
-    let sent = hold_back.call_each(&shared.store, &told, Some(SETTLE_LIMIT + PATIENCE));
+    let sent = hold_back.call_each(&shared.store, &reported, Some(SETTLE_LIMIT + TIMEOUT));
     let (answers, leads_here) = tokio::join!(sent, leads(shared));
     leads_here || answers.iter().any(|(_, answer)| *answer == Ok(Some(1)))
 }

@@ -3,29 +3,31 @@
 use std::time::Duration;
 
 use base::config::key_events::KeyEvents;
-use base::notify::pubsub::{Said, Space};
+use base::notify::pubsub::{MessageOrigin, Space};
 use bytes::Bytes;
-use machine::{Notice, Record, Wishes};
+use machine::{HistoryRecord, RegionEvent, RetentionOptions};
 use storage::dataset::Changed;
 use storage::ids::{LogIndex, RegionId};
-use storage::proto::remote::item::Is;
-use storage::proto::remote::{Changes, Item, Moved, News, Places, Poll, Published};
+use storage::proto::remote::feed_item::Is;
+use storage::proto::remote::{
+    Changes, FeedItem, FeedMessage, FeedUpdate, LogPositionList, Moved, Poll,
+};
 
-use crate::region::outcome::{AGAIN, Failure};
-use crate::services::{Shared, notices};
+use crate::region::failure::{AGAIN, Failure};
+use crate::services::{Shared, events};
 
 /// The longest wait of a poll. So the feed's position keeps up with a log that has no events.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(500);
 
 /// Answers a poll. Only a leader lets a poll wait.
-pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, Failure> {
+pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<FeedUpdate, Failure> {
     let region = shared.regions.get(id).ok_or(AGAIN)?;
-    let history = region.notices().history().ok_or(AGAIN)?;
+    let history = region.events().history().ok_or(AGAIN)?;
     let (after, key_events) = (
         LogIndex(poll.after),
         KeyEvents::parse(&poll.key_events).unwrap_or_default(),
     );
-    let unrecorded = history.want(Wishes {
+    let unrecorded = history.want(RetentionOptions {
         events: key_events.is_any(),
         changes: poll.wants_changes,
     });
@@ -48,13 +50,13 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
     let reading = history.read(after, poll.skips);
     let mut items = Vec::new();
     for (index, record) in reading.records {
-        let told = told_of(record, key_events, &poll);
-        items.extend(told.into_iter().map(|is| Item {
+        let reported = items_of(record, key_events, &poll);
+        items.extend(reported.into_iter().map(|is| FeedItem {
             index: index.get(),
             is: Some(is),
         }));
     }
-    Ok(News {
+    Ok(FeedUpdate {
         up_to: reading.up_to.get(),
         last_commit: reading.last_commit,
         has_had_slots: reading.has_had_slots,
@@ -67,43 +69,45 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
 }
 
 /// Converts a record to items. A key event travels as the messages that the polling node's configuration asks for.
-fn told_of(record: Record, key_events: KeyEvents, poll: &Poll) -> Vec<Is> {
+fn items_of(record: HistoryRecord, key_events: KeyEvents, poll: &Poll) -> Vec<Is> {
     let published = |space, channel: Bytes, text: Bytes| {
-        Is::Message(Published {
+        Is::Message(FeedMessage {
             is_sharded: space == Space::ShardChannels,
             channel,
             text,
         })
     };
     match record {
-        Record::Notice(Notice::Event(_, proposer))
+        HistoryRecord::Event(RegionEvent::Event(_, proposer))
             if poll.proposer.is_some_and(|it| it != proposer.get()) =>
         {
             Vec::new()
         }
-        Record::Notice(Notice::Event(event, _)) => notices::messages(key_events, &event, Said::Now)
-            .into_iter()
-            .map(|it| published(Space::Channels, it.channel.into(), it.text.into()))
-            .collect(),
-        Record::Notice(Notice::Message {
+        HistoryRecord::Event(RegionEvent::Event(event, _)) => {
+            events::messages(key_events, &event, MessageOrigin::Now)
+                .into_iter()
+                .map(|it| published(Space::Channels, it.channel.into(), it.text.into()))
+                .collect()
+        }
+        HistoryRecord::Event(RegionEvent::Message {
             space,
             channel,
             text,
         }) => {
             vec![published(space, channel.into(), text.into())]
         }
-        Record::Notice(Notice::Behind(places)) => vec![Is::Behind(Places {
-            numbers: places.numbers(),
+        HistoryRecord::Event(RegionEvent::Behind(positions)) => vec![Is::Behind(LogPositionList {
+            numbers: positions.numbers(),
         })],
-        Record::Notice(Notice::Moved { id, source }) => vec![Is::Moved(Moved {
+        HistoryRecord::Event(RegionEvent::Moved { id, source }) => vec![Is::Moved(Moved {
             id,
             source: source.get(),
         })],
-        Record::Changes(writer, changes) if poll.wants_changes => {
+        HistoryRecord::Changes(writer, changes) if poll.wants_changes => {
             vec![Is::Changes(encode(writer, changes))]
         }
         // A history reports its gaps through its indexes.
-        Record::Changes(..) | Record::Notice(Notice::Gap(_)) => Vec::new(),
+        HistoryRecord::Changes(..) | HistoryRecord::Event(RegionEvent::Gap(_)) => Vec::new(),
     }
 }
 

@@ -4,24 +4,24 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::notify::pubsub::{Places, Said, Space};
-use machine::{Notice, WISH_LASTS};
+use base::notify::pubsub::{LogPositions, MessageOrigin, Space};
+use machine::{RETENTION_LASTS, RegionEvent};
 use storage::dataset::Changed;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
-use storage::proto::remote::item::Is;
-use storage::proto::remote::{Changes, News, Poll};
+use storage::proto::remote::feed_item::Is;
+use storage::proto::remote::{Changes, FeedUpdate, Poll};
 use storage::proto::shard::Placement;
 use storage::shard::Slots;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::answer::{LONGEST_WAIT, answer};
-use super::{Demand, Needs, PATIENCE, review};
-use crate::region::outcome::{AGAIN, Failure};
-use crate::route::{Remote, Target};
+use super::{Demand, Needs, TIMEOUT, review};
+use crate::region::failure::{AGAIN, Failure};
+use crate::route::{RemoteRegion, Target};
 use crate::rpc::remote::poll_feed;
-use crate::services::pubsub::{self, Teller};
-use crate::services::{Shared, notices};
+use crate::services::pubsub::{self, EventSequencer};
+use crate::services::{Shared, events};
 
 /// The time between two polls while no leader answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,15 +29,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 
 /// Runs until the Region has ended.
-pub(in crate::services) async fn follow(shared: Arc<Shared>, remote: Arc<Remote>) {
+pub(in crate::services) async fn follow(shared: Arc<Shared>, remote: Arc<RemoteRegion>) {
     let mut feed = Feed {
         shared: &shared,
         remote: &remote,
-        teller: Teller::begin(&shared, remote.id()),
+        sequencer: EventSequencer::begin(&shared, remote.id()),
         position: FIRST_INDEX,
         met: None,
         heard_at: Instant::now(),
-        wished: None,
+        retention_requested: None,
         relied_on_replica: false,
     };
     feed.note_met(0);
@@ -48,13 +48,13 @@ pub(in crate::services) async fn follow(shared: Arc<Shared>, remote: Arc<Remote>
     shared.feeds.met.send_modify(|met| {
         met.remove(&remote.id());
     });
-    feed.teller.end();
+    feed.sequencer.end();
 }
 
 struct Feed<'f> {
     shared: &'f Arc<Shared>,
-    remote: &'f Remote,
-    teller: Teller<'f>,
+    remote: &'f RemoteRegion,
+    sequencer: EventSequencer<'f>,
     /// Listeners have received everything up to this entry.
     position: LogIndex,
     /// The needs that the last response covered; `None` while no client listens.
@@ -62,7 +62,7 @@ struct Feed<'f> {
     /// When a leader last answered, or when the feed began.
     heard_at: Instant,
     /// The last request to keep records: its time, its needs, and the replicas that it went to.
-    wished: Option<(Instant, Needs, Arc<Placement>)>,
+    retention_requested: Option<(Instant, Needs, Arc<Placement>)>,
     /// Since the last response with changes, a local replica has reported them. When that replica ends, it may be behind `position`.
     relied_on_replica: bool,
 }
@@ -86,12 +86,12 @@ impl Feed<'_> {
                 changes: needs.changes && target.replica().is_none(),
                 ..needs
             };
-            self.wish(needs);
+            self.request_retention(needs);
             match self.next_news(&target, demand, needs).await {
                 // The response was made for needs that have changed since.
                 Ok(Some(_)) if review(self.shared) != demand => {}
                 Ok(Some(news)) if news.leads => {
-                    self.tell(news, needs).await;
+                    self.deliver(news, needs).await;
                     self.heard_at = Instant::now();
                     self.note_met(demand.number);
                 }
@@ -102,13 +102,13 @@ impl Feed<'_> {
                         && self.met == Some(needs)
                         && self.gaps(&news, needs) == (None, false)
                     {
-                        self.tell(news, needs).await;
+                        self.deliver(news, needs).await;
                     }
-                    self.shared.regions.look_for_leader(&target);
+                    self.shared.regions.find_leader(&target);
                     sleep(RETRY_INTERVAL).await;
                 }
             }
-            self.heed_silence(demand, needs);
+            self.check_silence(demand, needs);
         }
     }
 
@@ -117,24 +117,27 @@ impl Feed<'_> {
         met.send_if_modified(|met| met.insert(self.remote.id(), number) != Some(number));
     }
 
-    fn heed_silence(&mut self, demand: Demand, needs: Needs) {
+    fn check_silence(&mut self, demand: Demand, needs: Needs) {
         let silence = self.heard_at.elapsed();
-        if silence >= PATIENCE {
+        if silence >= TIMEOUT {
             self.note_met(demand.number);
         }
         if silence >= SILENCE_LIMIT && needs.changes {
             self.shared.store.tracking.replaced();
-            self.heard_at = Instant::now() - PATIENCE;
+            self.heard_at = Instant::now() - TIMEOUT;
         }
     }
 
     /// Asks all replicas to keep the records that this node needs. Renews the request well before it expires.
-    fn wish(&mut self, needs: Needs) {
+    fn request_retention(&mut self, needs: Needs) {
         let placement = self.remote.placement();
-        let holds = |(at, wished, seats): &(Instant, Needs, Arc<Placement>)| {
-            at.elapsed() < WISH_LASTS / 10 && *wished == needs && *seats == placement
+        let holds = |(at, retention_requested, replicas): &(Instant, Needs, Arc<Placement>)| {
+            at.elapsed() < RETENTION_LASTS / 10
+                && *retention_requested == needs
+                && *replicas == placement
         };
-        if !(needs.changes || needs.key_events.is_any()) || self.wished.as_ref().is_some_and(holds)
+        if !(needs.changes || needs.key_events.is_any())
+            || self.retention_requested.as_ref().is_some_and(holds)
         {
             return;
         }
@@ -147,7 +150,7 @@ impl Feed<'_> {
             };
             tokio::spawn(async move { ask(&shared, store, id, poll).await.is_ok() });
         }
-        self.wished = Some((Instant::now(), needs, placement));
+        self.retention_requested = Some((Instant::now(), needs, placement));
     }
 
     /// Polls the leader. Returns `None` if the poll must be repeated with another leader or other parameters.
@@ -156,8 +159,8 @@ impl Feed<'_> {
         target: &Target,
         demand: Demand,
         needs: Needs,
-    ) -> Result<Option<News>, Failure> {
-        let (shared, leader, awaited) = (self.shared, target.leader(), self.teller.awaited());
+    ) -> Result<Option<FeedUpdate>, Failure> {
+        let (shared, leader, awaited) = (self.shared, target.leader(), self.sequencer.awaited());
         let is_urgent = self.met != Some(needs) || awaited > self.position;
         let listens = shared.pubsub.broker.is_any() || shared.store.tracking.is_any();
         let poll = Poll {
@@ -174,12 +177,12 @@ impl Feed<'_> {
             news = timeout(LONGEST_WAIT + SILENCE_LIMIT, asked) => news.unwrap_or(Err(AGAIN)).map(Some),
             () = target.until_other_leader(leader) => Ok(None),
             _ = demands.wait_for(|now| *now != demand) => Ok(None),
-            () = self.teller.until_awaited_beyond(self.position), if !is_urgent => Ok(None),
+            () = self.sequencer.until_awaited_beyond(self.position), if !is_urgent => Ok(None),
         }
     }
 
     /// The last entry whose messages are lost to subscribers, and whether changes are lost.
-    fn gaps(&self, news: &News, needs: Needs) -> (Option<LogIndex>, bool) {
+    fn gaps(&self, news: &FeedUpdate, needs: Needs) -> (Option<LogIndex>, bool) {
         // A Region that never had slots has no events.
         if !news.has_had_slots && news.items.is_empty() {
             return (None, false);
@@ -198,22 +201,22 @@ impl Feed<'_> {
         )
     }
 
-    async fn tell(&mut self, news: News, needs: Needs) {
+    async fn deliver(&mut self, news: FeedUpdate, needs: Needs) {
         let (shared, id, tracking) = (self.shared, self.remote.id(), &self.shared.store.tracking);
         let (lost, has_lost_changes) = self.gaps(&news, needs);
         if let Some(lost) = lost {
             let reason = format!("the leader of Region {id} does not have them any more");
-            pubsub::have_missed(shared, Said::InEntry(id, lost), &reason);
+            pubsub::have_missed(shared, MessageOrigin::InEntry(id, lost), &reason);
         }
         let replica_has_ended = needs.changes && std::mem::take(&mut self.relied_on_replica);
         if has_lost_changes || replica_has_ended {
             tracking.replaced();
         }
         // Invalidations come first, because messages may have to wait for another Region.
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for item in news.items {
-            let notice = match item.is {
-                Some(Is::Message(it)) => Notice::Message {
+            let event = match item.is {
+                Some(Is::Message(it)) => RegionEvent::Message {
                     space: if it.is_sharded {
                         Space::ShardChannels
                     } else {
@@ -223,11 +226,11 @@ impl Feed<'_> {
                     text: it.text[..].into(),
                 },
                 Some(Is::Behind(it)) => {
-                    let mut places = Places::default();
-                    places.raise_to(&it.numbers);
-                    Notice::Behind(places)
+                    let mut positions = LogPositions::default();
+                    positions.raise_to(&it.numbers);
+                    RegionEvent::Behind(positions)
                 }
-                Some(Is::Moved(it)) => Notice::Moved {
+                Some(Is::Moved(it)) => RegionEvent::Moved {
                     id: it.id,
                     source: RegionId(it.source),
                 },
@@ -238,11 +241,12 @@ impl Feed<'_> {
                 }
                 None => continue,
             };
-            told.push((Said::InEntry(id, LogIndex(item.index)), notice));
+            reported.push((MessageOrigin::InEntry(id, LogIndex(item.index)), event));
         }
-        notices::tell_all(shared, &self.teller, told, None).await;
+        events::deliver_all(shared, &self.sequencer, reported, None).await;
         (self.position, self.met) = (self.position.max(LogIndex(news.up_to)), Some(needs));
-        self.teller.has_told(self.position, news.last_commit);
+        self.sequencer
+            .has_delivered(self.position, news.last_commit);
         // Let other tasks of this thread run.
         tokio::task::yield_now().await;
     }
@@ -261,7 +265,7 @@ async fn ask(
     store: StoreId,
     region: RegionId,
     poll: Poll,
-) -> Result<News, Failure> {
+) -> Result<FeedUpdate, Failure> {
     match store == shared.store.id {
         true => answer(shared, region, poll).await,
         false => Ok(poll_feed(region, poll).call(&shared.store, store).await?),

@@ -1,6 +1,6 @@
 //! Delivers messages, key events and invalidations from placed Regions to this node's subscribers and tracking clients.
 //!
-//! While any client listens here, a *feed* for each placed Region polls the leader's [history](machine::History) for new entries. It also
+//! While any client listens here, a *feed* for each placed Region polls the leader's [history](machine::EventHistory) for new entries. It also
 //! sends its needs to the other replicas. So they keep the same records, and the next leader continues without a gap.
 //!
 //! | event | subscribers | tracking clients |
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use base::config::key_events::KeyEvents;
 use futures_util::future::join_all;
-use machine::WISH_LASTS;
+use machine::RETENTION_LASTS;
 use parking_lot::Mutex;
 use storage::ids::RegionId;
 use tokio::sync::watch;
@@ -33,11 +33,11 @@ pub use answer::answer;
 pub(super) use feed::follow;
 
 /// How long a client waits for the feeds: longer than an election takes. If it then misses something, that counts as a gap.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client that is about to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Listener {
+pub enum FeedListener {
     /// It subscribes.
     Subscriber,
     /// It turns CLIENT TRACKING on.
@@ -65,7 +65,7 @@ pub struct Feeds {
     /// The number of the last demand that each feed meets, or has given up waiting for.
     met: watch::Sender<BTreeMap<RegionId, u64>>,
     /// When a client of each kind last prepared to listen. It counts as a listener for a while, because it is not registered yet.
-    expected: Mutex<BTreeMap<Listener, Instant>>,
+    expected: Mutex<BTreeMap<FeedListener, Instant>>,
 }
 
 /// Brings the demand up to date.
@@ -77,10 +77,10 @@ fn review(shared: &Shared) -> Demand {
                 .expected
                 .lock()
                 .get(&it)
-                .is_some_and(|at| at.elapsed() < WISH_LASTS)
+                .is_some_and(|at| at.elapsed() < RETENTION_LASTS)
         };
-        let changes = shared.store.tracking.is_any() || is_expected(Listener::Tracker);
-        let hears = shared.pubsub.broker.is_any() || is_expected(Listener::Subscriber);
+        let changes = shared.store.tracking.is_any() || is_expected(FeedListener::Tracker);
+        let hears = shared.pubsub.broker.is_any() || is_expected(FeedListener::Subscriber);
         let key_events = match hears {
             true => shared.store.config.load().key_events,
             false => KeyEvents::default(),
@@ -98,7 +98,7 @@ fn review(shared: &Shared) -> Demand {
 }
 
 /// Waits until the feeds cover everything that a new listener and the current configuration need.
-pub async fn prepare(shared: &Shared, listener: Option<Listener>) {
+pub async fn prepare(shared: &Shared, listener: Option<FeedListener>) {
     if !shared.regions.is_placed() {
         return;
     }
@@ -109,17 +109,21 @@ pub async fn prepare(shared: &Shared, listener: Option<Listener>) {
         .extend(listener.map(|it| (it, Instant::now())));
     let (number, mut met) = (review(shared).number, shared.feeds.met.subscribe());
     let _ = timeout(
-        PATIENCE,
+        TIMEOUT,
         met.wait_for(|met| met.values().all(|it| *it >= number)),
     )
     .await;
 }
 
 /// Waits until tracking clients have the invalidations for all writes that this node has sent to Regions that it lacks.
-pub async fn until_own_writes_are_told(shared: &Shared, targets: &[Target]) {
-    let told = targets.iter().filter_map(|target| match target {
-        Target::Remote(remote) => Some(pubsub::until_told(shared, remote.id(), remote.executed())),
+pub async fn until_own_invalidations_are_sent(shared: &Shared, targets: &[Target]) {
+    let reported = targets.iter().filter_map(|target| match target {
+        Target::Remote(remote) => Some(pubsub::until_delivered(
+            shared,
+            remote.id(),
+            remote.executed(),
+        )),
         Target::Replica(_) => None,
     });
-    let _ = timeout(PATIENCE, join_all(told)).await;
+    let _ = timeout(TIMEOUT, join_all(reported)).await;
 }

@@ -17,7 +17,7 @@ const BRIEF_UP_TO_CLIENTS: usize = 256;
 
 /// Requests on their way to the other thread. Links bound how many there are: a node that has asked too much gets no more answers.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals {
+pub(super) struct ArrivalQueue {
     /// The number of unfinished requests.
     waiting: AtomicUsize,
     queue: OnceLock<UnboundedSender<Arrival>>,

@@ -10,14 +10,14 @@
 //! | `arrivals` | where requests of other nodes run |
 //! | `starts` | where in the log a subscription begins |
 //! | `order` | messages that wait for the messages of earlier entries |
-//! | `teller` | the event sequencer: events of one Region that wait for another Region's |
-//! | `contact`, `hearing` | what happens when a node misses messages; detecting that it may have missed some |
+//! | `sequencer` | the event sequencer: events of one Region that wait for another Region's |
+//! | `liveness`, `liveness_state` | what happens when a node misses messages; detecting that it may have missed some |
 //!
 //! # Order
 //!
 //! - Subscribers get one publisher's messages in order. A connection publishes its next message only after the previous one has arrived
 //!   everywhere, and a link keeps the order of messages that are sent together. Messages of its scripts and transactions keep their
-//!   place among them (`order`), whichever Regions execute them (`teller`). Only the scripts of one pipeline run side by side.
+//!   place among them (`order`), whichever Regions execute them (`sequencer`). Only the scripts of one pipeline run side by side.
 //! - The events of one key keep their order when its slot moves. Events of keys in different slots have no order in a sharded cluster.
 //! - A subscriber gets no message or key event whose command was answered before it subscribed (`starts`).
 //! - A subscriber that gets a message sees the publisher's earlier writes. These writes are acknowledged when a majority has them, and the
@@ -31,36 +31,36 @@
 //! |---|---|
 //! | their node is killed, stopped or restarted | lose their connections. New ones get nothing from entries that the node catches up on |
 //! | another node is killed, stopped, restarted or joins; the leader changes | notice nothing |
-//! | a node is frozen or cut off | are disconnected on both sides (`contact`) |
+//! | a node is frozen or cut off | are disconnected on both sides (`liveness`) |
 //! | their node lags | get messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
 //! | their node lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
 //! | a Region is placed | see [`super::feeds`] |
 //! | a node is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
 
 mod arrivals;
-mod contact;
-mod hearing;
+mod liveness;
+mod liveness_state;
 mod order;
+mod sequencer;
 mod starts;
-mod teller;
 mod wire;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use base::notify::pubsub::{Broker, Message, Space};
+use base::notify::pubsub::{Broker, PubSubMessage, Space};
 use storage::ids::StoreId;
 
 use super::Shared;
 use crate::rpc::marks::Numbers;
 use crate::rpc::{Answer, NoAnswer, Rpc};
-use order::Behind;
+use order::DeliveryCondition;
 
 pub use arrivals::arrived;
-pub use contact::{have_missed, heed, others_have_missed};
-pub use order::until_told;
+pub use liveness::{have_missed, on_link_event, others_have_missed};
+pub use order::until_delivered;
+pub use sequencer::{EventSequencer, follow_ends};
 pub use starts::{close_starts, start};
-pub use teller::{Teller, follow_ends};
 pub use wire::has_messages;
 
 /// After this many deliveries a publisher yields, so that subscribers on its thread can write before their mailboxes grow further.
@@ -71,19 +71,19 @@ const DELIVERIES_AT_ONCE: u64 = 1 << 18;
 pub struct PubSub {
     /// This node's subscriptions.
     pub broker: Arc<Broker>,
-    contact: contact::Contact,
-    arrivals: arrivals::Arrivals,
-    order: order::Order,
+    liveness: liveness::PeerLiveness,
+    arrivals: arrivals::ArrivalQueue,
+    order: order::DeliveryOrder,
     starts: starts::Starts,
 }
 
 /// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes.
-pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers {
+pub async fn publish(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Numbers {
     let behind = order::place(shared).await;
     let mut reached = Numbers::new();
     let mut since_pause = 0;
     for message in messages {
-        let receivers = order::offer(shared, message, &behind);
+        let receivers = order::deliver_in_order(shared, message, &behind);
         reached.push(receivers);
         since_pause += receivers;
         if since_pause >= DELIVERIES_AT_ONCE {
@@ -96,15 +96,21 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers 
 }
 
 /// Publishes messages to the clients of the other nodes alone.
-pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[Message<'_>]) {
-    send(shared, messages, &Behind::default(), &mut Numbers::new()).await;
+pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) {
+    send(
+        shared,
+        messages,
+        &DeliveryCondition::default(),
+        &mut Numbers::new(),
+    )
+    .await;
 }
 
 /// Sends messages to the other nodes, and adds how many clients they reach there.
 async fn send(
     shared: &Arc<Shared>,
-    messages: &[Message<'_>],
-    behind: &Behind,
+    messages: &[PubSubMessage<'_>],
+    behind: &DeliveryCondition,
     reached: &mut Numbers,
 ) {
     if shared.store.transport().is_none() {
@@ -113,14 +119,14 @@ async fn send(
     let sent = Instant::now();
     let answers = ask_others(shared, || wire::messages(messages, behind)).await;
     for store in add(reached, answers) {
-        contact::missed(shared, store, sent);
+        liveness::missed(shared, store, sent);
     }
     let root = shared.regions.root();
-    shared.pubsub.contact.until_all_are_aware(root).await;
+    shared.pubsub.liveness.until_all_are_aware(root).await;
 }
 
 /// How many clients of all nodes a message would reach.
-pub async fn receivers(shared: &Arc<Shared>, message: &Message<'_>) -> u64 {
+pub async fn receivers(shared: &Arc<Shared>, message: &PubSubMessage<'_>) -> u64 {
     let mut receivers = Numbers::from([shared.pubsub.broker.receivers(message)]);
     let answers = ask_others(shared, || wire::ask_for_receivers(message)).await;
     add(&mut receivers, answers);
@@ -149,12 +155,12 @@ pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -
 }
 
 /// Puts a message into the mailboxes of this node's subscribers, and returns their number. Disconnects subscribers that are too slow.
-pub fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
+pub fn deliver(shared: &Shared, message: &PubSubMessage<'_>) -> u64 {
     let limit = shared.store.config.load().client_output_buffer_limit.pubsub;
     let delivery = shared.pubsub.broker.publish(message, limit);
     if !delivery.unsure.is_empty() {
         let reason = "they subscribed while this node reached no leader";
-        contact::disconnect(shared, delivery.unsure, Instant::now(), reason);
+        liveness::disconnect(shared, delivery.unsure, Instant::now(), reason);
     }
     for id in delivery.outgrown {
         if let Some(client) = shared.clients.get(id) {
@@ -189,7 +195,7 @@ async fn ask_others<R>(
     shared: &Arc<Shared>,
     question: impl FnOnce() -> Rpc<R>,
 ) -> Vec<(StoreId, Answer<R>)> {
-    let others = shared.pubsub.contact.reached(shared.store.others());
+    let others = shared.pubsub.liveness.reached(shared.store.others());
     if others.is_empty() {
         return Vec::new();
     }

@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use base::notify::pubsub::{Message, Places, Said, Space};
+use base::notify::pubsub::{LogPositions, MessageOrigin, PubSubMessage, Space};
 use parking_lot::Mutex;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use tokio::sync::watch;
 
-use super::{contact, deliver};
+use super::{deliver, liveness};
 use crate::services::Shared;
 
 /// The most bytes of held messages. Beyond it they are dropped, and subscribers are disconnected.
@@ -30,15 +30,15 @@ pub(super) const HAS_ENDED: &str = "a Region has ended before this node had all 
 
 /// What a message waits for.
 #[derive(Debug, Default)]
-pub(super) struct Behind {
-    pub(super) entries: Places,
+pub(super) struct DeliveryCondition {
+    pub(super) entries: LogPositions,
     /// The publisher's node, in a sharded cluster.
     pub(super) origin: Option<StoreId>,
 }
 
 /// How far one Region's events have been delivered to subscribers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Told {
+pub(super) struct DeliveryProgress {
     pub(super) index: LogIndex,
     /// The newest move among these events.
     pub(super) last_commit: u64,
@@ -50,50 +50,50 @@ pub(super) struct Told {
 
 /// The held messages, and the progress of each Region's events.
 #[derive(Debug, Default)]
-pub(super) struct Order {
+pub(super) struct DeliveryOrder {
     /// Indexes change only under the lock of `held`. Regions that have ended stay, for the events that depend on them.
-    pub(super) told: watch::Sender<BTreeMap<RegionId, Told>>,
-    held: Mutex<Held>,
+    pub(super) progress: watch::Sender<BTreeMap<RegionId, DeliveryProgress>>,
+    held: Mutex<HeldMessages>,
     /// Whether any message is held. It can be read without the lock.
     holds: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Held {
-    /// The queues, by [`Behind::origin`]. Empty queues are removed.
+struct HeldMessages {
+    /// The queues, by [`DeliveryCondition::origin`]. Empty queues are removed.
     queues: BTreeMap<Option<StoreId>, VecDeque<HeldMessage>>,
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct HeldMessage {
-    behind: Places,
+    behind: LogPositions,
     space: Space,
     channel: Box<[u8]>,
     text: Box<[u8]>,
-    said: Said,
+    origin: MessageOrigin,
 }
 
 impl HeldMessage {
-    fn new(message: &Message<'_>, behind: Places) -> Self {
+    fn new(message: &PubSubMessage<'_>, behind: LogPositions) -> Self {
         Self {
             behind,
             space: message.space,
             channel: message.channel.into(),
             text: message.text.into(),
-            said: match message.said {
-                Said::Now => Said::At(Instant::now()),
-                said => said,
+            origin: match message.origin {
+                MessageOrigin::Now => MessageOrigin::At(Instant::now()),
+                origin => origin,
             },
         }
     }
 
-    fn message(&self) -> Message<'_> {
-        Message {
+    fn message(&self) -> PubSubMessage<'_> {
+        PubSubMessage {
             space: self.space,
             channel: &self.channel,
             text: &self.text,
-            said: self.said,
+            origin: self.origin,
         }
     }
 
@@ -102,24 +102,28 @@ impl HeldMessage {
     }
 }
 
-impl Order {
+impl DeliveryOrder {
     /// Whether messages wait for entries.
     pub(super) fn holds(&self) -> bool {
         self.holds.load(Ordering::Acquire)
     }
 
-    pub(super) fn told(&self, region: RegionId) -> Told {
-        self.told.borrow().get(&region).copied().unwrap_or_default()
+    pub(super) fn progress(&self, region: RegionId) -> DeliveryProgress {
+        self.progress
+            .borrow()
+            .get(&region)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Changes a Region's progress, and wakes the waiting tasks.
-    pub(super) fn change(&self, region: RegionId, change: impl FnOnce(&mut Told)) {
-        self.told
+    pub(super) fn change(&self, region: RegionId, change: impl FnOnce(&mut DeliveryProgress)) {
+        self.progress
             .send_modify(|all| change(all.entry(region).or_default()));
     }
 }
 
-impl Held {
+impl HeldMessages {
     /// Takes the first message of a queue, if it `is_due`. Messages from before sharding go first.
     fn take(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> Option<HeldMessage> {
         let queues = if self.queues.contains_key(&None) {
@@ -142,81 +146,84 @@ impl Held {
 }
 
 /// Returns the entries that this node's next message must follow. First waits for the delivery of events that this node already has.
-pub(super) async fn place(shared: &Shared) -> Behind {
-    let notices = shared.regions.root().notices();
-    let entries = notices.newest_of_all();
+pub(super) async fn place(shared: &Shared) -> DeliveryCondition {
+    let events = shared.regions.root().events();
+    let entries = events.newest_of_all();
     let origin = (shared.regions.root().shard().map().last_region > 0).then_some(shared.store.id);
     // Not with several Regions: their events may wait for a Region that lags.
     if !shared.regions.is_sharded() {
-        until_told(
+        until_delivered(
             shared,
             FIRST_REGION,
-            entries.of(FIRST_REGION).min(notices.executed()),
+            entries.of(FIRST_REGION).min(events.executed()),
         )
         .await;
     }
-    Behind { entries, origin }
+    DeliveryCondition { entries, origin }
 }
 
 /// Waits until subscribers have the events of an entry. Returns false if they never will.
-pub async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
-    if shared.pubsub.order.told(region).index >= index {
+pub async fn until_delivered(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
+    if shared.pubsub.order.progress(region).index >= index {
         return true;
     }
     await_entry(shared, region, index);
-    Box::pin(until(shared, region, |told| told.index >= index)).await
+    Box::pin(until(shared, region, |progress| progress.index >= index)).await
 }
 
 /// Waits until a Region's progress satisfies `is_enough`. Returns false if the Region ends first.
 pub(super) async fn until(
     shared: &Shared,
     region: RegionId,
-    is_enough: impl Fn(Told) -> bool,
+    is_enough: impl Fn(DeliveryProgress) -> bool,
 ) -> bool {
     let order = &shared.pubsub.order;
-    let mut changes = order.told.subscribe();
-    while !is_enough(order.told(region)) && !is_over(shared, region) {
+    let mut changes = order.progress.subscribe();
+    while !is_enough(order.progress(region)) && !is_over(shared, region) {
         // This cannot fail: the sender is part of `shared`.
         let _ = changes.changed().await;
     }
-    is_enough(order.told(region))
+    is_enough(order.progress(region))
 }
 
 /// Whether a Region has ended, and this node will deliver no more of its events.
 pub(super) fn is_over(shared: &Shared, region: RegionId) -> bool {
-    if region == FIRST_REGION || shared.pubsub.order.told(region).goes_on {
+    if region == FIRST_REGION || shared.pubsub.order.progress(region).goes_on {
         return false;
     }
     shared.regions.root().shard().map().has_ended(region)
 }
 
-/// Arranges for [`told_up_to`] to be called when an entry is executed, even if it has no events.
+/// Arranges for [`delivered_up_to`] to be called when an entry is executed, even if it has no events.
 fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
-    let replica = || shared.regions.get(id).filter(|it| !it.has_seats());
+    let replica = || shared.regions.get(id).filter(|it| !it.is_placed());
     let region = replica().or_else(|| {
-        shared
-            .pubsub
-            .order
-            .change(id, |told| told.awaited = told.awaited.max(index));
+        shared.pubsub.order.change(id, |progress| {
+            progress.awaited = progress.awaited.max(index)
+        });
         // The replica may have been opened meanwhile.
         replica()
     });
     if let Some(region) = region {
-        region.notices().await_entry(index);
+        region.events().await_entry(index);
     }
 }
 
 /// Delivers a message now or later, after the events of the entries in `behind`. Returns how many clients it reaches.
-pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> u64 {
+pub(super) fn deliver_in_order(
+    shared: &Shared,
+    message: &PubSubMessage<'_>,
+    behind: &DeliveryCondition,
+) -> u64 {
     let (order, broker) = (&shared.pubsub.order, &shared.pubsub.broker);
     broker.note_message_behind(&behind.entries);
-    let untold = || {
+    let undelivered = || {
         behind
             .entries
             .iter()
-            .filter(|(region, index)| order.told(*region).index < *index)
+            .filter(|(region, index)| order.progress(*region).index < *index)
     };
-    if untold().next().is_none() && !order.holds() {
+    if undelivered().next().is_none() && !order.holds() {
         return deliver(shared, message);
     }
     let mut held = order.held.lock();
@@ -225,11 +232,11 @@ pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> 
         return 0;
     }
     // A client that subscribed after an entry need not wait until this node has caught up to it.
-    let mut awaited = Places::default();
-    for (region, index) in untold() {
+    let mut awaited = LogPositions::default();
+    for (region, index) in undelivered() {
         if is_over(shared, region) {
-            contact::have_missed(shared, Said::InEntry(region, index), HAS_ENDED);
-        } else if broker.has_receiver_since(message, Said::InEntry(region, index)) {
+            liveness::have_missed(shared, MessageOrigin::InEntry(region, index), HAS_ENDED);
+        } else if broker.has_receiver_since(message, MessageOrigin::InEntry(region, index)) {
             awaited.raise(region, index);
             await_entry(shared, region, index);
         }
@@ -241,9 +248,9 @@ pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> 
         return deliver(shared, message);
     }
     if held.bytes > MOST_HELD_BYTES {
-        *held = Held::default();
+        *held = HeldMessages::default();
         order.holds.store(false, Ordering::Release);
-        contact::have_missed(shared, Said::Now, TOO_FAR_BEHIND);
+        liveness::have_missed(shared, MessageOrigin::Now, TOO_FAR_BEHIND);
         return 0;
     }
     let message = HeldMessage::new(message, awaited);
@@ -257,10 +264,10 @@ pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> 
 }
 
 /// Records that subscribers have a Region's events up to `index`. Delivers the held messages that are now due.
-pub(super) fn told_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
+pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
     let order = &shared.pubsub.order;
-    let is_untold = |&(of, entry): &(RegionId, LogIndex)| {
-        (of != region || index < entry) && order.told(of).index < entry
+    let is_undelivered = |&(of, entry): &(RegionId, LogIndex)| {
+        (of != region || index < entry) && order.progress(of).index < entry
     };
     loop {
         // Lock for one message at a time, because publishers wait for this lock.
@@ -268,13 +275,15 @@ pub(super) fn told_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
         let Some(next) = held.take(|it| {
             it.behind
                 .iter()
-                .filter(is_untold)
+                .filter(is_undelivered)
                 .all(|(of, _)| is_over(shared, of))
         }) else {
-            return order.change(region, |told| told.index = index.max(told.index));
+            return order.change(region, |progress| {
+                progress.index = index.max(progress.index)
+            });
         };
-        for (of, entry) in next.behind.iter().filter(is_untold) {
-            contact::have_missed(shared, Said::InEntry(of, entry), HAS_ENDED);
+        for (of, entry) in next.behind.iter().filter(is_undelivered) {
+            liveness::have_missed(shared, MessageOrigin::InEntry(of, entry), HAS_ENDED);
         }
         deliver(shared, &next.message());
         if held.queues.is_empty() {

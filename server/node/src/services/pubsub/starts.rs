@@ -13,22 +13,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use base::notify::pubsub::{Said, Span, Start};
+use base::notify::pubsub::{MessageOrigin, StartSpan, SubscriptionStart};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout_at};
 use transport::{ForwardError, ForwardReply};
 
-use super::{contact, order, wire};
+use super::{liveness, order, wire};
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure, to_forward_error};
+use crate::region::failure::{AGAIN, Failure, to_forward_error};
 use crate::route::Target;
 use crate::rpc::marks::{Numbers, PUBSUB};
 use crate::services::Shared;
-use crate::services::feeds::{self, Listener};
+use crate::services::feeds::{self, FeedListener};
 
 /// How long a subscription waits for a leader: longer than an election takes.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time between two attempts for the subscriptions that were confirmed without a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -45,7 +45,7 @@ struct Newest {
     /// An entry at least as new as every entry that was answered before the question.
     entry: LogIndex,
     /// The last entry that may have had events.
-    with_notices: LogIndex,
+    with_events: LogIndex,
     /// Only from the Root: the greatest Region id, and the other Regions that have not ended.
     last_region: RegionId,
     regions: Vec<RegionId>,
@@ -53,11 +53,11 @@ struct Newest {
 
 impl Newest {
     fn of(region: &Region) -> Self {
-        let (entry, shard) = (region.notices().begun(), region.shard());
+        let (entry, shard) = (region.events().begun(), region.shard());
         Self {
             entry,
-            with_notices: if shard.is_sharded() {
-                region.notices().newest().min(entry)
+            with_events: if shard.is_sharded() {
+                region.events().newest().min(entry)
             } else {
                 LogIndex(0)
             },
@@ -74,7 +74,7 @@ impl Newest {
     fn decode(mut numbers: impl Iterator<Item = u64>) -> Option<Self> {
         Some(Self {
             entry: LogIndex(numbers.next()?),
-            with_notices: LogIndex(numbers.next().unwrap_or(0)),
+            with_events: LogIndex(numbers.next().unwrap_or(0)),
             last_region: RegionId(numbers.next().unwrap_or(0)),
             regions: numbers.map(RegionId).collect(),
         })
@@ -83,7 +83,7 @@ impl Newest {
     fn into_response(self) -> RaftCmdResponse {
         let (mut numbers, more) = (
             Numbers::from([self.entry.get()]),
-            [self.with_notices.get(), self.last_region.get()],
+            [self.with_events.get(), self.last_region.get()],
         );
         if more != [0; 2] {
             numbers.extend(more);
@@ -94,13 +94,16 @@ impl Newest {
 }
 
 /// The start of a subscription that is confirmed after this call.
-pub async fn start(shared: &Shared) -> Start {
-    feeds::prepare(shared, Some(Listener::Subscriber)).await;
+pub async fn start(shared: &Shared) -> SubscriptionStart {
+    feeds::prepare(shared, Some(FeedListener::Subscriber)).await;
     let is_unanswered = &shared.pubsub.starts.is_unanswered;
     let is_patient = !is_unanswered.load(Ordering::Relaxed);
     let committed = |region: &Region| region.status().commit_index;
     let (mut start, regions) = match find(shared, FIRST_REGION, is_patient).await {
-        Some(root) => (Start::after(root.entry, root.last_region), root.regions),
+        Some(root) => (
+            SubscriptionStart::after(root.entry, root.last_region),
+            root.regions,
+        ),
         None => {
             let known = shared
                 .regions
@@ -109,7 +112,7 @@ pub async fn start(shared: &Shared) -> Start {
                 .skip(1)
                 .map(|region| region.id());
             (
-                Start::somewhere_after(committed(shared.regions.root())),
+                SubscriptionStart::somewhere_after(committed(shared.regions.root())),
                 known.collect(),
             )
         }
@@ -119,7 +122,7 @@ pub async fn start(shared: &Shared) -> Start {
         .map(|id| async move { (id, find(shared, id, is_patient).await) });
     for (id, newest) in futures_util::future::join_all(asked).await {
         let open = || {
-            Span::somewhere_after(match shared.regions.target(id) {
+            StartSpan::somewhere_after(match shared.regions.target(id) {
                 Some(Target::Replica(region)) => committed(&region),
                 Some(Target::Remote(remote)) => remote.executed(),
                 None => LogIndex(0),
@@ -127,7 +130,7 @@ pub async fn start(shared: &Shared) -> Start {
         };
         start.set(
             id,
-            newest.map_or_else(open, |newest| Span::after(newest.entry)),
+            newest.map_or_else(open, |newest| StartSpan::after(newest.entry)),
         );
     }
     is_unanswered.store(start.is_open(), Ordering::Relaxed);
@@ -147,7 +150,11 @@ pub async fn close_starts(shared: Arc<Shared>) {
                 break;
             }
             if shared.regions.was_removed() {
-                contact::have_missed(&shared, Said::Now, "this node was removed from the cluster");
+                liveness::have_missed(
+                    &shared,
+                    MessageOrigin::Now,
+                    "this node was removed from the cluster",
+                );
                 break;
             }
             sleep(RETRY_INTERVAL).await;
@@ -155,9 +162,9 @@ pub async fn close_starts(shared: Arc<Shared>) {
     }
 }
 
-/// Asks the leader of a Region, for [`PATIENCE`] at most. Waits for an election only if it `is_patient`.
+/// Asks the leader of a Region, for [`TIMEOUT`] at most. Waits for an election only if it `is_patient`.
 async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest> {
-    let deadline = (Instant::now() + PATIENCE).into();
+    let deadline = (Instant::now() + TIMEOUT).into();
     let asked = async {
         loop {
             let target = shared.regions.target(id);
@@ -167,7 +174,7 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
             {
                 return Some(newest);
             }
-            target.inspect(|target| shared.regions.look_for_leader(target));
+            target.inspect(|target| shared.regions.find_leader(target));
             if leader.is_none() && !is_patient {
                 return None;
             }
@@ -180,13 +187,17 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
     let newest = timeout_at(deadline, asked).await.ok()??;
     // The leaders answer at different moments. So a client's message may count as new for the subscriber, and its next one as old. Wait
     // until the old one is delivered: then both are past, and there is no gap. The deadline limits the wait on a node that lags.
-    let _ = timeout_at(deadline, order::until_told(shared, id, newest.with_notices)).await;
+    let _ = timeout_at(
+        deadline,
+        order::until_delivered(shared, id, newest.with_events),
+    )
+    .await;
     Some(newest)
 }
 
 async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest, Failure> {
     let replica = target.replica();
-    let told = if leader != shared.store.id && shared.store.transport().is_some() {
+    let reported = if leader != shared.store.id && shared.store.transport().is_some() {
         let question = wire::ask_for_newest(target.id());
         match question.call(&shared.store, leader).await {
             Ok(numbers) => Newest::decode(numbers.into_iter()),
@@ -196,7 +207,7 @@ async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest
     } else {
         replica.and_then(|it| it.under_lease(|| Newest::of(it)))
     };
-    match told {
+    match reported {
         Some(newest) => Ok(newest),
         // This node leads, or the leader's version does not know the question.
         None => Ok(catch_up(replica.ok_or(AGAIN)?).await?),

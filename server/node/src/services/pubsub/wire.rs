@@ -17,14 +17,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::notify::pubsub::{Message, Said, Space};
+use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use bytes::{Buf, BytesMut};
-use machine::{Question, RequestKind, batch};
+use machine::{QuestionKind, RequestKind, framing};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 
-use super::contact;
-use super::order::{self, Behind};
+use super::liveness;
+use super::order::{self, DeliveryCondition};
 use crate::rpc::marks::{Numbers, PUBSUB, PUBSUB_NAMES};
 use crate::rpc::{self, Rpc};
 use crate::services::Shared;
@@ -40,31 +40,31 @@ const SUBSCRIBERS: &[u8] = b"subscribers";
 const NAMES: &[u8] = b"names";
 const MISSED: &[u8] = b"missed";
 
-pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Rpc<Numbers> {
+pub(super) fn messages(messages: &[PubSubMessage<'_>], behind: &DeliveryCondition) -> Rpc<Numbers> {
     let mut commands = BytesMut::new();
     if let Some(origin) = behind.origin {
-        batch::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
+        framing::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
     }
     for (region, index) in behind.entries.iter() {
         let index = index.get().to_le_bytes();
         match region {
-            FIRST_REGION => batch::push(&mut commands, &[BEHIND, &index]),
-            _ => batch::push(
+            FIRST_REGION => framing::push(&mut commands, &[BEHIND, &index]),
+            _ => framing::push(
                 &mut commands,
                 &[BEHIND, &index, &region.get().to_le_bytes()],
             ),
         }
     }
     for message in messages {
-        if let Said::At(at) = message.said {
+        if let MessageOrigin::At(at) = message.origin {
             let age_us = at.elapsed().as_micros() as u64;
-            batch::push(&mut commands, &[AGE, &age_us.to_le_bytes()]);
+            framing::push(&mut commands, &[AGE, &age_us.to_le_bytes()]);
         }
         let name = match message.space {
             Space::ShardChannels => SPUBLISH,
             Space::Channels | Space::Patterns => PUBLISH,
         };
-        batch::push(&mut commands, &[name, message.channel, message.text]);
+        framing::push(&mut commands, &[name, message.channel, message.text]);
     }
     PUBSUB.with(Request {
         commands: commands.freeze(),
@@ -72,7 +72,7 @@ pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Rpc<Numbers
     })
 }
 
-pub(super) fn ask_for_receivers(message: &Message<'_>) -> Rpc<Numbers> {
+pub(super) fn ask_for_receivers(message: &PubSubMessage<'_>) -> Rpc<Numbers> {
     let args = [RECEIVERS, &[message.space as u8], message.channel];
     PUBSUB.with(rpc::commands(&[&args]))
 }
@@ -89,14 +89,14 @@ pub(super) fn ask_for_newest(region: RegionId) -> Rpc<Numbers> {
 pub fn has_messages(request: &Request) -> bool {
     matches!(
         RequestKind::of(request),
-        RequestKind::Question(Question::PubSub)
-    ) && batch::iter(&request.commands)
+        RequestKind::Question(QuestionKind::PubSub)
+    ) && framing::iter(&request.commands)
         .map_while(Result::ok)
         .any(|args| matches!(args[..], [PUBLISH | SPUBLISH, ..]))
 }
 
 pub(super) fn asks_for_newest(request: &Request) -> bool {
-    let first = batch::iter(&request.commands).next();
+    let first = framing::iter(&request.commands).next();
     matches!(first, Some(Ok(args)) if args[..] == [NEWEST])
 }
 
@@ -120,10 +120,10 @@ fn space(byte: &[u8]) -> Option<Space> {
 }
 
 /// What a request has said so far about its next message.
-struct Told {
+struct MessageHeader {
     arrived: Instant,
     age: Duration,
-    behind: Behind,
+    behind: DeliveryCondition,
 }
 
 /// Runs another node's request.
@@ -133,12 +133,12 @@ pub(super) fn run_here(
     arrived: Instant,
 ) -> RaftCmdResponse {
     let mut answer = Numbers::new();
-    let mut told = Told {
+    let mut header = MessageHeader {
         arrived,
         age: Duration::ZERO,
-        behind: Behind::default(),
+        behind: DeliveryCondition::default(),
     };
-    for args in batch::iter(&request.commands).map_while(Result::ok) {
+    for args in framing::iter(&request.commands).map_while(Result::ok) {
         // It is the only command of its request.
         if let [NAMES, kind, ref pattern @ ..] = args[..]
             && let Some(space) = space(kind)
@@ -146,47 +146,47 @@ pub(super) fn run_here(
             let names = shared.pubsub.broker.names(space, pattern.first().copied());
             return PUBSUB_NAMES.respond(names);
         }
-        run(shared, &args, &mut told, &mut answer);
+        run(shared, &args, &mut header, &mut answer);
     }
     PUBSUB.respond(answer)
 }
 
 /// Runs one command. An unknown command comes from a newer version, and gets no answer.
-fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Numbers) {
+fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer: &mut Numbers) {
     let broker = &shared.pubsub.broker;
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();
     match args {
-        [BEHIND, index] => told
+        [BEHIND, index] => header
             .behind
             .entries
             .raise(FIRST_REGION, LogIndex(number(index))),
-        [BEHIND, index, region] => told
+        [BEHIND, index, region] => header
             .behind
             .entries
             .raise(RegionId(number(region)), LogIndex(number(index))),
-        [FROM, store] => told.behind.origin = Some(StoreId(number(store))),
-        [AGE, age_us] => told.age = Duration::from_micros(number(age_us)),
+        [FROM, store] => header.behind.origin = Some(StoreId(number(store))),
+        [AGE, age_us] => header.age = Duration::from_micros(number(age_us)),
         [name @ (PUBLISH | SPUBLISH), channel, text] => {
             let space = match *name {
                 SPUBLISH => Space::ShardChannels,
                 _ => Space::Channels,
             };
-            let at = told.arrived.checked_sub(std::mem::take(&mut told.age));
-            let message = Message {
+            let at = header.arrived.checked_sub(std::mem::take(&mut header.age));
+            let message = PubSubMessage {
                 space,
                 channel,
                 text,
-                said: Said::At(at.unwrap_or(shared.store.started)),
+                origin: MessageOrigin::At(at.unwrap_or(shared.store.started)),
             };
-            answer.push(order::offer(shared, &message, &told.behind));
+            answer.push(order::deliver_in_order(shared, &message, &header.behind));
         }
         [RECEIVERS, kind, channel] => {
             if let Some(space) = space(kind) {
-                let message = Message {
+                let message = PubSubMessage {
                     space,
                     channel,
                     text: &[],
-                    said: Said::Now,
+                    origin: MessageOrigin::Now,
                 };
                 answer.push(broker.receivers(&message));
             }
@@ -200,7 +200,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Numbe
         }
         [MISSED] => {
             let reason = "another node could not send them all messages";
-            contact::have_missed(shared, Said::Now, reason);
+            liveness::have_missed(shared, MessageOrigin::Now, reason);
         }
         _ => {}
     }
@@ -209,22 +209,22 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Numbe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::segment::Facts;
+    use crate::region::batch::BatchProperties;
 
     #[test]
     fn an_older_version_refuses_what_it_does_not_know() {
-        let message = Message {
+        let message = PubSubMessage {
             space: Space::Channels,
             channel: b"c",
             text: b"m",
-            said: Said::Now,
+            origin: MessageOrigin::Now,
         };
-        let mut behind = Behind::default();
+        let mut behind = DeliveryCondition::default();
         behind.entries.raise(FIRST_REGION, LogIndex(7));
         let names = ask_for_names(Space::Patterns, None);
-        assert!(Facts::of(&names.request(StoreId(1))).is_err());
+        assert!(BatchProperties::of(&names.request(StoreId(1))).is_err());
         for question in [
-            messages(&[message], &Behind::default()),
+            messages(&[message], &DeliveryCondition::default()),
             messages(&[message], &behind),
             ask_for_receivers(&message),
             ask_for_newest(FIRST_REGION),
@@ -232,7 +232,10 @@ mod tests {
             missed(),
         ] {
             let request = question.request(StoreId(1));
-            assert!(Facts::of(&request).is_err(), "it would get into the log");
+            assert!(
+                BatchProperties::of(&request).is_err(),
+                "it would get into the log"
+            );
         }
     }
 

@@ -28,12 +28,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use self::start::seed;
 use super::{Shared, clients};
-use crate::region::outcome::{AGAIN, Failure};
+use crate::region::failure::{AGAIN, Failure};
 use crate::route::Target;
 use crate::rpc::Fallback;
 use crate::rpc::marks::SYNC_USERS;
 use crate::store::{pause, unreadable};
-use base::acl::{Refusal, Users};
+use base::acl::{AclRefusal, Users};
 use base::config::Secret;
 use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
@@ -46,9 +46,9 @@ const LONG_LEASE_NS: u64 = 1_000_000_000;
 /// After the leader has failed to answer, commands that need no leader do not ask it for this long.
 const GIVEN_UP_NS: u64 = 1_000_000_000;
 /// How long a change waits for a blocked client to apply it.
-const BLOCKED_PATIENCE: Duration = Duration::from_millis(1_100);
+const BLOCKED_TIMEOUT: Duration = Duration::from_millis(1_100);
 /// Limits three waits: for the Root's leader alone, for the users in a command that needs no leader, and for idle connections in a change.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 /// The time between two checks of the connections that a change waits for.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(1);
 /// The most attempts of a change when other nodes' changes come first. Then it is refused.
@@ -96,7 +96,7 @@ fn has_lease(shared: &Arc<Shared>) -> bool {
 pub async fn confirm(shared: &Shared) -> CommandResult {
     let fetched = shared
         .regions
-        .held(true, async |leader| fetch(shared, leader).await);
+        .retry_at_root_leader(true, async |leader| fetch(shared, leader).await);
     Ok(fetched.await?)
 }
 
@@ -106,7 +106,7 @@ pub async fn try_confirm(shared: &Shared) -> bool {
     if monotonic_ns() < given_up_until_ns.load(Ordering::Relaxed) {
         return false;
     }
-    let fetched = timeout(PATIENCE, fetch(shared, shared.regions.root().leader())).await;
+    let fetched = timeout(TIMEOUT, fetch(shared, shared.regions.root().leader())).await;
     if fetched.is_err() {
         given_up_until_ns.store(monotonic_ns() + GIVEN_UP_NS, Ordering::Relaxed);
     }
@@ -117,7 +117,7 @@ async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> 
     let root = Target::Replica(Arc::clone(shared.regions.root()));
     // A frozen leader of the Root must not stop all Regions. A leader that is only slow must not make every node ask every other.
     let of_own_regions = async {
-        sleep(PATIENCE).await;
+        sleep(TIMEOUT).await;
         fetch_from_any(shared, |it| it.replica().is_some()).await
     };
     let fetched = tokio::select! {
@@ -139,7 +139,7 @@ async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> 
         .filter(|it| it.id() != FIRST_REGION && is_asked(it));
     let fetches = others.map(|target| async move {
         let fetched = fetch_from(shared, target, target.leader()).await;
-        fetched.inspect_err(|_| shared.regions.look_for_leader(target))
+        fetched.inspect_err(|_| shared.regions.find_leader(target))
     });
     let fetches: FuturesUnordered<_> = fetches.collect();
     fetches
@@ -265,13 +265,13 @@ pub(super) fn lease(shared: &Shared) -> Fallback {
 async fn until_connections_follow(shared: &Shared) {
     let (version, begun) = (shared.store.users.version(), Instant::now());
     // A client that does not read its replies may never apply the change.
-    let patience = |client: &Client| match (client.blocked.is(), client.is_busy()) {
-        (true, _) => BLOCKED_PATIENCE,
-        (false, false) => PATIENCE,
+    let timeout = |client: &Client| match (client.blocked.is(), client.is_busy()) {
+        (true, _) => BLOCKED_TIMEOUT,
+        (false, false) => TIMEOUT,
         (false, true) => Duration::ZERO,
     };
     let is_awaited = |client: &Arc<Client>| {
-        client.users_version() < version && begun.elapsed() < patience(client)
+        client.users_version() < version && begun.elapsed() < timeout(client)
     };
     while shared.clients.all().iter().any(is_awaited) {
         sleep(FOLLOW_INTERVAL).await;
@@ -352,7 +352,7 @@ pub fn follow(shared: &Shared, session: &mut Session, are_current: bool) {
 }
 
 /// Records a connection's refusal in ACL LOG.
-pub fn log(shared: &Shared, session: &Session, refusal: Refusal) {
+pub fn log(shared: &Shared, session: &Session, refusal: AclRefusal) {
     let client = clients::line::of(&session.client, shared);
     shared.store.users.log.add(refusal, client);
 }

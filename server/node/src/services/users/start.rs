@@ -1,11 +1,11 @@
-//! What a node does about the users when it starts: it gives a cluster its first users, and carries out the operator's [`Order`]s.
+//! What a node does about the users when it starts: it gives a cluster its first users, and carries out the operator's [`StartupOrder`]s.
 //!
 //! Both wait for a leader. A node that ends before that does the same at its next start.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::acl::{AclReplace, Order, PasswordHash, Users};
+use base::acl::{AclReplace, PasswordHash, StartupOrder, Users};
 use base::config::Settings;
 use tokio::time::sleep;
 
@@ -39,18 +39,19 @@ pub async fn seed(shared: Arc<Shared>) {
     }
 }
 
-fn orders(settings: &Settings) -> Vec<Order<'_>> {
-    let replace = (settings.acl_replace != AclReplace::No).then(|| Order::Replace {
+fn orders(settings: &Settings) -> Vec<StartupOrder<'_>> {
+    let replace = (settings.acl_replace != AclReplace::No).then(|| StartupOrder::Replace {
         configured: &settings.users,
         may_open: settings.acl_replace == AclReplace::Open,
     });
-    let reset = settings
-        .acl_reset_password
-        .as_ref()
-        .map(|(user, file)| Order::ResetPassword {
-            user,
-            password: read_password(file),
-        });
+    let reset =
+        settings
+            .acl_reset_password
+            .as_ref()
+            .map(|(user, file)| StartupOrder::ResetPassword {
+                user,
+                password: read_password(file),
+            });
     replace.into_iter().chain(reset).collect()
 }
 
@@ -66,7 +67,7 @@ fn read_password(file: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Tries until the users are replicated, with the effect and the marks of these orders.
-async fn replicate(shared: &Shared, orders: &[Order<'_>], settings: &Settings) {
+async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Settings) {
     let edit = |users: &mut Users| Ok(obey(shared, users, orders, settings));
     let mut last_error = String::new();
     let outcome = loop {
@@ -95,7 +96,7 @@ async fn replicate(shared: &Shared, orders: &[Order<'_>], settings: &Settings) {
 fn obey(
     shared: &Shared,
     users: &mut Users,
-    orders: &[Order<'_>],
+    orders: &[StartupOrder<'_>],
     settings: &Settings,
 ) -> Result<Vec<String>, String> {
     let mut after = users.obeying(orders, settings.requirepass.expose())?;
@@ -113,8 +114,10 @@ fn obey(
         ));
         match order {
             // Logged before the change, because this process may never learn its outcome.
-            Order::Replace { .. } => tracing::warn!("{directive} {}", users.changes_to(&after)),
-            Order::ResetPassword { user, .. } => {
+            StartupOrder::Replace { .. } => {
+                tracing::warn!("{directive} {}", users.changes_to(&after))
+            }
+            StartupOrder::ResetPassword { user, .. } => {
                 tracing::warn!("{directive} replaces the passwords of the user {user}");
                 if after
                     .get(user.as_bytes())

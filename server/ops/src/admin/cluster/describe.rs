@@ -4,14 +4,14 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use base::config::announce::EndpointType;
-use node::services::members::Member;
+use node::services::members::MemberInfo;
 use resp::Writer;
 use storage::ids::SLOT_COUNT;
 
-use super::layout::Layout;
+use super::layout::ClusterLayout;
 
 /// The text of CLUSTER INFO.
-pub(super) fn info(layout: &Layout) -> String {
+pub(super) fn info(layout: &ClusterLayout) -> String {
     let (members, slots_ok) = (&layout.members, SLOT_COUNT - layout.failing_slots);
     // As with `cluster-require-full-coverage no`: some clients do not connect while it is `fail`.
     let state = if slots_ok > 0 { "ok" } else { "fail" };
@@ -38,7 +38,7 @@ pub(super) fn info(layout: &Layout) -> String {
 }
 
 /// A node's line in CLUSTER NODES, without its end.
-pub(super) fn line(member: &Member, layout: &Layout) -> String {
+pub(super) fn line(member: &MemberInfo, layout: &ClusterLayout) -> String {
     let leads = layout.is_master(member);
     let mut flags = Vec::new();
     if member.is_own {
@@ -83,7 +83,7 @@ fn range(slots: &RangeInclusive<u16>) -> String {
 }
 
 /// The announced name, or the one that stands in place of an address.
-fn hostname(member: &Member) -> Option<&str> {
+fn hostname(member: &MemberInfo) -> Option<&str> {
     if !member.hostname.is_empty() {
         return Some(&member.hostname);
     }
@@ -92,7 +92,7 @@ fn hostname(member: &Member) -> Option<&str> {
 }
 
 /// CLUSTER SLOTS
-pub(super) fn slots(layout: &Layout, out: &mut Writer<'_>) {
+pub(super) fn slots(layout: &ClusterLayout, out: &mut Writer<'_>) {
     out.array(layout.ranges.len());
     for (slots, master) in &layout.ranges {
         let master = layout
@@ -109,7 +109,7 @@ pub(super) fn slots(layout: &Layout, out: &mut Writer<'_>) {
     }
 }
 
-fn slot_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
+fn slot_node(member: &MemberInfo, layout: &ClusterLayout, out: &mut Writer<'_>) {
     out.array(4);
     match layout.members.endpoint(member) {
         Some(endpoint) => out.bulk(endpoint.as_bytes()),
@@ -138,7 +138,7 @@ fn ends(slots: &RangeInclusive<u16>, out: &mut Writer<'_>) {
 }
 
 /// CLUSTER SHARDS
-pub(super) fn shards(layout: &Layout, out: &mut Writer<'_>) {
+pub(super) fn shards(layout: &ClusterLayout, out: &mut Writer<'_>) {
     let shards = layout.shards();
     out.array(shards.len());
     for members in shards {
@@ -160,7 +160,7 @@ pub(super) fn shards(layout: &Layout, out: &mut Writer<'_>) {
     }
 }
 
-fn shard_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
+fn shard_node(member: &MemberInfo, layout: &ClusterLayout, out: &mut Writer<'_>) {
     let hostname = hostname(member);
     let ports = [
         (&b"port"[..], member.plain_port()),
@@ -203,14 +203,14 @@ fn shard_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::cluster::layout::Master;
+    use crate::admin::cluster::layout::SlotMaster;
     use bytes::BytesMut;
     use node::services::members::Topology;
     use resp::Protocol;
     use storage::ids::StoreId;
 
     fn members() -> Topology {
-        let member = |id: u64, host: &str| Member {
+        let member = |id: u64, host: &str| MemberInfo {
             store: StoreId(id),
             name: format!("{id:040x}"),
             host: host.to_owned(),
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn lines_of_nodes() {
-        let layout = Layout::of_one_region(members());
+        let layout = ClusterLayout::of_one_region(members());
         let lines: Vec<String> = layout
             .members
             .all
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_region_without_a_leader_leaves_no_hole() {
-        let mut layout = Layout::of_one_region(members());
+        let mut layout = ClusterLayout::of_one_region(members());
         let leaders = [
             (0..=9, Some(1)),
             (10..=99, Some(1)),
@@ -273,7 +273,7 @@ mod tests {
         layout.divide(
             leaders
                 .into_iter()
-                .map(|(slots, leader)| (slots, leader.map(StoreId).map(Master::Leader))),
+                .map(|(slots, leader)| (slots, leader.map(StoreId).map(SlotMaster::Leader))),
             StoreId(2),
         );
         let ends = [
@@ -292,7 +292,7 @@ mod tests {
     fn who_is_lost_serves_no_slot() {
         let mut reply = BytesMut::new();
         slots(
-            &Layout::of_one_region(members()),
+            &ClusterLayout::of_one_region(members()),
             &mut Writer::new(&mut reply, Protocol::Resp2),
         );
         let text = String::from_utf8(reply.to_vec()).expect("text");
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_nothing_is_served() {
-        let layout = Layout::of_one_region(Topology {
+        let layout = ClusterLayout::of_one_region(Topology {
             leader: None,
             ..members()
         });

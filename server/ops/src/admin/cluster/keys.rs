@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use node::region::outcome::Failure;
+use node::region::failure::Failure;
 use node::services::{AdminCall, Shared};
 use storage::dataset::View;
 use storage::ids::{DbIndex, SLOT_COUNT, Slot};

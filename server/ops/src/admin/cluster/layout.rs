@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node::route::Target;
 use node::services::Shared;
-use node::services::members::{Absent, Member, Topology, voters};
+use node::services::members::{AbsentNodes, MemberInfo, Topology, voters};
 use storage::ids::{RegionId, SLOT_COUNT, StoreId};
 use tokio::time::timeout;
 
@@ -15,22 +15,22 @@ use tokio::time::timeout;
 const EPOCHS_PER_REVISION: u64 = 1_000_000;
 
 /// How long a sharded cluster's leaders may take to be confirmed. ioredis waits a second for the whole map.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Where clients are sent for the slots of a Region.
 #[derive(Clone, Copy)]
-pub(super) enum Master {
+pub(super) enum SlotMaster {
     Leader(StoreId),
     /// There is no leader, but clients refuse a map with a hole. This node holds their requests, or redirects them if it knows more.
     Substitute(StoreId),
 }
 
-impl Master {
-    async fn of(shared: &Shared, region: &Target, absent: &Absent) -> Self {
+impl SlotMaster {
+    async fn of(shared: &Shared, region: &Target, absent: &AbsentNodes) -> Self {
         let (store, is_stopped) = (&shared.store, absent.stop(region));
         if !is_stopped {
             // If the leader is not confirmed in time, use what this node knows.
-            let _ = timeout(PATIENCE, shared.regions.confirm_leader(region.id())).await;
+            let _ = timeout(TIMEOUT, shared.regions.confirm_leader(region.id())).await;
             if let Some(leader) = shared.regions.master_of(region) {
                 return Self::Leader(leader);
             }
@@ -52,7 +52,7 @@ impl Master {
 }
 
 /// The cluster at one moment.
-pub(super) struct Layout {
+pub(super) struct ClusterLayout {
     /// The nodes, and the Root's leader.
     pub(super) members: Topology,
     /// Every node is a master, and a shard of its own. Otherwise the leader is the master of all others.
@@ -65,7 +65,7 @@ pub(super) struct Layout {
     pub(super) epoch: u64,
 }
 
-impl Layout {
+impl ClusterLayout {
     /// The layout. With one Region it waits for an election, as a request does. One Region of many must not delay the others' clients.
     pub(super) async fn with_leaders(shared: &Shared, is_tls: bool) -> Self {
         let mut layout = match shared.regions.is_sharded() {
@@ -87,12 +87,13 @@ impl Layout {
     }
 
     async fn of_all_regions(shared: &Shared) -> Self {
-        let (serving, absent) = (shared.regions.serving(), &Absent::of(shared));
-        let find = async |region: &Target| (region.id(), Master::of(shared, region, absent).await);
+        let (serving, absent) = (shared.regions.serving(), &AbsentNodes::of(shared));
+        let find =
+            async |region: &Target| (region.id(), SlotMaster::of(shared, region, absent).await);
         let masters = BTreeMap::from_iter(join_all(serving.iter().map(find)).await);
         // A Region may have got its first slots meanwhile.
         let master = |id| {
-            let leader = || shared.regions.target(id)?.leader().map(Master::Leader);
+            let leader = || shared.regions.target(id)?.leader().map(SlotMaster::Leader);
             masters.get(&id).copied().or_else(leader)
         };
         let mut layout = Self::of_one_region(Topology::of(shared));
@@ -127,19 +128,20 @@ impl Layout {
     /// Gives each range to its master, or to `own` if that is no known member.
     pub(super) fn divide(
         &mut self,
-        masters: impl Iterator<Item = (RangeInclusive<u16>, Option<Master>)>,
+        masters: impl Iterator<Item = (RangeInclusive<u16>, Option<SlotMaster>)>,
         own: StoreId,
     ) {
         (self.is_sharded, self.ranges, self.failing_slots) = (true, Vec::new(), 0);
         for (slots, master) in masters {
-            let store = master.map(|(Master::Leader(store) | Master::Substitute(store))| store);
+            let store =
+                master.map(|(SlotMaster::Leader(store) | SlotMaster::Substitute(store))| store);
             let member = self
                 .members
                 .all
                 .iter_mut()
                 .find(|member| Some(member.store) == store);
             let master = match (master, member) {
-                (Some(Master::Leader(store)), Some(leader)) => {
+                (Some(SlotMaster::Leader(store)), Some(leader)) => {
                     // The Root may not list it as a live member yet.
                     leader.is_lost = false;
                     store
@@ -156,12 +158,12 @@ impl Layout {
         }
     }
 
-    pub(super) fn is_master(&self, member: &Member) -> bool {
+    pub(super) fn is_master(&self, member: &MemberInfo) -> bool {
         self.is_sharded || Some(member.store) == self.members.leader
     }
 
     /// The nodes that are not masters. They all have the same master.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &MemberInfo> {
         self.members
             .all
             .iter()
@@ -170,12 +172,15 @@ impl Layout {
 
     /// The nodes that CLUSTER SLOTS lists after a master. While one node has all slots, these are all others, even in a sharded cluster.
     /// Clients forget unlisted nodes, and would lose the cluster if that one node failed.
-    pub(super) fn stand_ins(&self) -> impl Iterator<Item = &Member> {
-        let stands_in = |member: &&Member| matches!(self.ranges[..], [(_, only)] if only != member.store && !member.is_lost);
+    pub(super) fn stand_ins(&self) -> impl Iterator<Item = &MemberInfo> {
+        let stands_in = |member: &&MemberInfo| matches!(self.ranges[..], [(_, only)] if only != member.store && !member.is_lost);
         self.members.all.iter().filter(stands_in)
     }
 
-    pub(super) fn slots_of(&self, master: &Member) -> impl Iterator<Item = &RangeInclusive<u16>> {
+    pub(super) fn slots_of(
+        &self,
+        master: &MemberInfo,
+    ) -> impl Iterator<Item = &RangeInclusive<u16>> {
         self.ranges
             .iter()
             .filter(|(_, store)| *store == master.store)
@@ -183,7 +188,7 @@ impl Layout {
     }
 
     /// The nodes of each shard.
-    pub(super) fn shards(&self) -> Vec<&[Member]> {
+    pub(super) fn shards(&self) -> Vec<&[MemberInfo]> {
         if self.is_sharded {
             self.members.all.chunks(1).collect()
         } else {

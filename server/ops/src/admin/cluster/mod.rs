@@ -18,7 +18,7 @@ use resp::Writer;
 use storage::dataset::slot_of;
 use storage::ids::FIRST_REGION;
 
-use self::layout::Layout;
+use self::layout::ClusterLayout;
 use super::answer::{self, encode, subcommand_now};
 
 const AT_LOADING: Flags = Flags::LOADING.with(Flags::STALE);
@@ -76,13 +76,13 @@ fn at_once(call: AdminCall, write: Write) -> AdminFuture {
     })
 }
 
-type Describe = fn(&AdminCall, &Layout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
+type Describe = fn(&AdminCall, &ClusterLayout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
 /// Runs a subcommand that describes the cluster's layout.
 fn described(call: AdminCall, write: Describe) -> AdminFuture {
     Box::pin(async move {
         enabled(&call)?;
-        let layout = Layout::with_leaders(&call.shared, call.is_tls).await;
+        let layout = ClusterLayout::with_leaders(&call.shared, call.is_tls).await;
         let slices = call.slices();
         encode(&call, |out| {
             write(&call, &layout, &mut Args::of_subcommand(&slices), out)
@@ -114,13 +114,23 @@ fn myshardid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
 }
 
 /// CLUSTER INFO
-fn info(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn info(
+    _: &AdminCall,
+    layout: &ClusterLayout,
+    _: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     out.verbatim("txt", describe::info(layout).as_bytes());
     Ok(())
 }
 
 /// CLUSTER NODES
-fn nodes(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn nodes(
+    _: &AdminCall,
+    layout: &ClusterLayout,
+    _: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     let lines: Vec<String> = layout
         .members
         .all
@@ -132,18 +142,28 @@ fn nodes(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>)
 }
 
 /// CLUSTER SLOTS
-fn slots(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn slots(
+    _: &AdminCall,
+    layout: &ClusterLayout,
+    _: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     describe::slots(layout, out);
     Ok(())
 }
 
 /// CLUSTER SHARDS
-fn shards(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn shards(
+    _: &AdminCall,
+    layout: &ClusterLayout,
+    _: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     describe::shards(layout, out);
     Ok(())
 }
 
-fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::Member> {
+fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::MemberInfo> {
     let mut all = members.all.iter();
     all.find(|member| member.name.as_bytes() == name)
         .ok_or_else(|| {
@@ -155,7 +175,7 @@ fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::M
 /// CLUSTER REPLICAS node-id, CLUSTER SLAVES node-id
 fn replicas(
     _: &AdminCall,
-    layout: &Layout,
+    layout: &ClusterLayout,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
@@ -175,7 +195,7 @@ fn replicas(
 /// CLUSTER COUNT-FAILURE-REPORTS node-id: no node reports on another one; the leader alone says who answers.
 fn failure_reports(
     _: &AdminCall,
-    layout: &Layout,
+    layout: &ClusterLayout,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {

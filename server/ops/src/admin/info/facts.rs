@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::config::Settings;
 use base::insight::Histogram;
-use base::insight::process::{CpuTimes, Memory};
+use base::insight::process::{CpuTimes, ProcessMemory};
 use base::notify::tracking::Figures;
 use commands::script::Kept;
 use machine::backlog::BacklogFacts;
@@ -24,7 +24,7 @@ use crate::admin::replicas::Replicas;
 
 /// Everything that the sections need.
 #[derive(Debug)]
-pub struct Facts {
+pub struct InfoFacts {
     /// The configuration in force.
     pub settings: Arc<Settings>,
     /// The level in force.
@@ -40,9 +40,9 @@ pub struct Facts {
     /// Time since the start.
     pub uptime_seconds: u64,
     /// Connections.
-    pub clients: Clients,
+    pub clients: ClientFacts,
     /// Memory of the process and of the machine.
-    pub memory: Memory,
+    pub memory: ProcessMemory,
     /// Bytes that the data set accounts for.
     pub dataset_bytes: u64,
     /// Keys that are in memory.
@@ -60,7 +60,7 @@ pub struct Facts {
     /// The state of checkpoints, RDB files and imports.
     pub persistence: Persistence,
     /// The counters since the start or the last CONFIG RESETSTAT.
-    pub counters: Counters,
+    pub counters: CounterFacts,
     /// CPU time used.
     pub cpu: CpuTimes,
     /// The Root's Peer.
@@ -108,10 +108,10 @@ pub struct Facts {
     /// Error codes and how often each was returned.
     pub errors: Vec<(String, u64)>,
     /// Databases that have keys, counted as DBSIZE does.
-    pub databases: Vec<Database>,
+    pub databases: Vec<DatabaseFacts>,
 }
 
-impl Facts {
+impl InfoFacts {
     /// The number of keys in all databases.
     pub fn keys(&self) -> u64 {
         self.regions.iter().filter_map(RegionFacts::keys).sum()
@@ -135,7 +135,7 @@ impl Facts {
 
 /// Connections, now.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Clients {
+pub struct ClientFacts {
     /// Open connections of clients.
     pub connected: u64,
     /// Channels, patterns and shard channels that clients of this node have subscribed to.
@@ -182,7 +182,7 @@ pub struct Persistence {
 /// What was counted since the start or the last CONFIG RESETSTAT.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(missing_docs, reason = "the fields are named as in INFO")]
-pub struct Counters {
+pub struct CounterFacts {
     pub connections_received: u64,
     pub commands_processed: u64,
     pub net_input_bytes: u64,
@@ -232,7 +232,7 @@ pub struct CommandCounters {
 
 /// One database in `keyspace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Database {
+pub struct DatabaseFacts {
     /// 0 to 15.
     pub index: u8,
     /// Keys.

@@ -1,4 +1,4 @@
-//! Reads the state of the running node into [`Facts`].
+//! Reads the state of the running node into [`InfoFacts`].
 
 use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -14,12 +14,14 @@ use node::services::{Shared, link};
 use raftstore::Status;
 use storage::dataset::{CACHE_SETTING, DatasetStats};
 
-use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
+use super::facts::{
+    ClientFacts, CommandCounters, CounterFacts, DatabaseFacts, InfoFacts, Persistence,
+};
 use super::regions::{RegionFacts, Sharding, sum};
 use crate::admin::replicas::Replicas;
 
 /// The facts of this moment.
-pub fn facts(shared: &Shared) -> Facts {
+pub fn facts(shared: &Shared) -> InfoFacts {
     let settings = shared.store.config.snapshot();
     let (each, ended) = {
         let ended = shared.store.stats.ended_regions.lock();
@@ -45,7 +47,7 @@ pub fn facts(shared: &Shared) -> Facts {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     let (commands, clients) = (commands(shared), clients(shared, &data));
-    Facts {
+    InfoFacts {
         level: root.level(),
         config_file: config_file.unwrap_or_default(),
         commit: shared.commit,
@@ -107,11 +109,11 @@ pub fn facts(shared: &Shared) -> Facts {
     }
 }
 
-fn clients(shared: &Shared, data: &DatasetStats) -> Clients {
+fn clients(shared: &Shared, data: &DatasetStats) -> ClientFacts {
     let all = shared.clients.all();
     let buffers = || all.iter().map(|client| client.buffers());
     let largest = |bytes: Option<usize>| bytes.unwrap_or_default() as u64;
-    Clients {
+    ClientFacts {
         connected: all.len() as u64,
         tracking: shared.store.tracking.figures(),
         subscribed: Space::ALL.map(|space| shared.pubsub.broker.count(space)),
@@ -166,13 +168,13 @@ fn calls(commands: &[CommandCounters]) -> u64 {
     commands.iter().map(|command| command.calls).sum()
 }
 
-fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Counters {
+fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> CounterFacts {
     let insight = &shared.store.insight;
     let stats = &shared.store.stats;
     let called = &shared.store.called;
     let rates = stats.rates(Instant::now(), commands_processed);
     let errors_in_scripts: u64 = called.errors().values().sum();
-    Counters {
+    CounterFacts {
         connections_received: stats.connections_received.load(Ordering::Relaxed),
         commands_processed,
         net_input_bytes: stats.net_input_bytes.load(Ordering::Relaxed),
@@ -237,7 +239,7 @@ fn errors(shared: &Shared) -> Vec<(String, u64)> {
     errors.into_iter().collect()
 }
 
-fn databases(data: &DatasetStats) -> Vec<Database> {
+fn databases(data: &DatasetStats) -> Vec<DatabaseFacts> {
     let databases = data
         .keys
         .iter()
@@ -246,7 +248,7 @@ fn databases(data: &DatasetStats) -> Vec<Database> {
         .enumerate();
     databases
         .filter(|(_, ((keys, _), _))| **keys > 0)
-        .map(|(index, ((keys, expires), avg_ttl_ms))| Database {
+        .map(|(index, ((keys, expires), avg_ttl_ms))| DatabaseFacts {
             index: index as u8,
             keys: *keys,
             expires: *expires,

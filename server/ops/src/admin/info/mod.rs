@@ -15,8 +15,8 @@ use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 
 use super::replication::with_current_offset;
-use facts::Facts;
-use sections::{SECTIONS, Section};
+use facts::InfoFacts;
+use sections::{InfoSection, SECTIONS};
 use text::Text;
 
 /// The INFO command.
@@ -44,7 +44,7 @@ pub fn of(shared: &Shared, wanted: &[&str]) -> String {
 }
 
 /// The text of INFO with these arguments. Without any, it has the default sections. Unknown names are ignored.
-pub fn render(facts: &Facts, wanted: &[&str]) -> String {
+pub fn render(facts: &InfoFacts, wanted: &[&str]) -> String {
     let mut text = Text::default();
     for section in SECTIONS.iter().filter(|section| is_wanted(section, wanted)) {
         text.section(section.title);
@@ -53,7 +53,7 @@ pub fn render(facts: &Facts, wanted: &[&str]) -> String {
     text.finish()
 }
 
-fn is_wanted(section: &Section, wanted: &[&str]) -> bool {
+fn is_wanted(section: &InfoSection, wanted: &[&str]) -> bool {
     if wanted.is_empty() {
         return section.is_default;
     }

@@ -1,11 +1,11 @@
 //! Extra fields of INFO raft under RedisRaft's names, besides the fields that already have such a name. RAFT.INFO returns all fields
 //! without the prefix `raft_`.
 
-use super::facts::Facts;
+use super::facts::InfoFacts;
 use super::text::Text;
 
 /// Writes these fields.
-pub(super) fn fields(facts: &Facts, text: &mut Text) {
+pub(super) fn fields(facts: &InfoFacts, text: &mut Text) {
     let (raft, own) = (&facts.raft, facts.store_id);
     let members = &raft.members;
     let state = match facts.persistence.is_loading {

@@ -8,11 +8,11 @@ use storage::dataset::{Dataset, DatasetStats};
 use storage::ids::RegionId;
 use storage::shard::Shard;
 
-use super::facts::Facts;
+use super::facts::InfoFacts;
 use super::text::Text;
 
 /// How long `at_a_glance` waits for a Region's lock.
-const LOCK_PATIENCE: Duration = Duration::from_millis(20);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Whether a cluster is sharded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl RegionFacts {
 
     /// Hardly waits, so it works while the Region hangs.
     pub fn at_a_glance(region: &Region) -> Self {
-        Self::with(region, region.try_memory(LOCK_PATIENCE).as_deref())
+        Self::with(region, region.try_memory(LOCK_TIMEOUT).as_deref())
     }
 
     fn with(region: &Region, dataset: Option<&Dataset>) -> Self {
@@ -126,7 +126,7 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
 }
 
 /// The fields of INFO raft about Regions. Its other fields describe the Root.
-pub(super) fn fields(facts: &Facts, text: &mut Text) {
+pub(super) fn fields(facts: &InfoFacts, text: &mut Text) {
     text.field("raft_regions", facts.region_count);
     text.field("raft_sharding", facts.sharding.name());
     if facts.sharding == Sharding::Off {

@@ -6,10 +6,10 @@
 use storage::proto::store::{LinkState, Primary};
 use storage::shard::Slots;
 
-use super::facts::Facts;
+use super::facts::InfoFacts;
 use super::text::Text;
 
-pub(super) fn write(facts: &Facts, text: &mut Text) {
+pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
     let mut id = format!("{:040x}", u128::from_be_bytes(facts.cluster_id));
     let mut offset = facts.raft.commit_index.get();
     let stream = facts
@@ -120,7 +120,7 @@ fn standing(priority: u32, is_announced: bool, text: &mut Text) {
     text.field("replica_announced", u8::from(is_announced));
 }
 
-fn link(facts: &Facts, primary: &Primary, text: &mut Text) {
+fn link(facts: &InfoFacts, primary: &Primary, text: &mut Text) {
     let now_ms = facts.unix_time_us / 1000 + facts.raft.time_skew_ms;
     let silent_seconds = match primary.heard_ms {
         0 => -1,

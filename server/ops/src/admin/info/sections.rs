@@ -11,13 +11,13 @@ use node::services::imports::ImportsFacts;
 use raftstore::EXPIRE_ROUNDS_PER_SECOND;
 use transport::SnapshotProgress;
 
-use super::facts::{CommandCounters, Facts};
+use super::facts::{CommandCounters, InfoFacts};
 use super::text::Text;
 use super::{redisraft, regions, replication};
 
 /// One section.
 #[derive(Debug)]
-pub struct Section {
+pub struct InfoSection {
     /// As INFO's argument.
     pub name: &'static str,
     /// As the heading.
@@ -25,90 +25,90 @@ pub struct Section {
     /// Whether INFO without arguments shows it.
     pub is_default: bool,
     /// Writes its lines.
-    pub write: fn(&Facts, &mut Text),
+    pub write: fn(&InfoFacts, &mut Text),
 }
 
 /// All sections, in the order of the reply.
-pub const SECTIONS: &[Section] = &[
-    Section {
+pub const SECTIONS: &[InfoSection] = &[
+    InfoSection {
         name: "server",
         title: "Server",
         is_default: true,
         write: server,
     },
-    Section {
+    InfoSection {
         name: "clients",
         title: "Clients",
         is_default: true,
         write: clients,
     },
-    Section {
+    InfoSection {
         name: "memory",
         title: "Memory",
         is_default: true,
         write: memory,
     },
-    Section {
+    InfoSection {
         name: "persistence",
         title: "Persistence",
         is_default: true,
         write: persistence,
     },
-    Section {
+    InfoSection {
         name: "stats",
         title: "Stats",
         is_default: true,
         write: stats,
     },
-    Section {
+    InfoSection {
         name: "replication",
         title: "Replication",
         is_default: true,
         write: replication::write,
     },
-    Section {
+    InfoSection {
         name: "cpu",
         title: "CPU",
         is_default: true,
         write: cpu,
     },
-    Section {
+    InfoSection {
         name: "modules",
         title: "Modules",
         is_default: true,
         write: modules,
     },
-    Section {
+    InfoSection {
         name: "commandstats",
         title: "Commandstats",
         is_default: false,
         write: commandstats,
     },
-    Section {
+    InfoSection {
         name: "errorstats",
         title: "Errorstats",
         is_default: true,
         write: errorstats,
     },
-    Section {
+    InfoSection {
         name: "latencystats",
         title: "Latencystats",
         is_default: false,
         write: latencystats,
     },
-    Section {
+    InfoSection {
         name: "cluster",
         title: "Cluster",
         is_default: true,
         write: cluster,
     },
-    Section {
+    InfoSection {
         name: "keyspace",
         title: "Keyspace",
         is_default: true,
         write: keyspace,
     },
-    Section {
+    InfoSection {
         name: "raft",
         title: "Raft",
         is_default: true,
@@ -119,7 +119,7 @@ pub const SECTIONS: &[Section] = &[
 /// Seconds of the last use of a key have 24 bits, here as in Redis.
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
 
-fn server(facts: &Facts, text: &mut Text) {
+fn server(facts: &InfoFacts, text: &mut Text) {
     text.field("redis_version", version::redis_version(facts.level));
     text.field("tinykv_version", TINYKV_VERSION);
     let (commit, is_dirty) = facts.commit.split_once(':').unwrap_or((facts.commit, "0"));
@@ -153,7 +153,7 @@ fn server(facts: &Facts, text: &mut Text) {
     text.field("io_threads_active", 1);
 }
 
-fn clients(facts: &Facts, text: &mut Text) {
+fn clients(facts: &InfoFacts, text: &mut Text) {
     text.field("connected_clients", facts.clients.connected);
     text.field(
         "cluster_connections",
@@ -181,7 +181,7 @@ fn clients(facts: &Facts, text: &mut Text) {
 /// written to disk, which a cache's limit does not count (`mem_not_counted_for_evict`). The engines' caches, the log's tail and memory that
 /// the allocator holds back are only in `used_memory_rss`. So they raise `mem_fragmentation_ratio`, which is the ratio of the two, as in
 /// Redis.
-fn memory(facts: &Facts, text: &mut Text) {
+fn memory(facts: &InfoFacts, text: &mut Text) {
     let memory = &facts.memory;
     let (used, peak) = (facts.used_bytes(), facts.peak_bytes);
     text.bytes("used_memory", used);
@@ -234,7 +234,7 @@ fn percent(part: u64, whole: u64) -> String {
 }
 
 /// Redis's words for snapshots describe RDB files; those for the append-only file describe the raft log.
-fn persistence(facts: &Facts, text: &mut Text) {
+fn persistence(facts: &InfoFacts, text: &mut Text) {
     let persistence = &facts.persistence;
     text.field("loading", u8::from(persistence.is_loading));
     text.field("async_loading", 0);
@@ -328,7 +328,7 @@ fn imports(imports: &ImportsFacts, text: &mut Text) {
     }
 }
 
-fn stats(facts: &Facts, text: &mut Text) {
+fn stats(facts: &InfoFacts, text: &mut Text) {
     let counters = &facts.counters;
     text.field("total_connections_received", counters.connections_received);
     text.field("total_commands_processed", counters.commands_processed);
@@ -405,7 +405,7 @@ fn stats(facts: &Facts, text: &mut Text) {
 }
 
 /// The CPU time of the process. There are no child processes to count.
-fn cpu(facts: &Facts, text: &mut Text) {
+fn cpu(facts: &InfoFacts, text: &mut Text) {
     text.field(
         "used_cpu_sys",
         format!("{:.6}", facts.cpu.system.as_secs_f64()),
@@ -418,7 +418,7 @@ fn cpu(facts: &Facts, text: &mut Text) {
     text.field("used_cpu_user_children", "0.000000");
 }
 
-fn modules(facts: &Facts, text: &mut Text) {
+fn modules(facts: &InfoFacts, text: &mut Text) {
     for (name, version) in version::modules(facts.level) {
         let value =
             format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
@@ -426,7 +426,7 @@ fn modules(facts: &Facts, text: &mut Text) {
     }
 }
 
-fn commandstats(facts: &Facts, text: &mut Text) {
+fn commandstats(facts: &InfoFacts, text: &mut Text) {
     for CommandCounters {
         name,
         calls,
@@ -444,7 +444,7 @@ fn commandstats(facts: &Facts, text: &mut Text) {
     }
 }
 
-fn latencystats(facts: &Facts, text: &mut Text) {
+fn latencystats(facts: &InfoFacts, text: &mut Text) {
     let settings = &facts.settings.insight;
     if !settings.latency_tracking || settings.percentiles.is_empty() {
         return;
@@ -464,18 +464,18 @@ fn latencystats(facts: &Facts, text: &mut Text) {
     }
 }
 
-fn errorstats(facts: &Facts, text: &mut Text) {
+fn errorstats(facts: &InfoFacts, text: &mut Text) {
     for (code, count) in &facts.errors {
         text.field(&format!("errorstat_{code}"), format!("count={count}"));
     }
 }
 
 /// Unless Redis Cluster's dialect is on, any client may use any node.
-fn cluster(facts: &Facts, text: &mut Text) {
+fn cluster(facts: &InfoFacts, text: &mut Text) {
     text.field("cluster_enabled", u8::from(facts.settings.cluster_enabled));
 }
 
-fn keyspace(facts: &Facts, text: &mut Text) {
+fn keyspace(facts: &InfoFacts, text: &mut Text) {
     for database in &facts.databases {
         let value = format!(
             "keys={},expires={},avg_ttl={}",
@@ -485,7 +485,7 @@ fn keyspace(facts: &Facts, text: &mut Text) {
     }
 }
 
-fn raft(facts: &Facts, text: &mut Text) {
+fn raft(facts: &InfoFacts, text: &mut Text) {
     let raft = &facts.raft;
     text.field("raft_node_id", facts.store_id);
     text.field("raft_role", raft.role.name());
@@ -557,7 +557,7 @@ fn raft(facts: &Facts, text: &mut Text) {
 }
 
 /// Snapshots under way, and the members that catch up.
-fn catching_up(facts: &Facts, text: &mut Text) {
+fn catching_up(facts: &InfoFacts, text: &mut Text) {
     let left = |seconds: Option<u64>| seconds.map_or("-1".to_owned(), |it| it.to_string());
     let describe = |it: SnapshotProgress| {
         let seconds = left(it.seconds_left);

@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use base::insight::process;
 use node::services::backups::BackupFacts;
-use node::services::imports::{ImportsFacts, Progress};
+use node::services::imports::{ImportProgress, ImportsFacts};
 use node::services::saves::SavesFacts;
 use raftstore::Status;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::level;
 use transport::{LinkStatus, SnapshotProgress};
 
-use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
+use super::facts::{
+    ClientFacts, CommandCounters, CounterFacts, DatabaseFacts, InfoFacts, Persistence,
+};
 use super::regions::Sharding;
 use super::render;
 use crate::admin::replicas::{Replicas, tests::three};
 
-fn facts() -> Facts {
+fn facts() -> InfoFacts {
     let status = three();
     let raft = Status {
         term: Term(4),
@@ -26,7 +28,7 @@ fn facts() -> Facts {
         last_index: LogIndex(10),
         ..status
     };
-    Facts {
+    InfoFacts {
         replicas: Replicas::of(&raft),
         lease_ns: 300_000_000,
         waiting_clients: 2,
@@ -53,7 +55,7 @@ fn facts() -> Facts {
         run_id: "0".repeat(40),
         unix_time_us: (3 << 24 | 5) * 1_000_000,
         uptime_seconds: 90_000,
-        clients: Clients {
+        clients: ClientFacts {
             connected: 2,
             tracking: Default::default(),
             subscribed: [3, 2, 1],
@@ -82,7 +84,7 @@ fn facts() -> Facts {
             last_checkpoint_seconds: 7,
             saves: SavesFacts::default(),
             imports: ImportsFacts {
-                current: Some(Progress {
+                current: Some(ImportProgress {
                     file: "dump.rdb".to_owned(),
                     total_bytes: 200,
                     loaded_bytes: 50,
@@ -91,10 +93,10 @@ fn facts() -> Facts {
                 last: Some(Err("a reason".to_owned())),
             },
         },
-        counters: Counters {
+        counters: CounterFacts {
             commands_processed: 11,
             eviction_exceeded_ms: 12,
-            ..Counters::default()
+            ..CounterFacts::default()
         },
         cpu: process::cpu_times(),
         raft,
@@ -119,7 +121,7 @@ fn facts() -> Facts {
             latency: Default::default(),
         }],
         errors: vec![("ERR".into(), 3)],
-        databases: vec![Database {
+        databases: vec![DatabaseFacts {
             index: 9,
             keys: 2,
             expires: 1,
@@ -220,7 +222,7 @@ fn sections_by_name() {
 #[test]
 fn the_version_and_the_modules_wait_for_their_level() {
     for level in [level::FIRST, level::SAFEGUARDS] {
-        let text = render(&Facts { level, ..facts() }, &[]);
+        let text = render(&InfoFacts { level, ..facts() }, &[]);
         assert!(text.contains("redis_version:7.4.0\r\n") && !text.contains("module:"));
     }
 }

@@ -8,7 +8,7 @@ mod recorder;
 mod text;
 
 use anyhow::anyhow;
-use base::insight::{Event, Histogram, Insight, STAGES};
+use base::insight::{Histogram, Insight, LatencyEvent, STAGES};
 use node::health::findings::SUBJECTS;
 use node::services::Shared;
 use raftstore::Role;
@@ -16,7 +16,7 @@ use storage::proto::store::LinkState;
 
 use self::recorder::RECORDER;
 use self::text::{Exposition, label};
-use super::info::facts::Facts;
+use super::info::facts::InfoFacts;
 use super::info::gather;
 use super::info::regions::{RegionFacts, Sharding};
 
@@ -24,7 +24,7 @@ use super::info::regions::{RegionFacts, Sharding};
 const BUCKET_POWERS: std::ops::RangeInclusive<u32> = 2..=26;
 
 /// The name after `tinykv_`, the help, and the value. A name that ends with `_total` is a counter.
-type Plain = (&'static str, &'static str, fn(&Facts) -> u64);
+type Plain = (&'static str, &'static str, fn(&InfoFacts) -> u64);
 
 #[rustfmt::skip]
 const PLAIN: &[Plain] = &[
@@ -38,10 +38,10 @@ const PLAIN: &[Plain] = &[
     ("clients_received_bytes_total", "Bytes received from clients.", |f| f.counters.net_input_bytes),
     ("clients_sent_bytes_total", "Bytes sent to clients.", |f| f.counters.net_output_bytes),
     ("access_denied_total", "Refused logins and commands.", |f| f.counters.acl_denials.iter().sum()),
-    ("memory_used_bytes", "Memory used by the data and by the buffers of clients.", Facts::used_bytes),
+    ("memory_used_bytes", "Memory used by the data and by the buffers of clients.", InfoFacts::used_bytes),
     ("memory_resident_bytes", "Resident memory of the whole process.", |f| f.memory.resident_bytes),
     ("memory_limit_bytes", "The value of maxmemory; 0 means no limit.", |f| f.settings.maxmemory_bytes),
-    ("keys", "Keys of all databases.", Facts::keys),
+    ("keys", "Keys of all databases.", InfoFacts::keys),
     ("keys_in_memory", "Keys that are in memory.", |f| f.resident_keys),
     ("keys_expired_total", "Keys deleted because they expired.", |f| f.counters.expired_keys),
     ("keys_evicted_total", "Keys deleted to make room.", |f| f.counters.evicted_keys),
@@ -56,7 +56,7 @@ const PLAIN: &[Plain] = &[
     ("raft_voters", "Members that vote.", |f| f.raft.voters as u64),
     ("raft_writes_slowed", "1 while this leader slows writes for a member that catches up.",
         |f| f.rafts().any(|it| it.slowed_to.is_some()).into()),
-    ("raft_log_bytes", "Size of the log's entries.", Facts::log_bytes),
+    ("raft_log_bytes", "Size of the log's entries.", InfoFacts::log_bytes),
     ("raft_regions", "Regions of the cluster; 1 without sharding.", |f| f.region_count as u64),
     ("sharding_moving", "1 while slots have yet to move between Regions.", |f| (f.sharding == Sharding::Moving).into()),
     ("raft_last_index", "Index of the last entry of the log.", |f| f.raft.last_index.get()),
@@ -168,7 +168,7 @@ pub fn render(shared: &Shared) -> String {
     .plain(shared.store.reserve.headroom_bytes());
     let findings = SUBJECTS
         .iter()
-        .map(|(subject, look)| (subject, look(shared).len()));
+        .map(|(subject, check)| (subject, check(shared).len()));
     text.family(
         "findings",
         "Problems of this node that LATENCY DOCTOR names.",
@@ -215,8 +215,8 @@ fn durations(insight: &Insight, text: &mut Exposition) {
         "event_duration_seconds",
         "Time that fsyncs, checkpoints, compactions, elections and loads of collections took.",
     );
-    for event in Event::ALL {
-        if !matches!(event, Event::Command | Event::FastCommand) {
+    for event in LatencyEvent::ALL {
+        if !matches!(event, LatencyEvent::Command | LatencyEvent::FastCommand) {
             write_histogram(
                 text,
                 &label("event", event.name()),

@@ -11,37 +11,37 @@ use metrics::{
 };
 use parking_lot::Mutex;
 
-use super::text::{Exposition, Kind, label};
+use super::text::{Exposition, MetricKind, label};
 
 /// Every family that is recorded: its type, its name after `tinykv_`, and its help.
 ///
 /// The counters of the transport were released without `_total`, and keep their names. The name of a new counter ends with it.
 #[rustfmt::skip]
-const FAMILIES: &[(Kind, &str, &str)] = &[
-    (Kind::Counter, "transport_sent_bytes", "Bytes sent to other nodes."),
-    (Kind::Counter, "transport_received_bytes", "Bytes received from other nodes."),
-    (Kind::Counter, "transport_messages_sent", "Raft messages sent to a node."),
-    (Kind::Counter, "transport_messages_dropped", "Raft messages to a node that were dropped before they were sent."),
-    (Kind::Counter, "transport_forwarded", "Requests forwarded to a node."),
-    (Kind::Counter, "transport_connects", "Connections opened to a node."),
-    (Kind::Counter, "transport_refused", "Connections that the cluster port refused."),
-    (Kind::Counter, "raft_messages_dropped_total", "Raft messages that this node received and dropped."),
-    (Kind::Histogram, "checkpoint_seconds", "Time to write a checkpoint."),
+const FAMILIES: &[(MetricKind, &str, &str)] = &[
+    (MetricKind::Counter, "transport_sent_bytes", "Bytes sent to other nodes."),
+    (MetricKind::Counter, "transport_received_bytes", "Bytes received from other nodes."),
+    (MetricKind::Counter, "transport_messages_sent", "Raft messages sent to a node."),
+    (MetricKind::Counter, "transport_messages_dropped", "Raft messages to a node that were dropped before they were sent."),
+    (MetricKind::Counter, "transport_forwarded", "Requests forwarded to a node."),
+    (MetricKind::Counter, "transport_connects", "Connections opened to a node."),
+    (MetricKind::Counter, "transport_refused", "Connections that the cluster port refused."),
+    (MetricKind::Counter, "raft_messages_dropped_total", "Raft messages that this node received and dropped."),
+    (MetricKind::Histogram, "checkpoint_seconds", "Time to write a checkpoint."),
 ];
 
 /// Upper bounds of the buckets. Checkpoints take milliseconds to seconds.
 const BOUNDS_SECONDS: [f64; 9] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0];
 
 /// The series of the process.
-pub(super) static RECORDER: Recorder = Recorder::new();
+pub(super) static RECORDER: MetricsRecorder = MetricsRecorder::new();
 
 /// All series by name and labels. A series is never removed.
-pub(super) struct Recorder {
+pub(super) struct MetricsRecorder {
     counters: Mutex<BTreeMap<Key, Arc<AtomicU64>>>,
     histograms: Mutex<BTreeMap<Key, Arc<Durations>>>,
 }
 
-impl Recorder {
+impl MetricsRecorder {
     const fn new() -> Self {
         Self {
             counters: Mutex::new(BTreeMap::new()),
@@ -88,7 +88,7 @@ fn series_of<'a, T>(
 }
 
 /// The series of `key`, which is made at its first use.
-fn register<T: Default>(all: &Mutex<BTreeMap<Key, Arc<T>>>, kind: Kind, key: &Key) -> Arc<T> {
+fn register<T: Default>(all: &Mutex<BTreeMap<Key, Arc<T>>>, kind: MetricKind, key: &Key) -> Arc<T> {
     debug_assert!(
         FAMILIES
             .iter()
@@ -98,14 +98,14 @@ fn register<T: Default>(all: &Mutex<BTreeMap<Key, Arc<T>>>, kind: Kind, key: &Ke
     Arc::clone(all.lock().entry(key.clone()).or_default())
 }
 
-impl metrics::Recorder for Recorder {
+impl metrics::Recorder for MetricsRecorder {
     // The help texts are in `FAMILIES`.
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(register(&self.counters, Kind::Counter, key))
+        Counter::from_arc(register(&self.counters, MetricKind::Counter, key))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
@@ -115,16 +115,16 @@ impl metrics::Recorder for Recorder {
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::from_arc(register(&self.histograms, Kind::Histogram, key))
+        Histogram::from_arc(register(&self.histograms, MetricKind::Histogram, key))
     }
 }
 
 /// One histogram.
 #[derive(Default)]
-struct Durations(Mutex<Counts>);
+struct Durations(Mutex<CounterSeries>);
 
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct CounterSeries {
     up_to_bound: [u64; BOUNDS_SECONDS.len()],
     all: u64,
     sum_seconds: f64,
@@ -145,11 +145,11 @@ impl HistogramFn for Durations {
 mod tests {
     use metrics::{counter, histogram};
 
-    use super::{Exposition, Recorder};
+    use super::{Exposition, MetricsRecorder};
 
     #[test]
     fn series_are_summed_by_their_labels() {
-        let (recorder, mut page) = (Recorder::new(), Exposition::default());
+        let (recorder, mut page) = (MetricsRecorder::new(), Exposition::default());
         metrics::with_local_recorder(&recorder, || {
             for store in ["2", "3", "2"] {
                 counter!("tinykv_transport_connects", "store" => store, "purpose" => "a\"b")

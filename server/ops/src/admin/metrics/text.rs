@@ -4,7 +4,7 @@ use std::fmt::{Display, Write as _};
 
 /// The type of a family.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MetricKind {
     Counter,
     Gauge,
     Histogram,
@@ -33,19 +33,24 @@ impl Exposition {
     /// Begins a family whose type follows from the end of its name.
     pub(super) fn family(&mut self, name: &'static str, help: &str) -> &mut Self {
         let kind = match name {
-            _ if name.ends_with("_total") => Kind::Counter,
-            _ if name.ends_with("_duration_seconds") => Kind::Histogram,
-            _ => Kind::Gauge,
+            _ if name.ends_with("_total") => MetricKind::Counter,
+            _ if name.ends_with("_duration_seconds") => MetricKind::Histogram,
+            _ => MetricKind::Gauge,
         };
         self.family_of(kind, name, help)
     }
 
     /// Begins a family of the given type.
-    pub(super) fn family_of(&mut self, kind: Kind, name: &'static str, help: &str) -> &mut Self {
+    pub(super) fn family_of(
+        &mut self,
+        kind: MetricKind,
+        name: &'static str,
+        help: &str,
+    ) -> &mut Self {
         let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Histogram => "histogram",
         };
         self.name = name;
         // Writing to a String does not fail.

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::admin::answer::encode;
 use crate::transfer::import::unfinished::Trigger;
-use crate::transfer::import::{self, Order};
+use crate::transfer::import::{self, ImportRequest};
 
 /// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: replies when all keys are imported. Continues if the client disconnects.
 pub(super) fn import(call: AdminCall) -> AdminFuture {
@@ -36,7 +36,7 @@ pub(super) fn import(call: AdminCall) -> AdminFuture {
         let (done, wait) = oneshot::channel();
         let shared = Arc::clone(&call.shared);
         tokio::task::spawn_local(async move {
-            let order = Order {
+            let order = ImportRequest {
                 file: &path,
                 replace,
                 skip_unreadable,

@@ -7,24 +7,24 @@ use base::config::Settings;
 use base::config::peers::{self, BUS_PORT_OFFSET, PeerAddress};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use node::region::outcome::{Failure, Refusal, text};
+use node::region::failure::{Failure, Refusal, text};
 use node::services::{AdminCall, AdminFuture, Shared};
 use raftstore::Members;
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
 use storage::proto::shard::Leaving;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::store::StoreAddress;
 use tokio::time::timeout;
 use transport::joining;
 
 use super::super::answer::encode;
-use super::{Form, hand_over, node_id, outlook, recover, successor, tell};
+use super::{ReplyFormat, hand_over, node_id, outlook, recover, successor, text_reply};
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
 
 /// Time between two checks whether a membership change is done.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long RAFT.NODE REMOVE waits for a node to leave all Regions. The removal goes on after that.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
@@ -48,10 +48,10 @@ pub(super) fn node(call: AdminCall) -> AdminFuture {
         } else if args.flag("REMOVE") {
             let store = node_id(args.int()?)?;
             let dry = outlook::is_asked(&mut args);
-            let form = Form::asked_if(dry, &mut args);
+            let form = ReplyFormat::asked_if(dry, &mut args);
             args.finish()?;
             if dry {
-                tell(
+                text_reply(
                     &call,
                     form,
                     &outlook::of_removal(&call.shared, store).await?,
@@ -139,7 +139,7 @@ async fn introduce_this_node(call: &AdminCall) -> CommandResult {
         return Ok(());
     }
     let settings = call.shared.store.config.load();
-    let told = settings.advertised(own).or_else(|| {
+    let reported = settings.advertised(own).or_else(|| {
         let client = call.shared.clients.get(call.client_id)?;
         let (host, _) = peers::split_host_port(&client.address.local)?;
         Some(StoreAddress {
@@ -152,7 +152,7 @@ async fn introduce_this_node(call: &AdminCall) -> CommandResult {
         })
     });
     drop(settings);
-    let address = told.ok_or_else(|| {
+    let address = reported.ok_or_else(|| {
         CommandError::reply("ERR this node does not know its own address: set cluster-announce-ip")
     })?;
     change(call, MemberAction::SetAddress, address).await?;
@@ -222,13 +222,13 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
         is_over: false,
     });
     let outcome = regions
-        .step_surely(FIRST_REGION, leaving)
+        .propose_idempotent(FIRST_REGION, leaving)
         .await
         .map_err(|failure| refusal(&failure))?;
     let Some(listed) = outcome
         .state
         .and_then(|state| state.map)
-        .filter(|_| outcome.has_counted)
+        .filter(|_| outcome.took_effect)
     else {
         return Ok(false);
     };
@@ -248,7 +248,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
                  lists it. RAFT.SHARD STATUS shows what is left"
             )));
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(true)
 }
@@ -273,7 +273,7 @@ fn change_of(action: MemberAction, address: StoreAddress) -> MembershipChange {
     let step = MemberStep {
         action: action.into(),
         store: Some(address),
-        seat: 0,
+        replica_id: 0,
     };
     MembershipChange { steps: vec![step] }
 }
@@ -294,7 +294,7 @@ async fn is_removed(shared: &Shared, store: StoreId) -> bool {
         if is_gone || Instant::now() >= deadline {
             return is_gone;
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -77,7 +77,7 @@ fn backup(call: AdminCall) -> AdminFuture {
 
 /// RAFT.INFO [TEXT]: the section `raft` of INFO, without the prefix `raft_`, as in RedisRaft.
 fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let form = Form::asked(args);
+    let form = ReplyFormat::asked(args);
     args.finish()?;
     let section = info::of(&call.shared, &["raft"]);
     let lines = section.split_inclusive("\r\n");
@@ -90,14 +90,14 @@ fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
 
 /// How a reply for people is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum ReplyFormat {
     /// As one text, a verbatim string in RESP3.
     Whole,
     /// As an array of its lines.
     Lines,
 }
 
-impl Form {
+impl ReplyFormat {
     /// Takes the optional last argument TEXT.
     fn asked(args: &mut Args<'_>) -> Self {
         if args.flag("TEXT") {
@@ -107,9 +107,9 @@ impl Form {
         }
     }
 
-    /// Takes TEXT only if `tells` is true: for commands that return a text only in a dry run.
-    fn asked_if(tells: bool, args: &mut Args<'_>) -> Self {
-        if tells {
+    /// Takes TEXT only if `is_text` is true: for commands that return a text only in a dry run.
+    fn asked_if(is_text: bool, args: &mut Args<'_>) -> Self {
+        if is_text {
             Self::asked(args)
         } else {
             Self::Whole
@@ -141,13 +141,13 @@ fn transfer_leader(call: AdminCall) -> AdminFuture {
             Some(node_id(args.int()?)?)
         };
         dry = dry || outlook::is_asked(&mut args);
-        let form = Form::asked_if(dry, &mut args);
+        let form = ReplyFormat::asked_if(dry, &mut args);
         args.finish()?;
         let status = call.shared.regions.root().status();
         let to = successor(&status, call.shared.store.id, wanted)?;
         if dry {
             let text = outlook::of_transfer(&call.shared, &status, to);
-            return tell(&call, form, &text);
+            return text_reply(&call, form, &text);
         }
         hand_over(&call.shared, to).await?;
         encode(&call, |out| {
@@ -179,7 +179,7 @@ pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
 }
 
 /// A reply for people.
-fn tell(call: &AdminCall, form: Form, text: &str) -> CommandResult<bytes::BytesMut> {
+fn text_reply(call: &AdminCall, form: ReplyFormat, text: &str) -> CommandResult<bytes::BytesMut> {
     encode(call, |out| {
         form.write(text, out);
         Ok(())
@@ -202,8 +202,8 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
         // A follower does not know the progress of the others, so it chooses itself.
         None if may_follow(&own) => Ok(own),
         None => {
-            let on_roster = || status.roster.iter().copied().find(may_follow);
-            status.successor().or_else(on_roster).ok_or_else(|| {
+            let is_live = || status.live_members.iter().copied().find(may_follow);
+            status.successor().or_else(is_live).ok_or_else(|| {
                 CommandError::reply("ERR no other voter answers: nobody could take over")
             })
         }

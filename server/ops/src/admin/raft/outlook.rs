@@ -30,11 +30,11 @@ fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
 
 /// The voters, and whether this node can reach each.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Outlook {
+pub(super) struct QuorumOutlook {
     voters: Vec<(StoreId, bool)>,
 }
 
-impl Outlook {
+impl QuorumOutlook {
     /// The current voters.
     pub(super) fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
@@ -94,7 +94,7 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
             "ERR node {store} is not a member of this cluster"
         )));
     };
-    let now = Outlook::of(shared);
+    let now = QuorumOutlook::of(shared);
     let then = now.without(store);
     let drain = Drain::of(shared, store).await;
     let obstacle = drain.as_ref().and_then(Drain::obstacle);
@@ -156,7 +156,7 @@ impl Drain {
             .map()
             .placements
             .iter()
-            .filter(|(_, it)| it.seat_of(store).is_some());
+            .filter(|(_, it)| it.replica_of(store).is_some());
         let others = reports.iter().filter(|it| it.store_id != store.get());
         let answering = answering(shared, &status);
         let answers = |store: &StoreId| answering.contains(store);
@@ -208,7 +208,7 @@ pub(super) async fn check_drain(shared: &Shared, store: StoreId) -> CommandResul
 
 /// Refuses a removal that would stop writes. The leader checks that too, but here it is about to hand over first.
 pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
-    let then = Outlook::of(shared).without(store);
+    let then = QuorumOutlook::of(shared).without(store);
     if then.goes_on() {
         return Ok(());
     }
@@ -220,7 +220,7 @@ pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
 
 /// Describes the effect of transferring leadership to `to`.
 pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> String {
-    let now = Outlook::of(shared);
+    let now = QuorumOutlook::of(shared);
     let answers = now.voters.contains(&(to, true));
     let verdict = match status.leader {
         None => "Now it would fail: nobody leads.".to_owned(),
@@ -239,11 +239,11 @@ pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> Stri
 mod tests {
     use super::*;
 
-    fn outlook(voters: &[(u64, bool)]) -> Outlook {
+    fn outlook(voters: &[(u64, bool)]) -> QuorumOutlook {
         let voters = voters
             .iter()
             .map(|&(store, answers)| (StoreId(store), answers));
-        Outlook {
+        QuorumOutlook {
             voters: voters.collect(),
         }
     }

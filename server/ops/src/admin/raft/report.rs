@@ -28,7 +28,7 @@ impl Grade {
 }
 
 #[derive(Clone, PartialEq)]
-struct Line {
+struct ReportLine {
     grade: Grade,
     subject: &'static str,
     text: String,
@@ -37,15 +37,15 @@ struct Line {
 
 /// The results of one check, in order.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct CheckReport {
     subject: &'static str,
-    lines: Vec<Line>,
+    lines: Vec<ReportLine>,
 }
 
-impl Report {
+impl CheckReport {
     /// Merges the reports about several named servers. A line that all of them have appears once.
     pub(super) fn of_several(reports: &[(String, Self)]) -> Self {
-        let mut lines: Vec<Line> = Vec::new();
+        let mut lines: Vec<ReportLine> = Vec::new();
         for (name, report) in reports {
             for line in &report.lines {
                 let mut line = line.clone();
@@ -94,7 +94,7 @@ impl Report {
     }
 
     fn add(&mut self, grade: Grade, text: String, advice: String) {
-        self.lines.push(Line {
+        self.lines.push(ReportLine {
             grade,
             subject: self.subject,
             text,
@@ -103,7 +103,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in &self.lines {
             let grade = line.grade.name();

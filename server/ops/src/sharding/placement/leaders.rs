@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, VecDeque};
 use storage::ids::StoreId;
 use storage::proto::shard::Leaders;
 
-use super::Cluster;
+use super::PlannedCluster;
 
 /// The Regions that each node should lead.
 type Led = BTreeMap<StoreId, Vec<u64>>;
 
 /// The leader changes that even out the nodes as far as their replicas allow.
-pub(super) fn choose(cluster: &Cluster<'_>) -> Option<Leaders> {
+pub(super) fn choose(cluster: &PlannedCluster<'_>) -> Option<Leaders> {
     let placements = &cluster.map.placements;
     let candidates = |region: u64| {
         placements[&region]

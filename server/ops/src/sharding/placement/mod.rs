@@ -17,15 +17,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::ids::{RegionId, SLOT_COUNT, Slot, StoreId};
-use storage::proto::shard::seat::State;
-use storage::proto::shard::{Leaders, Map, Placement, Reason, Reseat};
+use storage::proto::shard::placed_replica::State;
+use storage::proto::shard::{Leaders, Map, MoveReplica, Placement, Reason};
 use storage::shard::Shard;
 
 use super::balancer;
 
 /// Whether a node answers the Root's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
+pub enum NodeHealth {
     /// The node answers.
     Up,
     /// The node is silent, and the cluster waits for it. It gets no new replicas.
@@ -38,47 +38,56 @@ pub enum Health {
 
 /// A node that has joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
+pub struct NodeInfo {
     /// Empty if the node shares no zone with others.
     pub zone: String,
     /// Whether it answers.
-    pub health: Health,
+    pub health: NodeHealth,
 }
 
 /// All nodes that have joined.
-pub type Nodes = BTreeMap<StoreId, Node>;
+pub type NodeInfos = BTreeMap<StoreId, NodeInfo>;
 
 /// What the Root's leader does next.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Task {
+pub enum PlacementTask {
     /// Create an empty Region on these nodes.
     Found(Vec<StoreId>),
     /// Add, remove or move a replica of a Region.
-    Reseat(Reseat),
+    MoveReplica(MoveReplica),
     /// Name other leaders.
     Lead(Leaders),
     /// The balancer's task for slots. A plan has all slots that must go from its source to its target.
-    Slots(balancer::Task),
+    Slots(balancer::BalancerTask),
 }
 
 /// The next task on the way to this number of `regions`. Repairs go on while moves are paused.
-pub fn next_step(root: &Shard, nodes: &Nodes, regions: usize, now_ms: u64) -> Option<Task> {
+pub fn next_step(
+    root: &Shard,
+    nodes: &NodeInfos,
+    regions: usize,
+    now_ms: u64,
+) -> Option<PlacementTask> {
     let map = root.map();
     let of_slots = || balancer::next_step(root, regions, now_ms, |_, slots| slots.len());
     if !map.is_placed() {
-        return of_slots().map(Task::Slots);
+        return of_slots().map(PlacementTask::Slots);
     }
-    let cluster = Cluster::new(root, nodes);
+    let cluster = PlannedCluster::new(root, nodes);
     if let Some(repair) = cluster.vacate().or_else(|| cluster.repair()) {
-        return Some(Task::Reseat(repair));
+        return Some(PlacementTask::MoveReplica(repair));
     }
     if map.is_paused {
         return None;
     }
     let of_slots = match of_slots() {
-        Some(balancer::Task::AddRegion) => return cluster.founders().map(Task::Found),
-        task @ Some(balancer::Task::RemoveRegion(_)) => return task.map(Task::Slots),
-        task if !map.is_wanted => return task.map(Task::Slots),
+        Some(balancer::BalancerTask::AddRegion) => {
+            return cluster.initial_members().map(PlacementTask::Found);
+        }
+        task @ Some(balancer::BalancerTask::RemoveRegion(_)) => {
+            return task.map(PlacementTask::Slots);
+        }
+        task if !map.is_wanted => return task.map(PlacementTask::Slots),
         task => task,
     };
     let slots_move = !map.moves.is_empty() || balancer::slots_left(root, regions) > 0;
@@ -88,37 +97,37 @@ pub fn next_step(root: &Shard, nodes: &Nodes, regions: usize, now_ms: u64) -> Op
         .values()
         .all(|it| it.is_settled() || !cluster.has_majority(it));
     let even = cluster.even_out(if slots_move { small } else { usize::MAX });
-    (even.map(Task::Reseat))
-        .or_else(|| leaders::choose(&cluster).map(Task::Lead))
-        .or(of_slots.filter(|_| is_settled).map(Task::Slots))
+    (even.map(PlacementTask::MoveReplica))
+        .or_else(|| leaders::choose(&cluster).map(PlacementTask::Lead))
+        .or(of_slots.filter(|_| is_settled).map(PlacementTask::Slots))
 }
 
 /// The nodes and their replicas, as they will be when all changes under way are done.
-struct Cluster<'c> {
+struct PlannedCluster<'c> {
     map: &'c Map,
-    nodes: &'c Nodes,
-    seats: BTreeMap<StoreId, usize>,
+    nodes: &'c NodeInfos,
+    replicas: BTreeMap<StoreId, usize>,
     /// The size of each Region, in ordinary slots.
     slots: BTreeMap<u64, usize>,
     /// The nodes that are receiving a replica. Each receives one at a time, so that its snapshot arrives soon.
     busy: BTreeSet<StoreId>,
     /// The nodes that answer and stay, by zone and then by rank. So choosing one need not scan all of them.
-    takers: BTreeMap<&'c str, Vec<StoreId>>,
+    candidates: BTreeMap<&'c str, Vec<StoreId>>,
 }
 
-impl<'c> Cluster<'c> {
-    fn new(root: &'c Shard, nodes: &'c Nodes) -> Self {
+impl<'c> PlannedCluster<'c> {
+    fn new(root: &'c Shard, nodes: &'c NodeInfos) -> Self {
         let mut cluster = Self {
             map: root.map(),
             nodes,
-            seats: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             slots: BTreeMap::new(),
             busy: BTreeSet::new(),
-            takers: BTreeMap::new(),
+            candidates: BTreeMap::new(),
         };
         for placement in cluster.map.placements.values() {
             for store in placement.staying() {
-                *cluster.seats.entry(store).or_default() += 1;
+                *cluster.replicas.entry(store).or_default() += 1;
             }
             if cluster.has_majority(placement) {
                 cluster.busy.extend(joining(placement));
@@ -132,19 +141,23 @@ impl<'c> Cluster<'c> {
             let owner = root.owners().of(Slot(heavy.slot as u16));
             *cluster.slots.entry(owner.region).or_default() += heavy.weight as usize;
         }
-        let mut takers: Vec<_> = nodes.iter().collect();
-        takers.retain(|(store, node)| node.health == Health::Up && cluster.stays(**store));
-        takers.sort_by_cached_key(|(store, _)| cluster.rank(**store));
-        for (store, node) in takers {
-            cluster.takers.entry(&node.zone).or_default().push(*store);
+        let mut candidates: Vec<_> = nodes.iter().collect();
+        candidates.retain(|(store, node)| node.health == NodeHealth::Up && cluster.stays(**store));
+        candidates.sort_by_cached_key(|(store, _)| cluster.rank(**store));
+        for (store, node) in candidates {
+            cluster
+                .candidates
+                .entry(&node.zone)
+                .or_default()
+                .push(*store);
         }
         cluster
     }
 
-    fn health(&self, store: StoreId) -> Health {
+    fn health(&self, store: StoreId) -> NodeHealth {
         self.nodes
             .get(&store)
-            .map_or(Health::Lost, |node| node.health)
+            .map_or(NodeHealth::Lost, |node| node.health)
     }
 
     fn is_removed(&self, store: StoreId) -> bool {
@@ -153,18 +166,18 @@ impl<'c> Cluster<'c> {
 
     /// Whether a node should keep its replicas.
     fn stays(&self, store: StoreId) -> bool {
-        !self.is_removed(store) && self.health(store) != Health::Lost
+        !self.is_removed(store) && self.health(store) != NodeHealth::Lost
     }
 
-    fn seats(&self, store: StoreId) -> usize {
-        self.seats.get(&store).copied().unwrap_or(0)
+    fn replicas(&self, store: StoreId) -> usize {
+        self.replicas.get(&store).copied().unwrap_or(0)
     }
 
     /// Without a majority, a Region cannot change its members.
     fn has_majority(&self, placement: &Placement) -> bool {
         let up = placement
             .taken()
-            .filter(|it| self.health(*it) == Health::Up);
+            .filter(|it| self.health(*it) == NodeHealth::Up);
         up.count() > placement.taken().count() / 2
     }
 
@@ -182,50 +195,52 @@ impl<'c> Cluster<'c> {
         others.iter().filter(is_neighbour).count()
     }
 
-    /// The best node for another replica beside `kept`. It must answer, and must not be in `seated`.
-    fn best(&self, kept: &[StoreId], seated: &[StoreId]) -> Option<StoreId> {
-        let first = |zone: &Vec<StoreId>| zone.iter().copied().find(|it| !seated.contains(it));
-        let firsts = self.takers.values().filter_map(first);
+    /// The best node for another replica beside `kept`. It must answer, and must not be in `placed`.
+    fn best(&self, kept: &[StoreId], placed: &[StoreId]) -> Option<StoreId> {
+        let first = |zone: &Vec<StoreId>| zone.iter().copied().find(|it| !placed.contains(it));
+        let firsts = self.candidates.values().filter_map(first);
         firsts.min_by_key(|it| (self.neighbours(*it, kept), self.rank(*it)))
     }
 
     /// Of two nodes in one zone, the one with the lower rank gets a replica first.
     fn rank(&self, store: StoreId) -> (usize, bool, StoreId) {
-        (self.seats(store), self.busy.contains(&store), store)
+        (self.replicas(store), self.busy.contains(&store), store)
     }
 
     /// The nodes of a new Region. `None` while too few answer.
-    fn founders(&self) -> Option<Vec<StoreId>> {
+    fn initial_members(&self) -> Option<Vec<StoreId>> {
         let staying = || self.nodes.keys().copied().filter(|it| self.stays(*it));
-        let (mut founders, wanted) = (
+        let (mut initial_members, wanted) = (
             Vec::new(),
             staying().count().min(self.map.replicas as usize),
         );
-        while founders.len() < wanted {
-            let best = self.best(&founders, &founders);
+        while initial_members.len() < wanted {
+            let best = self.best(&initial_members, &initial_members);
             // An absent node may be chosen if the others are a majority. It starts its replica when it is back.
-            let away =
-                || staying().find(|it| founders.len() > wanted / 2 && !founders.contains(it));
-            founders.push(best.or_else(away)?);
+            let away = || {
+                staying()
+                    .find(|it| initial_members.len() > wanted / 2 && !initial_members.contains(it))
+            };
+            initial_members.push(best.or_else(away)?);
         }
-        founders.sort_unstable();
-        Some(founders).filter(|it| !it.is_empty())
+        initial_members.sort_unstable();
+        Some(initial_members).filter(|it| !it.is_empty())
     }
 
     /// Removes the replica of a node that is not a member. Only RAFT.RECOVER leaves such replicas, and their Peers are not members either.
-    fn vacate(&self) -> Option<Reseat> {
+    fn vacate(&self) -> Option<MoveReplica> {
         self.map.placements.iter().find_map(|(region, placement)| {
             let is_member = |store: StoreId| self.nodes.contains_key(&store);
-            let mut seats = placement.seats.iter();
-            let seat =
-                seats.find(|it| it.state() != State::Leaving && !is_member(StoreId(it.store)))?;
-            let from = Some(StoreId(seat.store));
+            let mut replicas = placement.replicas.iter();
+            let replica = replicas
+                .find(|it| it.state() != State::Leaving && !is_member(StoreId(it.store)))?;
+            let from = Some(StoreId(replica.store));
             (placement.taken().any(is_member) && !self.has_majority(placement))
-                .then(|| reseat(RegionId(*region), from, None, Reason::Removal))
+                .then(|| move_replica(RegionId(*region), from, None, Reason::Removal))
         })
     }
 
-    fn repair(&self) -> Option<Reseat> {
+    fn repair(&self) -> Option<MoveReplica> {
         let able = self
             .map
             .placements
@@ -235,7 +250,7 @@ impl<'c> Cluster<'c> {
         repairs.find(|repair| !self.busy.contains(&StoreId(repair.to)))
     }
 
-    fn repair_of(&self, region: RegionId, placement: &Placement) -> Option<Reseat> {
+    fn repair_of(&self, region: RegionId, placement: &Placement) -> Option<MoveReplica> {
         let reason = |store| {
             if self.is_removed(store) {
                 Reason::Removal
@@ -245,85 +260,85 @@ impl<'c> Cluster<'c> {
         };
         if !placement.is_settled() {
             let is_hopeless =
-                |it: &StoreId| self.is_removed(*it) || self.health(*it) >= Health::LongAway;
+                |it: &StoreId| self.is_removed(*it) || self.health(*it) >= NodeHealth::LongAway;
             let store = joining(placement).find(is_hopeless)?;
-            return Some(reseat(region, Some(store), None, reason(store)));
+            return Some(move_replica(region, Some(store), None, reason(store)));
         }
-        let seated: Vec<_> = placement.stores().collect();
-        let (kept, mut going): (Vec<_>, Vec<_>) = seated.iter().partition(|it| self.stays(**it));
+        let placed: Vec<_> = placement.stores().collect();
+        let (kept, mut going): (Vec<_>, Vec<_>) = placed.iter().partition(|it| self.stays(**it));
         going.sort_by_key(|store| !self.is_removed(*store));
         let wanted = self.map.replicas as usize;
         let to = (kept.len() < wanted)
-            .then(|| self.best(&kept, &seated))
+            .then(|| self.best(&kept, &placed))
             .flatten();
         if let Some(&from) = going.first() {
             let may_come = || {
                 self.nodes
                     .keys()
-                    .any(|it| self.stays(*it) && !seated.contains(it))
+                    .any(|it| self.stays(*it) && !placed.contains(it))
             };
             // Without a successor, only a removal takes a copy away: a lost node may return.
             let goes =
                 to.is_some() || kept.len() >= wanted || (self.is_removed(from) && !may_come());
             let leaves_majority = || {
-                let rest = seated
+                let rest = placed
                     .iter()
-                    .filter(|it| **it != from && self.health(**it) == Health::Up);
-                to.is_some() || rest.count() > (seated.len() - 1) / 2
+                    .filter(|it| **it != from && self.health(**it) == NodeHealth::Up);
+                to.is_some() || rest.count() > (placed.len() - 1) / 2
             };
             return (goes && leaves_majority())
-                .then(|| reseat(region, Some(from), to, reason(from)));
+                .then(|| move_replica(region, Some(from), to, reason(from)));
         }
         if kept.len() > wanted {
             let surplus = |it: &&StoreId| {
                 (
                     self.health(**it),
                     self.neighbours(**it, &kept),
-                    self.seats(**it),
+                    self.replicas(**it),
                 )
             };
-            return Some(reseat(
+            return Some(move_replica(
                 region,
                 kept.iter().max_by_key(surplus).copied(),
                 None,
                 Reason::Copies,
             ));
         }
-        Some(reseat(region, None, Some(to?), Reason::Copies))
+        Some(move_replica(region, None, Some(to?), Reason::Copies))
     }
 
     /// The change that spreads the replicas best, in a Region with at most `most_slots`. It waits if its node is busy.
-    fn even_out(&self, most_slots: usize) -> Option<Reseat> {
-        let is_up = |store: &StoreId| self.health(*store) == Health::Up && self.stays(*store);
+    fn even_out(&self, most_slots: usize) -> Option<MoveReplica> {
+        let is_up = |store: &StoreId| self.health(*store) == NodeHealth::Up && self.stays(*store);
         let fewest = self
             .nodes
             .keys()
             .copied()
             .filter(is_up)
-            .map(|it| self.seats(it))
+            .map(|it| self.replicas(it))
             .min()?;
         let mut changes = Vec::new();
         for (region, placement) in &self.map.placements {
-            let (slots, seated) = (
+            let (slots, placed) = (
                 self.slots.get(region).copied().unwrap_or(0),
                 Vec::from_iter(placement.stores()),
             );
             let region = RegionId(*region);
-            if slots > most_slots || !placement.is_settled() || !seated.iter().all(is_up) {
+            if slots > most_slots || !placement.is_settled() || !placed.iter().all(is_up) {
                 continue;
             }
-            for &from in &seated {
-                let crowd = self.neighbours(from, &seated);
-                if crowd == 0 && self.seats(from) < fewest + 2 {
+            for &from in &placed {
+                let crowd = self.neighbours(from, &placed);
+                if crowd == 0 && self.replicas(from) < fewest + 2 {
                     continue;
                 }
-                let kept: Vec<_> = seated.iter().copied().filter(|it| *it != from).collect();
-                let Some(to) = self.best(&kept, &seated) else {
+                let kept: Vec<_> = placed.iter().copied().filter(|it| *it != from).collect();
+                let Some(to) = self.best(&kept, &placed) else {
                     continue;
                 };
                 let gain = (
                     crowd.cast_signed() - self.neighbours(to, &kept).cast_signed(),
-                    self.seats(from).cast_signed() - self.seats(to).cast_signed(),
+                    self.replicas(from).cast_signed() - self.replicas(to).cast_signed(),
                 );
                 if gain >= (0, 2) {
                     let reason = if gain.0 > 0 {
@@ -332,7 +347,7 @@ impl<'c> Cluster<'c> {
                         Reason::Even
                     };
                     let order = (Reverse(gain), self.busy.contains(&to), slots);
-                    changes.push((order, reseat(region, Some(from), Some(to), reason)));
+                    changes.push((order, move_replica(region, Some(from), Some(to), reason)));
                 }
             }
         }
@@ -342,15 +357,20 @@ impl<'c> Cluster<'c> {
 }
 
 fn joining(placement: &Placement) -> impl Iterator<Item = StoreId> {
-    let seats = placement
-        .seats
+    let replicas = placement
+        .replicas
         .iter()
         .filter(|it| it.state() == State::Joining);
-    seats.map(|seat| StoreId(seat.store))
+    replicas.map(|replica| StoreId(replica.store))
 }
 
-fn reseat(region: RegionId, from: Option<StoreId>, to: Option<StoreId>, reason: Reason) -> Reseat {
-    Reseat {
+fn move_replica(
+    region: RegionId,
+    from: Option<StoreId>,
+    to: Option<StoreId>,
+    reason: Reason,
+) -> MoveReplica {
+    MoveReplica {
         region: region.get(),
         from: from.map_or(0, StoreId::get),
         to: to.map_or(0, StoreId::get),

@@ -1,7 +1,7 @@
 //! The balancer on the Root's real map, with Regions that do at once what they are told.
 
 use storage::ids::FIRST_REGION;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Empty, HeavySlots, Leaving, Owner};
 use storage::proto::store::{Peer, Region};
 use storage::random;
@@ -12,7 +12,7 @@ use crate::sharding::weights::{self, Amounts, Measured};
 
 struct World {
     root: Shard,
-    nodes: Nodes,
+    nodes: NodeInfos,
     /// In slots, counted once for each node that received them.
     copied: usize,
 }
@@ -22,7 +22,7 @@ impl World {
     fn new(zones: &[&str]) -> Self {
         let mut world = Self {
             root: Shard::new(FIRST_REGION),
-            nodes: Nodes::new(),
+            nodes: NodeInfos::new(),
             copied: 0,
         };
         world.order(Action::TurnOn(1));
@@ -43,15 +43,15 @@ impl World {
             let id = self.nodes.keys().last().map_or(1, |last| last.get() + 1);
             self.nodes.insert(
                 StoreId(id),
-                Node {
+                NodeInfo {
                     zone: (*zone).to_owned(),
-                    health: Health::Up,
+                    health: NodeHealth::Up,
                 },
             );
         }
     }
 
-    fn set(&mut self, store: u64, health: Health) {
+    fn set(&mut self, store: u64, health: NodeHealth) {
         self.nodes.get_mut(&StoreId(store)).expect("a Store").health = health;
     }
 
@@ -61,7 +61,7 @@ impl World {
             is_over: false,
         }));
         self.come_to_rest();
-        assert_eq!(self.seats_of(store), 0);
+        assert_eq!(self.replicas_of(store), 0);
         self.nodes.remove(&StoreId(store));
         self.order(Action::Leaving(Leaving {
             store,
@@ -74,20 +74,20 @@ impl World {
         for _ in 0..100 * self.nodes.len() + 1000 {
             match next_step(&self.root, &self.nodes, self.nodes.len(), 0) {
                 Some(task) => self.carry_out(task),
-                None if self.finish_seats() => {}
+                None if self.finish_replica_moves() => {}
                 None => return,
             }
         }
         panic!("it never comes to rest");
     }
 
-    fn carry_out(&mut self, task: Task) {
+    fn carry_out(&mut self, task: PlacementTask) {
         match task {
-            Task::Found(stores) => {
+            PlacementTask::Found(stores) => {
                 let peer = |store: StoreId| Peer {
                     id: store.get(),
                     store_id: store.get(),
-                    seat: 0,
+                    replica_id: 0,
                 };
                 let peers = stores.into_iter().map(peer).collect();
                 self.order(Action::AddRegion(Region {
@@ -95,14 +95,18 @@ impl World {
                     ..Region::default()
                 }));
             }
-            Task::Reseat(reseat) => {
-                let slots = self.root.owners().slots_of(RegionId(reseat.region)).len();
-                self.copied += if reseat.to > 0 { slots } else { 0 };
-                self.order(Action::Reseat(reseat));
+            PlacementTask::MoveReplica(move_replica) => {
+                let slots = self
+                    .root
+                    .owners()
+                    .slots_of(RegionId(move_replica.region))
+                    .len();
+                self.copied += if move_replica.to > 0 { slots } else { 0 };
+                self.order(Action::MoveReplica(move_replica));
             }
-            Task::Lead(leaders) => self.order(Action::Leaders(leaders)),
-            Task::Slots(balancer::Task::Plan(plan)) => {
-                let copies = self.root.map().placements[&plan.target].seats.len();
+            PlacementTask::Lead(leaders) => self.order(Action::Leaders(leaders)),
+            PlacementTask::Slots(balancer::BalancerTask::Plan(plan)) => {
+                let copies = self.root.map().placements[&plan.target].replicas.len();
                 self.copied += copies * Slots::of(&plan.slots).len();
                 self.order(Action::Plan(plan));
                 let plan = self.root.map().moves[0].clone();
@@ -119,26 +123,35 @@ impl World {
                     at_ms: 0,
                 }));
             }
-            Task::Slots(balancer::Task::RemoveRegion(id)) => {
+            PlacementTask::Slots(balancer::BalancerTask::RemoveRegion(id)) => {
                 self.order(Action::RemoveRegion(id.get()))
             }
-            Task::Slots(balancer::Task::Weigh(slots)) => {
+            PlacementTask::Slots(balancer::BalancerTask::Weigh(slots)) => {
                 self.order(Action::Weigh(HeavySlots { slots }))
             }
-            Task::Slots(balancer::Task::Settle) => self.order(Action::Settle(Empty {})),
-            Task::Slots(balancer::Task::AddRegion) => panic!("a Region without seats"),
+            PlacementTask::Slots(balancer::BalancerTask::Settle) => {
+                self.order(Action::Settle(Empty {}))
+            }
+            PlacementTask::Slots(balancer::BalancerTask::AddRegion) => {
+                panic!("a Region without seats")
+            }
         }
     }
 
     /// Reports the replicas that join on a node that answers, or leave. False if there are none.
-    fn finish_seats(&mut self) -> bool {
-        let seats = self.root.map().placements.values().flat_map(|it| &it.seats);
-        let reports: Vec<_> = seats
-            .filter_map(|seat| match seat.state() {
-                State::Joining if self.nodes[&StoreId(seat.store)].health == Health::Up => {
-                    Some(Action::Seated(seat.id))
+    fn finish_replica_moves(&mut self) -> bool {
+        let replicas = self
+            .root
+            .map()
+            .placements
+            .values()
+            .flat_map(|it| &it.replicas);
+        let reports: Vec<_> = replicas
+            .filter_map(|replica| match replica.state() {
+                State::Joining if self.nodes[&StoreId(replica.store)].health == NodeHealth::Up => {
+                    Some(Action::ReplicaAdded(replica.id))
                 }
-                State::Leaving => Some(Action::Unseated(seat.id)),
+                State::Leaving => Some(Action::ReplicaRemoved(replica.id)),
                 _ => None,
             })
             .collect();
@@ -150,9 +163,9 @@ impl World {
         self.root.map().placements.values()
     }
 
-    fn seats_of(&self, store: u64) -> usize {
+    fn replicas_of(&self, store: u64) -> usize {
         self.placements()
-            .filter(|it| it.seat_of(StoreId(store)).is_some())
+            .filter(|it| it.replica_of(StoreId(store)).is_some())
             .count()
     }
 
@@ -161,7 +174,7 @@ impl World {
         let up = self
             .nodes
             .iter()
-            .filter(|(_, node)| node.health == Health::Up);
+            .filter(|(_, node)| node.health == NodeHealth::Up);
         let figures: Vec<_> = up.map(|(store, _)| figure(store.get())).collect();
         figures.iter().max().expect("a Store") - figures.iter().min().expect("a Store")
     }
@@ -171,9 +184,9 @@ impl World {
         assert_eq!(self.placements().count(), self.nodes.len());
         assert!(
             self.placements()
-                .all(|it| it.seats.len() == self.nodes.len().min(3))
+                .all(|it| it.replicas.len() == self.nodes.len().min(3))
         );
-        assert!(self.spread(|store| self.seats_of(store)) <= 1);
+        assert!(self.spread(|store| self.replicas_of(store)) <= 1);
         assert!(
             self.spread(|store| self.placements().filter(|it| it.leader == store).count()) <= 1
         );
@@ -226,26 +239,26 @@ fn it_is_even_after_each_join_and_removal() {
 }
 
 #[test]
-fn a_store_is_replaced_only_when_it_is_lost_and_gets_seats_again() {
+fn a_store_is_replaced_only_when_it_is_lost_and_gets_replicas_again() {
     let mut world = World::new(&[""; 5]);
-    world.set(2, Health::LongAway);
+    world.set(2, NodeHealth::LongAway);
     world.come_to_rest();
-    assert_eq!((world.copied, world.seats_of(2)), (0, 3));
-    world.set(2, Health::Lost);
+    assert_eq!((world.copied, world.replicas_of(2)), (0, 3));
+    world.set(2, NodeHealth::Lost);
     world.come_to_rest();
-    assert_eq!(world.seats_of(2), 0);
+    assert_eq!(world.replicas_of(2), 0);
     world.assert_even();
-    world.set(2, Health::Up);
+    world.set(2, NodeHealth::Up);
     world.come_to_rest();
     world.assert_even();
 }
 
 #[test]
-fn a_lost_store_keeps_its_seats_if_nobody_can_take_them() {
+fn a_lost_store_keeps_its_replicas_if_nobody_can_take_them() {
     let mut world = World::new(&[""; 3]);
-    world.set(2, Health::Lost);
+    world.set(2, NodeHealth::Lost);
     world.come_to_rest();
-    assert_eq!(world.seats_of(2), 3);
+    assert_eq!(world.replicas_of(2), 3);
     world.remove(2);
     world.assert_even();
 }
@@ -253,18 +266,18 @@ fn a_lost_store_keeps_its_seats_if_nobody_can_take_them() {
 #[test]
 fn a_removal_waits_for_a_successor_that_is_away() {
     let mut world = World::new(&[""; 4]);
-    world.set(4, Health::Away);
+    world.set(4, NodeHealth::Away);
     world.order(Action::Leaving(Leaving {
         store: 1,
         is_over: false,
     }));
     world.come_to_rest();
     assert!(world.placements().all(|it| it.taken().count() == 3));
-    assert!(world.seats_of(1) > 0);
+    assert!(world.replicas_of(1) > 0);
 }
 
 #[test]
-fn no_zone_has_two_seats_of_a_region() {
+fn no_zone_has_two_replicas_of_a_region() {
     let mut world = World::new(&["a", "a", "a"]);
     world.join(&["b", "b", "c", "c", "b", "c"]);
     world.come_to_rest();
@@ -272,7 +285,7 @@ fn no_zone_has_two_seats_of_a_region() {
     assert_eq!(world.most_in_a_zone(), 1);
     [6, 7, 9]
         .into_iter()
-        .for_each(|store| world.set(store, Health::Lost));
+        .for_each(|store| world.set(store, NodeHealth::Lost));
     world.come_to_rest();
     assert_eq!(
         world.most_in_a_zone(),
@@ -281,13 +294,13 @@ fn no_zone_has_two_seats_of_a_region() {
     );
     [6, 7, 9]
         .into_iter()
-        .for_each(|store| world.set(store, Health::Up));
+        .for_each(|store| world.set(store, NodeHealth::Up));
     world.come_to_rest();
     assert_eq!(world.most_in_a_zone(), 1);
 }
 
 #[test]
-fn the_number_of_seats_follows_the_setting() {
+fn the_number_of_replicas_follows_the_setting() {
     let mut world = World::new(&[""; 6]);
     for replicas in [5, 1, 3] {
         world.order(Action::Replicas(replicas));
@@ -295,7 +308,7 @@ fn the_number_of_seats_follows_the_setting() {
         assert!(
             world
                 .placements()
-                .all(|it| it.seats.len() == replicas as usize)
+                .all(|it| it.replicas.len() == replicas as usize)
         );
     }
     world.assert_even();
@@ -307,10 +320,10 @@ fn a_pause_stops_all_but_repairs() {
     world.order(Action::Pause(true));
     world.join(&[""]);
     world.come_to_rest();
-    assert_eq!(world.seats_of(5), 0);
-    world.set(1, Health::Lost);
+    assert_eq!(world.replicas_of(5), 0);
+    world.set(1, NodeHealth::Lost);
     world.come_to_rest();
-    assert_eq!(world.seats_of(1), 0);
+    assert_eq!(world.replicas_of(1), 0);
 }
 
 #[test]

@@ -7,27 +7,27 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures_util::future::join_all;
-use node::region::outcome;
+use node::region::failure;
 use node::route::Target;
 use node::rpc::remote::get_log_status;
-use node::services::{Shared, loans};
-use raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
+use node::services::{Shared, remote_snapshots};
+use raftstore::cut::{self, Cutting, LogMark, STOP_LIMITS_MS, Validity};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::backup::Cut;
 use storage::proto::shard::Empty;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 
-use super::borrow::block_on;
 use super::describe;
-use super::layout::Layout;
-use super::log::Log;
+use super::layout::RegionLayout;
+use super::log::RegionLog;
+use super::remote_snapshot::block_on;
 
 /// The pause after a failed cut. Writers are not disturbed in between.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a cut, until this node has executed its entries.
 const CUT_LIMIT: Duration = Duration::from_secs(10);
 /// Time between two checks of that progress.
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The most cuts that wait while the storage is down: a day's by default. Beyond that, every second one is dropped.
 const MAX_UNSAVED: usize = 8640;
 
@@ -73,18 +73,21 @@ pub(super) fn take(shared: &Shared, limit: Duration) -> anyhow::Result<Cut> {
 async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
     // No leader is stopped while another one cannot answer.
     catch_up(shared, &shared.regions.targets()).await?;
-    let layout = Layout::of(shared);
+    let layout = RegionLayout::of(shared);
     let regions = layout.regions(shared).context("a Region is being made")?;
     let (cutting, unix_ms) = stop_together(shared, &regions).await?;
     loop {
         let executed = catch_up(shared, &regions).await?;
         match cutting.validity(|id| executed.get(&id).copied()) {
             Validity::Counts => break,
-            Validity::Open => tokio::time::sleep(LOOK_INTERVAL).await,
+            Validity::Open => tokio::time::sleep(POLL_INTERVAL).await,
             Validity::Void => bail!("the leaders keep changing"),
         }
     }
-    ensure!(Layout::of(shared) == layout, "the Regions keep changing");
+    ensure!(
+        RegionLayout::of(shared) == layout,
+        "the Regions keep changing"
+    );
     let indexes = cutting.indexes().map(|(id, index)| (id.get(), index.get()));
     let cut = Cut {
         unix_ms,
@@ -97,29 +100,38 @@ async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
 }
 
 /// How far each Region is executed, after a ReadIndex.
-async fn catch_up(shared: &Shared, regions: &[Target]) -> anyhow::Result<BTreeMap<RegionId, Mark>> {
-    let stand = async |target: &Target| match target {
-        Target::Replica(region) => region.barrier().await.ok().map(|()| loans::stand(region)),
+async fn catch_up(
+    shared: &Shared,
+    regions: &[Target],
+) -> anyhow::Result<BTreeMap<RegionId, LogMark>> {
+    let log_status = async |target: &Target| match target {
+        Target::Replica(region) => region
+            .barrier()
+            .await
+            .ok()
+            .map(|()| remote_snapshots::log_status(region)),
         Target::Remote(_) => {
             let question = get_log_status(target.id(), true);
-            let stand = async { question.call(&shared.store, target.leader()?).await.ok() }.await;
-            if stand.is_none() {
-                shared.regions.look_for_leader(target);
+            let log_status =
+                async { question.call(&shared.store, target.leader()?).await.ok() }.await;
+            if log_status.is_none() {
+                shared.regions.find_leader(target);
             }
-            stand
+            log_status
         }
     };
     let mut marks = BTreeMap::new();
-    for (target, stand) in regions
+    for (target, log_status) in regions
         .iter()
-        .zip(join_all(regions.iter().map(stand)).await)
+        .zip(join_all(regions.iter().map(log_status)).await)
     {
-        let stand = stand.with_context(|| format!("Region {} has no leader", target.id()))?;
+        let log_status =
+            log_status.with_context(|| format!("Region {} has no leader", target.id()))?;
         marks.insert(
             target.id(),
-            Mark {
-                index: LogIndex(stand.applied_index),
-                term: Term(stand.applied_term),
+            LogMark {
+                index: LogIndex(log_status.applied_index),
+                term: Term(log_status.applied_term),
             },
         );
     }
@@ -140,7 +152,7 @@ async fn stop_together(shared: &Shared, regions: &[Target]) -> anyhow::Result<(C
     bail!("the leaders of the Regions do not answer in time")
 }
 
-async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Option<Mark>> {
+async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Option<LogMark>> {
     let ask = async |region: &Target| {
         let question = cut::question(region.id(), stop_ms);
         let response = match region.leader()? {
@@ -154,7 +166,7 @@ async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Optio
                 .await
                 .ok()?,
         };
-        Mark::of(&response)
+        LogMark::of(&response)
     };
     join_all(regions.iter().map(ask)).await
 }
@@ -162,14 +174,14 @@ async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Optio
 /// The Root's saved log never ends with an empty entry. If the one at `index` is empty, another one has to follow.
 async fn close_root(shared: &Shared, index: u64) -> anyhow::Result<()> {
     let root = shared.regions.root();
-    let last = Log::root(shared).entry(index)?;
+    let last = RegionLog::root(shared).entry(index)?;
     if last.is_some_and(|(_, data)| !data.is_empty()) {
         return Ok(());
     }
     let logged = shared
         .regions
-        .step(FIRST_REGION, Action::Look(Empty {}))
+        .propose_shard_command(FIRST_REGION, Action::GetState(Empty {}))
         .await;
-    logged.map_err(|failure| anyhow!(outcome::text(&failure)))?;
+    logged.map_err(|failure| anyhow!(failure::text(&failure)))?;
     Ok(root.barrier().await?)
 }

@@ -5,22 +5,22 @@
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use machine::batch;
-use storage::proto::backup::{Layer, Manifest, Position};
+use machine::framing;
+use storage::proto::backup::{BackupPosition, Layer, Manifest};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::repository::{Damaged, OBJECT_BYTES};
 use super::series::{self, Series};
 
 /// A key and its value.
-type Record = (Bytes, Bytes);
+type LayerRecord = (Bytes, Bytes);
 
 /// The context of any error in reading the backup that a new one builds on.
 #[derive(Debug, thiserror::Error)]
 #[error("the previous backup cannot be read")]
 pub(super) struct NoFoundation;
 
-fn add_to_digest(digest: u64, (key, value): &Record) -> u64 {
+fn add_to_digest(digest: u64, (key, value): &LayerRecord) -> u64 {
     xxh3_64_with_seed(value, xxh3_64_with_seed(key, digest))
 }
 
@@ -52,10 +52,10 @@ impl LayerReader<'_> {
             self.parts_read += 1;
         }
         let mut taken = 0;
-        if let Some(record) = batch::iter(&self.rest).next().transpose()? {
+        if let Some(record) = framing::iter(&self.rest).next().transpose()? {
             let value = record.get(1).map(|value| self.rest.slice_ref(value));
             self.front = Some((self.rest.slice_ref(record[0]), value));
-            taken = batch::size_bytes(&record);
+            taken = framing::size_bytes(&record);
         }
         self.rest.advance(taken);
         Ok(())
@@ -63,7 +63,7 @@ impl LayerReader<'_> {
 }
 
 /// The records of a backup, ascending.
-pub(super) struct Records<'a> {
+pub(super) struct LayerRecords<'a> {
     series: &'a Series<'a>,
     manifest: &'a Manifest,
     readers: Vec<LayerReader<'a>>,
@@ -72,7 +72,7 @@ pub(super) struct Records<'a> {
     digest: u64,
 }
 
-impl<'a> Records<'a> {
+impl<'a> LayerRecords<'a> {
     pub(super) fn of(series: &'a Series<'a>, manifest: &'a Manifest) -> Self {
         let reader = |layer| LayerReader {
             layer,
@@ -91,8 +91,8 @@ impl<'a> Records<'a> {
     }
 
     /// The position after the last record read.
-    pub(super) fn position(&self) -> Position {
-        Position {
+    pub(super) fn position(&self) -> BackupPosition {
+        BackupPosition {
             key: self.key.clone(),
             digest: self.digest,
             parts: self.readers.iter().map(LayerReader::parts_done).collect(),
@@ -100,7 +100,7 @@ impl<'a> Records<'a> {
     }
 
     /// Skips the records before a [`Self::position`] of the same backup. Call it before any is read.
-    pub(super) fn go_to(&mut self, position: &Position) {
+    pub(super) fn go_to(&mut self, position: &BackupPosition) {
         (self.key, self.digest) = (position.key.clone(), position.digest);
         for (reader, part) in self.readers.iter_mut().zip(&position.parts) {
             reader.parts_read = *part;
@@ -114,7 +114,7 @@ impl<'a> Records<'a> {
     }
 
     /// `None` at the end, if the digest is right.
-    pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
+    pub(super) fn next_record(&mut self) -> anyhow::Result<Option<LayerRecord>> {
         loop {
             for reader in self
                 .readers
@@ -162,7 +162,7 @@ impl LayerWriter<'_> {
         if self.part.len() >= OBJECT_BYTES {
             self.flush()?;
         }
-        batch::push(&mut self.part, record);
+        framing::push(&mut self.part, record);
         Ok(())
     }
 
@@ -180,7 +180,7 @@ pub(super) fn write(
     series: &Series<'_>,
     name: String,
     below: &Manifest,
-    records: impl Iterator<Item = anyhow::Result<Record>>,
+    records: impl Iterator<Item = anyhow::Result<LayerRecord>>,
 ) -> anyhow::Result<Manifest> {
     let layer = Layer {
         name,
@@ -191,7 +191,7 @@ pub(super) fn write(
         layer,
         part: BytesMut::new(),
     };
-    let mut earlier = Records::of(series, below);
+    let mut earlier = LayerRecords::of(series, below);
     let mut next_old = || earlier.next_record().context(NoFoundation);
     let (mut old, mut digest) = (next_old()?, 0);
     for record in records {
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(repository.list(&format!("{}/parts", series.name))?.len(), 8);
         for id in series.backups()? {
             let manifest = series.manifest(id)?;
-            let mut records = Records::of(&series, &manifest);
+            let mut records = LayerRecords::of(&series, &manifest);
             let read: anyhow::Result<Vec<_>> =
                 std::iter::from_fn(|| records.next_record().transpose()).collect();
             assert_eq!(read?, states[id.index as usize]);

@@ -8,14 +8,14 @@ use storage::proto::shard::Map;
 
 /// The Regions of a cluster. Ids are never reused, so if two layouts are equal, the cluster had no other layout between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Layout {
+pub(super) struct RegionLayout {
     /// All but the Root, ascending.
     pub(super) others: Vec<RegionId>,
     /// The greatest id that such a Region ever had, or 0.
     pub(super) last_region: u64,
 }
 
-impl Layout {
+impl RegionLayout {
     /// The layout, as far as this node has executed the Root's log.
     pub(super) fn of(shared: &Shared) -> Self {
         Self::of_map(shared.regions.root().memory().shard().map())

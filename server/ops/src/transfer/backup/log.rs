@@ -6,31 +6,31 @@ use std::time::Duration;
 use anyhow::ensure;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use machine::batch;
+use machine::framing;
 use node::region::Region;
 use node::rpc::remote::{get_log_status, read_entries};
-use node::services::{Shared, loans};
+use node::services::{Shared, remote_snapshots};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
-use storage::proto::remote::{Entries, Span, Stand};
+use storage::proto::remote::{Entries, LogStatus, Span};
 use tokio::time::timeout;
 
-use super::borrow::block_on;
+use super::remote_snapshot::block_on;
 use super::repository::OBJECT_BYTES;
 
 /// A node that takes longer than this to report its log status is left out this time.
-const STAND_PATIENCE: Duration = Duration::from_millis(500);
+const LOG_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The replicas of a Region that can be read. At least one.
-pub(super) struct Log<'s> {
+pub(super) struct RegionLog<'s> {
     shared: &'s Shared,
     pub(super) id: RegionId,
     /// This node's replica.
     own: Option<Arc<Region>>,
     /// The log status of the other nodes' replicas, when this value was created.
-    others: Vec<(StoreId, Stand)>,
+    others: Vec<(StoreId, LogStatus)>,
 }
 
-impl<'s> Log<'s> {
+impl<'s> RegionLog<'s> {
     /// The Root's log.
     pub(super) fn root(shared: &'s Shared) -> Self {
         let own = Some(Arc::clone(shared.regions.root()));
@@ -52,13 +52,14 @@ impl<'s> Log<'s> {
                 .into_iter()
                 .flat_map(|it| it.stores());
             let question = get_log_status(id, false);
-            let stands = stores
-                .filter(|store| *store != shared.store.id)
-                .map(async |store| {
-                    let asked = question.call(&shared.store, store);
-                    Some((store, timeout(STAND_PATIENCE, asked).await.ok()?.ok()?))
-                });
-            let others = join_all(stands).await.into_iter().flatten().collect();
+            let log_statuses =
+                stores
+                    .filter(|store| *store != shared.store.id)
+                    .map(async |store| {
+                        let asked = question.call(&shared.store, store);
+                        Some((store, timeout(LOG_STATUS_TIMEOUT, asked).await.ok()?.ok()?))
+                    });
+            let others = join_all(log_statuses).await.into_iter().flatten().collect();
             Self {
                 shared,
                 id,
@@ -72,17 +73,19 @@ impl<'s> Log<'s> {
     }
 
     /// The log status of the replica that has executed most.
-    pub(super) fn stand(&self) -> Stand {
-        let others = self.others.iter().map(|(_, stand)| *stand);
-        let all = others.chain(self.own.as_deref().map(loans::stand));
-        all.max_by_key(|stand| stand.applied_index)
+    pub(super) fn log_status(&self) -> LogStatus {
+        let others = self.others.iter().map(|(_, log_status)| *log_status);
+        let all = others.chain(self.own.as_deref().map(remote_snapshots::log_status));
+        all.max_by_key(|log_status| log_status.applied_index)
             .unwrap_or_default()
     }
 
     /// Whether some replica still keeps the entry at `index`.
     pub(super) fn is_kept(&self, index: u64) -> bool {
         // A replica that waits for its first snapshot has nothing.
-        let keeps = |stand: &Stand| stand.applied_index > 0 && index >= stand.first_index;
+        let keeps = |log_status: &LogStatus| {
+            log_status.applied_index > 0 && index >= log_status.first_index
+        };
         let is_alone = self.others.is_empty();
         let keeps_own = |region: &Region| {
             let status = region.status();
@@ -96,19 +99,19 @@ impl<'s> Log<'s> {
         let own = self
             .own
             .as_deref()
-            .map(|region| loans::entries(region, span))
+            .map(|region| remote_snapshots::entries(region, span))
             .transpose()?;
-        let able = |(_, stand): &&(StoreId, Stand)| {
-            (stand.first_index..=stand.applied_index).contains(&span.first)
+        let able = |(_, log_status): &&(StoreId, LogStatus)| {
+            (log_status.first_index..=log_status.applied_index).contains(&span.first)
         };
         let question = read_entries(self.id, span);
-        let borrowed = self.others.iter().filter(able).filter_map(|(store, _)| {
+        let remote = self.others.iter().filter(able).filter_map(|(store, _)| {
             let asked = question.call(&self.shared.store, *store);
             block_on(asked).ok()?.ok()
         });
         Ok(own
             .into_iter()
-            .chain(borrowed)
+            .chain(remote)
             .find(|page| !page.entries.is_empty())
             .unwrap_or_default())
     }
@@ -149,7 +152,7 @@ impl<'s> Log<'s> {
         for entry in self.entries(first, last) {
             let (term, data) = entry?;
             index += 1;
-            batch::push(object, &[&data]);
+            framing::push(object, &[&data]);
             // The Root's last entry identifies the cluster of the series. An empty entry cannot do that.
             if !data.is_empty() || self.id != FIRST_REGION {
                 (end, len) = (Some((index, term, data)), object.len());
@@ -178,20 +181,20 @@ pub(super) fn keep_from(region: &Region, index: u64) {
 }
 
 /// The log status of this node's replica, read without its lock. The term and the keys are left out.
-pub(super) fn glance(region: &Region) -> Stand {
+pub(super) fn glance(region: &Region) -> LogStatus {
     let status = region.status();
-    Stand {
+    LogStatus {
         first_index: status.first_index.get(),
         last_index: status.last_index.get(),
         applied_index: status.applied_index.get(),
         log_bytes: status.log_bytes,
-        ..Stand::default()
+        ..LogStatus::default()
     }
 }
 
 /// Whether about an object's worth of entries is executed after `index`.
-pub(super) fn fills_object(stand: &Stand, index: u64) -> bool {
-    let entries = stand.last_index.saturating_sub(stand.first_index) + 1;
-    let waiting = stand.applied_index.saturating_sub(index);
-    waiting.saturating_mul(stand.log_bytes / entries) >= OBJECT_BYTES as u64
+pub(super) fn fills_object(log_status: &LogStatus, index: u64) -> bool {
+    let entries = log_status.last_index.saturating_sub(log_status.first_index) + 1;
+    let waiting = log_status.applied_index.saturating_sub(index);
+    waiting.saturating_mul(log_status.log_bytes / entries) >= OBJECT_BYTES as u64
 }

@@ -12,11 +12,11 @@ use node::services::backups::{BackupFacts, BackupState, Warning};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Manifest;
 
-use super::borrow::Checkpoint;
-use super::layers::{self, NoFoundation, Records};
-use super::layout::Layout;
-use super::moment::Moment;
-use super::pace::Pace;
+use super::layers::{self, LayerRecords, NoFoundation};
+use super::layout::RegionLayout;
+use super::moment::BackupMoment;
+use super::pace::BackupPace;
+use super::remote_snapshot::CheckpointSource;
 use super::repository::{Damaged, Unavailable};
 use super::series::{self, BackupId, Series};
 use super::survey::{self, Surveys};
@@ -35,7 +35,7 @@ const SERIES_LIMITS: (Duration, Duration) = (Duration::from_secs(3), Duration::f
 const LOG_LIMIT: Duration = Duration::from_secs(15 * 60);
 
 /// Time between two checks while a backup waits.
-const LOG_LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a backup begins again because the Regions or their leaders change, and the wait before it does.
 const RESTARTS: (u32, Duration) = (40, Duration::from_millis(250));
@@ -57,7 +57,7 @@ pub(super) fn run(shared: &Shared, stopped: &Receiver<()>) {
             continue;
         }
         surveys.keep_up(shared, &facts.state);
-        let is_wanted = shared.regions.root().is_in_office()
+        let is_wanted = shared.regions.root().has_leader_duties()
             && is_due(
                 &shared.store.config.load().backup,
                 facts.state.last_ms,
@@ -92,7 +92,7 @@ pub(super) fn make(shared: &Shared) -> anyhow::Result<u64> {
 }
 
 fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
-    let repository = open(shared)?.patient();
+    let repository = open(shared)?.with_long_retries();
     let series = Series {
         repository: &repository,
         name: own_series(shared)?,
@@ -122,7 +122,7 @@ fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
 fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Result<()> {
     let keep_ms = shared.store.config.load().backup.keep_days * 24 * HOUR_MS;
     let since_ms = newest.unix_ms.saturating_sub(keep_ms);
-    let earlier = survey::look(shared, series)?;
+    let earlier = survey::check(shared, series)?;
     // Otherwise this object would need the first key of the series for ever.
     if series.backups()?.len() > 1 {
         series.put_lineage(&lineage::known(shared))?;
@@ -151,10 +151,10 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
 
 fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> {
     for _ in 0..RESTARTS.0 {
-        let layout = Layout::of(shared);
+        let layout = RegionLayout::of(shared);
         let own: Vec<_> = shared.regions.each().iter().map(Arc::downgrade).collect();
         let has_lost_region = || {
-            let now = Layout::of(shared);
+            let now = RegionLayout::of(shared);
             layout.others.iter().any(|id| !now.others.contains(id))
                 || own
                     .iter()
@@ -177,15 +177,15 @@ fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> 
 fn try_backup(
     shared: &Shared,
     series: &Series<'_>,
-    layout: &Layout,
+    layout: &RegionLayout,
 ) -> anyhow::Result<Option<BackupId>> {
     let started = Instant::now();
-    let mut moment = Moment::now(shared, layout)?;
+    let mut moment = BackupMoment::now(shared, layout)?;
     if let Some(uncut) = moment.take_if(|_| !layout.others.is_empty()) {
         save_until(shared, series, uncut.id.unix_ms + 1)?;
         moment = uncut.at(shared.backups.state.lock().cut.clone());
     }
-    let Some(Moment { id, sources, cut }) = moment else {
+    let Some(BackupMoment { id, sources, cut }) = moment else {
         return Ok(None);
     };
     let keys = count_keys(shared)?;
@@ -228,7 +228,7 @@ fn write_share(
     series: &Series<'_>,
     id: BackupId,
     region: RegionId,
-    source: &Checkpoint<'_>,
+    source: &CheckpointSource<'_>,
 ) -> anyhow::Result<Manifest> {
     let layer = match region {
         FIRST_REGION => id.to_string(),
@@ -263,16 +263,16 @@ fn write(
     series: &Series<'_>,
     layer: &str,
     below: &Manifest,
-    source: &Checkpoint<'_>,
+    source: &CheckpointSource<'_>,
 ) -> anyhow::Result<Manifest> {
-    let mut pace = Pace::yielding("writing a backup");
+    let mut pace = BackupPace::yielding("writing a backup");
     let records = source
         .scan()
         .map(|record| record.inspect(|(key, value)| pace.reach(key, value)));
     let manifest = layers::write(series, layer.to_owned(), below, records)?;
     let (mut records, mut pace) = (
-        Records::of(series, &manifest),
-        Pace::yielding("checking the backup"),
+        LayerRecords::of(series, &manifest),
+        BackupPace::yielding("checking the backup"),
     );
     while let Some((key, value)) = records.next_record()? {
         pace.reach(&key, &value);
@@ -321,7 +321,7 @@ fn wait_for<T>(
         }
         state.wanted_ms = wanted_ms;
         drop(state);
-        thread::sleep(LOG_LOOK_INTERVAL);
+        thread::sleep(LOG_POLL_INTERVAL);
     }
 }
 

@@ -16,7 +16,7 @@
 //! | SERIES`/regions/`REGION`/`FIRST`-`LAST | the log of such a Region |
 //! | SERIES`/cuts/`TIME | `Cut`, written when its entries are saved. While there are several Regions, only these moments can be restored |
 //!
-//! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`machine::batch`], objects by `repository`.
+//! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`machine::framing`], objects by `repository`.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -26,12 +26,11 @@
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a node's log continues it |
 //! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
-//! | `borrow` | the checkpoint of a Region that this node lacks |
+//! | `remote_snapshot` | the checkpoint of a Region that this node lacks |
 //! | `maker`, `moment`, `pace` | the thread that makes backups; the checkpoints that one holds; its share of the CPU |
 //! | [`restore`] | from objects to a data directory |
 //! | `task` | `--backup list`, `check` and `export` |
 
-mod borrow;
 mod cutter;
 mod layers;
 mod layout;
@@ -41,6 +40,7 @@ mod maker;
 mod moment;
 mod pace;
 mod place;
+mod remote_snapshot;
 mod repository;
 pub mod restore;
 mod series;
@@ -55,23 +55,23 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use crossbeam_channel::{Receiver, Sender, bounded};
-use node::region::outcome;
+use node::region::failure;
 use node::services::Shared;
 use storage::ids::{FIRST_REGION, RegionId};
 use tokio::sync::oneshot;
 
-use log::Log;
+use log::RegionLog;
 use repository::Repository;
-pub use task::Task;
+pub use task::BackupTask;
 
 /// How often the threads check for work.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a stopping node waits until the end of its log is saved.
 const FINISH_LIMIT: Duration = Duration::from_secs(5);
 
 /// The threads of a node with `backup-url`.
-pub struct Threads {
+pub struct BackupThreads {
     /// Dropping it stops the threads.
     stop: Sender<()>,
     log_saved: Receiver<()>,
@@ -80,7 +80,7 @@ pub struct Threads {
 /// Starts the threads. Wrong settings are an error; storage that does not answer is tried again.
 ///
 /// `is_vacant`: this node is an initial member, and has never taken part in a cluster.
-pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
+pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<BackupThreads> {
     open(shared).context("backup-url")?;
     lineage::recall(shared);
     let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
@@ -95,10 +95,10 @@ pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
             shipper::run(&own, is_vacant, &stopped);
             saved.send(())
         })?;
-    Ok(Threads { stop, log_saved })
+    Ok(BackupThreads { stop, log_saved })
 }
 
-impl Threads {
+impl BackupThreads {
     /// Saves the end of the log. A backup under way is given up.
     pub fn finish(self) {
         drop(self.stop);
@@ -116,7 +116,7 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
     );
     // Waits for an election, as any command does.
     let caught_up = shared.regions.catch_up().await;
-    caught_up.map_err(|failure| anyhow!(outcome::text(&failure)))?;
+    caught_up.map_err(|failure| anyhow!(failure::text(&failure)))?;
     let (own, (done, made)) = (Arc::clone(shared), oneshot::channel());
     thread::Builder::new()
         .name("backup".into())
@@ -130,8 +130,10 @@ fn open(shared: &Shared) -> anyhow::Result<Repository> {
 }
 
 fn count_keys(shared: &Shared) -> anyhow::Result<u64> {
-    let all = Log::others(shared)?.into_iter().chain([Log::root(shared)]);
-    Ok(all.map(|log| log.stand().keys).sum())
+    let all = RegionLog::others(shared)?
+        .into_iter()
+        .chain([RegionLog::root(shared)]);
+    Ok(all.map(|log| log.log_status().keys).sum())
 }
 
 /// Follows "the log" in messages. Operators of a cluster that is not sharded know of no Regions.
@@ -145,7 +147,7 @@ fn of_region(region: RegionId) -> String {
 /// Waits a moment. False when the node stops.
 fn goes_on(stopped: &Receiver<()>) -> bool {
     stopped
-        .recv_timeout(LOOK_INTERVAL)
+        .recv_timeout(POLL_INTERVAL)
         .is_err_and(|error| error.is_timeout())
 }
 

@@ -4,21 +4,21 @@ use node::services::Shared;
 use storage::ids::RegionId;
 use storage::proto::backup::Cut;
 
-use super::borrow::Checkpoint;
-use super::layout::{self, Layout};
+use super::layout::{self, RegionLayout};
+use super::remote_snapshot::CheckpointSource;
 use super::series::BackupId;
 
 /// The checkpoints of one backup, and its cut.
-pub(super) struct Moment<'s> {
+pub(super) struct BackupMoment<'s> {
     pub(super) id: BackupId,
     /// The Root's first.
-    pub(super) sources: Vec<(RegionId, Checkpoint<'s>)>,
+    pub(super) sources: Vec<(RegionId, CheckpointSource<'s>)>,
     pub(super) cut: Option<Cut>,
 }
 
-impl<'s> Moment<'s> {
+impl<'s> BackupMoment<'s> {
     /// Makes the checkpoints. `None` if this node's Regions differ from `layout` at any time meanwhile.
-    pub(super) fn now(shared: &'s Shared, layout: &Layout) -> anyhow::Result<Option<Self>> {
+    pub(super) fn now(shared: &'s Shared, layout: &RegionLayout) -> anyhow::Result<Option<Self>> {
         let Some(regions) = layout.regions(shared) else {
             return Ok(None);
         };
@@ -27,14 +27,14 @@ impl<'s> Moment<'s> {
             // A Peer that lags could be before the start of the series.
             sources.push((
                 region.id(),
-                Checkpoint::make(shared, region, regions.len() > 1)?,
+                CheckpointSource::make(shared, region, regions.len() > 1)?,
             ));
         }
         let id = BackupId {
             unix_ms: shared.store.time.unix_now_ms(),
             index: sources[0].1.index().get(),
         };
-        Ok((Layout::of(shared) == *layout).then_some(Self {
+        Ok((RegionLayout::of(shared) == *layout).then_some(Self {
             id,
             sources,
             cut: None,

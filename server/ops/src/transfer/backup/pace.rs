@@ -21,7 +21,7 @@ const JUDGING_INTERVAL: Duration = Duration::from_millis(50);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Throttles one activity, and logs its progress.
-pub(super) struct Pace {
+pub(super) struct BackupPace {
     activity: &'static str,
     yields: bool,
     bytes: usize,
@@ -40,7 +40,7 @@ fn cpu_times() -> (Duration, Duration) {
     (own, cpu(ClockId::ProcessCPUTime).saturating_sub(own))
 }
 
-impl Pace {
+impl BackupPace {
     /// Full speed, for a process without clients.
     pub(super) fn full(activity: &'static str) -> Self {
         let (own, others) = cpu_times();

@@ -5,7 +5,7 @@ use std::fmt;
 
 use anyhow::ensure;
 use bytes::Bytes;
-use machine::batch;
+use machine::framing;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
@@ -262,7 +262,7 @@ impl<'r> Series<'r> {
     pub(super) fn last_entry(&self, segment: (u64, u64)) -> anyhow::Result<Bytes> {
         let entries = self.get_if_readable(&self.segment(FIRST_REGION, segment))?;
         let entries = entries.unwrap_or_default();
-        let last = batch::iter(&entries).last().transpose()?;
+        let last = framing::iter(&entries).last().transpose()?;
         Ok(last.map_or_else(Bytes::new, |entry| entries.slice_ref(entry[0])))
     }
 
@@ -329,7 +329,7 @@ impl<'r> Series<'r> {
             }
             ensure!(first <= index + 1, hole(index));
             let entries = self.repository.get(&self.segment(region, (first, last)))?;
-            for entry in batch::iter(&entries).skip((index + 1 - first) as usize) {
+            for entry in framing::iter(&entries).skip((index + 1 - first) as usize) {
                 if !take(entries.slice_ref(entry?[0]))? {
                     return Ok(());
                 }

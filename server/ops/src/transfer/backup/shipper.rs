@@ -26,10 +26,10 @@ use storage::proto::backup::{Cut, EntryStamp, Lineage};
 use storage::proto::command::Request;
 
 use super::cutter::{self, Cutter};
-use super::place::{Place, Proposed};
+use super::place::{Proposed, SeriesPosition};
 use super::repository::Repository;
 use super::series::Series;
-use super::{LOOK_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
+use super::{POLL_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
 use crate::cluster::identity;
 
 /// The pause after a failure. Also the least time between two checks of the head or for backups.
@@ -80,7 +80,7 @@ pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
 
 /// A change of any of these calls for a round at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Role {
+struct ShipperRole {
     term: Term,
     leads: bool,
     conf_ver: u64,
@@ -88,7 +88,7 @@ struct Role {
 
 /// Entries wait, and the head stays where it is.
 #[derive(Clone, Copy, Debug)]
-struct Stall {
+struct ShippingStall {
     index: u64,
     since: Instant,
 }
@@ -100,14 +100,14 @@ struct Shipper<'a> {
     cutter: &'a mut Cutter,
     is_vacant: bool,
     /// The current series. The leader has one only if its log continues it.
-    place: Option<Place<'a>>,
-    role: Role,
+    place: Option<SeriesPosition<'a>>,
+    role: ShipperRole,
     role_since: Instant,
     /// When the last round in this role began.
     round: Option<Instant>,
     /// When the backups were last listed.
     listed: Option<Instant>,
-    stall: Option<Stall>,
+    stall: Option<ShippingStall>,
     /// This follower saves the log in the leader's place.
     helps: bool,
 }
@@ -125,7 +125,7 @@ impl<'a> Shipper<'a> {
             cutter,
             is_vacant,
             place: None,
-            role: Role::default(),
+            role: ShipperRole::default(),
             role_since: Instant::now(),
             round: None,
             listed: None,
@@ -141,7 +141,7 @@ impl<'a> Shipper<'a> {
             if self.is_due()? {
                 let is_first = self.round.replace(Instant::now()).is_none();
                 match self.role.leads {
-                    true => self.skew(is_first)?,
+                    true => self.lead(is_first)?,
                     false => self.follow()?,
                 }
                 self.report();
@@ -158,7 +158,7 @@ impl<'a> Shipper<'a> {
 
     fn follow_role(&mut self) {
         let status = self.shared.regions.root().status();
-        let role = Role {
+        let role = ShipperRole {
             term: status.term,
             leads: status.leader == Some(self.shared.store.id),
             conf_ver: status.epoch.conf_ver,
@@ -211,7 +211,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// A round of the leader.
-    fn skew(&mut self, is_first: bool) -> anyhow::Result<()> {
+    fn lead(&mut self, is_first: bool) -> anyhow::Result<()> {
         if self.place.is_none() {
             self.shared.backups.state.lock().saved_ms = 0;
             self.place = self.take_over()?;
@@ -220,7 +220,7 @@ impl<'a> Shipper<'a> {
             // A full disk may refuse it, and the log must be saved all the same.
             let _ = propose_entry(self.shared);
         }
-        self.look_for_backups()?;
+        self.check_for_backups()?;
         let last_ms = self.shared.backups.state.lock().last_ms;
         if let Some(place) = &mut self.place {
             place.head.backup_ms = last_ms;
@@ -229,10 +229,10 @@ impl<'a> Shipper<'a> {
     }
 
     /// The series that this log continues, or a new one. `None` while a follower may still close the gap.
-    fn take_over(&mut self) -> anyhow::Result<Option<Place<'a>>> {
+    fn take_over(&mut self) -> anyhow::Result<Option<SeriesPosition<'a>>> {
         let shared = self.shared;
         shared.regions.root().barrier().wait()?;
-        let Some(mut place) = Place::find(shared, self.repository, self.is_vacant)? else {
+        let Some(mut place) = SeriesPosition::find(shared, self.repository, self.is_vacant)? else {
             return self.begin(self.new_series()?, self.found()?).map(Some);
         };
         let has_log = place.last.is_some() || place.read_end(shared)?;
@@ -306,8 +306,8 @@ impl<'a> Shipper<'a> {
         Ok(all.into_iter().map(|series| series.name).collect())
     }
 
-    fn begin(&self, series: Series<'a>, found: Vec<String>) -> anyhow::Result<Place<'a>> {
-        let place = Place::start(self.shared, series)?;
+    fn begin(&self, series: Series<'a>, found: Vec<String>) -> anyhow::Result<SeriesPosition<'a>> {
+        let place = SeriesPosition::start(self.shared, series)?;
         propose_entry(self.shared)?;
         let own = vec![place.series.name.clone()];
         let all = lineage::merge(&lineage::known(self.shared), &Lineage { own, found });
@@ -327,9 +327,9 @@ impl<'a> Shipper<'a> {
         }
         // A head that stays may be that of a series that has ended.
         if !is_current {
-            self.place = Place::find(shared, self.repository, self.is_vacant)?;
+            self.place = SeriesPosition::find(shared, self.repository, self.is_vacant)?;
         }
-        self.look_for_backups()?;
+        self.check_for_backups()?;
         let Some(place) = &mut self.place else {
             return Ok(());
         };
@@ -344,12 +344,12 @@ impl<'a> Shipper<'a> {
         if (is_stalled || is_wanted) && !place.continues_regions(shared)? {
             return Ok(());
         }
-        let patience = match may_need_help(shared, last, self.role) {
+        let timeout = match may_need_help(shared, last, self.role) {
             true => RETRY_INTERVAL,
             false => interval(self.shared) + RETRY_INTERVAL,
         };
         self.stall = self.stall.filter(|_| is_stalled);
-        self.helps = is_stalled && self.stalled_for(0) >= patience;
+        self.helps = is_stalled && self.stalled_for(0) >= timeout;
         if is_wanted {
             self.save_until_now()?;
         } else if self.helps {
@@ -363,7 +363,9 @@ impl<'a> Shipper<'a> {
     fn stalled_for(&mut self, index: u64) -> Duration {
         let since = Instant::now();
         let stall = self.stall.filter(|stall| stall.index == index);
-        let stall = self.stall.insert(stall.unwrap_or(Stall { index, since }));
+        let stall = self
+            .stall
+            .insert(stall.unwrap_or(ShippingStall { index, since }));
         since - stall.since
     }
 
@@ -391,7 +393,7 @@ impl<'a> Shipper<'a> {
             self.cutter
                 .take(shared, self.round.unwrap_or_else(Instant::now));
         }
-        let publish = |place: &mut Place<'a>| {
+        let publish = |place: &mut SeriesPosition<'a>| {
             if writes_head {
                 place.write_head()?;
                 place.hold_logs(shared);
@@ -406,7 +408,8 @@ impl<'a> Shipper<'a> {
 
     /// Saves what is left, when the node stops.
     fn finish(&mut self) -> anyhow::Result<()> {
-        let Some(mut place) = Place::find(self.shared, self.repository, self.is_vacant)? else {
+        let Some(mut place) = SeriesPosition::find(self.shared, self.repository, self.is_vacant)?
+        else {
             return Ok(());
         };
         if place.last.is_none() && self.role.leads {
@@ -423,7 +426,7 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    fn take_last_cut(&mut self, place: &Place<'_>) {
+    fn take_last_cut(&mut self, place: &SeriesPosition<'_>) {
         let started = Instant::now();
         loop {
             match cutter::take(
@@ -432,8 +435,8 @@ impl<'a> Shipper<'a> {
             ) {
                 Ok(cut) => return self.cutter.unsaved.push(cut),
                 Err(_) if !place.is_uncut(self.shared) => return,
-                Err(_) if started.elapsed() + LOOK_INTERVAL < LAST_CUT_LIMIT => {
-                    std::thread::sleep(LOOK_INTERVAL)
+                Err(_) if started.elapsed() + POLL_INTERVAL < LAST_CUT_LIMIT => {
+                    std::thread::sleep(POLL_INTERVAL)
                 }
                 Err(error) => {
                     return tracing::warn!(
@@ -445,7 +448,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Records the series and its newest backup, made by any node. The leader lists the backups; the others read the head.
-    fn look_for_backups(&mut self) -> anyhow::Result<()> {
+    fn check_for_backups(&mut self) -> anyhow::Result<()> {
         let Some(place) = &self.place else {
             return Ok(());
         };
@@ -510,7 +513,7 @@ impl<'a> Shipper<'a> {
 }
 
 /// Whether a follower checks on the leader each second: until the leader has saved an entry of its term, or if the follower is removed.
-fn may_need_help(shared: &Shared, last_saved: Proposed, role: Role) -> bool {
+fn may_need_help(shared: &Shared, last_saved: Proposed, role: ShipperRole) -> bool {
     last_saved.term < role.term || shared.regions.was_removed()
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::config::backup::BackupRole;
 use base::config::kind::Choice;
 use node::services::Shared;
-use node::services::backups::{BackupState, Survey, Warning};
+use node::services::backups::{BackupState, BackupSurvey, Warning};
 use storage::proto::backup::Lineage;
 
 use super::series::Series;
@@ -44,11 +44,11 @@ impl Surveys {
             return;
         }
         self.seen = (state.series.clone(), state.last_ms);
-        let looked = open(shared).and_then(|repository| {
+        let checked = open(shared).and_then(|repository| {
             let (repository, name) = (&repository, state.series.clone());
-            look(shared, &Series { repository, name }).map(drop)
+            check(shared, &Series { repository, name }).map(drop)
         });
-        if let Err(error) = looked {
+        if let Err(error) = checked {
             tracing::warn!("backup: cannot look at all series: {}", describe(&error));
         }
         self.next = Instant::now() + self.wait;
@@ -56,7 +56,7 @@ impl Surveys {
 }
 
 /// Makes a survey. Returns the series that this cluster has written before `current`.
-pub(super) fn look<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<Vec<Series<'r>>> {
+pub(super) fn check<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<Vec<Series<'r>>> {
     let stored = current.lineage()?.unwrap_or_default();
     lineage::learn(shared, &stored);
     let mut all = Series::all(current.repository)?;
@@ -77,11 +77,11 @@ pub(super) fn look<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<
     let (mut earlier, others): (Vec<_>, Vec<_>) =
         (all.into_iter()).partition(|series| lineage::owns(&known, series));
     earlier.retain(|series| series.name < current.name);
-    let survey = Survey {
+    let survey = BackupSurvey {
         gaps: gaps.len(),
         other_series: others.len(),
         lost_cluster: most_likely_lost(&known, &others)?.map(|lost| of_lost_cluster(shared, lost)),
-        last_gap: gaps.last().map(Gap::warning),
+        last_gap: gaps.last().map(HistoryGap::warning),
     };
     let before = std::mem::replace(&mut shared.backups.state.lock().survey, survey.clone());
     for (warning, before) in [
@@ -131,13 +131,13 @@ pub(super) fn remarks<'r>(series: &Series<'r>, all: &[Series<'r>]) -> anyhow::Re
 }
 
 /// Moments between two series of one cluster.
-struct Gap {
+struct HistoryGap {
     from_ms: u64,
     /// `None` until the later series has a backup.
     until_ms: Option<u64>,
 }
 
-impl Gap {
+impl HistoryGap {
     fn moments(&self) -> String {
         let until = (self.until_ms).map_or_else(|| "the next backup".to_owned(), time::show);
         format!("the moments from {} to {until}", time::show(self.from_ms))
@@ -161,7 +161,7 @@ fn gaps<'r>(
     lineage: &Lineage,
     all: &[Series<'r>],
     current: &Series<'r>,
-) -> anyhow::Result<Vec<Gap>> {
+) -> anyhow::Result<Vec<HistoryGap>> {
     let seems_own = |series: &Series<'_>| {
         series.id() == current.id()
             && !lineage.found.contains(&series.name)
@@ -181,7 +181,7 @@ fn gaps<'r>(
         if let Some(from_ms) = reached_ms
             && start_ms.map_or(series.name == current.name, |start_ms| start_ms > from_ms)
         {
-            gaps.push(Gap {
+            gaps.push(HistoryGap {
                 from_ms,
                 until_ms: start_ms,
             });

@@ -16,15 +16,15 @@ use storage::rdb::Dialect;
 use storage::rdb::file::{self, SaveFacts};
 use storage::skew::ClockSkew;
 
-use super::layers::{self, Records};
-use super::pace::Pace;
+use super::layers::{self, LayerRecords};
+use super::pace::BackupPace;
 use super::repository::Repository;
 use super::series::{self, BackupId, Series};
 use super::{restore, survey, time};
 
 /// What follows `--backup`.
 #[derive(Debug)]
-pub enum Task {
+pub enum BackupTask {
     /// Prints the moments that can be restored, and the backups.
     List,
     /// Reads every backup and all of the log.
@@ -33,7 +33,7 @@ pub enum Task {
     Export(PathBuf),
 }
 
-impl Task {
+impl BackupTask {
     /// Parses the task from the command line.
     pub fn parse(args: &mut impl Iterator<Item = OsString>) -> anyhow::Result<Self> {
         const USAGE: &str = "--backup takes list, check or export FILE, and then a configuration file or --backup-url URL";
@@ -64,7 +64,7 @@ impl Task {
         let repository = Repository::open(url, &settings.backup)?;
         // A check takes long, and a list should fail at once.
         let repository = match self {
-            Self::Check => repository.patient(),
+            Self::Check => repository.with_long_retries(),
             _ => repository,
         };
         let (mut out, mut is_any, mut is_whole) = (io::stdout(), false, true);
@@ -103,7 +103,7 @@ impl Task {
             for id in &backups {
                 print(
                     format!("backup {}", time::show(id.unix_ms)),
-                    self.look_at(series, *id),
+                    self.inspect(series, *id),
                 )?;
             }
             if let (Self::Check, Some(oldest)) = (self, backups.first()) {
@@ -125,7 +125,7 @@ impl Task {
         Ok(())
     }
 
-    fn look_at(&self, series: &Series<'_>, id: BackupId) -> anyhow::Result<String> {
+    fn inspect(&self, series: &Series<'_>, id: BackupId) -> anyhow::Result<String> {
         let manifest = series.manifest(id)?;
         let kind = if series::shares(&manifest).any(|share| share.layers.len() > 1) {
             "changes"
@@ -139,7 +139,10 @@ impl Task {
         }
         if let Self::Check = self {
             for share in series::shares(&manifest) {
-                let (mut records, mut pace) = (Records::of(series, share), Pace::full("checking"));
+                let (mut records, mut pace) = (
+                    LayerRecords::of(series, share),
+                    BackupPace::full("checking"),
+                );
                 while let Some((key, value)) = records.next_record()? {
                     pace.reach(&key, &value);
                 }

@@ -6,7 +6,7 @@ use std::sync::mpsc::SyncSender;
 use anyhow::{Context, bail};
 use bytes::{Buf, BytesMut};
 use commands::stream::drop_propagated_limit;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use resp::{Limits, Request, RequestParser};
 use storage::ids::DB_COUNT;
 
@@ -33,7 +33,7 @@ pub(super) struct Commands<R> {
 
 /// The result of reading on.
 #[derive(Debug, PartialEq, Eq)]
-enum Next {
+enum NextInput {
     /// See [`Commands::args`].
     Command,
     /// The file ends in the middle of a command, as after a power cut.
@@ -60,13 +60,13 @@ impl<R: Read> Commands<R> {
     }
 
     /// The command that was read last, its name first.
-    fn args(&self) -> batch::Arguments<'_> {
+    fn args(&self) -> framing::Arguments<'_> {
         let mut args = self.request.args(&self.buffer);
         drop_propagated_limit(&mut args);
         args
     }
 
-    fn next(&mut self) -> anyhow::Result<Next> {
+    fn next(&mut self) -> anyhow::Result<NextInput> {
         let taken = std::mem::take(&mut self.taken);
         self.skip(taken);
         loop {
@@ -87,13 +87,13 @@ impl<R: Read> Commands<R> {
                 })?;
                 if let Some(bytes) = parsed {
                     self.taken = bytes;
-                    return Ok(Next::Command);
+                    return Ok(NextInput::Command);
                 }
             }
             if !self.read_more()? {
                 return Ok(match self.buffer.is_empty() {
-                    true => Next::End,
-                    false => Next::Cut,
+                    true => NextInput::End,
+                    false => NextInput::Cut,
                 });
             }
         }
@@ -127,11 +127,11 @@ impl<R: Read> Commands<R> {
 }
 
 /// A command of a transaction, and where it stands in the file.
-type Kept = (u64, Vec<Vec<u8>>);
+type QueuedImport = (u64, Vec<Vec<u8>>);
 
 /// Commands that are executed together.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct CommandGroup {
     /// Their database.
     pub(super) db: u32,
     pub(super) commands: BytesMut,
@@ -139,9 +139,9 @@ pub(super) struct Gathered {
     pub(super) positions: Vec<u64>,
 }
 
-impl Gathered {
+impl CommandGroup {
     fn push(&mut self, at: u64, args: &[&[u8]]) {
-        batch::push(&mut self.commands, args);
+        framing::push(&mut self.commands, args);
         self.positions.push(at);
     }
 }
@@ -149,16 +149,16 @@ impl Gathered {
 /// The reading thread of a replay.
 pub(super) struct Gatherer<R> {
     commands: Commands<R>,
-    batches: SyncSender<Gathered>,
-    batch: Gathered,
+    batches: SyncSender<CommandGroup>,
+    batch: CommandGroup,
 }
 
 impl<R: Read> Gatherer<R> {
-    pub(super) fn new(commands: Commands<R>, batches: SyncSender<Gathered>) -> Self {
+    pub(super) fn new(commands: Commands<R>, batches: SyncSender<CommandGroup>) -> Self {
         Self {
             commands,
             batches,
-            batch: Gathered::default(),
+            batch: CommandGroup::default(),
         }
     }
 
@@ -166,15 +166,15 @@ impl<R: Read> Gatherer<R> {
     /// transaction can follow.
     pub(super) fn run(mut self, is_last: bool) -> anyhow::Result<u64> {
         // Of a transaction that has not ended: where it begins, and its commands.
-        let mut transaction: Option<(u64, Vec<Kept>)> = None;
+        let mut transaction: Option<(u64, Vec<QueuedImport>)> = None;
         loop {
             let at = self.commands.position();
             match self.commands.next()? {
-                Next::Command => {}
-                Next::Cut if !is_last => {
+                NextInput::Command => {}
+                NextInput::Cut if !is_last => {
                     bail!("it ends in the middle of a command, and is not the last file")
                 }
-                Next::Cut | Next::End => break,
+                NextInput::Cut | NextInput::End => break,
             }
             let args = self.commands.args();
             let is = |name: &[u8]| args[0].eq_ignore_ascii_case(name);
@@ -198,8 +198,8 @@ impl<R: Read> Gatherer<R> {
 
 /// Adds a command that stands at a position of its file.
 fn take(
-    batch: &mut Gathered,
-    batches: &SyncSender<Gathered>,
+    batch: &mut CommandGroup,
+    batches: &SyncSender<CommandGroup>,
     at: u64,
     args: &[&[u8]],
 ) -> anyhow::Result<()> {
@@ -227,10 +227,14 @@ fn take(
 }
 
 /// Passes the batch on, and begins one for `db`.
-fn hand_over(batch: &mut Gathered, batches: &SyncSender<Gathered>, db: u32) -> anyhow::Result<()> {
-    let next = Gathered {
+fn hand_over(
+    batch: &mut CommandGroup,
+    batches: &SyncSender<CommandGroup>,
+    db: u32,
+) -> anyhow::Result<()> {
+    let next = CommandGroup {
         db,
-        ..Gathered::default()
+        ..CommandGroup::default()
     };
     let batch = std::mem::replace(batch, next);
     if batch.positions.is_empty() {
@@ -244,19 +248,19 @@ fn hand_over(batch: &mut Gathered, batches: &SyncSender<Gathered>, db: u32) -> a
 mod tests {
     use super::*;
 
-    fn all(text: &[u8]) -> anyhow::Result<Vec<Next>> {
+    fn all(text: &[u8]) -> anyhow::Result<Vec<NextInput>> {
         let mut commands = Commands::new(text, 0);
         let mut all = Vec::new();
         loop {
             let next = commands.next()?;
-            if next == Next::End {
+            if next == NextInput::End {
                 assert_eq!(commands.position(), text.len() as u64);
                 return Ok(all);
             }
-            if next == Next::Command {
+            if next == NextInput::Command {
                 assert_eq!(commands.args().as_slice(), [b"PING"]);
             }
-            let is_cut = next == Next::Cut;
+            let is_cut = next == NextInput::Cut;
             all.push(next);
             if is_cut {
                 return Ok(all);
@@ -287,13 +291,13 @@ mod tests {
 
     #[test]
     fn commands_notes_and_a_cut_tail() {
-        let ping = || Next::Command;
+        let ping = || NextInput::Command;
         let text = b"*1\r\n$4\r\nPING\r\n#TS:1628217470\r\n*1\r\n$4\r\nPING\r\n";
         assert_eq!(all(text).expect("whole"), [ping(), ping()]);
         for end in text.len() - 13..text.len() {
             assert_eq!(
                 all(&text[..end]).expect("cut"),
-                [ping(), Next::Cut],
+                [ping(), NextInput::Cut],
                 "{end}"
             );
         }

@@ -5,9 +5,9 @@ use std::io::BufRead;
 
 use anyhow::bail;
 use bytes::BytesMut;
-use machine::batch;
-use node::region::segment;
-use node::services::imports::Totals;
+use machine::framing;
+use node::region::batch;
+use node::services::imports::ImportTotals;
 use storage::dataset::Object;
 use storage::ids::DB_COUNT;
 use storage::level;
@@ -20,7 +20,7 @@ use storage::types::stream::{StreamId, StreamRef};
 use tokio::sync::mpsc;
 
 use super::unreadable::Unreadable;
-use super::{BATCH_BYTES, Batch};
+use super::{BATCH_BYTES, ImportBatch};
 
 /// Elements of a large value that one command takes.
 const ELEMENTS: usize = 1024;
@@ -39,7 +39,7 @@ fn undecodable(key: &FileKey) -> String {
     }
 }
 
-impl Batch {
+impl ImportBatch {
     fn new(db: u32) -> Self {
         Self {
             db,
@@ -52,23 +52,23 @@ impl Batch {
     }
 
     fn push(&mut self, args: &[&[u8]]) {
-        batch::push(&mut self.commands, args);
-        self.needs_level = self.needs_level.max(segment::needs_level(args));
+        framing::push(&mut self.commands, args);
+        self.needs_level = self.needs_level.max(batch::needs_level(args));
     }
 }
 
 /// The reading thread.
-pub(crate) struct Feed {
-    batches: mpsc::Sender<Batch>,
-    batch: Batch,
+pub(crate) struct ImportReader {
+    batches: mpsc::Sender<ImportBatch>,
+    batch: ImportBatch,
     /// Keys and values of strings for one command.
     strings: Vec<Vec<u8>>,
     /// The size of `strings`.
     strings_bytes: usize,
-    totals: Totals,
+    totals: ImportTotals,
     /// Unix time: what has expired by then is left out.
     now_ms: u64,
-    others: Others,
+    others: ExistingKeys,
     /// The feed was made by [`Self::of_copy`].
     is_copy: bool,
     unreadable: Unreadable,
@@ -80,7 +80,7 @@ pub(crate) struct Feed {
 
 /// How the import treats existing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Others {
+pub(super) enum ExistingKeys {
     /// There are no keys, and no other writers.
     None,
     /// The file's keys replace them.
@@ -89,20 +89,20 @@ pub(super) enum Others {
     Kept,
 }
 
-impl Feed {
+impl ImportReader {
     /// Hands commands to `batches`, for keys that have not expired at `now_ms`.
     pub(super) fn new(
-        batches: mpsc::Sender<Batch>,
+        batches: mpsc::Sender<ImportBatch>,
         now_ms: u64,
-        others: Others,
+        others: ExistingKeys,
         unreadable: Unreadable,
     ) -> Self {
         Self {
             batches,
-            batch: Batch::new(0),
+            batch: ImportBatch::new(0),
             strings: Vec::new(),
             strings_bytes: 0,
-            totals: Totals::default(),
+            totals: ImportTotals::default(),
             now_ms,
             others,
             is_copy: false,
@@ -113,15 +113,23 @@ impl Feed {
     }
 
     /// For the copy of a primary: into empty databases, expired keys included.
-    pub(crate) fn of_copy(batches: mpsc::Sender<Batch>, skip_unreadable: bool) -> Self {
+    pub(crate) fn of_copy(batches: mpsc::Sender<ImportBatch>, skip_unreadable: bool) -> Self {
         Self {
             is_copy: true,
-            ..Self::new(batches, 0, Others::None, Unreadable::new(skip_unreadable))
+            ..Self::new(
+                batches,
+                0,
+                ExistingKeys::None,
+                Unreadable::new(skip_unreadable),
+            )
         }
     }
 
     /// Reads the file to its end, or until the receiver is gone.
-    pub(super) fn run<R: BufRead>(mut self, reader: &mut FileReader<R>) -> anyhow::Result<Totals> {
+    pub(super) fn run<R: BufRead>(
+        mut self,
+        reader: &mut FileReader<R>,
+    ) -> anyhow::Result<ImportTotals> {
         while let Some(part) = reader.next_part()? {
             if self.part(part)?.is_none() {
                 // The other end has given up, and knows why.
@@ -160,7 +168,7 @@ impl Feed {
     }
 
     /// After the last key.
-    pub(crate) fn end(mut self) -> anyhow::Result<Totals> {
+    pub(crate) fn end(mut self) -> anyhow::Result<ImportTotals> {
         self.totals.unreadable = self.unreadable.settle()?;
         let _ = self.hand_over(0, false);
         Ok(self.totals)
@@ -178,7 +186,7 @@ impl Feed {
 
     pub(super) fn function(&mut self, source: &[u8]) {
         let mut args: Vec<&[u8]> = vec![b"FUNCTION", b"LOAD"];
-        if self.others == Others::Replaced {
+        if self.others == ExistingKeys::Replaced {
             args.push(b"REPLACE");
         }
         args.push(source);
@@ -214,7 +222,7 @@ impl Feed {
         let is_small = key.is_first && key.is_last && key.encoded_bytes() < MOST_IN_ONE;
         match is_small.then(|| key.plain_value()).flatten() {
             Some(Value::String(value)) => return Ok(self.string(key, value)),
-            Some(Value::Hash(fields)) if self.others == Others::None => {
+            Some(Value::Hash(fields)) if self.others == ExistingKeys::None => {
                 return Ok(self.hash(key, &fields));
             }
             _ => {}
@@ -267,7 +275,7 @@ impl Feed {
         if let Some(at_ms) = key.expire_at_ms {
             let at_ms = at_ms.to_string();
             let args: [&[u8]; 6] = [b"SET", &key.key, &value, b"PXAT", at_ms.as_bytes(), b"NX"];
-            let kept = usize::from(self.others == Others::Kept);
+            let kept = usize::from(self.others == ExistingKeys::Kept);
             self.batch.push(&args[..5 + kept]);
             return self.hand_over_if_full(false);
         }
@@ -285,8 +293,8 @@ impl Feed {
             return;
         }
         let command: &[u8] = match self.others {
-            Others::Kept => b"MSETNX",
-            Others::None | Others::Replaced => b"MSET",
+            ExistingKeys::Kept => b"MSETNX",
+            ExistingKeys::None | ExistingKeys::Replaced => b"MSET",
         };
         let args: Vec<&[u8]> = std::iter::once(command)
             .chain(self.strings.iter().map(Vec::as_slice))
@@ -320,7 +328,7 @@ impl Feed {
         let frequency = key.frequency.map(|frequency| frequency.to_string());
         let idle = key.idle_seconds.map(|seconds| seconds.to_string());
         let mut args: Vec<&[u8]> = vec![b"RESTORE", &key.key, ttl.as_bytes(), payload, b"ABSTTL"];
-        if self.others == Others::Replaced {
+        if self.others == ExistingKeys::Replaced {
             args.push(b"REPLACE");
         }
         match (&frequency, &idle) {
@@ -333,7 +341,7 @@ impl Feed {
 
     /// Builds a value that is too large for one command with several commands. `None` when the receiver is gone.
     fn large(&mut self, key: &FileKey, value: &Value) -> Option<()> {
-        if key.is_first && self.others == Others::Replaced {
+        if key.is_first && self.others == ExistingKeys::Replaced {
             self.grow(&key.key, b"DEL", &[])?;
         }
         match value {
@@ -382,8 +390,8 @@ impl Feed {
     fn large_string(&mut self, key: &[u8], string: &[u8]) -> Option<()> {
         let (first, others) = string.split_at(string.len().min(MOST_IN_ONE));
         self.grow(key, b"SET", &[first])?;
-        let mut pieces = others.chunks(MOST_IN_ONE);
-        pieces.try_for_each(|piece| self.grow(key, b"APPEND", &[piece]))
+        let mut chunks = others.chunks(MOST_IN_ONE);
+        chunks.try_for_each(|chunk| self.grow(key, b"APPEND", &[chunk]))
     }
 
     /// A large Bloom filter: its header, and then each bitmap in chunks.
@@ -466,10 +474,10 @@ impl Feed {
     /// Passes the batch on, and begins one for `db`. The next one may go on with the key at the end of this one.
     fn hand_over(&mut self, db: u32, goes_on: bool) -> Option<()> {
         self.set_strings();
-        let next = Batch {
+        let next = ImportBatch {
             position: self.batch.position,
             goes_on,
-            ..Batch::new(db)
+            ..ImportBatch::new(db)
         };
         let batch = std::mem::replace(&mut self.batch, next);
         if batch.commands.is_empty() {

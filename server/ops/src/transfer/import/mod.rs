@@ -33,13 +33,13 @@ use anyhow::{Context, bail};
 use base::config::AppendFsync;
 use bytes::BytesMut;
 use node::health::report::{Reports, Topic};
-use node::region::outcome::Failure;
+use node::region::failure::Failure;
 use node::services::Shared;
-use node::services::imports::{Importing, Totals};
+use node::services::imports::{ImportTotals, Importing};
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::Level;
 use storage::proto::command::Request;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, SlotRange};
 use storage::rdb::file::FileReader;
 use tokio::sync::{mpsc, oneshot};
@@ -47,9 +47,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use ::commands::error::CommandError;
-use feed::{Feed, Others};
+use feed::{ExistingKeys, ImportReader};
 use replay::Replay;
-use source::Source;
+use source::ImportSource;
 use unfinished::Trigger;
 use unreadable::Unreadable;
 
@@ -78,7 +78,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const MOST_COUNTS: usize = 100;
 
 /// Commands for one database, and what they are for.
-pub(crate) struct Batch {
+pub(crate) struct ImportBatch {
     pub(crate) db: u32,
     pub(crate) commands: BytesMut,
     /// How many keys they bring.
@@ -92,7 +92,7 @@ pub(crate) struct Batch {
 
 /// A request for an import.
 #[derive(Clone, Copy, Debug)]
-pub struct Order<'a> {
+pub struct ImportRequest<'a> {
     /// The file.
     pub file: &'a Path,
     /// Keys of the file replace those of the same name; otherwise there may be no keys.
@@ -109,9 +109,9 @@ pub struct Order<'a> {
 /// Needs a `LocalSet`.
 pub async fn run(
     shared: &Arc<Shared>,
-    order: Order<'_>,
+    order: ImportRequest<'_>,
     importing: Importing,
-) -> anyhow::Result<Totals> {
+) -> anyhow::Result<ImportTotals> {
     let name = order.file.display();
     let mut result = load(shared, order, &importing).await;
     if result.is_ok() {
@@ -133,7 +133,7 @@ pub async fn run(
 }
 
 /// Makes the import safe against a power cut, and then removes the mark.
-async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
+async fn whole(shared: &Shared, order: ImportRequest<'_>) -> anyhow::Result<()> {
     let settings = shared.store.config.snapshot();
     if settings.appendfsync != AppendFsync::Always {
         settled(shared).await;
@@ -146,7 +146,7 @@ async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
             // A shard command is synced on a majority, and with it all earlier entries.
             match shared
                 .regions
-                .step_surely(remote.id(), Action::Look(Empty {}))
+                .propose_idempotent(remote.id(), Action::GetState(Empty {}))
                 .await
             {
                 Ok(_) | Err(Failure::Elsewhere) => {}
@@ -170,12 +170,14 @@ async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
 
 async fn load(
     shared: &Arc<Shared>,
-    order: Order<'_>,
+    order: ImportRequest<'_>,
     importing: &Importing,
-) -> anyhow::Result<Totals> {
-    let keys = match Source::find(order.file)? {
-        Source::Rdb(file) => Keys::of_file(&file)?,
-        Source::Log(files) => replayed(shared, files, order.skip_unreadable, importing).await?,
+) -> anyhow::Result<ImportTotals> {
+    let keys = match ImportSource::find(order.file)? {
+        ImportSource::Rdb(file) => KeySource::of_file(&file)?,
+        ImportSource::Log(files) => {
+            replayed(shared, files, order.skip_unreadable, importing).await?
+        }
     };
     let loaded = load_keys(shared, order, keys, importing).await;
     replay::forget(&shared.store.config.snapshot().dir)?;
@@ -183,12 +185,12 @@ async fn load(
 }
 
 /// Where keys come from.
-enum Keys {
+enum KeySource {
     File(Box<FileReader<BufReader<File>>>, u64),
     Replay(Box<Replay>, u64),
 }
 
-impl Keys {
+impl KeySource {
     fn of_file(file: &Path) -> anyhow::Result<Self> {
         let opened = File::open(file)?;
         let size = opened.metadata()?.len();
@@ -205,7 +207,7 @@ impl Keys {
     }
 
     /// The reading thread.
-    fn feed(self, feed: Feed) -> anyhow::Result<Totals> {
+    fn feed(self, feed: ImportReader) -> anyhow::Result<ImportTotals> {
         match self {
             Self::File(mut reader, _) => feed.run(&mut reader),
             Self::Replay(replay, size) => replay.feed(feed, size),
@@ -219,7 +221,7 @@ async fn replayed(
     files: Vec<PathBuf>,
     skip_unreadable: bool,
     importing: &Importing,
-) -> anyhow::Result<Keys> {
+) -> anyhow::Result<KeySource> {
     let sizes = files.iter().map(|file| Ok(file.metadata()?.len()));
     let size = sizes.sum::<std::io::Result<u64>>()?;
     tracing::info!("executing an append-only file of {size} bytes; its keys are imported then");
@@ -233,17 +235,17 @@ async fn replayed(
         skip_unreadable,
         now_ms: shared.store.time.unix_now_ms(),
     };
-    let told = Arc::clone(&progress);
+    let reported = Arc::clone(&progress);
     std::thread::Builder::new()
         .name("replay".to_owned())
         .spawn(move || {
             // Nobody waits any more when the server stops.
-            let _ = done.send(replay::run(&files, &circumstances, &told));
+            let _ = done.send(replay::run(&files, &circumstances, &reported));
         })?;
     loop {
         if let Ok(ended) = timeout(PROGRESS_INTERVAL, &mut wait).await {
             let replay = ended.context("the thread that executes the file panicked")??;
-            return Ok(Keys::Replay(Box::new(replay), size));
+            return Ok(KeySource::Replay(Box::new(replay), size));
         }
         let position = progress.load(Ordering::Relaxed);
         importing.advance(position, 0);
@@ -256,10 +258,10 @@ async fn replayed(
 
 async fn load_keys(
     shared: &Arc<Shared>,
-    order: Order<'_>,
-    keys: Keys,
+    order: ImportRequest<'_>,
+    keys: KeySource,
     importing: &Importing,
-) -> anyhow::Result<Totals> {
+) -> anyhow::Result<ImportTotals> {
     let (name, size) = (order.file.display(), keys.size());
     tracing::info!("importing {name}");
     importing.begin(size);
@@ -280,11 +282,11 @@ async fn load_keys(
     let is_alone =
         order.trigger == Trigger::AtStart && shared.regions.root().members().list.len() <= 1;
     let others = match replace {
-        _ if is_alone && is_empty => Others::None,
-        true => Others::Replaced,
-        false => Others::Kept,
+        _ if is_alone && is_empty => ExistingKeys::None,
+        true => ExistingKeys::Replaced,
+        false => ExistingKeys::Kept,
     };
-    let feed = Feed::new(
+    let feed = ImportReader::new(
         batches,
         unix_now_ms,
         others,
@@ -293,7 +295,7 @@ async fn load_keys(
     let thread = std::thread::Builder::new().name("import".to_owned());
     let thread = thread.spawn(move || keys.feed(feed))?;
     let mut shown = Instant::now();
-    let mut advance = |executed: Executed| {
+    let mut advance = |executed: CommittedBatch| {
         let keys = importing.advance(executed.position, executed.keys);
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
@@ -390,13 +392,13 @@ fn count_keys(shared: &Shared) -> u64 {
 }
 
 /// A batch whose commands every node will execute.
-struct Executed {
+struct CommittedBatch {
     keys: u64,
     position: u64,
 }
 
 /// Sends a batch, and checks the replies.
-async fn execute(shared: Arc<Shared>, batch: Batch) -> anyhow::Result<Executed> {
+async fn execute(shared: Arc<Shared>, batch: ImportBatch) -> anyhow::Result<CommittedBatch> {
     let request = Request {
         db: batch.db,
         protocol: 2,
@@ -406,7 +408,7 @@ async fn execute(shared: Arc<Shared>, batch: Batch) -> anyhow::Result<Executed> 
         ..Request::default()
     };
     send::send(&shared, &request).await?;
-    Ok(Executed {
+    Ok(CommittedBatch {
         keys: batch.keys,
         position: batch.position,
     })

@@ -11,15 +11,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
 use base::os::allocator;
-use machine::{Call, batch};
-use node::services::imports::Totals;
+use machine::{Call, framing};
+use node::services::imports::ImportTotals;
 use resp::{Frame, FrameDecoder};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
 use storage::rdb::file::{FileHead, FileReader};
 use tokio::sync::mpsc;
 
-use super::commands::{AS_KEYS, Commands, Gathered, Gatherer};
-use super::feed::{Feed, Others};
+use super::commands::{AS_KEYS, CommandGroup, Commands, Gatherer};
+use super::feed::{ExistingKeys, ImportReader};
 use super::scratch::Scratch;
 use super::unreadable::Unreadable;
 use super::{BATCHES_AHEAD, BUFFER_BYTES};
@@ -55,9 +55,9 @@ pub(super) fn run(
     let mut before = 0;
     for (at, file) in files.iter().enumerate() {
         let is_last = at + 1 == files.len();
-        let told = |position: u64| progress.store(before + position, Ordering::Relaxed);
+        let on_progress = |position: u64| progress.store(before + position, Ordering::Relaxed);
         replay
-            .file(file, is_last, &told)
+            .file(file, is_last, &on_progress)
             .with_context(|| file.display().to_string())?;
         before += file.metadata()?.len();
     }
@@ -94,16 +94,21 @@ impl Replay {
     }
 
     /// Executes one file: keys, if it begins with them, and then commands, which another thread reads.
-    fn file(&mut self, path: &Path, is_last: bool, told: &dyn Fn(u64)) -> anyhow::Result<()> {
+    fn file(
+        &mut self,
+        path: &Path,
+        is_last: bool,
+        on_progress: &dyn Fn(u64),
+    ) -> anyhow::Result<()> {
         let mut opened = File::open(path)?;
-        let position = self.keys(path, told)?;
+        let position = self.keys(path, on_progress)?;
         opened.seek(SeekFrom::Start(position))?;
         let (batches, arriving) = std::sync::mpsc::sync_channel(BATCHES_AHEAD);
         let gatherer = Gatherer::new(Commands::new(opened, position), batches);
         let thread = std::thread::Builder::new().name("import".to_owned());
         let thread = thread.spawn(move || gatherer.run(is_last))?;
         for batch in arriving {
-            told(batch.positions[0]);
+            on_progress(batch.positions[0]);
             self.execute(batch)?;
         }
         let ended = thread.join();
@@ -127,7 +132,7 @@ impl Replay {
     }
 
     /// Loads the keys with which a file may begin. Returns the position of the first command.
-    fn keys(&mut self, path: &Path, told: &dyn Fn(u64)) -> anyhow::Result<u64> {
+    fn keys(&mut self, path: &Path, on_progress: &dyn Fn(u64)) -> anyhow::Result<u64> {
         let mut begin = [0; 1];
         let is_empty = File::open(path)?.read(&mut begin)? == 0;
         if is_empty || matches!(begin[0], b'*' | b'#') {
@@ -141,17 +146,17 @@ impl Replay {
         // Nothing has expired at the beginning of time.
         // The first entry has raised the level.
         let others = match self.scratch.data.index() {
-            LogIndex(1) => Others::None,
-            _ => Others::Replaced,
+            LogIndex(1) => ExistingKeys::None,
+            _ => ExistingKeys::Replaced,
         };
-        let feed = Feed::new(batches, 0, others, Unreadable::new(self.skip_unreadable));
+        let feed = ImportReader::new(batches, 0, others, Unreadable::new(self.skip_unreadable));
         let thread = std::thread::Builder::new().name("import".to_owned());
         let thread = thread.spawn(move || {
             let ended = feed.run(&mut reader);
             ended.map(|_| reader.position())
         })?;
         while let Some(batch) = arriving.blocking_recv() {
-            told(batch.position);
+            on_progress(batch.position);
             let commands = batch.commands.freeze();
             let replies = self.scratch.execute(batch.db, commands.clone())?;
             super::send::check(&replies, batch.db, &commands)?;
@@ -161,12 +166,12 @@ impl Replay {
     }
 
     /// Executes commands, and checks the replies.
-    fn execute(&mut self, batch: Gathered) -> anyhow::Result<()> {
+    fn execute(&mut self, batch: CommandGroup) -> anyhow::Result<()> {
         let commands = batch.commands.freeze();
         let replies = self.scratch.execute(batch.db, commands.clone())?;
         let mut decoder = FrameDecoder::new();
         decoder.push(&replies);
-        for (args, at) in batch::iter(&commands).zip(batch.positions) {
+        for (args, at) in framing::iter(&commands).zip(batch.positions) {
             let reply = decoder.next_frame().ok().flatten();
             let Frame::Error(text) = reply.context("a reply is missing")? else {
                 continue;
@@ -197,7 +202,7 @@ impl Replay {
     }
 
     /// Hands all keys over, as if they stood in a file of `size` bytes.
-    pub(super) fn feed(&self, mut feed: Feed, size: u64) -> anyhow::Result<Totals> {
+    pub(super) fn feed(&self, mut feed: ImportReader, size: u64) -> anyhow::Result<ImportTotals> {
         let dataset = self.scratch.data.machine.dataset().read();
         for (_, library) in dataset.programs().libraries() {
             feed.function(&library.source);

@@ -44,7 +44,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Executes a [batch](machine::batch) of data commands in database `db`. Returns their replies, concatenated.
+    /// Executes a [batch](machine::framing) of data commands in database `db`. Returns their replies, concatenated.
     pub(crate) fn execute(&self, db: u32, commands: Bytes) -> anyhow::Result<Bytes> {
         let transaction = Transaction {
             holds_expiry: true,

@@ -3,9 +3,9 @@
 use anyhow::{Context, bail};
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
-use machine::batch;
-use node::region::outcome::{self, Failure, Refusal};
-use node::region::segment::Segment;
+use machine::framing;
+use node::region::batch::CommandBatch;
+use node::region::failure::{self, Failure, Refusal};
 use node::services::Shared;
 use resp::{Frame, FrameDecoder};
 use storage::proto::command::Request;
@@ -35,10 +35,10 @@ pub(super) async fn send(shared: &Shared, request: &Request) -> anyhow::Result<(
         while !commands.is_empty() {
             let part = Request {
                 commands: commands.clone(),
-                heeds_pause: Some(false),
+                respects_pause: Some(false),
                 ..request.clone()
             };
-            match regions.run(&Segment::own(part), Reads::Leader).await {
+            match regions.run(&CommandBatch::own(part), Reads::Leader).await {
                 Ok(response) => commands = unexecuted(&response.replies, request.db, &commands)?,
                 Err(failure) => check_failure(&failure)?,
             }
@@ -56,34 +56,33 @@ fn check_failure(failure: &Failure) -> anyhow::Result<()> {
         Failure::TryAgain { .. }
         | Failure::Elsewhere
         | Failure::Refused(Refusal::NoLeader(_) | Refusal::Busy) => Ok(()),
-        Failure::Refused(_) => bail!(outcome::text(failure)),
+        Failure::Refused(_) => bail!(failure::text(failure)),
         Failure::Unknown => bail!(LOST),
     }
 }
 
 /// Splits a batch into each library by itself, and then single-key commands. None of these can be executed in part.
 fn for_sharding(commands: &[u8]) -> storage::Result<Vec<Bytes>> {
-    let (mut segments, mut of_keys) = (Vec::new(), BytesMut::with_capacity(commands.len()));
-    for command in batch::iter(commands) {
+    let (mut batches, mut of_keys) = (Vec::new(), BytesMut::with_capacity(commands.len()));
+    for command in framing::iter(commands) {
         let command = command?;
         let pairs = command[1..].chunks(2);
         match command[0] {
             b"MSET" => {
-                pairs.for_each(|pair| batch::push(&mut of_keys, &[b"SET", pair[0], pair[1]]))
+                pairs.for_each(|pair| framing::push(&mut of_keys, &[b"SET", pair[0], pair[1]]))
             }
-            b"MSETNX" => {
-                pairs.for_each(|pair| batch::push(&mut of_keys, &[b"SET", pair[0], pair[1], b"NX"]))
-            }
+            b"MSETNX" => pairs
+                .for_each(|pair| framing::push(&mut of_keys, &[b"SET", pair[0], pair[1], b"NX"])),
             b"FUNCTION" => {
                 let mut alone = BytesMut::new();
-                batch::push(&mut alone, &command);
-                segments.push(alone.freeze());
+                framing::push(&mut alone, &command);
+                batches.push(alone.freeze());
             }
-            _ => batch::push(&mut of_keys, &command),
+            _ => framing::push(&mut of_keys, &command),
         }
     }
-    segments.push(of_keys.freeze());
-    Ok(segments)
+    batches.push(of_keys.freeze());
+    Ok(batches)
 }
 
 /// Makes sure that no command was answered with an error.
@@ -99,12 +98,12 @@ pub(super) fn check(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<
 fn unexecuted(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<Bytes> {
     let (mut decoder, mut again) = (FrameDecoder::new(), BytesMut::new());
     decoder.push(replies);
-    for command in batch::iter(commands) {
+    for command in framing::iter(commands) {
         let command = command?;
         let reply = decoder.next_frame().ok().flatten();
         let wrong = match reply.context("a reply is missing")? {
             Frame::Error(text) if PASSING.iter().any(|it| text.starts_with(it.as_bytes())) => {
-                batch::push(&mut again, &command);
+                framing::push(&mut again, &command);
                 continue;
             }
             Frame::Error(text) if text.starts_with(b"UNCERTAIN") => bail!(LOST),

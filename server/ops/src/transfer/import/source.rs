@@ -20,14 +20,14 @@ const RDB: &str = "dump.rdb";
 
 /// What is to be loaded.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ImportSource {
     /// A file of keys.
     Rdb(PathBuf),
     /// Files of commands in their order. The first one may begin with keys, or hold nothing else.
     Log(Vec<PathBuf>),
 }
 
-impl Source {
+impl ImportSource {
     /// Finds out what is there.
     pub(super) fn find(path: &Path) -> anyhow::Result<Self> {
         let found = fs::metadata(path)?;
@@ -187,20 +187,26 @@ mod tests {
     fn a_path_is_what_people_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);
-        let refused = |path: &Path| Source::find(path).expect_err("refused").to_string();
+        let refused = |path: &Path| ImportSource::find(path).expect_err("refused").to_string();
         assert!(refused(dir.path()).contains("neither"));
         fs::write(at("appendonly.aof"), "*1\r\n$7\r\nFLUSHDB\r\n").expect("written");
-        let old = Source::Log(vec![at("appendonly.aof")]);
-        assert_eq!(Source::find(&at("appendonly.aof")).expect("found"), old);
-        assert_eq!(Source::find(dir.path()).expect("found"), old);
+        let old = ImportSource::Log(vec![at("appendonly.aof")]);
+        assert_eq!(
+            ImportSource::find(&at("appendonly.aof")).expect("found"),
+            old
+        );
+        assert_eq!(ImportSource::find(dir.path()).expect("found"), old);
         fs::create_dir(at("appendonlydir")).expect("made");
         let part = at("appendonlydir/part.aof");
         fs::write(&part, "*1\r\n$7\r\nFLUSHDB\r\n").expect("written");
         let manifest = at("appendonlydir/a.manifest");
         fs::write(&manifest, "file part.aof seq 1 type i\n").expect("written");
-        let log = Source::Log(vec![part.clone()]);
-        assert_eq!(Source::find(&at("appendonlydir")).expect("found"), log);
-        assert_eq!(Source::find(dir.path()).expect("found"), log);
+        let log = ImportSource::Log(vec![part.clone()]);
+        assert_eq!(
+            ImportSource::find(&at("appendonlydir")).expect("found"),
+            log
+        );
+        assert_eq!(ImportSource::find(dir.path()).expect("found"), log);
         assert!(refused(&part).contains("belong together"));
         fs::write(at("dump.rdb"), "REDIS0011").expect("written");
         assert!(refused(dir.path()).contains("both"));

@@ -112,7 +112,7 @@ fn print(file: &Path) -> String {
 }
 
 /// Finds out what an earlier process has left. Fails with advice if this start would serve a partial import as if it were whole.
-pub fn look(settings: &Settings) -> anyhow::Result<Left> {
+pub fn check(settings: &Settings) -> anyhow::Result<Left> {
     let path = settings.dir.join(FILE);
     let text = match fs::read(&path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -163,15 +163,18 @@ mod tests {
             ..Settings::default()
         };
         let none = importing(Path::new(""));
-        assert_eq!(look(&none).expect("nothing there"), Left::Nothing);
+        assert_eq!(check(&none).expect("nothing there"), Left::Nothing);
         set(dir.path(), Trigger::AtStart, &file).expect("set");
-        let refusal = look(&none).expect_err("a part").to_string();
+        let refusal = check(&none).expect_err("a part").to_string();
         assert!(
             refusal.contains("--import") && refusal.contains(FILE),
             "{refusal}"
         );
-        assert!(look(&importing(&other)).is_err());
-        assert_eq!(look(&importing(&file)).expect("again"), Left::PartOfTheSame);
+        assert!(check(&importing(&other)).is_err());
+        assert_eq!(
+            check(&importing(&file)).expect("again"),
+            Left::PartOfTheSame
+        );
         assert!(!is_done(&importing(&file)));
         note_done(dir.path(), &file).expect("noted");
         assert!(is_done(&importing(&file)) && !is_done(&importing(&other)) && !is_done(&none));
@@ -181,21 +184,21 @@ mod tests {
             import_replace: true,
             ..importing(&other)
         };
-        assert_eq!(look(&replacing).expect("asked for"), Left::Nothing);
+        assert_eq!(check(&replacing).expect("asked for"), Left::Nothing);
         forget(dir.path()).expect("removed");
-        assert_eq!(look(&none).expect("whole"), Left::Nothing);
+        assert_eq!(check(&none).expect("whole"), Left::Nothing);
     }
 
     #[test]
-    fn a_client_s_import_is_told_once() {
+    fn a_client_s_import_is_reported_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let settings = Settings {
             dir: dir.path().to_owned(),
             ..Settings::default()
         };
         set(dir.path(), Trigger::ByClient, Path::new("a b.rdb")).expect("set");
-        let left = look(&settings).expect("it serves");
+        let left = check(&settings).expect("it serves");
         assert_eq!(left, Left::PartFor("a b.rdb".to_owned()));
-        assert_eq!(look(&settings).expect("it serves"), Left::Nothing);
+        assert_eq!(check(&settings).expect("it serves"), Left::Nothing);
     }
 }

@@ -93,8 +93,8 @@ mod tests {
                 Ok(count) => assert_eq!((count, leave_out), (3, true)),
                 Err(error) => {
                     let text = error.to_string();
-                    let told = "3 keys cannot be read: 2 with x, 1 with y. The first is \"a\"";
-                    assert!(text.starts_with(told), "{text}");
+                    let message = "3 keys cannot be read: 2 with x, 1 with y. The first is \"a\"";
+                    assert!(text.starts_with(message), "{text}");
                 }
             }
         }

@@ -15,18 +15,18 @@ use storage::proto::store::{JsonModule, Primary, StreamPosition};
 use storage::rdb::file::{FileError, FilePart, FileReader};
 use tokio::sync::mpsc;
 
+use super::entries::EntryProposer;
 use super::functions::Functions;
-use super::steps::Steps;
 use super::{Stuck, UNKNOWN_STREAM, json};
-use crate::transfer::import::feed::Feed;
-use crate::transfer::import::{BATCHES_AHEAD, Batch, batches_under_way};
+use crate::transfer::import::feed::ImportReader;
+use crate::transfer::import::{BATCHES_AHEAD, ImportBatch, batches_under_way};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Marks the errors of [`run`].
 #[derive(Debug, thiserror::Error)]
 #[error("the copy has failed")]
-pub(super) struct Failed;
+pub(super) struct CopyError;
 
 /// The contents of an RDB file besides its keys.
 #[derive(Default)]
@@ -39,11 +39,11 @@ struct Extras {
 /// Receives the RDB file for `position`, which is `None` after SYNC. Returns the position at which the stream begins.
 pub(super) fn run(
     server: &mut Outbound<'_>,
-    steps: &mut Steps<'_>,
+    entries: &mut EntryProposer<'_>,
     position: Option<StreamPosition>,
 ) -> anyhow::Result<StreamPosition> {
-    let settings = steps.shared.store.config.snapshot();
-    steps.propose(PrimaryAction::Copy, Primary::default(), 0, BytesMut::new())?;
+    let settings = entries.shared.store.config.snapshot();
+    entries.propose(PrimaryAction::Copy, Primary::default(), 0, BytesMut::new())?;
     let header = server.reply()?.map_err(|error| match position {
         Some(_) => anyhow!(error),
         None => anyhow!(
@@ -56,16 +56,16 @@ pub(super) fn run(
         None => (Some(header.parse().context("the length of the file")?), ""),
     };
     // As for an import: memory fills faster than its budget adapts.
-    let mut headroom = steps.region.memory().headroom();
+    let mut headroom = entries.region.memory().headroom();
     headroom.set(settings.maxmemory_bytes / 2);
     let (batches, arriving) = mpsc::channel(BATCHES_AHEAD);
-    let feed = Feed::of_copy(batches, settings.import_skip_unreadable);
+    let feed = ImportReader::of_copy(batches, settings.import_skip_unreadable);
     let mut file = server.input().take(len.unwrap_or(u64::MAX));
     let extras = std::thread::scope(|scope| {
         let reader = scope.spawn(|| read(&mut file, feed));
         propose(
             arriving,
-            steps,
+            entries,
             len.unwrap_or(0),
             batches_under_way(settings.maxmemory_bytes),
         )?;
@@ -82,21 +82,21 @@ pub(super) fn run(
         json_module: extras.position.json_module,
         ..position.unwrap_or(extras.position)
     };
-    let told = Primary {
-        position: Some(json::for_step(&position, steps.level())),
+    let reported = Primary {
+        position: Some(json::for_entry(&position, entries.level())),
         ..Primary::default()
     };
-    let functions = match steps.primary.is_of_cluster() {
+    let functions = match entries.primary.is_of_cluster() {
         // A cluster's functions belong to the Root: see `functions`.
         true => BytesMut::new(),
         false => extras.functions.commands(),
     };
-    steps.propose(PrimaryAction::Switch, told, 0, functions)?;
-    steps.wait(0)?;
+    entries.propose(PrimaryAction::Switch, reported, 0, functions)?;
+    entries.wait(0)?;
     Ok(position)
 }
 
-fn read(file: impl BufRead, mut feed: Feed) -> anyhow::Result<Extras> {
+fn read(file: impl BufRead, mut feed: ImportReader) -> anyhow::Result<Extras> {
     let mut reader = FileReader::of_log(file).map_err(unread)?;
     let mut extras = Extras::default();
     UNKNOWN_STREAM.clone_into(&mut extras.position.id);
@@ -148,20 +148,20 @@ fn note_position(name: &[u8], value: &[u8], position: &mut StreamPosition) -> an
 }
 
 fn propose(
-    mut arriving: mpsc::Receiver<Batch>,
-    steps: &mut Steps<'_>,
+    mut arriving: mpsc::Receiver<ImportBatch>,
+    entries: &mut EntryProposer<'_>,
     copy_bytes: u64,
     most_under_way: usize,
 ) -> anyhow::Result<()> {
     let mut shown = Instant::now();
     loop {
         let batch = arriving.blocking_recv();
-        steps.wait(batch.as_ref().map_or(0, |_| most_under_way - 1))?;
+        entries.wait(batch.as_ref().map_or(0, |_| most_under_way - 1))?;
         let Some(batch) = batch else {
             return Ok(());
         };
         ensure!(
-            batch.needs_level <= steps.level(),
+            batch.needs_level <= entries.level(),
             Stuck::at(
                 "the primary has keys, such as JSON documents or Bloom filters, that need a version that not all nodes here run yet"
             )
@@ -170,11 +170,11 @@ fn propose(
             shown = Instant::now();
             tracing::info!("REPLICAOF: {} MB copied", batch.position >> 20);
         }
-        let told = Primary {
+        let reported = Primary {
             copied_bytes: batch.position,
             copy_bytes,
             ..Primary::default()
         };
-        steps.propose(PrimaryAction::Copy, told, batch.db, batch.commands)?;
+        entries.propose(PrimaryAction::Copy, reported, batch.db, batch.commands)?;
     }
 }

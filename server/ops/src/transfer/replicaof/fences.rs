@@ -14,10 +14,10 @@ use storage::proto::store::Primary;
 use storage::shard::Slots;
 
 use super::cluster;
-use super::fence::{Fence, ReplicaOfNobody, State, TooFewReplicas};
+use super::fence::{Fence, FenceState, ReplicaOfNobody, TooFewReplicas};
 use super::locator::address_of;
-use super::nodes::Node;
-use super::source::{Refused, Source, Standing};
+use super::nodes::RedisNode;
+use super::source::{PrimaryConnection, Refused, ReplicationInfo};
 
 pub(super) struct Fences<'a> {
     primary: &'a Primary,
@@ -26,7 +26,7 @@ pub(super) struct Fences<'a> {
 }
 
 struct Server<'a> {
-    source: Source<'a>,
+    source: PrimaryConnection<'a>,
     /// The Region that copies this server; `None` for a replica.
     region: Option<RegionId>,
     /// Its cluster has marked it as failed. If it does not answer, it is left out.
@@ -36,7 +36,7 @@ struct Server<'a> {
 }
 
 impl<'a> Server<'a> {
-    fn new(source: Source<'a>, region: Option<RegionId>, has_failed: bool) -> Self {
+    fn new(source: PrimaryConnection<'a>, region: Option<RegionId>, has_failed: bool) -> Self {
         Self {
             source,
             region,
@@ -56,14 +56,16 @@ impl<'a> Fences<'a> {
             let linked = masters.iter().map(|(_, link)| address_of(link));
             let first = masters.iter().flat_map(|(master, _)| master.nodes.clone());
             let listed = cluster::listed(shared, &linked.chain(first).collect::<Vec<_>>())?;
-            servers.extend(
-                listed
-                    .all()
-                    .map(|node| Server::new(Source::of_node(shared, node), None, node.has_failed)),
-            );
+            servers.extend(listed.all().map(|node| {
+                Server::new(
+                    PrimaryConnection::of_node(shared, node),
+                    None,
+                    node.has_failed,
+                )
+            }));
             &TooFewReplicas
         } else {
-            let source = Source::plain(shared, address_of(primary));
+            let source = PrimaryConnection::plain(shared, address_of(primary));
             servers.push(Server::new(source, Some(FIRST_REGION), false));
             &ReplicaOfNobody
         };
@@ -96,7 +98,7 @@ impl<'a> Fences<'a> {
     pub(super) fn check_open(&mut self) -> anyhow::Result<()> {
         for Server { source, .. } in &mut self.servers {
             ensure!(
-                self.fence.state(source)? == State::Open,
+                self.fence.state(source)? == FenceState::Open,
                 "an earlier switch has left {} read-only: {}, and try again",
                 source.name,
                 link::how_to_unfence(self.primary)
@@ -113,7 +115,8 @@ impl<'a> Fences<'a> {
         let mut regions = vec![None; nodes.len()];
         for master in masters {
             let slots = Slots::of(&master.slots);
-            let has_one = |it: &Node| slots.iter().next().is_some_and(|first| it.slots.has(first));
+            let has_one =
+                |it: &RedisNode| slots.iter().next().is_some_and(|first| it.slots.has(first));
             let at = nodes
                 .iter()
                 .position(has_one)
@@ -138,7 +141,7 @@ impl<'a> Fences<'a> {
     }
 
     /// Each master's replication position, with its Region.
-    pub(super) fn standings(&mut self) -> anyhow::Result<Vec<(RegionId, Standing)>> {
+    pub(super) fn standings(&mut self) -> anyhow::Result<Vec<(RegionId, ReplicationInfo)>> {
         let masters = self
             .servers
             .iter_mut()
@@ -181,9 +184,9 @@ impl<'a> Fences<'a> {
             fenced?;
             let name = server.source.name.clone();
             match self.fence.state(&mut server.source)? {
-                State::Closed => {}
-                State::Open => bail!("somebody has made {name} writable again"),
-                State::Leaks(how) => bail!("{name} would still take writes {how}"),
+                FenceState::Closed => {}
+                FenceState::Open => bail!("somebody has made {name} writable again"),
+                FenceState::Leaks(how) => bail!("{name} would still take writes {how}"),
             }
         }
         Ok(())
@@ -202,7 +205,7 @@ impl<'a> Fences<'a> {
         let mut outcome = Ok(true);
         for server in &mut self.servers {
             let lifted = match self.fence.state(&mut server.source) {
-                Ok(State::Open) => Ok(()),
+                Ok(FenceState::Open) => Ok(()),
                 // Connecting may have taken long, so the fence may belong to a later switch.
                 Ok(_) if !is_allowed().await? => return Ok(false),
                 Ok(_) => self.fence.open(&mut server.source),
@@ -225,7 +228,7 @@ impl<'a> Fences<'a> {
     }
 }
 
-fn check_plain(source: &mut Source<'_>) -> anyhow::Result<()> {
+fn check_plain(source: &mut PrimaryConnection<'_>) -> anyhow::Result<()> {
     let sentinels = source.sentinels()?;
     ensure!(
         sentinels == 0,

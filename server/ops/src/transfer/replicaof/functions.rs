@@ -6,10 +6,10 @@
 use anyhow::{Context, anyhow, ensure};
 use bytes::BytesMut;
 use commands::error::CommandError;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use node::services::Shared;
 use storage::level::CLUSTER_COPIES;
-use storage::proto::command::{PrimaryAction, PrimaryStep, Request};
+use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
 use storage::proto::store::Primary;
 
 use super::precheck::Precheck;
@@ -40,9 +40,9 @@ impl Functions {
     /// Commands that replace all functions.
     pub(super) fn commands(&self) -> BytesMut {
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &[b"FUNCTION", b"FLUSH"]);
+        framing::push(&mut commands, &[b"FUNCTION", b"FLUSH"]);
         for library in &self.libraries {
-            batch::push(&mut commands, &loading(library));
+            framing::push(&mut commands, &loading(library));
         }
         commands
     }
@@ -65,19 +65,19 @@ fn loading(library: &[u8]) -> [&[u8]; 3] {
 
 /// Executes [`Functions::merged`] in the Root, for a copy of a Redis Cluster. The other Regions get the functions with the catalog.
 pub(crate) async fn replace(shared: &Shared, copy: u64, commands: BytesMut) -> anyhow::Result<()> {
-    let step = PrimaryStep {
+    let entry = ReplicationEntry {
         action: PrimaryAction::Functions.into(),
-        told: Some(Primary {
+        reported: Some(Primary {
             copy,
             ..Primary::default()
         }),
-        ..PrimaryStep::default()
+        ..ReplicationEntry::default()
     };
     let request = Request {
         region: shared.regions.root().id().get(),
         commands: commands.freeze(),
         needs_level: CLUSTER_COPIES.0,
-        primary: Some(Box::new(step)),
+        primary: Some(Box::new(entry)),
         ..Request::default()
     };
     let response = shared.regions.log(request).await;

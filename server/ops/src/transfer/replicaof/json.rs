@@ -30,7 +30,7 @@ pub(super) fn ask_module(server: &mut Outbound<'_>) -> anyhow::Result<Option<Jso
 }
 
 /// The position for an entry at `level`. Older members would drop the module.
-pub(super) fn for_step(position: &StreamPosition, level: Level) -> StreamPosition {
+pub(super) fn for_entry(position: &StreamPosition, level: Level) -> StreamPosition {
     StreamPosition {
         json_module: position.json_module.filter(|_| level >= EXACT_JSON),
         ..position.clone()

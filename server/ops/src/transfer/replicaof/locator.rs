@@ -14,9 +14,9 @@ use storage::proto::store::Primary;
 use storage::shard::Slots;
 
 use super::Stuck;
-use super::nodes::{Node, Nodes};
-use super::source::Source;
-use super::steps::Steps;
+use super::entries::EntryProposer;
+use super::nodes::{RedisNode, RedisNodes};
+use super::source::PrimaryConnection;
 
 /// The poll interval while the link runs.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(super) struct Locator<'a> {
     /// The nodes to ask, the last known master first.
     seeds: Vec<Address>,
     /// The node that has answered last.
-    asked: Option<Source<'a>>,
+    asked: Option<PrimaryConnection<'a>>,
 }
 
 impl<'a> Locator<'a> {
@@ -48,20 +48,20 @@ impl<'a> Locator<'a> {
     /// Runs one connection to the current master, until it fails or the master changes.
     pub(super) fn run_link(
         &mut self,
-        steps: &mut Steps<'_>,
+        entries: &mut EntryProposer<'_>,
         is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> anyhow::Result<Infallible> {
         let located = self.locate();
         if located.as_ref().is_err_and(anyhow::Error::is::<Stuck>) {
             // Only the newest link may record a stop, so become that link.
-            steps.connect()?;
+            entries.connect()?;
         }
         let master = located?;
-        (steps.primary.host, steps.primary.port) = (master.host.clone(), master.port);
+        (entries.primary.host, entries.primary.port) = (master.host.clone(), master.port);
         let has_ended = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let watcher = scope.spawn(|| self.watch(&master, &has_ended));
-            let Err(error) = super::run_link(steps, &|| !watcher.is_finished() && is_wanted());
+            let Err(error) = super::run_link(entries, &|| !watcher.is_finished() && is_wanted());
             has_ended.store(true, Ordering::Relaxed);
             watcher.thread().unpark();
             match watcher.join() {
@@ -95,7 +95,7 @@ impl<'a> Locator<'a> {
             match self.master_by(&seed, &mut silent) {
                 Ok(nodes) => {
                     nodes.own.check_slots(&self.slots).map_err(Stuck::at)?;
-                    self.prefer(nodes.all().flat_map(Node::addresses));
+                    self.prefer(nodes.all().flat_map(RedisNode::addresses));
                     return Ok(nodes.own.address);
                 }
                 Err(error) => drop(first_error.get_or_insert(error)),
@@ -105,7 +105,11 @@ impl<'a> Locator<'a> {
     }
 
     /// Asks `seed` for the master of the first slot. Returns that master's CLUSTER NODES, if it confirms that it has the slot.
-    fn master_by(&mut self, seed: &Address, silent: &mut Vec<Address>) -> anyhow::Result<Nodes> {
+    fn master_by(
+        &mut self,
+        seed: &Address,
+        silent: &mut Vec<Address>,
+    ) -> anyhow::Result<RedisNodes> {
         let first = self
             .slots
             .iter()
@@ -131,7 +135,7 @@ impl<'a> Locator<'a> {
     }
 
     /// A node that fails is added to `silent`, and not waited for twice.
-    fn ask(&mut self, address: &Address, silent: &mut Vec<Address>) -> anyhow::Result<Nodes> {
+    fn ask(&mut self, address: &Address, silent: &mut Vec<Address>) -> anyhow::Result<RedisNodes> {
         ensure!(
             !silent.contains(address),
             "{} {} does not answer",
@@ -139,7 +143,7 @@ impl<'a> Locator<'a> {
             address.port
         );
         let known = self.asked.take().filter(|it| it.address == *address);
-        let source = known.unwrap_or_else(|| Source::of_cluster(self.shared, address));
+        let source = known.unwrap_or_else(|| PrimaryConnection::of_cluster(self.shared, address));
         let nodes = self.asked.insert(source).nodes();
         nodes.inspect_err(|_| silent.push(address.clone()))
     }

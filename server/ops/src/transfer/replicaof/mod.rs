@@ -9,7 +9,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `login` | connects and logs in; RAFT.SOURCE CHECK uses it too |
-//! | `steps` | proposes replication entries in order, and checks their replies |
+//! | `entries` | proposes replication entries in order, and checks their replies |
 //! | `copy` | loads the RDB file of a full sync into the staging databases |
 //! | `stream` | follows the writes after the file |
 //! | `precheck` | detects a failing command before it reaches the log |
@@ -22,6 +22,7 @@
 
 pub(crate) mod cluster;
 mod copy;
+mod entries;
 mod fence;
 mod fences;
 mod functions;
@@ -31,7 +32,6 @@ pub(crate) mod login;
 pub(crate) mod nodes;
 mod precheck;
 pub(crate) mod source;
-mod steps;
 mod stream;
 pub(crate) mod switch;
 
@@ -48,19 +48,19 @@ use base::os::outbound::Outbound;
 use node::region::Region;
 use node::route::Target;
 use node::services::{Shared, link};
-use node::store::Stop;
+use node::store::StopMode;
 use raftstore::region_span;
 use storage::ids::RegionId;
 use storage::level::REDIS_8;
 use storage::proto::shard::Master;
 use storage::proto::store::{Primary, StreamPosition};
 
+use entries::EntryProposer;
 use locator::Locator;
-use steps::Steps;
-use stream::Sign;
+use stream::KeepAlive;
 
 /// The interval at which this node checks whether it should run a link.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The least time between the starts of two connections.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,20 +98,20 @@ pub(crate) fn own_capability(shared: &Shared) -> String {
 
 /// This node's threads: a link for each Region that it leads, and one that rolls back an interrupted switch.
 #[derive(Default)]
-struct Threads {
+struct LinkThreads {
     links: BTreeMap<RegionId, Option<JoinHandle<()>>>,
     repair: Option<JoinHandle<()>>,
 }
 
 /// Runs the links of the Regions that this node leads, and rolls back an interrupted switch.
 pub async fn keep_links(shared: &Arc<Shared>) -> Infallible {
-    let (root, mut threads) = (shared.regions.root(), Threads::default());
+    let (root, mut threads) = (shared.regions.root(), LinkThreads::default());
     loop {
         root.until_primary().await;
         let while_it_copies = async {
             while root.has_primary() {
-                threads.look(shared);
-                beat::next(LOOK_INTERVAL).await;
+                threads.check(shared);
+                beat::next(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -121,11 +121,11 @@ pub async fn keep_links(shared: &Arc<Shared>) -> Infallible {
     }
 }
 
-impl Threads {
-    fn look(&mut self, shared: &Arc<Shared>) {
+impl LinkThreads {
+    fn check(&mut self, shared: &Arc<Shared>) {
         let targets = shared.regions.targets();
         for region in targets.iter().filter_map(Target::replica) {
-            shared.link.look(region);
+            shared.link.check(region);
             let Some(seen) = shared.link.seen(region.id()) else {
                 continue;
             };
@@ -158,7 +158,7 @@ fn keep_running(
 }
 
 fn leads(shared: &Shared, region: &Region) -> bool {
-    region.leads() && !region.has_ended() && *shared.store.stop.borrow() == Stop::No
+    region.leads() && !region.has_ended() && *shared.store.stop.borrow() == StopMode::No
 }
 
 /// Whether this node should run the Region's link.
@@ -193,27 +193,27 @@ fn follow(shared: &Shared, region: &Region) {
     let is_wanted = || current().is_some();
     let mut interval = RETRY_INTERVAL;
     while let Some(known) = current() {
-        let (started, mut steps) = (Instant::now(), Steps::new(shared, region, &known));
+        let (started, mut entries) = (Instant::now(), EntryProposer::new(shared, region, &known));
         let Err(error) = match &mut locator {
-            Some(locator) => locator.run_link(&mut steps, &is_wanted),
-            None => run_link(&mut steps, &is_wanted),
+            Some(locator) => locator.run_link(&mut entries, &is_wanted),
+            None => run_link(&mut entries, &is_wanted),
         };
-        interval = match error.is::<copy::Failed>() || error.is::<Stuck>() {
+        interval = match error.is::<copy::CopyError>() || error.is::<Stuck>() {
             true => (interval * 2).min(MAX_RETRY_INTERVAL),
             false => RETRY_INTERVAL,
         };
         let text = format!("{error:#}").replace(char::is_control, " ");
         match error.downcast() {
-            Ok(Stuck(cause)) => stop(steps, cause),
+            Ok(Stuck(cause)) => stop(entries, cause),
             Err(_) if current().is_some_and(|now| now.error != text) => {
-                let Primary { host, port, .. } = &steps.primary;
+                let Primary { host, port, .. } = &entries.primary;
                 tracing::warn!("REPLICAOF {host} {port}: {text}");
-                steps.disconnect(text);
+                entries.disconnect(text);
             }
             Err(_) => {}
         }
         while started.elapsed() < interval && is_wanted() {
-            std::thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep(POLL_INTERVAL);
             // A new REPLICAOF between two checks has cleared the error.
             if current().is_some_and(|now| now.error.is_empty()) {
                 interval = RETRY_INTERVAL;
@@ -223,31 +223,31 @@ fn follow(shared: &Shared, region: &Region) {
 }
 
 /// Stops the link for all members, as far as their level allows.
-fn stop(steps: Steps<'_>, cause: String) {
-    if steps.are_exact() {
-        steps.stop(cause);
-    } else if steps
+fn stop(entries: EntryProposer<'_>, cause: String) {
+    if entries.are_exact() {
+        entries.stop(cause);
+    } else if entries
         .region
         .primary()
         .is_some_and(|primary| primary.is_stopped())
     {
-        steps.disconnect(format!("{cause}, and later writes may be executed"));
+        entries.disconnect(format!("{cause}, and later writes may be executed"));
     } else {
         // At this level the record cannot hold a stop. The position is still right, so each new connection fails at the same place.
         let error = format!(
             "{cause}. Remove the cause on the primary, then send REPLICAOF NO ONE and REPLICAOF again"
         );
         tracing::error!("REPLICAOF: {error}");
-        steps.disconnect(error);
+        entries.disconnect(error);
     }
 }
 
 /// Runs one connection until it fails.
 fn run_link(
-    steps: &mut Steps<'_>,
+    entries: &mut EntryProposer<'_>,
     is_wanted: &(dyn Fn() -> bool + Sync),
 ) -> anyhow::Result<Infallible> {
-    let (shared, primary) = (steps.shared, steps.primary.clone());
+    let (shared, primary) = (entries.shared, entries.primary.clone());
     let (host, port) = (primary.host.as_str(), u16::try_from(primary.port)?);
     ensure!(
         port != NO_PORT,
@@ -255,13 +255,13 @@ fn run_link(
     );
     let timeout = Duration::from_secs(shared.store.config.snapshot().replication.timeout_seconds);
     let mut server = login::connect(shared, (host, port), timeout, is_wanted)?;
-    let sign = introduce(shared, &mut server)?;
+    let keep_alive = introduce(shared, &mut server)?;
     let json_module = json::ask_module(&mut server)?;
-    let mut position = match ask_for_stream(&mut server, steps.connect()?)? {
-        Start::Resume(position) => position,
-        Start::Copy(position) => {
+    let mut position = match ask_for_stream(&mut server, entries.connect()?)? {
+        SyncStart::Resume(position) => position,
+        SyncStart::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");
-            copy::run(&mut server, steps, position).context(copy::Failed)?
+            copy::run(&mut server, entries, position).context(copy::CopyError)?
         }
     };
     position.json_module = json_module.or(position.json_module);
@@ -269,11 +269,18 @@ fn run_link(
         "REPLICAOF {host} {port}: following from offset {}",
         position.offset
     );
-    stream::run(&mut server, steps, position, sign, timeout, is_wanted)
+    stream::run(
+        &mut server,
+        entries,
+        position,
+        keep_alive,
+        timeout,
+        is_wanted,
+    )
 }
 
 /// How the primary starts the replication.
-enum Start {
+enum SyncStart {
     /// A partial resync: the stream continues from this position.
     Resume(StreamPosition),
     /// A full sync: an RDB file as of this position. SYNC does not report the position.
@@ -284,7 +291,7 @@ enum Start {
 fn ask_for_stream(
     server: &mut Outbound<'_>,
     known: Option<StreamPosition>,
-) -> anyhow::Result<Start> {
+) -> anyhow::Result<SyncStart> {
     let reply = match &known {
         Some(known) => server.call(&["PSYNC", &known.id, &(known.offset + 1).to_string()])?,
         None => server.call(&["PSYNC", "?", "-1"])?,
@@ -297,17 +304,17 @@ fn ask_for_stream(
                 "REPLICAOF: PSYNC is refused ({error}). With SYNC, each break of the link needs a full copy"
             );
             server.send(&["SYNC"])?;
-            return Ok(Start::Copy(None));
+            return Ok(SyncStart::Copy(None));
         }
         Err(error) => bail!("PSYNC is refused: {error}"),
     };
     Ok(match (&reply.split(' ').collect::<Vec<_>>()[..], known) {
-        (["CONTINUE"], Some(known)) => Start::Resume(known),
-        (["CONTINUE", id], Some(known)) => Start::Resume(StreamPosition {
+        (["CONTINUE"], Some(known)) => SyncStart::Resume(known),
+        (["CONTINUE", id], Some(known)) => SyncStart::Resume(StreamPosition {
             id: (*id).to_owned(),
             ..known
         }),
-        (["FULLRESYNC", id, offset], _) => Start::Copy(Some(StreamPosition {
+        (["FULLRESYNC", id, offset], _) => SyncStart::Copy(Some(StreamPosition {
             id: (*id).to_owned(),
             offset: offset.parse()?,
             ..StreamPosition::default()
@@ -317,11 +324,11 @@ fn ask_for_stream(
 }
 
 /// Announces this replica's capabilities. A primary may refuse any of them.
-fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<Sign> {
+fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<KeepAlive> {
     let port = shared.store.config.snapshot().client_port().to_string();
-    let sign = match server.call(&["REPLCONF", "listening-port", &port])? {
-        Ok(_) => Sign::Acknowledgement,
-        Err(_) => Sign::EmptyLine,
+    let keep_alive = match server.call(&["REPLCONF", "listening-port", &port])? {
+        Ok(_) => KeepAlive::Acknowledgement,
+        Err(_) => KeepAlive::EmptyLine,
     };
     // Only Valkey knows REPLCONF version. It sends expiring fields to replicas of version 9.0 or later.
     let _refused_or_not = server.call(&["REPLCONF", "version", "9.0.0"])?;
@@ -332,6 +339,6 @@ fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<Sign>
     }
     match server.call(&capabilities)? {
         Err(error) if error.contains("cannot copy itself") => bail!("REPLCONF is refused: {error}"),
-        _ => Ok(sign),
+        _ => Ok(keep_alive),
     }
 }

@@ -8,7 +8,7 @@ use storage::shard::Slots;
 
 /// A node of a Redis Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Node {
+pub(crate) struct RedisNode {
     pub(super) id: String,
     /// The address at which the other nodes reach it. For the answering node, the address that was asked.
     pub(super) address: Address,
@@ -24,14 +24,14 @@ pub(crate) struct Node {
     pub(crate) moves_slots: bool,
 }
 
-pub(crate) struct Nodes {
+pub(crate) struct RedisNodes {
     /// The node that has answered.
-    pub(crate) own: Node,
+    pub(crate) own: RedisNode,
     /// The other nodes, except those without an address or still in the handshake.
-    pub(crate) others: Vec<Node>,
+    pub(crate) others: Vec<RedisNode>,
 }
 
-impl Nodes {
+impl RedisNodes {
     /// Parses the reply of the node at `asked`.
     pub(crate) fn parse(text: &str, asked: &Address) -> anyhow::Result<Self> {
         let (mut own, mut others) = (None, Vec::new());
@@ -53,12 +53,12 @@ impl Nodes {
     }
 
     /// All nodes, the answering one first.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &RedisNode> {
         std::iter::once(&self.own).chain(&self.others)
     }
 }
 
-impl Node {
+impl RedisNode {
     /// The addresses to try. The host name comes first, because certificates are issued for it.
     pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> {
         self.by_name.iter().chain([&self.address])
@@ -80,7 +80,7 @@ impl Node {
 }
 
 /// `id ip:port@bus[,hostname,…] flags master ping pong epoch link slots…`
-fn node(words: &[&str]) -> Option<Node> {
+fn node(words: &[&str]) -> Option<RedisNode> {
     let [id, address, _, master, _, _, _, _, slots @ ..] = words else {
         return None;
     };
@@ -92,7 +92,7 @@ fn node(words: &[&str]) -> Option<Node> {
         port,
     };
     let (open, owned): (Vec<&str>, _) = slots.iter().partition(|it| it.starts_with('['));
-    Some(Node {
+    Some(RedisNode {
         id: (*id).to_owned(),
         address: at(ip),
         by_name: parts
@@ -126,8 +126,8 @@ mod tests {
             host: "door".to_owned(),
             port: 1,
         };
-        let nodes = Nodes::parse(text, &asked).expect("a reply");
-        let told = nodes.all().map(|it| {
+        let nodes = RedisNodes::parse(text, &asked).expect("a reply");
+        let reported = nodes.all().map(|it| {
             let addresses: Vec<_> = it
                 .addresses()
                 .map(|at| format!("{} {}", at.host, at.port))
@@ -144,9 +144,9 @@ mod tests {
                 (true, true, false),
             ),
         ];
-        assert_eq!(told.collect::<Vec<_>>(), expected);
+        assert_eq!(reported.collect::<Vec<_>>(), expected);
         for wrong in ["a b", "a :1@2 myself - 0 0 1 connected 0-16384", ""] {
-            assert!(Nodes::parse(wrong, &asked).is_err(), "{wrong}");
+            assert!(RedisNodes::parse(wrong, &asked).is_err(), "{wrong}");
         }
     }
 }

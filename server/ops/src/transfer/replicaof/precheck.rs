@@ -5,7 +5,7 @@
 use anyhow::bail;
 use bytes::{Bytes, BytesMut};
 use commands::cost::Cost;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use storage::engine::memory::MemoryEngine;
 
 use crate::transfer::import::scratch::Scratch;
@@ -63,11 +63,11 @@ impl Precheck {
     /// Executes `call`, and deletes the keys or functions that it has created. The reply to `call` comes first.
     fn execute(&mut self, call: &Call<'_>, db: u32) -> anyhow::Result<Bytes> {
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, call.args);
+        framing::push(&mut commands, call.args);
         let delete: Vec<&[u8]> = std::iter::once(&b"DEL"[..]).chain(call.keys()).collect();
         match delete.len() {
-            1 => batch::push(&mut commands, &[b"FUNCTION", b"FLUSH"]),
-            _ => batch::push(&mut commands, &delete),
+            1 => framing::push(&mut commands, &[b"FUNCTION", b"FLUSH"]),
+            _ => framing::push(&mut commands, &delete),
         }
         self.tries = (self.tries + 1) % MAX_TRIES;
         let data = match self.data.take().filter(|_| self.tries > 0) {

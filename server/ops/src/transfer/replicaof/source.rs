@@ -10,7 +10,7 @@ use storage::proto::shard::Address;
 use storage::{level, rdb};
 
 use super::login;
-use super::nodes::{Node, Nodes};
+use super::nodes::{RedisNode, RedisNodes};
 
 /// The reply timeouts. A cluster's node gets the shorter one, because other nodes can be asked instead.
 const REPLY_LIMIT: Duration = Duration::from_secs(5);
@@ -49,13 +49,13 @@ impl Refused {
 }
 
 /// The server's INFO replication.
-pub(super) struct Standing {
+pub(super) struct ReplicationInfo {
     pub(super) is_replica: bool,
     pub(super) stream_id: String,
     pub(super) offset: u64,
 }
 
-pub(super) struct Source<'a> {
+pub(super) struct PrimaryConnection<'a> {
     shared: &'a Shared,
     pub(super) address: Address,
     pub(super) name: String,
@@ -64,7 +64,7 @@ pub(super) struct Source<'a> {
     connection: Option<Outbound<'static>>,
 }
 
-impl<'a> Source<'a> {
+impl<'a> PrimaryConnection<'a> {
     pub(super) fn plain(shared: &'a Shared, address: Address) -> Self {
         Self {
             shared,
@@ -84,7 +84,7 @@ impl<'a> Source<'a> {
     }
 
     /// Uses the node's host name if that leads to this very node, or else its IP address.
-    pub(super) fn of_node(shared: &'a Shared, node: &Node) -> Self {
+    pub(super) fn of_node(shared: &'a Shared, node: &RedisNode) -> Self {
         if let Some(address) = &node.by_name {
             let mut source = Self::of_cluster(shared, address);
             if source.nodes().is_ok_and(|it| it.own.id == node.id) {
@@ -94,10 +94,10 @@ impl<'a> Source<'a> {
         Self::of_cluster(shared, &node.address)
     }
 
-    pub(super) fn standing(&mut self) -> anyhow::Result<Standing> {
+    pub(super) fn standing(&mut self) -> anyhow::Result<ReplicationInfo> {
         let info = self.ask(&["INFO", "replication"], OR_BY_HAND)?;
         let offset = field(&info, "master_repl_offset").and_then(|offset| offset.parse().ok());
-        Ok(Standing {
+        Ok(ReplicationInfo {
             is_replica: field(&info, "role") != Some("master"),
             stream_id: field(&info, "master_replid").unwrap_or_default().to_owned(),
             offset: offset.context("the primary's INFO has no master_repl_offset")?,
@@ -111,9 +111,9 @@ impl<'a> Source<'a> {
         count.context("the primary's PUBSUB NUMSUB has no number")
     }
 
-    pub(super) fn nodes(&mut self) -> anyhow::Result<Nodes> {
+    pub(super) fn nodes(&mut self) -> anyhow::Result<RedisNodes> {
         let reply = self.ask(&["CLUSTER", "NODES"], ALLOW)?;
-        Nodes::parse(reply.as_str().unwrap_or_default(), &self.address)
+        RedisNodes::parse(reply.as_str().unwrap_or_default(), &self.address)
     }
 
     /// The code of the server's function libraries.

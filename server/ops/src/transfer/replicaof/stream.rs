@@ -11,17 +11,17 @@ use anyhow::{anyhow, bail, ensure};
 use base::os::outbound::Outbound;
 use bytes::{Buf, Bytes, BytesMut};
 use commands::stream::drop_propagated_limit;
-use machine::{Call, Replicated, batch};
+use machine::{Call, Replicated, framing};
 use resp::{Limits, Request, RequestParser};
 use storage::level::{self, EXACT_LINK, Level};
 use storage::proto::store::StreamPosition;
 
+use super::entries::EntryProposer;
 use super::precheck::Precheck;
-use super::steps::Steps;
 use super::{Stuck, json};
 
 /// Stream bytes per entry. Readers wait while the entry is applied.
-const STEP_BYTES: usize = 512 << 10;
+const ENTRY_BYTES: usize = 512 << 10;
 
 /// The interval of acknowledgements while nothing arrives. A diskless primary starts its stream only after one.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ const OF_SLOT_MOVES: &[&str] = &["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS"];
 
 /// The kind of heartbeat that this replica sends to the primary.
 #[derive(Clone, Copy)]
-pub(super) enum Sign {
+pub(super) enum KeepAlive {
     /// REPLCONF ACK.
     Acknowledgement,
     /// An empty line, for a primary that lacks REPLCONF and would hang up on it.
@@ -44,38 +44,38 @@ pub(super) enum Sign {
 /// Follows the stream from `executed` on, until something fails.
 pub(super) fn run(
     server: &mut Outbound<'_>,
-    steps: &mut Steps<'_>,
+    entries: &mut EntryProposer<'_>,
     mut executed: StreamPosition,
-    sign: Sign,
+    keep_alive: KeepAlive,
     timeout: Duration,
     is_wanted: &dyn Fn() -> bool,
 ) -> anyhow::Result<Infallible> {
     let mut splitter = Splitter::new(executed.clone());
-    splitter.is_of_cluster = steps.primary.is_of_cluster();
+    splitter.is_of_cluster = entries.primary.is_of_cluster();
     let (mut heard, mut acknowledged) = (Instant::now(), None::<Instant>);
     loop {
-        splitter.level = steps.level();
+        splitter.level = entries.level();
         let split = splitter.split();
         // The first entry records that the link is up.
         let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
         if has_news {
             let (commands, starts) = splitter.take_whole();
-            let end = json::for_step(&splitter.whole, splitter.level);
-            steps.stream(executed.db, commands, &starts, end)?;
+            let end = json::for_entry(&splitter.whole, splitter.level);
+            entries.stream(executed.db, commands, &starts, end)?;
             executed.clone_from(&splitter.whole);
         }
         split.map_err(Stuck::at)?;
         if has_news || acknowledged.is_some_and(|at| at.elapsed() >= ACK_INTERVAL) {
             // A broken connection is noticed later, once all its received bytes are read.
-            let _ = match sign {
-                Sign::Acknowledgement => {
+            let _ = match keep_alive {
+                KeepAlive::Acknowledgement => {
                     server.send(&["REPLCONF", "ACK", &executed.offset.to_string()])
                 }
-                Sign::EmptyLine => server.send_bytes(b"\n"),
+                KeepAlive::EmptyLine => server.send_bytes(b"\n"),
             };
             acknowledged = Some(Instant::now());
         }
-        if server.receive(&mut splitter.input, STEP_BYTES)? > 0 {
+        if server.receive(&mut splitter.input, ENTRY_BYTES)? > 0 {
             heard = Instant::now();
         }
         ensure!(
@@ -83,7 +83,7 @@ pub(super) fn run(
             "the primary is silent for longer than repl-timeout"
         );
         ensure!(
-            steps.are_wanted() && is_wanted(),
+            entries.are_wanted() && is_wanted(),
             "another link has taken over"
         );
     }
@@ -103,7 +103,7 @@ struct Splitter {
     whole: StreamPosition,
     whole_bytes: usize,
     in_transaction: bool,
-    /// See [`Steps::level`].
+    /// See [`EntryProposer::level`].
     level: Level,
     precheck: Precheck,
     is_of_cluster: bool,
@@ -112,7 +112,7 @@ struct Splitter {
 impl Splitter {
     fn new(position: StreamPosition) -> Self {
         let limits = Limits {
-            max_bulk_len: batch::MAX_BYTES,
+            max_bulk_len: framing::MAX_BYTES,
             ..Limits::default()
         };
         Self {
@@ -190,9 +190,9 @@ impl Splitter {
                 }
                 Replicated::Data(_) | Replicated::Publish(..) => {}
             }
-            batch::push(&mut self.commands, &args);
+            framing::push(&mut self.commands, &args);
             ensure!(
-                self.commands.len() <= batch::MAX_BYTES,
+                self.commands.len() <= framing::MAX_BYTES,
                 "a transaction is larger than 1 GB"
             );
             return Ok(());
@@ -201,7 +201,7 @@ impl Splitter {
             mark @ (b"MULTI" | b"EXEC") => {
                 self.in_transaction = mark == b"MULTI";
                 if is_exact {
-                    batch::push(&mut self.commands, &[mark]);
+                    framing::push(&mut self.commands, &[mark]);
                 }
             }
             b"PING" | b"REPLCONF" => {}
@@ -244,7 +244,7 @@ mod tests {
             splitter.split()?;
         }
         Ok((
-            batch::iter(&splitter.take_whole().0).count(),
+            framing::iter(&splitter.take_whole().0).count(),
             splitter.whole.offset,
             splitter.whole.db,
         ))

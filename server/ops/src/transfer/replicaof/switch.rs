@@ -27,13 +27,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use commands::error::{CommandError, CommandResult};
+use node::region::failure::Failure;
 use node::region::gather;
-use node::region::outcome::Failure;
 use node::services::{Shared, good_replicas, link};
-use node::store::Stop;
+use node::store::StopMode;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::EXACT_LINK;
-use storage::proto::command::{PrimaryAction, PrimaryStep};
+use storage::proto::command::{PrimaryAction, ReplicationEntry};
 use storage::proto::shard::Master;
 use storage::proto::store::{Handover, LinkState, Primary};
 use tokio::sync::oneshot;
@@ -45,7 +45,7 @@ use super::{RETRY_INTERVAL, UNKNOWN_STREAM, functions};
 use crate::cluster::identity;
 
 /// The interval at which the copy's progress is polled.
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The least timeout for the log: enough for an election.
 const LOG_WAIT: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ const ANOTHER: &str =
 
 /// The arguments of RAFT.SWITCH.
 #[derive(Clone, Copy)]
-pub(crate) struct Wishes {
+pub(crate) struct SwitchOptions {
     /// The longest pause, and the longest wait before it.
     pub(crate) timeout: Duration,
     /// The operator has stopped the writers, so the primary is neither paused nor fenced.
@@ -71,11 +71,11 @@ pub(crate) struct Wishes {
 struct Uncertain(String);
 
 /// Runs the switch. Dropping the future aborts it, unless the copy has everything by then.
-pub(crate) async fn run(shared: &Arc<Shared>, wishes: Wishes) -> CommandResult {
+pub(crate) async fn run(shared: &Arc<Shared>, options: SwitchOptions) -> CommandResult {
     let (own, (done, outcome)) = (Arc::clone(shared), oneshot::channel());
     let work = move || {
-        let is_wanted = || !done.is_closed() && *own.store.stop.borrow() == Stop::No;
-        let result = on_this_thread(switch(&own, wishes, &is_wanted)).map_err(|error| {
+        let is_wanted = || !done.is_closed() && *own.store.stop.borrow() == StopMode::No;
+        let result = on_this_thread(switch(&own, options, &is_wanted)).map_err(|error| {
             let text = format!("{error:#}").replace(char::is_control, " ");
             tracing::warn!("RAFT.SWITCH: {text}");
             match error.is::<Uncertain>() {
@@ -98,7 +98,7 @@ pub(super) fn repair(shared: &Shared) {
     let seen = shared
         .link
         .seen(FIRST_REGION)
-        .filter(link::Seen::has_broken_switch);
+        .filter(link::LinkSnapshot::has_broken_switch);
     let Some((handover, primary)) = seen.and_then(|it| Some((it.primary.handover?, it.primary)))
     else {
         return;
@@ -120,10 +120,10 @@ fn on_this_thread<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::R
 
 async fn switch(
     shared: &Shared,
-    wishes: Wishes,
+    options: SwitchOptions,
     is_wanted: &dyn Fn() -> bool,
 ) -> anyhow::Result<()> {
-    in_time(wishes.timeout, shared.regions.catch_up()).await?;
+    in_time(options.timeout, shared.regions.catch_up()).await?;
     let root = shared.regions.root();
     let primary = root
         .primary()
@@ -146,9 +146,9 @@ async fn switch(
     );
     let handover = Handover {
         id: identity::random_u64()?,
-        limit_ms: (wishes.timeout + GRACE).as_millis() as u64,
+        limit_ms: (options.timeout + GRACE).as_millis() as u64,
         is_given_up: false,
-        spares_cluster: wishes.writers_are_stopped && primary.is_of_cluster(),
+        spares_cluster: options.writers_are_stopped && primary.is_of_cluster(),
     };
     let mut switch = Switch::new(shared, &primary, handover)?;
     switch.fences.leave_out_dead();
@@ -157,14 +157,14 @@ async fn switch(
     }
     switch.fences.check(&switch.masters)?;
     switch
-        .until_copied(Instant::now() + wishes.timeout, is_wanted)
+        .until_copied(Instant::now() + options.timeout, is_wanted)
         .await?;
     ensure!(
-        switch.log.step(PrimaryAction::BeginHandover).await?,
+        switch.log.propose(PrimaryAction::BeginHandover).await?,
         ANOTHER
     );
     let began = Instant::now();
-    let outcome = match switch.stop_writers(wishes, is_wanted).await {
+    let outcome = match switch.stop_writers(options, is_wanted).await {
         Ok(()) => switch.finish().await,
         Err(error) => Err(switch.give_up(error).await),
     };
@@ -214,7 +214,7 @@ async fn in_time<T>(
 
 /// One handover, and its pauses and fences on the source.
 struct Switch<'a> {
-    log: Log<'a>,
+    log: HandoverLog<'a>,
     fences: Fences<'a>,
     /// The copied masters, if the source is a cluster.
     masters: Vec<Master>,
@@ -224,7 +224,7 @@ struct Switch<'a> {
 impl<'a> Switch<'a> {
     fn new(shared: &'a Shared, primary: &'a Primary, handover: Handover) -> anyhow::Result<Self> {
         Ok(Self {
-            log: Log {
+            log: HandoverLog {
                 shared,
                 primary,
                 handover,
@@ -238,18 +238,18 @@ impl<'a> Switch<'a> {
     /// Stops the source's writers, and waits until the copy has all their writes.
     async fn stop_writers(
         &mut self,
-        wishes: Wishes,
+        options: SwitchOptions,
         is_wanted: &dyn Fn() -> bool,
     ) -> anyhow::Result<()> {
-        let deadline = Instant::now() + wishes.timeout;
-        if !wishes.writers_are_stopped {
-            self.fences.pause(wishes.timeout)?;
+        let deadline = Instant::now() + options.timeout;
+        if !options.writers_are_stopped {
+            self.fences.pause(options.timeout)?;
             self.until_copied(deadline, is_wanted).await?;
             self.fences.close()?;
         }
         self.until_copied(deadline, is_wanted).await?;
         self.fences.check_again(&self.masters)?;
-        let Log {
+        let HandoverLog {
             shared, primary, ..
         } = self.log;
         if primary.is_of_cluster() {
@@ -271,7 +271,7 @@ impl<'a> Switch<'a> {
                 let position = now.position.filter(|it| it.id == standing.stream_id);
                 match position.map(|position| standing.offset.saturating_sub(position.offset)) {
                     Some(0) => break,
-                    _ if Instant::now() < deadline => sleep(LOOK_INTERVAL).await,
+                    _ if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                     _ if !now.error.is_empty() => bail!("the link is down: {}", now.error),
                     Some(lag) => bail!(
                         "the copy still lacks {lag} bytes. Try again with fewer writes, or with a longer TIMEOUT"
@@ -289,7 +289,7 @@ impl<'a> Switch<'a> {
     async fn finish(&mut self) -> anyhow::Result<()> {
         let regions = &self.log.shared.regions;
         self.may_be_finished = true;
-        let error = match self.log.step(PrimaryAction::FinishHandover).await {
+        let error = match self.log.propose(PrimaryAction::FinishHandover).await {
             Ok(true) => return Ok(()),
             Ok(false) => anyhow!("the switch took too long, or the link has changed"),
             Err(error) => error,
@@ -312,7 +312,7 @@ impl<'a> Switch<'a> {
         }
         let outcome = match may_be_fenced {
             true => self.take_back().await,
-            false => self.log.step(PrimaryAction::ForgetHandover).await,
+            false => self.log.propose(PrimaryAction::ForgetHandover).await,
         };
         let advice = match outcome {
             Ok(false) if may_be_fenced => format!(
@@ -330,37 +330,37 @@ impl<'a> Switch<'a> {
     /// Aborts the handover, and lifts its fences. False if the cluster has left this source, or another handover is under way.
     async fn take_back(&mut self) -> anyhow::Result<bool> {
         let log = self.log;
-        let give_up = async || log.step(PrimaryAction::GiveUpHandover).await;
+        let give_up = async || log.propose(PrimaryAction::GiveUpHandover).await;
         if !give_up().await? || !(log.handover.spares_cluster || self.fences.open(give_up).await?) {
             return Ok(false);
         }
         self.fences.unpause();
-        log.step(PrimaryAction::ForgetHandover).await?;
+        log.propose(PrimaryAction::ForgetHandover).await?;
         Ok(true)
     }
 }
 
 /// A handover in the Root's log.
 #[derive(Clone, Copy)]
-struct Log<'a> {
+struct HandoverLog<'a> {
     shared: &'a Shared,
     primary: &'a Primary,
     handover: Handover,
 }
 
-impl Log<'_> {
+impl HandoverLog<'_> {
     /// Proposes `action`. Returns whether it took effect.
-    async fn step(self, action: PrimaryAction) -> anyhow::Result<bool> {
-        let told = Primary {
+    async fn propose(self, action: PrimaryAction) -> anyhow::Result<bool> {
+        let reported = Primary {
             handover: Some(self.handover),
             ..self.primary.name()
         };
-        let step = PrimaryStep {
+        let entry = ReplicationEntry {
             action: action.into(),
-            told: Some(told),
-            ..PrimaryStep::default()
+            reported: Some(reported),
+            ..ReplicationEntry::default()
         };
         let limit = Duration::from_millis(self.handover.limit_ms);
-        in_time(limit, link::take_step(self.shared, step, EXACT_LINK)).await
+        in_time(limit, link::propose_entry(self.shared, entry, EXACT_LINK)).await
     }
 }

@@ -10,7 +10,7 @@ use storage::peer_storage::life::{self, Life};
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 use storage::proto::command::Request;
-use storage::proto::shard::{Step, step::Action};
+use storage::proto::shard::{ShardCommand, shard_command::Action};
 use storage::{keys, level};
 
 use super::*;
@@ -54,7 +54,7 @@ impl Node {
                 raft: raft.clone(),
             };
             let peers = vec![pb::Peer {
-                seat: 0,
+                replica_id: 0,
                 id: 1,
                 store_id: 1,
             }];
@@ -75,7 +75,7 @@ impl Node {
                 boot: Boot::new(7),
             };
             let config = PeerConfig {
-                seat: 0,
+                replica_id: 0,
                 region: RegionId(id),
                 peer: PeerId(1),
                 store: StoreId(1),
@@ -103,7 +103,7 @@ impl Node {
         self.now.monotonic_ns += 1_000_000_000;
         for (peer, action) in self.peers.iter_mut().zip(actions) {
             let request = Request {
-                step: Some(Box::new(Step {
+                shard_command: Some(Box::new(ShardCommand {
                     action,
                     revision: 0,
                 })),
@@ -175,16 +175,16 @@ fn an_ended_region_leaves_only_its_record() {
 
 /// A node that gets a Region again has a new replica id. Messages for the former Peer must not reach the new one.
 #[test]
-fn a_message_for_a_former_seat_is_ignored() {
+fn a_message_for_a_former_replica_is_ignored() {
     let mut node = Node::new(Durability::Synced);
     let peer = &mut node.peers[0];
-    peer.config.seat = 2;
-    let is_of_other_seat = [1, 2, 0].map(|seat| {
+    peer.config.replica_id = 2;
+    let is_of_other_replica = [1, 2, 0].map(|replica_id| {
         let mut message = peer.envelope(1);
-        message.to_peer.as_mut().expect("a receiver").seat = seat;
-        peer.is_of_other_seat(&message)
+        message.to_peer.as_mut().expect("a receiver").replica_id = replica_id;
+        peer.is_of_other_replica(&message)
     });
-    assert_eq!(is_of_other_seat, [true, false, false]);
+    assert_eq!(is_of_other_replica, [true, false, false]);
 }
 
 /// The leader notifies the others of the commit and steps down, both in one Ready.

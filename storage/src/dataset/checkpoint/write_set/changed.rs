@@ -22,7 +22,7 @@ const ORDERED_BYTES: usize = 72;
 pub(super) type RecordPlaces = BTreeMap<Bytes, RecordPlace>;
 
 /// Records as a checkpoint will write them, by engine key. `None` means deleted.
-pub(super) type Written = BTreeMap<Bytes, Option<Bytes>>;
+pub(super) type WrittenRecords = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The changed records of one collection.
 pub(super) struct ChangedRecords {
@@ -33,7 +33,7 @@ pub(super) struct ChangedRecords {
     places: SmallVec<[RecordPlace; 2]>,
     in_order: OnceLock<Box<RecordPlaces>>,
     /// What will change in the order of scores on disk.
-    by_score: OnceLock<Box<Written>>,
+    by_score: OnceLock<Box<WrittenRecords>>,
 }
 
 /// The changed records of all large collections.
@@ -128,10 +128,10 @@ impl Collections {
         &self,
         prefix: &ElementsPrefix,
         written: impl Fn(RecordPlace) -> I,
-    ) -> Option<&Written> {
+    ) -> Option<&WrittenRecords> {
         let changed = self.get(prefix).filter(|changed| changed.has_scores)?;
         let order = changed.by_score.get_or_init(|| {
-            let order: Written = changed.places.iter().copied().flat_map(written).collect();
+            let order: WrittenRecords = changed.places.iter().copied().flat_map(written).collect();
             self.add_ordered(order.keys());
             self.by_score.fetch_add(1, Ordering::Relaxed);
             Box::new(order)
@@ -146,7 +146,7 @@ impl Collections {
 
     /// The score order, if a reader has built one. The caller must keep it up to date.
     #[inline]
-    pub(super) fn by_score_mut(&mut self, prefix: &ElementsPrefix) -> Option<&mut Written> {
+    pub(super) fn by_score_mut(&mut self, prefix: &ElementsPrefix) -> Option<&mut WrittenRecords> {
         if *self.by_score.get_mut() == 0 {
             return None;
         }

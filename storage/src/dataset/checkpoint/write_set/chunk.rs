@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-pub(super) enum Chunk {
+pub(super) enum RecordChunk {
     Own(Vec<u8>),
     Shared(Bytes),
 }
 
-impl AsRef<[u8]> for Chunk {
+impl AsRef<[u8]> for RecordChunk {
     #[inline]
     fn as_ref(&self) -> &[u8] {
         match self {
@@ -17,7 +17,7 @@ impl AsRef<[u8]> for Chunk {
     }
 }
 
-impl Chunk {
+impl RecordChunk {
     /// The bytes, for writing. A shared chunk is made private first.
     #[inline]
     pub(super) fn writable(&mut self) -> &mut Vec<u8> {

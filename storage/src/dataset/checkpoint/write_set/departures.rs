@@ -16,13 +16,13 @@ pub(crate) struct Departures {
     slots: Slots,
     keys: BTreeSet<EngineKey>,
     /// The large collections whose copy has begun. Their elements may lie in any slot.
-    collections: BTreeMap<ElementsPrefix, Collection>,
+    collections: BTreeMap<ElementsPrefix, DepartingCollection>,
     /// The number of changed elements in all these collections.
     elements: usize,
     is_lost: bool,
 }
 
-struct Collection {
+struct DepartingCollection {
     /// The engine key of the key's own record.
     key: EngineKey,
     changed: BTreeSet<EngineKey>,
@@ -94,7 +94,7 @@ impl Departures {
         self.unfollow(place);
         self.collections.insert(
             place.prefix(),
-            Collection {
+            DepartingCollection {
                 key,
                 changed: BTreeSet::new(),
             },

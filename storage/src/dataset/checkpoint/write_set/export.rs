@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{Chunk, RecordPlace, Records, WriteSet};
+use super::{ChunkedRecords, RecordChunk, RecordPlace, WriteSet};
 use crate::dataset::cold::run::RunBuilder;
 use crate::dataset::format::record::ElementPlace;
 
@@ -16,17 +16,17 @@ impl WriteSet {
     /// Lets the next [`Self::export`] of this collection share the arena, if that pays.
     pub(crate) fn prepare_export(&mut self, collection: ElementPlace) {
         if self.records.has_much_of(collection) {
-            self.records.chunks.iter_mut().for_each(Chunk::share);
+            self.records.chunks.iter_mut().for_each(RecordChunk::share);
         }
     }
 
     /// Adds the changed records of a collection to `run`, with their order records.
     pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        self.records.export(collection, Chunk::shared, run);
+        self.records.export(collection, RecordChunk::shared, run);
     }
 }
 
-impl<C: AsRef<[u8]>> Records<C> {
+impl<C: AsRef<[u8]>> ChunkedRecords<C> {
     fn has_much_of(&self, collection: ElementPlace) -> bool {
         let (places, _) = self.collections.places(&collection.prefix());
         places.len() * SHARED_FROM_ONE_IN > self.index.len()
@@ -48,7 +48,7 @@ impl<C: AsRef<[u8]>> Records<C> {
             return self.copy(lists, run);
         };
         let held_bytes = chunks.iter().map(Bytes::len).sum();
-        let arena = Records {
+        let arena = ChunkedRecords {
             chunks,
             shared: self.shared.clone(),
             index: Default::default(),

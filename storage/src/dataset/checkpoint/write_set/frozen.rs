@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{
-    KeyRange, LARGE, LENGTHS_BYTES, Pending, RecordPlace, Records, SHARED, SharedValue, TOMBSTONE,
+    ChunkedRecords, KeyRange, LARGE, LENGTHS_BYTES, LastWrite, RecordPlace, SHARED, SharedValue,
+    TOMBSTONE,
 };
 use crate::dataset::checkpoint::copies::PendingCopies;
 use crate::dataset::cold::run::{Run, RunBuilder};
@@ -14,7 +15,7 @@ use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey, so
 
 /// A database's part of a checkpoint.
 pub(crate) struct FrozenSet {
-    pub(super) records: Records<Bytes>,
+    pub(super) records: ChunkedRecords<Bytes>,
     pub(super) large: BTreeMap<RecordPlace, SharedValue>,
     pub(super) size_bytes: usize,
     pub(crate) copies: PendingCopies,
@@ -77,7 +78,7 @@ impl FrozenSet {
         places.filter_map(|place| self.records.score_change_at(place))
     }
 
-    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
+    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
         self.records.pending(key)
     }
 

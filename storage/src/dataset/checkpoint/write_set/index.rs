@@ -11,15 +11,15 @@ use crate::prefetch;
 const MIN_BUCKETS: usize = 16;
 
 /// The fewest bytes that one record takes in the index.
-pub(super) const BUCKET_BYTES: usize = size_of::<Bucket>();
+pub(super) const BUCKET_BYTES: usize = size_of::<IndexBucket>();
 
 /// Tag, chunk and offset; all zero if it is empty. So a large index is fresh memory from the system, and a freeze need not fill it.
-type Bucket = [u32; 3];
+type IndexBucket = [u32; 3];
 
-const EMPTY: Bucket = [0; 3];
+const EMPTY: IndexBucket = [0; 3];
 
 #[inline]
-fn content(&[tag, chunk, offset]: &Bucket) -> Option<(Tag, RecordPlace)> {
+fn content(&[tag, chunk, offset]: &IndexBucket) -> Option<(Tag, RecordPlace)> {
     Some((Tag(NonZeroU32::new(tag)?), RecordPlace { chunk, offset }))
 }
 
@@ -37,7 +37,7 @@ impl Tag {
 /// At most three quarters of the buckets are used, so every search meets an empty one soon.
 #[derive(Default)]
 pub(super) struct Index {
-    buckets: Vec<Bucket>,
+    buckets: Vec<IndexBucket>,
     len: usize,
 }
 
@@ -70,7 +70,7 @@ impl Index {
     #[inline]
     pub(super) fn prefetch(&self, hash: u32) {
         let from_home = self.buckets.get(self.home(Tag::of(hash))..);
-        if let Some(buckets) = from_home.and_then(<[Bucket]>::first_chunk::<4>) {
+        if let Some(buckets) = from_home.and_then(<[IndexBucket]>::first_chunk::<4>) {
             prefetch::object(buckets);
         }
     }

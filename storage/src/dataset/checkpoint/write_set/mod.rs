@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use self::changed::Collections;
-use self::chunk::Chunk;
+use self::chunk::RecordChunk;
 pub(crate) use self::departures::Departures;
 pub(crate) use self::followed::Followed;
 pub(crate) use self::frozen::{FrozenSet, rank_records};
@@ -53,7 +53,7 @@ const USUAL_BYTES: usize = 128;
 
 /// The kind of a key's last write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pending {
+pub(crate) enum LastWrite {
     Put,
     Delete,
 }
@@ -65,7 +65,7 @@ struct RecordPlace {
 }
 
 /// Records in chunks, found by engine key. `C` holds a chunk's bytes.
-struct Records<C> {
+struct ChunkedRecords<C> {
     index: Index,
     chunks: Vec<C>,
     /// Where the records of elements are, by collection.
@@ -83,7 +83,7 @@ struct Lengths {
     value: u32,
 }
 
-impl<C: AsRef<[u8]>> Records<C> {
+impl<C: AsRef<[u8]>> ChunkedRecords<C> {
     fn lengths(&self, place: RecordPlace) -> Option<Lengths> {
         let chunk = self.chunks.get(place.chunk as usize)?.as_ref();
         let bytes = chunk
@@ -128,17 +128,17 @@ impl<C: AsRef<[u8]>> Records<C> {
         }
     }
 
-    fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
+    fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
         let lengths = self.lengths(self.find(key)?)?;
         Some(if lengths.value == TOMBSTONE {
-            Pending::Delete
+            LastWrite::Delete
         } else {
-            Pending::Put
+            LastWrite::Put
         })
     }
 }
 
-impl<C: AsRef<[u8]>> Records<C> {
+impl<C: AsRef<[u8]>> ChunkedRecords<C> {
     /// A record's value in two parts. `None` if it is deleted, or only marked and therefore in memory.
     fn value_parts(&self, place: RecordPlace) -> Option<[&[u8]; 2]> {
         let lengths = self.lengths(place)?;
@@ -223,7 +223,7 @@ struct LargeMark {
 
 /// Records since the last freeze.
 pub(crate) struct WriteSet {
-    records: Records<Chunk>,
+    records: ChunkedRecords<RecordChunk>,
     large: BTreeMap<RecordPlace, LargeMark>,
     arena_bytes: usize,
     large_bytes: usize,
@@ -238,7 +238,7 @@ pub(crate) struct WriteSet {
 
 impl Default for WriteSet {
     fn default() -> Self {
-        let records = Records {
+        let records = ChunkedRecords {
             index: Index::default(),
             chunks: Vec::new(),
             collections: Collections::default(),
@@ -301,7 +301,12 @@ impl WriteSet {
 
     /// Bytes allocated here.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let chunks: usize = self.records.chunks.iter().map(Chunk::memory_bytes).sum();
+        let chunks: usize = self
+            .records
+            .chunks
+            .iter()
+            .map(RecordChunk::memory_bytes)
+            .sum();
         chunks
             + self.records.index.memory_bytes()
             + self.records.collections.memory_bytes()
@@ -331,7 +336,7 @@ impl WriteSet {
     }
 
     /// The last write of a key. `None` if the key was not written since the last freeze.
-    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
+    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
         self.records.pending(key)
     }
 
@@ -441,7 +446,7 @@ impl WriteSet {
             .records
             .chunks
             .get_mut(place.chunk as usize)
-            .map(Chunk::writable);
+            .map(RecordChunk::writable);
         if let Some(room) = chunk.and_then(|chunk| chunk.get_mut(at..at + bytes.len())) {
             room.copy_from_slice(bytes);
         }
@@ -557,7 +562,7 @@ impl WriteSet {
         let chunks = &mut self.records.chunks;
         if chunks
             .last_mut()
-            .map(Chunk::writable)
+            .map(RecordChunk::writable)
             .is_none_or(|last| last.capacity() - last.len() < total)
         {
             let size = FIRST_CHUNK_BYTES
@@ -568,11 +573,11 @@ impl WriteSet {
             } else {
                 size.min(LAST_CHUNK_BYTES)
             };
-            chunks.push(Chunk::Own(Vec::with_capacity(size.max(total))));
+            chunks.push(RecordChunk::Own(Vec::with_capacity(size.max(total))));
         }
         let number = chunks.len() - 1;
         self.arena_bytes += total;
-        let Some(chunk) = chunks.last_mut().map(Chunk::writable) else {
+        let Some(chunk) = chunks.last_mut().map(RecordChunk::writable) else {
             return RecordPlace {
                 chunk: 0,
                 offset: 0,
@@ -598,7 +603,7 @@ impl WriteSet {
             .records
             .chunks
             .get_mut(place.chunk as usize)
-            .map(Chunk::writable)
+            .map(RecordChunk::writable)
         else {
             return;
         };
@@ -629,10 +634,10 @@ impl WriteSet {
             .records
             .chunks
             .into_iter()
-            .map(Chunk::into_bytes)
+            .map(RecordChunk::into_bytes)
             .collect();
         FrozenSet {
-            records: Records {
+            records: ChunkedRecords {
                 index: self.records.index,
                 chunks,
                 collections: self.records.collections,

@@ -52,9 +52,9 @@ fn the_last_write_of_a_key_counts() {
             assert_eq!(
                 pending,
                 Some(if action == 0 {
-                    Pending::Delete
+                    LastWrite::Delete
                 } else {
-                    Pending::Put
+                    LastWrite::Put
                 })
             );
         }
@@ -80,9 +80,9 @@ fn the_last_write_of_a_key_counts() {
     assert_eq!(
         with_key(b"key1", |record_key| frozen.pending(record_key)),
         Some(if expected[&b"key1"[..]].is_none() {
-            Pending::Delete
+            LastWrite::Delete
         } else {
-            Pending::Put
+            LastWrite::Put
         })
     );
 }

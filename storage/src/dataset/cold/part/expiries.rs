@@ -9,7 +9,7 @@ use crate::types::{MissingExpiries, expiry_bounds_of_meta, record_without_value}
 use crate::{Error, Result};
 
 /// Expired fields are counted one by one, up to this many. If there are more, the whole hash is read.
-const PART_MAX_OVER: usize = 4096;
+const PART_MAX_EXPIRED: usize = 4096;
 
 /// Splits an order record's key into a time and the key (hash and rest) of the field that expires then.
 fn parse(key: &Bytes) -> Result<(u64, Bytes)> {
@@ -52,7 +52,7 @@ impl ElementReader<'_> {
                 break;
             }
             over += 1;
-            if over > PART_MAX_OVER {
+            if over > PART_MAX_EXPIRED {
                 return Ok(None);
             }
         }
@@ -83,8 +83,11 @@ impl ElementReader<'_> {
     }
 
     /// Whether more fields have expired at `now_ms` than a part counts.
-    pub(crate) fn has_many_over(&self, meta: &[u8], now_ms: u64) -> Result<bool> {
-        let nth = self.expiries(meta, false).nth(PART_MAX_OVER).transpose()?;
+    pub(crate) fn has_many_expired(&self, meta: &[u8], now_ms: u64) -> Result<bool> {
+        let nth = self
+            .expiries(meta, false)
+            .nth(PART_MAX_EXPIRED)
+            .transpose()?;
         Ok(nth.is_some_and(|(at_ms, _)| is_expired(Some(at_ms), now_ms)))
     }
 }

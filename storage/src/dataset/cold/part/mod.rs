@@ -5,9 +5,9 @@
 //! command that needs more gets no part, and the collection is loaded instead.
 
 mod bloom;
+mod chunks;
 mod expiries;
 mod list;
-mod pieces;
 mod ranks;
 mod reader;
 mod search;

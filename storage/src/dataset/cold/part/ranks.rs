@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::reader::{ElementReader, PartElements, PartRecords, index_range};
 use super::search::Searched;
 use crate::Result;
-use crate::dataset::cold::layers::By;
+use crate::dataset::cold::layers::RecordOrder;
 use crate::dataset::format::record::order::{self, RankPlace, before_score, place_of};
 use crate::dataset::format::record::{self, LONG_KEY_BYTES, RecordKey, elements_of};
 use crate::types::{MissingScores, score_bounds_of_meta};
@@ -99,7 +99,7 @@ impl<'d> ElementReader<'d> {
         let prefix = self.place.ranks().prefix();
         let (start, end) = ([&prefix[..], from].concat(), [&prefix[..], to].concat());
         let layers = &self.layers;
-        let found = layers.range(self.place, By::Score, (&start, &end), backwards);
+        let found = layers.range(self.place, RecordOrder::Score, (&start, &end), backwards);
         found.map(|record| {
             let (key, value) = record?;
             order::decode(&key, &value)

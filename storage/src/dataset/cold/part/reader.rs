@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::dataset::cold::layers::{By, Layers};
+use crate::dataset::cold::layers::{Layers, RecordOrder};
 use crate::dataset::format::record::{self, ElementPlace, RecordKey};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::{KeyHasher, Kind, Missing};
@@ -46,7 +46,9 @@ impl<'d> ElementReader<'d> {
         range: (&[u8], &[u8]),
         backwards: bool,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'d> {
-        let found = self.layers.range(self.place, By::Key, range, backwards);
+        let found = self
+            .layers
+            .range(self.place, RecordOrder::Key, range, backwards);
         found.map(|record| {
             let (key, value) = record?;
             record::decode_element(&key, &value)

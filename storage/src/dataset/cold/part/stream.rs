@@ -8,13 +8,13 @@ use bytes::Bytes;
 use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords};
 use super::selection::{Focus, Selection};
 use crate::types::Missing;
-use crate::types::stream::{Idmp, Keep, SWEPT, Shape, StreamId};
+use crate::types::stream::{Idmp, Keep, SWEPT, StreamId, StreamShape};
 use crate::{Error, Result};
 
 impl ElementReader<'_> {
     /// The nodes of a stream that a command needs, and the records of their deleted entries. `None` if they are too many.
     pub(super) fn of_stream(&self, meta: &[u8], focus: &Focus) -> Result<Option<PartElements>> {
-        let Some(shape) = &Shape::of(meta) else {
+        let Some(shape) = &StreamShape::of(meta) else {
             return Ok(None);
         };
         let mut part = StreamPart {
@@ -61,7 +61,7 @@ impl ElementReader<'_> {
 /// A part of a stream, being gathered.
 struct StreamPart<'n, 'd> {
     reader: &'n ElementReader<'d>,
-    shape: &'n Shape,
+    shape: &'n StreamShape,
     records: PartRecords,
     /// Entries that are about to be deleted. Nodes without such an entry remain, and determine the stream's new ends.
     deleted: &'n [StreamId],
@@ -76,7 +76,7 @@ impl StreamPart<'_, '_> {
         backwards: bool,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'_> {
         let (start, end) = ids.into_inner();
-        let (from, to) = (Shape::node_key(start), Shape::node_key(end));
+        let (from, to) = (StreamShape::node_key(start), StreamShape::node_key(end));
         self.reader.walk(&from, &to, backwards)
     }
 
@@ -94,7 +94,7 @@ impl StreamPart<'_, '_> {
                 return Ok(false);
             }
             let (key, value) = pair?;
-            let first = Shape::first_of(&key)?;
+            let first = StreamShape::first_of(&key)?;
             done = is_enough(first, &value);
             room_bytes = room_bytes.saturating_sub(value.len());
             taken.push((first, key, value));
@@ -119,8 +119,11 @@ impl StreamPart<'_, '_> {
         if self.shape.max_deleted_id < first {
             return Ok(());
         }
-        let end = Shape::last_in(last, last_node);
-        let (from, to) = (Shape::deletion_key(first), Shape::deletion_key(end));
+        let end = StreamShape::last_in(last, last_node);
+        let (from, to) = (
+            StreamShape::deletion_key(first),
+            StreamShape::deletion_key(end),
+        );
         for pair in self.reader.walk(&from, &to, false) {
             let (key, value) = pair?;
             self.records.insert(key, value);
@@ -130,7 +133,7 @@ impl StreamPart<'_, '_> {
 
     /// Reads the node that begins at `first`, which must exist.
     fn node(&mut self, first: StreamId) -> Result<()> {
-        self.add_node(first, self.reader.element(&Shape::node_key(first))?)
+        self.add_node(first, self.reader.element(&StreamShape::node_key(first))?)
     }
 
     fn add_node(&mut self, first: StreamId, (key, value): (Bytes, Bytes)) -> Result<()> {
@@ -165,7 +168,7 @@ impl StreamPart<'_, '_> {
         })?;
         let first = self.shape.first.unwrap_or(StreamId::MIN);
         let head = self.take(first..=StreamId::MAX, false, |first, bytes| {
-            let ids = first..=Shape::last_in(first, bytes);
+            let ids = first..=StreamShape::last_in(first, bytes);
             !deleted.iter().any(|id| ids.contains(id))
         })?;
         Ok(last && head)
@@ -176,7 +179,9 @@ impl StreamPart<'_, '_> {
         match (self.shape.first, self.shape.last) {
             (Some(first), _) if id < first => Ok(None),
             // Most readers follow the end. A read by key skips most of the engine's tables, but a scan opens all.
-            (_, Some(last)) if id >= last => self.reader.element(&Shape::node_key(last)).map(Some),
+            (_, Some(last)) if id >= last => {
+                self.reader.element(&StreamShape::node_key(last)).map(Some)
+            }
             _ => self.walk(StreamId::MIN..=id, true).next().transpose(),
         }
     }
@@ -194,7 +199,7 @@ impl StreamPart<'_, '_> {
         }
         let mut found = 0;
         // Entries with a deletion record are not counted exactly. More nodes are read to make up for all entries that may be missing.
-        let mut count_in = |first: StreamId, bytes: &[u8], shape: &Shape| {
+        let mut count_in = |first: StreamId, bytes: &[u8], shape: &StreamShape| {
             found += shape.live_at_least(first, bytes, start..=end);
             found >= count
         };
@@ -206,7 +211,7 @@ impl StreamPart<'_, '_> {
         }
         let mut from = shape.first.unwrap_or(StreamId::MIN);
         if let Some((key, node)) = self.node_of(start)? {
-            let first = Shape::first_of(&key)?;
+            let first = StreamShape::first_of(&key)?;
             let is_enough = count_in(first, &node, shape) || shape.last == Some(first);
             self.add_node(first, (key, node))?;
             match first.next() {

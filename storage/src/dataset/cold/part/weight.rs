@@ -15,7 +15,7 @@ use crate::types::Layout;
 const BYTES_PER_ELEMENT: u64 = 512;
 
 /// The key and the value of each record of a collection.
-type Records = Vec<(Bytes, Bytes)>;
+type CollectionRecords = Vec<(Bytes, Bytes)>;
 
 impl Dataset {
     /// Whether a command that needs all elements should have them loaded first, without the lock.
@@ -58,7 +58,7 @@ impl Dataset {
         slot: u16,
         stored: &Stored,
         elements: u64,
-    ) -> Result<Option<Records>> {
+    ) -> Result<Option<CollectionRecords>> {
         let (place, meta) = stored.elements(db, slot)?;
         if elements_of(meta) >= elements {
             return Ok(None);
@@ -66,9 +66,9 @@ impl Dataset {
         let most_bytes = match stored.kind.layout() {
             Layout::Members | Layout::Nodes => elements.saturating_mul(BYTES_PER_ELEMENT),
             // Their elements have a fixed size.
-            Layout::Pieces | Layout::Blocks => u64::MAX,
+            Layout::Chunks | Layout::Blocks => u64::MAX,
         };
-        let (mut records, mut bytes) = (Records::new(), 0);
+        let (mut records, mut bytes) = (CollectionRecords::new(), 0);
         for record in self.reader(place, stored).elements_from(0) {
             let (key, value) = record?;
             bytes += (key.len() + value.len()) as u64;
@@ -81,7 +81,7 @@ impl Dataset {
     }
 }
 
-fn value_of(stored: &Stored, records: Records) -> Result<LargeValue> {
+fn value_of(stored: &Stored, records: CollectionRecords) -> Result<LargeValue> {
     LargeValue::load(
         stored.kind,
         stored.meta()?,

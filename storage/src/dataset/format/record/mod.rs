@@ -354,7 +354,7 @@ pub(crate) fn parse_key(key: &[u8]) -> Result<ParsedKey<'_>> {
 
 /// A record's value without its payload.
 #[derive(Clone, Copy)]
-pub(crate) struct Head<'a> {
+pub(crate) struct RecordHeader<'a> {
     pub(crate) kind: Kind,
     pub(crate) encoding: Encoding,
     pub(crate) index: LogIndex,
@@ -362,7 +362,7 @@ pub(crate) struct Head<'a> {
     pub(crate) key: &'a [u8],
 }
 
-impl Head<'_> {
+impl RecordHeader<'_> {
     /// Encodes the bytes that precede the payload.
     #[inline]
     pub(crate) fn encode(&self) -> SmallVec<[u8; 32]> {
@@ -530,7 +530,7 @@ mod tests {
         let long = vec![b'x'; LONG_KEY_BYTES];
         for key in [&b"key"[..], &long] {
             for expire_at_ms in [None, Some(1_700_000_000_000)] {
-                let head = Head {
+                let head = RecordHeader {
                     kind: Kind::String,
                     encoding: Encoding::Int,
                     index: LogIndex(77),

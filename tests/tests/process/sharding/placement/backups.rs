@@ -56,7 +56,7 @@ fn restores_every_moment(
 }
 
 #[test]
-fn each_founder_restores_only_its_share() {
+fn each_initial_member_restores_only_its_share() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let old = Placed::start(4, &["--backup-url", &url, "--enable-debug-command", "yes"]);

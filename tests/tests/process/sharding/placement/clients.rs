@@ -124,7 +124,7 @@ fn a_blocked_client_waits_on_when_the_leader_is_killed_or_freezes() {
 
 /// The leader has removed their node from the Region, and still leads.
 #[test]
-fn clients_of_a_node_that_has_lost_a_seat_can_wait() {
+fn clients_of_a_node_that_has_lost_a_replica_can_wait() {
     let mut cluster = Placed::start(3, &[]);
     for _ in 0..3 {
         cluster.join(&[]);

@@ -16,7 +16,7 @@ fn turn_on(cluster: &Placed) {
 }
 
 #[test]
-fn the_page_tells_where_copies_lie_and_which_are_missing() {
+fn the_page_reports_where_copies_lie_and_which_are_missing() {
     let mut cluster = Placed::unsharded(4, &[]);
     let port = open_page(cluster.node(1));
     turn_on(&cluster);
@@ -71,10 +71,13 @@ fn the_doctor_advises_placement_from_six_nodes_on_and_no_alert_fires() {
     assert!(!doctor().contains("executes every write"));
 
     cluster.join(&[]);
-    let told = until("six nodes are too many", || {
+    let reported = until("six nodes are too many", || {
         Some(doctor()).filter(|it| it.contains("Each of the 6 nodes executes every write"))
     });
-    assert!(told.contains("RAFT.CLUSTER SET shard-replicas 3"), "{told}");
+    assert!(
+        reported.contains("RAFT.CLUSTER SET shard-replicas 3"),
+        "{reported}"
+    );
     until("probes and alerts are content", || {
         let (_, metrics) = ask(port, "/metrics");
         let is_quiet = metrics.contains("\ntinykv_findings{subject=\"sharding\"} 0\n");

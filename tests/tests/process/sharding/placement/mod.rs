@@ -26,7 +26,7 @@ struct Placed {
     options: Vec<String>,
     dir: tempfile::TempDir,
     /// Keeps the directories of the founders.
-    _founders: Cluster,
+    _initial_members: Cluster,
 }
 
 /// A Region, as RAFT.SHARD STATUS tells it.
@@ -50,12 +50,14 @@ impl Placed {
     /// This many nodes, before RAFT.SHARD ON.
     fn unsharded(nodes: usize, more: &[&str]) -> Self {
         let options = [&OPTIONS, more].concat();
-        let mut founders = Cluster::start(&options);
+        let mut initial_members = Cluster::start(&options);
         let mut placed = Self {
-            nodes: (1..).zip(std::mem::take(&mut founders.nodes)).collect(),
+            nodes: (1..)
+                .zip(std::mem::take(&mut initial_members.nodes))
+                .collect(),
             options: options.iter().map(ToString::to_string).collect(),
             dir: tempfile::tempdir().expect("a directory"),
-            _founders: founders,
+            _initial_members: initial_members,
         };
         for _ in 3..nodes {
             placed.join(&[]);

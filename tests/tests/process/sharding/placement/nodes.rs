@@ -16,13 +16,13 @@ pub(super) fn folders(node: &Server) -> usize {
 
 /// Waits until each node has three Regions, also on its disk, and leads one.
 fn until_even(cluster: &Placed) {
-    let seats = cluster.nodes.len().min(3);
+    let replicas = cluster.nodes.len().min(3);
     until("the nodes are even", || {
         let regions = cluster.until_balanced();
         let is_even = |(id, node): (&u64, &Server)| {
-            regions.iter().filter(|it| it.nodes.contains(id)).count() == seats
+            regions.iter().filter(|it| it.nodes.contains(id)).count() == replicas
                 && regions.iter().filter(|it| it.leader == *id).count() == 1
-                && folders(node) == seats
+                && folders(node) == replicas
         };
         cluster.nodes.iter().all(is_even).then_some(())
     });
@@ -177,10 +177,10 @@ fn the_loss_of_a_zone_stops_nothing() {
     let verdict = load.stop(4);
     verdict.check_undisturbed();
     verdict.check(&mut cluster.client(6));
-    let told = status(&mut cluster.client(6));
+    let reported = status(&mut cluster.client(6));
     assert!(
-        told.contains("3 Regions lack their copy on node 1"),
-        "{told}"
+        reported.contains("3 Regions lack their copy on node 1"),
+        "{reported}"
     );
 }
 
@@ -213,7 +213,7 @@ fn a_region_serves_while_the_root_has_no_majority() {
 }
 
 #[test]
-fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
+fn a_sharded_cluster_gets_placed_regions_and_becomes_one_region_again() {
     let cluster = Cluster::start(&OPTIONS[..2]);
     shard(&cluster.nodes, "ON");
     let load = Load::start(2, &cluster.ports(), 5);
@@ -221,11 +221,11 @@ fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
     let mut client = cluster.nodes[0].client();
     assert_eq!(say(&mut client, "RAFT.CLUSTER SET shard-replicas 2"), "OK");
     until("three Regions with seats have all slots", || {
-        let seats: Vec<_> = regions(&mut client)
+        let replicas: Vec<_> = regions(&mut client)
             .iter()
             .map(|it| it.nodes.len())
             .collect();
-        (seats == [2; 3] && client.info("raft", "raft_regions") == "4").then_some(())
+        (replicas == [2; 3] && client.info("raft", "raft_regions") == "4").then_some(())
     });
     until_all_say(&cluster.nodes, "balanced");
     assert!(say(&mut client, "RAFT.RECOVER").contains("RAFT.RECOVER REGION"));

@@ -157,8 +157,8 @@ fn a_region_without_a_copy_begins_empty_also_during_a_move() {
         );
     }
     until("the pinned slot is in the heir", || {
-        let heir = regions(client).pop()?;
-        (heir.id == 5 && heir.slots.iter().any(|it| it.contains(&slot))).then_some(())
+        let recovered = regions(client).pop()?;
+        (recovered.id == 5 && recovered.slots.iter().any(|it| it.contains(&slot))).then_some(())
     });
     assert_eq!(client.text(&["FCALL", "get", "1", &keys[0]]), keys[0]);
     assert_eq!(client.text(&["INCR", &keys[1]]), "1");

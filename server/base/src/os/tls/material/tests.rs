@@ -112,11 +112,11 @@ fn bad_files_are_named_with_what_is_wrong() {
         cert_file: old.display().to_string(),
         ..settings.clone()
     };
-    let told = refusal(&version_1);
-    assert!(told.contains("X.509 version 1"), "{told}");
+    let message = refusal(&version_1);
+    assert!(message.contains("X.509 version 1"), "{message}");
     let end = format!("-out {}", old.display());
     assert!(
-        told.contains(&settings.key_file) && told.ends_with(&end),
-        "{told}"
+        message.contains(&settings.key_file) && message.ends_with(&end),
+        "{message}"
     );
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::notify::tracking::{Mode, Redirect, Wishes};
+use base::notify::tracking::{Redirect, TrackingMode, TrackingOptions};
 use base::session::ids::may_be_of;
 use base::session::{Session, Tracks};
 use commands::args::Args;
@@ -30,20 +30,22 @@ pub(super) fn tracking(
         session.tracks = Tracks::default();
     } else if verb.eq_ignore_ascii_case(b"on") {
         let mode = options.mode(session.tracks.mode)?;
-        let known = tracking.wishes(session.client.id);
-        let known = known.map(|(wishes, _)| wishes.prefixes).unwrap_or_default();
-        let wishes = Wishes {
+        let known = tracking.options(session.client.id);
+        let known = known
+            .map(|(requested, _)| requested.prefixes)
+            .unwrap_or_default();
+        let requested = TrackingOptions {
             mode,
             no_loop: options.no_loop,
             prefixes: options.prefixes(mode, &known)?,
             mailbox: Arc::clone(&session.client.mailbox),
             redirect: options.redirect,
         };
-        let prefixes = known.iter().chain(&wishes.prefixes);
+        let prefixes = known.iter().chain(&requested.prefixes);
         let bytes = prefixes.map(|prefix| PREFIX_BYTES + prefix.len()).sum();
         session.client.note_prefixes(bytes);
         session.client.mailbox.open();
-        tracking.begin(session.client.id, wishes);
+        tracking.begin(session.client.id, requested);
         session.tracks = Tracks {
             mode: Some(mode),
             no_loop: options.no_loop,
@@ -97,12 +99,12 @@ impl<'a> Options<'a> {
     }
 
     /// The tracking mode. A client must turn tracking off to change it: otherwise it would keep copies that the server does not track.
-    fn mode(&self, present: Option<Mode>) -> CommandResult<Mode> {
+    fn mode(&self, present: Option<TrackingMode>) -> CommandResult<TrackingMode> {
         let refuse = |text: &str| Err(CommandError::reply(format!("ERR {text}")));
         if !self.broadcast && !self.prefixes.is_empty() {
             return refuse("PREFIX option requires BCAST mode to be enabled");
         }
-        if present.is_some_and(|mode| (mode == Mode::Prefixes) != self.broadcast) {
+        if present.is_some_and(|mode| (mode == TrackingMode::Prefixes) != self.broadcast) {
             return refuse(
                 "You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
@@ -113,24 +115,24 @@ impl<'a> Options<'a> {
         if self.opt_in && self.opt_out {
             return refuse("You can't specify both OPTIN mode and OPTOUT mode");
         }
-        let switches = (self.opt_in && present == Some(Mode::OtherReads))
-            || (self.opt_out && present == Some(Mode::ChosenReads));
+        let switches = (self.opt_in && present == Some(TrackingMode::OtherReads))
+            || (self.opt_out && present == Some(TrackingMode::ChosenReads));
         if switches {
             return refuse(
                 "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.",
             );
         }
         Ok(match (self.broadcast, self.opt_in, self.opt_out) {
-            (true, ..) => Mode::Prefixes,
-            (_, true, _) => Mode::ChosenReads,
-            (.., true) => Mode::OtherReads,
-            _ => Mode::Reads,
+            (true, ..) => TrackingMode::Prefixes,
+            (_, true, _) => TrackingMode::ChosenReads,
+            (.., true) => TrackingMode::OtherReads,
+            _ => TrackingMode::Reads,
         })
     }
 
     /// The new prefixes. They must not overlap each other, or a `known` prefix.
-    fn prefixes(&self, mode: Mode, known: &[Box<[u8]>]) -> CommandResult<Vec<Box<[u8]>>> {
-        if mode != Mode::Prefixes {
+    fn prefixes(&self, mode: TrackingMode, known: &[Box<[u8]>]) -> CommandResult<Vec<Box<[u8]>>> {
+        if mode != TrackingMode::Prefixes {
             return Ok(Vec::new());
         }
         for (nth, prefix) in self.prefixes.iter().enumerate() {
@@ -195,13 +197,13 @@ pub(super) fn caching(
         );
     }
     if args.flag("YES") {
-        if mode != Some(Mode::ChosenReads) {
+        if mode != Some(TrackingMode::ChosenReads) {
             return refuse(
                 "CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
             );
         }
     } else if args.flag("NO") {
-        if mode != Some(Mode::OtherReads) {
+        if mode != Some(TrackingMode::OtherReads) {
             return refuse(
                 "CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
             );
@@ -216,9 +218,9 @@ pub(super) fn caching(
 
 /// The reply of GETREDIR: -1 without tracking, 0 without redirection.
 fn redirect(session: &Session, shared: &Shared) -> i64 {
-    let wishes = shared.store.tracking.wishes(session.client.id);
-    wishes.map_or(-1, |(wishes, _)| {
-        wishes.redirect.map_or(0, |target| target.client as i64)
+    let options = shared.store.tracking.options(session.client.id);
+    options.map_or(-1, |(options, _)| {
+        options.redirect.map_or(0, |target| target.client as i64)
     })
 }
 
@@ -240,21 +242,21 @@ pub(super) fn trackinginfo(
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let wishes = shared.store.tracking.wishes(session.client.id);
+    let options = shared.store.tracking.options(session.client.id);
     let mut flags = Vec::new();
-    match &wishes {
+    match &options {
         None => flags.push("off"),
-        Some((wishes, is_broken)) => {
+        Some((options, is_broken)) => {
             flags.push("on");
             let has_chosen = session.tracks.has_chosen;
-            let (mode, choice) = match wishes.mode {
-                Mode::Reads => (None, None),
-                Mode::Prefixes => (Some("bcast"), None),
-                Mode::ChosenReads => (Some("optin"), has_chosen.then_some("caching-yes")),
-                Mode::OtherReads => (Some("optout"), has_chosen.then_some("caching-no")),
+            let (mode, choice) = match options.mode {
+                TrackingMode::Reads => (None, None),
+                TrackingMode::Prefixes => (Some("bcast"), None),
+                TrackingMode::ChosenReads => (Some("optin"), has_chosen.then_some("caching-yes")),
+                TrackingMode::OtherReads => (Some("optout"), has_chosen.then_some("caching-no")),
             };
             flags.extend(mode.into_iter().chain(choice));
-            flags.extend(wishes.no_loop.then_some("noloop"));
+            flags.extend(options.no_loop.then_some("noloop"));
             flags.extend(is_broken.then_some("broken_redirect"));
         }
     }
@@ -265,8 +267,8 @@ pub(super) fn trackinginfo(
     out.bulk(b"redirect");
     out.integer(redirect(session, shared));
     out.bulk(b"prefixes");
-    let prefixes = wishes
-        .map(|(wishes, _)| wishes.prefixes)
+    let prefixes = options
+        .map(|(options, _)| options.prefixes)
         .unwrap_or_default();
     out.array(prefixes.len());
     prefixes.iter().for_each(|prefix| out.bulk(prefix));

@@ -6,24 +6,24 @@ use futures_util::future::join_all;
 use node::rpc::remote::get_replica_state;
 use node::services::Shared;
 use storage::ids::{RegionId, StoreId};
-use storage::proto::remote::Remains;
+use storage::proto::remote::ReplicaState;
 use storage::proto::shard::Empty;
 use storage::shard::Shard;
 use tokio::time::timeout;
 
 /// The timeout for a replica to read the end of its log.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A Region without a majority.
-pub(super) struct Loss {
+pub(super) struct LostRegion {
     pub(super) region: RegionId,
     /// The nodes that have a replica and do not answer.
     pub(super) silent: Vec<u64>,
     /// The replica with the newest log.
-    pub(super) best: Option<(StoreId, Remains)>,
+    pub(super) best: Option<(StoreId, ReplicaState)>,
 }
 
-impl Loss {
+impl LostRegion {
     /// Asks all replicas. The error says why there is nothing to recover.
     pub(super) async fn of(shared: &Shared, region: RegionId) -> Result<Self, String> {
         let root = shared.regions.root().shard();
@@ -33,20 +33,20 @@ impl Loss {
     false => format!("there is no Region {region}, or it was recovered already. RAFT.SHARD STATUS lists the Regions"),
 }
         })?;
-        let ask = async |store| (store, remains(shared, store, region).await);
+        let ask = async |store| (store, replica_state(shared, store, region).await);
         let (mut silent, mut replicas) = (Vec::new(), Vec::new());
-        for (store, remains) in join_all(placement.stores().map(ask)).await {
-            let seat = placement.seat_of(store).map(|seat| seat.id);
-            match remains.filter(|it| Some(it.seat) == seat) {
+        for (store, replica_state) in join_all(placement.stores().map(ask)).await {
+            let replica = placement.replica_of(store).map(|replica| replica.id);
+            match replica_state.filter(|it| Some(it.replica_id) == replica) {
                 // A learner never forgets its last leader.
-                Some(Remains { leader, voters, .. })
+                Some(ReplicaState { leader, voters, .. })
                     if leader > 0 && voters.contains(&store.get()) =>
                 {
                     return Err(format!(
                         "node {leader} leads Region {region}, so no majority is lost"
                     ));
                 }
-                Some(remains) => replicas.push((store, remains)),
+                Some(replica_state) => replicas.push((store, replica_state)),
                 None if placement.taken().any(|it| it == store) && shared.store.reaches(store) => {
                     return Err(format!(
                         "node {store} runs, but its copy of Region {region} is not ready. Wait, and read its log. Stop it to give that copy up"
@@ -85,11 +85,11 @@ impl Loss {
     }
 }
 
-async fn remains(shared: &Shared, store: StoreId, region: RegionId) -> Option<Remains> {
+async fn replica_state(shared: &Shared, store: StoreId, region: RegionId) -> Option<ReplicaState> {
     if store == shared.store.id {
-        return shared.regions.get(region)?.remains().await;
+        return shared.regions.get(region)?.replica_state().await;
     }
     let question = get_replica_state(region, Empty {});
     let asked = question.call(&shared.store, store);
-    timeout(PATIENCE, asked).await.ok()?.ok()
+    timeout(TIMEOUT, asked).await.ok()?.ok()
 }

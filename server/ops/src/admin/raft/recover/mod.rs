@@ -10,13 +10,13 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::Region;
 use node::services::{AdminCall, AdminFuture, Shared};
-use node::store::Stop;
+use node::store::StopMode;
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::shard::survivor;
 
 use super::super::answer::encode;
-use super::{Form, tell};
+use super::{ReplyFormat, text_reply};
 use crate::cluster::next_start::{self, NextStart};
 
 /// The word that confirms a recovery.
@@ -28,10 +28,12 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
         let slices = call.slices();
         let mut args = Args::new(&slices);
         let region = args.flag("REGION").then(|| args.int()).transpose()?;
-        let form = Form::asked(&mut args);
+        let form = ReplyFormat::asked(&mut args);
         let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
         args.finish()?;
-        if word.is_some_and(|it| form != Form::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes())) {
+        if word.is_some_and(|it| {
+            form != ReplyFormat::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes())
+        }) {
             return Err(CommandError::reply(format!(
                 "ERR to go on write RAFT.RECOVER {WORD}; RAFT.RECOVER alone tells what may be lost"
             )));
@@ -48,11 +50,11 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
 async fn recover_region(
     call: &AdminCall,
     id: RegionId,
-    outlook: Option<Form>,
+    outlook: Option<ReplyFormat>,
 ) -> CommandResult<BytesMut> {
-    let rescue = region::Rescue::of(&call.shared, id).await?;
+    let rescue = region::RegionRecovery::of(&call.shared, id).await?;
     if let Some(form) = outlook {
-        return tell(call, form, &rescue.outlook().await?);
+        return text_reply(call, form, &rescue.outlook().await?);
     }
     let done = rescue.carry_out().await?;
     tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
@@ -63,14 +65,14 @@ async fn recover_region(
 }
 
 /// Restarts this node as a single-node cluster. With `outlook`, it only describes the effect.
-async fn go_on_alone(call: &AdminCall, outlook: Option<Form>) -> CommandResult<BytesMut> {
+async fn go_on_alone(call: &AdminCall, outlook: Option<ReplyFormat>) -> CommandResult<BytesMut> {
     let status = call.shared.regions.root().status();
-    let of_root = Outlook::of(&call.shared, &status)?;
+    let of_root = RecoveryPlan::of(&call.shared, &status)?;
     let (regions, own) = (call.shared.regions.each(), call.shared.store.id);
     let checked = tokio::task::spawn_blocking(move || check_regions(&regions, own)).await;
     let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
     if let Some(form) = outlook {
-        return tell(call, form, &(of_root.text(&status) + &of_regions));
+        return text_reply(call, form, &(of_root.text(&status) + &of_regions));
     }
     tracing::warn!(
         "RAFT.RECOVER by client {}: this node becomes a cluster of its own",
@@ -105,7 +107,7 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
             return Err(refusal(format!("it lacks Region {id}")));
         }
     }
-    match survivor::misfit(shards) {
+    match survivor::find_inconsistent_region(shards) {
         Some(id) => Err(refusal(format!(
             "its logs end at different moments, and Region {id} disagrees with the others about slots, users or scripts"
         ))),
@@ -122,7 +124,7 @@ pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<Bytes
             settings.dir.display()
         ))
     })?;
-    call.shared.store.stop.send_replace(Stop::Restart);
+    call.shared.store.stop.send_replace(StopMode::Restart);
     encode(call, |out| {
         out.ok();
         Ok(())
@@ -130,7 +132,7 @@ pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<Bytes
 }
 
 /// The expected effect of a recovery.
-struct Outlook {
+struct RecoveryPlan {
     own: StoreId,
     others: Vec<StoreId>,
     voters: usize,
@@ -138,7 +140,7 @@ struct Outlook {
     answering: usize,
 }
 
-impl Outlook {
+impl RecoveryPlan {
     /// An error where there is nothing to recover.
     fn of(shared: &Shared, status: &Status) -> CommandResult<Self> {
         let own = shared.store.id;

@@ -1,7 +1,7 @@
 //! RAFT.RECOVER REGION: a placed Region has lost its majority for good, and a new, recovered Region gets its slots.
 //!
 //! The node that gets the command finds the best replica, and ends the Region's move at the other end. One entry of the Root decides. The
-//! node with that replica then builds the recovered Region (`transfer::heir`), and the balancer adds the other replicas. If the first node
+//! node with that replica then builds the recovered Region (`transfer::recovered_region`), and the balancer adds the other replicas. If the first node
 //! fails before that entry, the command can be sent again.
 //!
 //! If the other end of the move is lost too, the same entry recovers it. Otherwise it could return, and disagree with the decision.
@@ -12,29 +12,31 @@ use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
 use node::services::Shared;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::HEIRS;
-use storage::proto::shard::step::Action;
+use storage::level::REGION_RECOVERY;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Empty, Lost, Move, Recovery};
 use storage::shard::{Shard, Slots, survivor};
 
-use super::loss::Loss;
+use super::loss::LostRegion;
 
 /// The recovery of one lost Region.
-pub(super) struct Rescue<'a> {
+pub(super) struct RegionRecovery<'a> {
     shared: &'a Shared,
     /// The Region that was named, and perhaps the other end of its move.
-    losses: Vec<Loss>,
+    losses: Vec<LostRegion>,
     /// Its listed move.
     plan: Option<Move>,
 }
 
-impl<'a> Rescue<'a> {
+impl<'a> RegionRecovery<'a> {
     /// An error if there is nothing to recover.
     pub(super) async fn of(shared: &'a Shared, region: RegionId) -> CommandResult<Self> {
         let regions = &shared.regions;
-        regions.require(HEIRS, "recoveries of one Region").await?;
+        regions
+            .require(REGION_RECOVERY, "recoveries of one Region")
+            .await?;
         regions.catch_up_in(regions.root()).await?;
-        let loss = Loss::of(shared, region).await;
+        let loss = LostRegion::of(shared, region).await;
         let mut losses = vec![loss.map_err(|why| CommandError::reply(format!("ERR {why}")))?];
         let plan = regions.root().shard().move_of(region).cloned();
         if let Some(plan) = &plan {
@@ -43,7 +45,7 @@ impl<'a> Rescue<'a> {
             } else {
                 plan.source
             };
-            losses.extend(Loss::of(shared, RegionId(other)).await);
+            losses.extend(LostRegion::of(shared, RegionId(other)).await);
         }
         Ok(Self {
             shared,
@@ -55,7 +57,7 @@ impl<'a> Rescue<'a> {
     /// Describes the effect of the recovery.
     pub(super) async fn outlook(&self) -> CommandResult<String> {
         let mut text = String::new();
-        for Loss {
+        for LostRegion {
             region,
             silent,
             best,
@@ -93,12 +95,12 @@ impl<'a> Rescue<'a> {
     pub(super) async fn carry_out(&self) -> CommandResult<String> {
         let decision = self.end_move().await?;
         let damage = self.damage(decision);
-        let lost = |loss: &Loss| {
+        let lost = |loss: &LostRegion| {
             let best = loss.best.as_ref();
             Lost {
                 region: loss.region.get(),
                 store: best.map_or(self.shared.store.id, |(store, _)| *store).get(),
-                seat: best.map_or(0, |(_, remains)| remains.seat),
+                replica_id: best.map_or(0, |(_, replica_state)| replica_state.replica_id),
             }
         };
         let recovery = Recovery {
@@ -108,23 +110,27 @@ impl<'a> Rescue<'a> {
         let outcome = self
             .shared
             .regions
-            .step(FIRST_REGION, Action::Recover(recovery))
+            .propose_shard_command(FIRST_REGION, Action::Recover(recovery))
             .await?;
         let map = outcome.state.and_then(|state| state.map);
         let map = map
-            .filter(|_| outcome.has_counted)
+            .filter(|_| outcome.took_effect)
             .ok_or(CommandError::reply(
                 "ERR the cluster has changed meanwhile, and nothing was done. Try again",
             ))?;
-        let heirs = std::iter::zip(
+        let recovered_regions = std::iter::zip(
             map.last_region + 1 - self.losses.len() as u64..,
             &self.losses,
         );
-        let heirs = heirs
-            .map(|(heir, loss)| format!("Region {heir} takes the place of Region {}", loss.region));
+        let recovered_regions = recovered_regions.map(|(recovered, loss)| {
+            format!(
+                "Region {recovered} takes the place of Region {}",
+                loss.region
+            )
+        });
         Ok(format!(
             "{}: {damage}",
-            heirs.collect::<Vec<_>>().join(", and ")
+            recovered_regions.collect::<Vec<_>>().join(", and ")
         ))
     }
 
@@ -147,10 +153,10 @@ impl<'a> Rescue<'a> {
             return Ok(None);
         };
         let source = self
-            .state_behind(plan.source, Action::Look(Empty {}))
+            .state_behind(plan.source, Action::GetState(Empty {}))
             .await?;
         let target = self
-            .state_behind(plan.target, Action::Look(Empty {}))
+            .state_behind(plan.target, Action::GetState(Empty {}))
             .await?;
         Ok(Some(Decision {
             id: plan.id,
@@ -160,12 +166,16 @@ impl<'a> Rescue<'a> {
     }
 
     /// The state of a Region after a shard command. A lost Region executes none: its state is that of its best replica.
-    async fn state_behind(&self, region: u64, step: Action) -> CommandResult<Shard> {
+    async fn state_behind(&self, region: u64, command: Action) -> CommandResult<Shard> {
         let region = RegionId(region);
         if let Some(loss) = self.losses.iter().find(|it| it.region == region) {
             return Ok(loss.shard());
         }
-        let outcome = self.shared.regions.step_surely(region, step).await?;
+        let outcome = self
+            .shared
+            .regions
+            .propose_idempotent(region, command)
+            .await?;
         Ok(Shard::of(region, outcome.state.unwrap_or_default()))
     }
 

@@ -17,7 +17,7 @@ use storage::proto::insight::affected::Effect;
 use super::obstacles;
 use super::status::Overview;
 use crate::admin::info::text::human;
-use crate::admin::raft::report::{Report, listed};
+use crate::admin::raft::report::{CheckReport, listed};
 use crate::sharding::balancer::MOST_REGIONS;
 
 /// How long the clients are watched: by default, and at most.
@@ -25,7 +25,7 @@ const DEFAULT_SECONDS: i64 = 3;
 const MAX_SECONDS: i64 = 600;
 
 /// The timeout for a node's response, after its survey.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A sharded cluster refuses these, whatever their arguments are.
 const REFUSED: &[&str] = &[
@@ -53,7 +53,7 @@ pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<i64> {
 }
 
 pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
-    let mut report = Report::default();
+    let mut report = CheckReport::default();
     report.turn_to("cluster");
     if shared.regions.root().level() < SHARDING {
         report.obstacle(
@@ -81,7 +81,7 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
             "INFO errorstats counts the CROSSSLOT errors of a node.",
         );
     }
-    let traffic = Traffic::watch(shared, seconds).await;
+    let traffic = SurveyedTraffic::watch(shared, seconds).await;
     traffic.report_sample(seconds, &mut report);
     traffic.report_counts(&mut report);
     report.turn_to("pipelines");
@@ -98,7 +98,7 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
 
 /// The surveys of all nodes.
 #[derive(Default)]
-struct Traffic {
+struct SurveyedTraffic {
     commands: u64,
     /// Calls by command and program.
     affected: BTreeMap<Effect, BTreeMap<(String, String), u64>>,
@@ -108,11 +108,11 @@ struct Traffic {
     missing: BTreeSet<u64>,
 }
 
-impl Traffic {
+impl SurveyedTraffic {
     async fn watch(shared: &Shared, seconds: i64) -> Self {
         let mut traffic = Self::default();
         for _ in 0..seconds {
-            let reports = Reports::within(survey::DURATION + PATIENCE, Topic::Survey, shared).await;
+            let reports = Reports::within(survey::DURATION + TIMEOUT, Topic::Survey, shared).await;
             traffic
                 .missing
                 .extend(reports.missing.iter().map(|(store, _)| store.get()));
@@ -136,7 +136,7 @@ impl Traffic {
         traffic
     }
 
-    fn report_sample(&self, seconds: i64, report: &mut Report) {
+    fn report_sample(&self, seconds: i64, report: &mut CheckReport) {
         report.turn_to("sample");
         let nodes = listed(self.last.keys().map(u64::to_string));
         let text = format!(
@@ -171,7 +171,7 @@ impl Traffic {
     }
 
     /// The counters reach further back than the sample, but know no keys.
-    fn report_counts(&self, report: &mut Report) {
+    fn report_counts(&self, report: &mut CheckReport) {
         let mut calls = BTreeMap::<&str, u64>::new();
         for (name, count) in self.last.values().flat_map(|survey| &survey.calls) {
             *calls.entry(name).or_default() += count;
@@ -233,7 +233,7 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
             "would fail on a key outside the declared slot",
             "Declare a key, and give all keys of the script one hash tag.",
         ),
-        Effect::NotOneStep => (
+        Effect::NotAtomic => (
             "one step",
             "would fail in a transaction or a script",
             "Send these commands by themselves.",
@@ -252,7 +252,7 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
 }
 
 pub(super) async fn of_off(shared: &Shared) -> String {
-    let mut report = Report::default();
+    let mut report = CheckReport::default();
     report.turn_to("cluster");
     let Some(overview) = Overview::of(shared, &Reports::on(Topic::State, shared).await) else {
         report.fine("it is not sharded, so nothing would change");

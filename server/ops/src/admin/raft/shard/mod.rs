@@ -2,12 +2,12 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `founding` | the directive `sharding` |
+//! | `bootstrap` | the directive `sharding` |
 //! | `dry_run` | what ON or OFF would do |
 //! | [`status`] | Regions, slots and moves, for people |
 
+mod bootstrap;
 mod dry_run;
-mod founding;
 pub mod status;
 
 use std::ops::RangeInclusive;
@@ -21,20 +21,20 @@ use node::services::{AdminCall, AdminFuture, Shared};
 use storage::ids::{FIRST_REGION, SLOT_COUNT};
 use storage::level::SHARDING;
 use storage::proto::insight::Finding;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Owner};
 use tokio::time::{sleep, timeout};
 
-use super::{Form, tell};
+use super::{ReplyFormat, text_reply};
 use crate::admin::answer::{self, encode};
 
-pub use founding::at_founding;
+pub use bootstrap::at_bootstrap;
 
 /// The longest wait for a node that answers to execute an order.
 const SPREAD_LIMIT: Duration = Duration::from_secs(3);
 
 /// Time between two checks whether all nodes know an order.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const HELP: &[(&str, &str)] = &[
     (
@@ -74,12 +74,12 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
         (b"off", 0) => turn_off(shared).await?,
         (b"on", _) if args.flag("DRYRUN") => {
             let (seconds, form) = (dry_run::seconds(&mut args)?, form(&mut args)?);
-            return tell(call, form, &dry_run::of_on(shared, seconds).await);
+            return text_reply(call, form, &dry_run::of_on(shared, seconds).await);
         }
         (b"off", _) if args.flag("DRYRUN") => {
-            return tell(call, form(&mut args)?, &dry_run::of_off(shared).await);
+            return text_reply(call, form(&mut args)?, &dry_run::of_off(shared).await);
         }
-        (b"status", _) => return tell(call, form(&mut args)?, &status(shared).await),
+        (b"status", _) => return text_reply(call, form(&mut args)?, &status(shared).await),
         (b"pause", 0) => pause(shared, true).await?,
         (b"resume", 0) => pause(shared, false).await?,
         (b"move", 2) => pin(shared, &mut args).await?,
@@ -104,8 +104,8 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
 }
 
 /// Takes the optional last argument TEXT of a subcommand that changes nothing.
-fn form(args: &mut Args<'_>) -> CommandResult<Form> {
-    let form = Form::asked(args);
+fn form(args: &mut Args<'_>) -> CommandResult<ReplyFormat> {
+    let form = ReplyFormat::asked(args);
     args.finish().map(|()| form)
 }
 
@@ -233,8 +233,11 @@ async fn catch_up(shared: &Shared) -> CommandResult {
 
 /// Logs an order, and waits until every node that answers has executed it. So no node's INFO shows the earlier state.
 async fn order(shared: &Shared, action: Action) -> CommandResult {
-    let outcome = shared.regions.step_surely(FIRST_REGION, action).await?;
-    if !outcome.has_counted {
+    let outcome = shared
+        .regions
+        .propose_idempotent(FIRST_REGION, action)
+        .await?;
+    if !outcome.took_effect {
         return Err(CommandError::reply(
             "ERR the cluster has changed meanwhile, and nothing was done. See RAFT.SHARD STATUS",
         ));
@@ -250,7 +253,7 @@ async fn order(shared: &Shared, action: Action) -> CommandResult {
             .iter()
             .any(|report| report.map_revision < revision)
         {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     // The order holds in any case.

@@ -6,7 +6,7 @@ use std::fmt;
 
 use base::insight::Measure;
 use base::os::logging::{counted, list, named};
-use node::health::copies::Copies;
+use node::health::copies::RegionCopies;
 use node::health::findings;
 use node::health::report::Reports;
 use node::services::{Shared, link};
@@ -14,8 +14,8 @@ use raftstore::Members;
 use storage::dataset::slot_of;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, Load, MoveReport};
-use storage::proto::shard::seat::State;
-use storage::proto::shard::{Map, Master, Move, Placement, Reseat, Seat};
+use storage::proto::shard::placed_replica::State;
+use storage::proto::shard::{Map, Master, Move, MoveReplica, PlacedReplica, Placement};
 use storage::proto::store::{LinkState, Primary};
 use storage::shard::{Shard, Slots};
 
@@ -43,7 +43,7 @@ pub struct Overview {
     /// Nodes that are being removed.
     leaving: Vec<u64>,
     /// The replicas that join or leave, each in a sentence.
-    pub reseats: Vec<String>,
+    pub replica_moves: Vec<String>,
     /// The Regions of each node. Empty unless Regions are placed.
     nodes: Vec<String>,
     /// The masters of a Redis Cluster that is copied, each in a sentence.
@@ -67,7 +67,7 @@ pub struct RegionRow {
     /// The nodes that have it; `None` if all do.
     pub stores: Option<Vec<StoreId>>,
     /// How its copies are doing.
-    pub copies: Copies,
+    pub copies: RegionCopies,
     /// Its memory on this node, or on its leader if it is placed.
     pub memory_bytes: Option<u64>,
     /// Its disk space on the same node, without the log.
@@ -91,7 +91,7 @@ impl Overview {
     pub fn of(shared: &Shared, reports: &Reports) -> Option<Self> {
         let (shard, owners) = (shared.regions.root().shard(), shared.regions.owners());
         let map = shard.map();
-        let told = || {
+        let reported = || {
             reports
                 .answered
                 .iter()
@@ -101,7 +101,7 @@ impl Overview {
         let moves: Vec<_> = map
             .moves
             .iter()
-            .map(|plan| MoveRow::of(plan, told().find(|it| it.id == plan.id)))
+            .map(|plan| MoveRow::of(plan, reported().find(|it| it.id == plan.id)))
             .collect();
         let (state, percent) = match Sharding::of(&shard) {
             Sharding::Off => return None,
@@ -125,7 +125,7 @@ impl Overview {
         let regions: Vec<_> = map
             .region_ids()
             .map(|id| {
-                let (slots, copies) = (owners.slots_of(id), Copies::of(shared, reports, id));
+                let (slots, copies) = (owners.slots_of(id), RegionCopies::of(shared, reports, id));
                 match map.placement(id) {
                     Some(placement) => RegionRow::of_placed(id, placement, slots, copies, reports),
                     None => RegionRow::of(shared, id, slots, copies),
@@ -152,7 +152,7 @@ advice: "If that lasts, start a majority of its voters, and check that they reac
             moves,
             pins,
             leaving: map.leaving.clone(),
-            reseats: reseats(map),
+            replica_moves: replica_moves(map),
             nodes: nodes(shared, map, reports),
             links: link::masters(shared).iter().map(describe_link).collect(),
             heavy: heavy_slots(map)
@@ -198,25 +198,29 @@ fn describe_link((master, link): &(Master, Primary)) -> String {
     )
 }
 
-fn reseats(map: &Map) -> Vec<String> {
-    let of_seat = |region: u64, seat: &Seat| {
-        let (from, to) = match seat.state() {
+fn replica_moves(map: &Map) -> Vec<String> {
+    let of_replica = |region: u64, replica: &PlacedReplica| {
+        let (from, to) = match replica.state() {
             State::Taken => return None,
-            State::Joining => (seat.replaces, seat.store),
-            State::Leaving => (seat.store, 0),
+            State::Joining => (replica.replaces, replica.store),
+            State::Leaving => (replica.store, 0),
         };
         Some(
-            describe(Reseat {
+            describe(MoveReplica {
                 region,
                 from,
                 to,
-                reason: seat.reason,
+                reason: replica.reason,
             }) + ".",
         )
     };
     let all = map.placements.iter();
-    all.flat_map(|(id, it)| it.seats.iter().filter_map(|seat| of_seat(*id, seat)))
-        .collect()
+    all.flat_map(|(id, it)| {
+        it.replicas
+            .iter()
+            .filter_map(|replica| of_replica(*id, replica))
+    })
+    .collect()
 }
 
 fn heavy_slots(map: &Map) -> Vec<String> {
@@ -262,15 +266,15 @@ fn hot_keys(reports: &Reports) -> Vec<String> {
 
 fn nodes(shared: &Shared, map: &Map, reports: &Reports) -> Vec<String> {
     let row = |store: StoreId| {
-        let seats = map
+        let replicas = map
             .placements
             .values()
-            .filter(|it| it.seat_of(store).is_some())
+            .filter(|it| it.replica_of(store).is_some())
             .count();
         let Some(report) = reports.of(store) else {
-            return format!("Node {store}: {seats} Regions, does not answer");
+            return format!("Node {store}: {replicas} Regions, does not answer");
         };
-        let seated = || {
+        let placed = || {
             report
                 .regions
                 .iter()
@@ -282,10 +286,10 @@ fn nodes(shared: &Shared, map: &Map, reports: &Reports) -> Vec<String> {
             format!(" in zone {}", report.zone)
         };
         format!(
-            "Node {store}{zone}: {seats} Regions, leads {}, {} in memory, {} on disk",
-            seated().filter(|it| it.leads).count(),
-            human(seated().filter_map(|it| it.memory_bytes).sum()),
-            human(seated().map(|it| it.disk_bytes).sum())
+            "Node {store}{zone}: {replicas} Regions, leads {}, {} in memory, {} on disk",
+            placed().filter(|it| it.leads).count(),
+            human(placed().filter_map(|it| it.memory_bytes).sum()),
+            human(placed().map(|it| it.disk_bytes).sum())
         )
     };
     let members = shared.regions.root().members();
@@ -341,7 +345,7 @@ impl RegionRow {
         id: RegionId,
         placement: &Placement,
         slots: Slots,
-        copies: Copies,
+        copies: RegionCopies,
         reports: &Reports,
     ) -> Self {
         let leader = reports.leader_of(id);
@@ -357,7 +361,7 @@ impl RegionRow {
         }
     }
 
-    fn of(shared: &Shared, id: RegionId, slots: Slots, copies: Copies) -> Self {
+    fn of(shared: &Shared, id: RegionId, slots: Slots, copies: RegionCopies) -> Self {
         let region = shared.regions.get(id);
         let facts = region.as_deref().map(RegionFacts::at_a_glance);
         Self {
@@ -384,9 +388,9 @@ impl MoveRow {
                 human(it.bytes)
             )
         });
-        let brake = progress
-            .filter(|it| it.brake_ms > 0)
-            .map(|it| format!(" Writes to these slots wait {} ms each.", it.brake_ms));
+        let throttle = progress
+            .filter(|it| it.throttle_ms > 0)
+            .map(|it| format!(" Writes to these slots wait {} ms each.", it.throttle_ms));
         Self {
             target: RegionId(plan.target),
             percent: progress.map_or(0, |it| percent(it.copied_keys, it.keys)),
@@ -394,7 +398,7 @@ impl MoveRow {
                 "Move of slots {slots} from Region {} to Region {}: {copied}.{}",
                 plan.source,
                 plan.target,
-                brake.unwrap_or_default()
+                throttle.unwrap_or_default()
             ),
             slots,
         }
@@ -431,7 +435,7 @@ impl fmt::Display for Overview {
                 writeln!(f, "Region {id} is on nodes {}", list(&ids))?;
             }
         }
-        for line in [&self.nodes, &self.reseats, &self.links, &self.heavy]
+        for line in [&self.nodes, &self.replica_moves, &self.links, &self.heavy]
             .into_iter()
             .flatten()
         {

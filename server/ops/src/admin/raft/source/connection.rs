@@ -23,11 +23,11 @@ const READ_BYTES: usize = 256 << 10;
 /// The report cuts names from the source to this length.
 const MAX_NAME_CHARS: usize = 64;
 
-pub(super) type Answer<T> = Result<T, Unanswered>;
+pub(super) type SourceResult<T> = Result<T, SourceError>;
 
 /// Why a query has no result. It never holds the text of an error reply, which may quote arguments.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Unanswered {
+pub(super) enum SourceError {
     #[error("the source does not know {0}: it is renamed, disabled, or newer than the source")]
     Unknown(String),
     #[error("the source forbids {0} to the user")]
@@ -42,7 +42,7 @@ pub(super) enum Unanswered {
     Other(String),
 }
 
-impl Unanswered {
+impl SourceError {
     fn of_error(command: String, error: &[u8]) -> Self {
         let error = String::from_utf8_lossy(error);
         let code = error.split(' ').next().unwrap_or_default();
@@ -109,14 +109,14 @@ impl Info {
         self.fields().find(|field| field.0 == name).map(|it| it.1)
     }
 
-    pub(super) fn text(&self, name: &str) -> Answer<&str> {
-        let lacks = || Unanswered::Other(format!("the source's INFO has no {name}"));
+    pub(super) fn text(&self, name: &str) -> SourceResult<&str> {
+        let lacks = || SourceError::Other(format!("the source's INFO has no {name}"));
         self.get(name).ok_or_else(lacks)
     }
 
-    pub(super) fn number(&self, name: &str) -> Answer<u64> {
+    pub(super) fn number(&self, name: &str) -> SourceResult<u64> {
         let number = self.text(name)?.parse();
-        number.map_err(|_| Unanswered::strange("INFO"))
+        number.map_err(|_| SourceError::strange("INFO"))
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) fn count(value: &str, name: &str) -> u64 {
     number.unwrap_or(0)
 }
 
-pub(super) struct Connection<'a> {
+pub(super) struct SourceConnection<'a> {
     shared: &'a Shared,
     address: (&'a str, u16),
     is_wanted: &'a (dyn Fn() -> bool + Sync),
@@ -140,14 +140,14 @@ pub(super) struct Connection<'a> {
     link: Option<(Outbound<'a>, FrameDecoder)>,
 }
 
-impl<'a> Connection<'a> {
+impl<'a> SourceConnection<'a> {
     /// Connects and logs in. All queries fail after `time_limit`.
     pub(super) fn open(
         shared: &'a Shared,
         address: (&'a str, u16),
         time_limit: Duration,
         is_wanted: &'a (dyn Fn() -> bool + Sync),
-    ) -> Answer<Self> {
+    ) -> SourceResult<Self> {
         let mut connection = Self {
             shared,
             address,
@@ -160,31 +160,33 @@ impl<'a> Connection<'a> {
     }
 
     /// Fails if the deadline has passed, or the check is cancelled.
-    pub(super) fn has_time(&self) -> Answer<()> {
+    pub(super) fn has_time(&self) -> SourceResult<()> {
         match Instant::now() < self.deadline && (self.is_wanted)() {
             true => Ok(()),
-            false => Err(Unanswered::other("the check has run out of time")),
+            false => Err(SourceError::other("the check has run out of time")),
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         let timeout_seconds = self.shared.store.config.load().replication.timeout_seconds;
         REPLY_LIMIT.min(Duration::from_secs(timeout_seconds))
     }
 
     /// Connects and logs in with the settings of REPLICAOF.
-    fn connect(&self) -> Answer<(Outbound<'a>, FrameDecoder)> {
-        let outbound = login::begin(self.shared, self.address, self.patience(), self.is_wanted)
-            .map_err(|error| Unanswered::Other(format!("cannot connect to the source: {error}")))?;
+    fn connect(&self) -> SourceResult<(Outbound<'a>, FrameDecoder)> {
+        let outbound = login::begin(self.shared, self.address, self.timeout(), self.is_wanted)
+            .map_err(|error| {
+                SourceError::Other(format!("cannot connect to the source: {error}"))
+            })?;
         let mut link = (outbound, FrameDecoder::new());
         let replies = self.replies(&mut link, 1);
         let replies =
-            replies.map_err(|why| Unanswered::Other(format!("{why} ({})", login::TLS_ADVICE)))?;
+            replies.map_err(|why| SourceError::Other(format!("{why} ({})", login::TLS_ADVICE)))?;
         let Some(Frame::Error(error)) = replies.first() else {
             return Ok(link);
         };
         let error = String::from_utf8_lossy(error);
-        Err(Unanswered::Other(match error.split(' ').next() {
+        Err(SourceError::Other(match error.split(' ').next() {
             Some(code @ ("LOADING" | "BUSY" | "MASTERDOWN")) => {
                 format!("the source answers {code}: check again when it serves")
             }
@@ -199,40 +201,43 @@ impl<'a> Connection<'a> {
         &self,
         (outbound, decoder): &mut (Outbound<'a>, FrameDecoder),
         count: usize,
-    ) -> Answer<Vec<Frame>> {
+    ) -> SourceResult<Vec<Frame>> {
         let (started, mut bytes, mut replies) = (Instant::now(), 0, Vec::new());
         while replies.len() < count {
             let reply = decoder.next_frame();
             let reply = reply
-                .map_err(|_| Unanswered::other("the source does not speak Redis's protocol"))?;
+                .map_err(|_| SourceError::other("the source does not speak Redis's protocol"))?;
             if let Some(reply) = reply {
                 replies.push(reply);
                 continue;
             }
             self.has_time()?;
-            if started.elapsed() >= self.patience() {
-                return Err(Unanswered::other("the source does not answer in time"));
+            if started.elapsed() >= self.timeout() {
+                return Err(SourceError::other("the source does not answer in time"));
             }
             if bytes > MAX_BYTES {
-                return Err(Unanswered::other("the source's reply is too large"));
+                return Err(SourceError::other("the source's reply is too large"));
             }
             let received = outbound.receive(decoder.buffer_mut(), READ_BYTES);
-            bytes += received.map_err(Unanswered::broken)?;
+            bytes += received.map_err(SourceError::broken)?;
         }
         Ok(replies)
     }
 
     /// Pipelines commands that have the same name. Fails if one of them does.
-    pub(super) fn ask_all<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) -> Answer<Vec<Frame>> {
+    pub(super) fn ask_all<A: AsRef<[u8]>>(
+        &mut self,
+        commands: &[Vec<A>],
+    ) -> SourceResult<Vec<Frame>> {
         self.has_time()?;
         let mut link = self.link.take().map_or_else(|| self.connect(), Ok)?;
         for command in commands {
-            link.0.send(command).map_err(Unanswered::broken)?;
+            link.0.send(command).map_err(SourceError::broken)?;
         }
         let replies = self.replies(&mut link, commands.len())?;
         self.link = Some(link);
         match replies.iter().find(|reply| reply.is_error()) {
-            Some(error) => Err(Unanswered::of_error(
+            Some(error) => Err(SourceError::of_error(
                 name_of(&commands[0]),
                 error.as_bytes().unwrap_or_default(),
             )),
@@ -240,24 +245,24 @@ impl<'a> Connection<'a> {
         }
     }
 
-    pub(super) fn ask(&mut self, command: &[&str]) -> Answer<Frame> {
+    pub(super) fn ask(&mut self, command: &[&str]) -> SourceResult<Frame> {
         let reply = self.ask_all(&[command.to_vec()])?.pop();
         Ok(reply.unwrap_or(Frame::Null))
     }
 
     /// Sends a command whose reply is an array.
-    pub(super) fn list(&mut self, command: &[&str]) -> Answer<Vec<Frame>> {
+    pub(super) fn list(&mut self, command: &[&str]) -> SourceResult<Vec<Frame>> {
         match self.ask(command)? {
             Frame::Array(items) => Ok(items),
-            _ => Err(Unanswered::strange(&name_of(command))),
+            _ => Err(SourceError::strange(&name_of(command))),
         }
     }
 
     /// Sends a command whose reply has the format of INFO.
-    pub(super) fn info(&mut self, command: &[&str]) -> Answer<Info> {
+    pub(super) fn info(&mut self, command: &[&str]) -> SourceResult<Info> {
         let reply = self.ask(command)?;
         let text = reply.as_bytes();
-        let text = text.ok_or_else(|| Unanswered::strange(&name_of(command)))?;
+        let text = text.ok_or_else(|| SourceError::strange(&name_of(command)))?;
         Ok(Info {
             text: String::from_utf8_lossy(text).into_owned(),
         })
@@ -265,7 +270,7 @@ impl<'a> Connection<'a> {
 
     /// Collects MONITOR's lines for `length`, or up to about `max_lines`. The caller examines them only afterwards, so that no output piles
     /// up in the source's memory.
-    pub(super) fn monitor(&mut self, length: Duration, max_lines: usize) -> Answer<BytesMut> {
+    pub(super) fn monitor(&mut self, length: Duration, max_lines: usize) -> SourceResult<BytesMut> {
         self.ask(&["MONITOR"])?;
         // Closing the connection ends MONITOR on every version.
         let Some((mut outbound, mut decoder)) = self.link.take() else {
@@ -277,7 +282,7 @@ impl<'a> Connection<'a> {
             self.has_time()?;
             let received = outbound.receive(&mut lines, READ_BYTES);
             received
-                .map_err(|error| Unanswered::Other(format!("MONITOR has broken off: {error}")))?;
+                .map_err(|error| SourceError::Other(format!("MONITOR has broken off: {error}")))?;
             let new = lines[counted_bytes..].iter();
             count += new.filter(|byte| **byte == b'\n').count();
             counted_bytes = lines.len();

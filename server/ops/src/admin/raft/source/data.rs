@@ -7,11 +7,11 @@ use resp::Frame;
 use storage::ids::DB_COUNT;
 use storage::proto::store::JsonModule;
 use storage::types::Kind;
-use storage::types::bloom::Plan;
+use storage::types::bloom::BloomPlan;
 use storage::{level, rdb};
 
 use super::Check;
-use super::connection::{Answer, Connection, Info, Unanswered, count, part, shown};
+use super::connection::{Info, SourceConnection, SourceError, SourceResult, count, part, shown};
 use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
@@ -78,7 +78,7 @@ pub(super) fn own_databases(check: &Check<'_>) -> u64 {
     configured.unwrap_or(DB_COUNT.into())
 }
 
-pub(super) fn databases(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn databases(check: &mut Check<'_>) -> SourceResult<()> {
     let (used, own) = (keyspace(&*check.info()?), own_databases(check));
     let beyond = used.iter().filter(|(db, _)| *db >= own);
     match listed(beyond.map(|(db, _)| db.to_string())).as_str() {
@@ -99,7 +99,7 @@ pub(super) fn databases(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn types(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
     let used = keyspace(&*check.info()?);
     let share = MAX_KEYS / used.len().max(1) as u64;
     let limit = SCAN_LIMIT / used.len().max(1) as u32;
@@ -152,16 +152,16 @@ pub(super) fn types(check: &mut Check<'_>) -> Answer<()> {
 
 /// Samples about `most` keys of the selected database, and counts their types in `types`. True if it has seen all keys.
 fn count_types(
-    source: &mut Connection<'_>,
+    source: &mut SourceConnection<'_>,
     most: u64,
     limit: Duration,
     types: &mut BTreeMap<String, u64>,
-) -> Answer<bool> {
+) -> SourceResult<bool> {
     let (started, mut cursor) = (Instant::now(), "0".to_owned());
     for _ in 0..most.div_ceil(SCAN_COUNT) {
         let reply = source.list(&["SCAN", &cursor, "COUNT", &SCAN_COUNT.to_string()])?;
         let [Frame::Bulk(next), Frame::Array(keys)] = &reply[..] else {
-            return Err(Unanswered::strange("SCAN"));
+            return Err(SourceError::strange("SCAN"));
         };
         let keys = keys.iter().filter_map(Frame::as_bytes);
         let questions: Vec<_> = keys.map(|key| vec![b"TYPE", key]).collect();
@@ -178,7 +178,7 @@ fn count_types(
     Ok(cursor == "0")
 }
 
-fn module_names(check: &mut Check<'_>) -> Answer<Vec<String>> {
+fn module_names(check: &mut Check<'_>) -> SourceResult<Vec<String>> {
     let why = match check.source.list(&["MODULE", "LIST"]) {
         Ok(modules) => {
             let names = modules.iter().map(|it| it.as_slice()?.get(1)?.as_str());
@@ -198,7 +198,7 @@ fn module_names(check: &mut Check<'_>) -> Answer<Vec<String>> {
         .collect())
 }
 
-pub(super) fn modules(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
     let mut names = module_names(check)?;
     names.retain(|name| name != LUA_MODULE);
     if names.iter().any(|name| name == BLOOM_MODULE) {
@@ -262,7 +262,7 @@ fn json_rules(check: &mut Check<'_>) {
 
 /// Redis replicates BF.ADD verbatim, so a new filter gets the executing server's defaults.
 fn bloom_defaults(check: &mut Check<'_>) {
-    let own = Plan::DEFAULT;
+    let own = BloomPlan::DEFAULT;
     let defaults = [
         ("bf-error-rate", own.error_rate),
         ("bf-initial-size", own.capacity as f64),
@@ -282,7 +282,7 @@ fn bloom_defaults(check: &mut Check<'_>) {
     }
 }
 
-pub(super) fn functions(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn functions(check: &mut Check<'_>) -> SourceResult<()> {
     let major = check.info().and_then(|info| major_version(&info));
     if major.is_ok_and(|major| major < 7) {
         check.report.fine("none");
@@ -290,7 +290,7 @@ pub(super) fn functions(check: &mut Check<'_>) -> Answer<()> {
     }
     let payload = check.source.ask(&["FUNCTION", "DUMP"])?;
     let libraries = rdb::restore_functions(payload.as_bytes().unwrap_or_default(), level::NEWEST)
-        .map_err(|_| Unanswered::strange("FUNCTION DUMP"))?;
+        .map_err(|_| SourceError::strange("FUNCTION DUMP"))?;
     let (support, mut refused) = (SupportCheck::new(check.shared)?, Vec::new());
     for code in &libraries {
         check.source.has_time()?;

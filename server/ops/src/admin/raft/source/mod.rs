@@ -28,14 +28,14 @@ use std::time::Duration;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::services::{AdminCall, AdminFuture, Shared};
-use node::store::Stop;
+use node::store::StopMode;
 use storage::level::{self, Level};
 use storage::proto::shard::Address;
 use tokio::sync::Semaphore;
 
-use super::report::{self, Report};
-use super::{Form, tell};
-use connection::{Answer, Connection, Info};
+use super::report::{self, CheckReport};
+use super::{ReplyFormat, text_reply};
+use connection::{Info, SourceConnection, SourceResult};
 
 /// The time for all queries except the sample. Steps that are left by then are reported as not checked.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -51,10 +51,10 @@ const MASTERS_AT_ONCE: usize = 8;
 static TURN: Semaphore = Semaphore::const_new(1);
 
 /// One part of the check. It adds its results to the report, or returns why it has none.
-type Step = fn(&mut Check<'_>) -> Answer<()>;
+type CheckFn = fn(&mut Check<'_>) -> SourceResult<()>;
 
 /// In the report's order: the subject, the step, and the advice if it cannot be checked.
-const STEPS: &[(&str, Step, &str)] = &[
+const STEPS: &[(&str, CheckFn, &str)] = &[
     (
         "version",
         server::version,
@@ -139,15 +139,15 @@ const STEPS: &[(&str, Step, &str)] = &[
 
 struct Check<'a> {
     shared: &'a Shared,
-    source: Connection<'a>,
+    source: SourceConnection<'a>,
     /// The source's INFO at the start.
-    info: Answer<Arc<Info>>,
+    info: SourceResult<Arc<Info>>,
     sample: Duration,
     /// The number of masters if a whole Redis Cluster is copied, or else 0.
     masters: u64,
     /// Whether the sample of types has covered all keys of the source.
     saw_all_keys: bool,
-    report: Report,
+    report: CheckReport,
 }
 
 impl<'a> Check<'a> {
@@ -156,9 +156,9 @@ impl<'a> Check<'a> {
         Address { host, port }: &'a Address,
         sample: Duration,
         is_wanted: &'a (dyn Fn() -> bool + Sync),
-    ) -> Answer<Self> {
+    ) -> SourceResult<Self> {
         let address = (host.as_str(), *port as u16);
-        let mut source = Connection::open(shared, address, TIME_LIMIT + sample, is_wanted)?;
+        let mut source = SourceConnection::open(shared, address, TIME_LIMIT + sample, is_wanted)?;
         Ok(Self {
             shared,
             info: source.info(&["INFO"]).map(Arc::new),
@@ -166,11 +166,11 @@ impl<'a> Check<'a> {
             sample,
             masters: 0,
             saw_all_keys: false,
-            report: Report::default(),
+            report: CheckReport::default(),
         })
     }
 
-    fn run(mut self) -> Report {
+    fn run(mut self) -> CheckReport {
         for (subject, step, advice) in STEPS {
             self.report.turn_to(subject);
             if let Err(why) = step(&mut self) {
@@ -191,7 +191,7 @@ impl<'a> Check<'a> {
         bytes.saturating_mul((masters * copies).div_ceil(nodes))
     }
 
-    fn info(&self) -> Answer<Arc<Info>> {
+    fn info(&self) -> SourceResult<Arc<Info>> {
         self.info.clone()
     }
 
@@ -212,7 +212,7 @@ impl<'a> Check<'a> {
 }
 
 /// The arguments of the command.
-struct Order {
+struct CheckRequest {
     address: Address,
     sample: Duration,
 }
@@ -232,11 +232,11 @@ pub(super) fn source(call: AdminCall) -> AdminFuture {
         let report = checked.await.map_err(|error| {
             CommandError::reply(format!("ERR the check has broken off: {error}"))
         })??;
-        tell(&call, form, &report.to_string())
+        text_reply(&call, form, &report.to_string())
     })
 }
 
-fn parse(args: &mut Args<'_>) -> CommandResult<(Order, Form)> {
+fn parse(args: &mut Args<'_>) -> CommandResult<(CheckRequest, ReplyFormat)> {
     if !args.flag("CHECK") {
         return Err(CommandError::SYNTAX);
     }
@@ -254,9 +254,9 @@ fn parse(args: &mut Args<'_>) -> CommandResult<(Order, Form)> {
             "ERR SAMPLE takes 0 to {MAX_SAMPLE_SECONDS} seconds"
         )));
     }
-    let form = Form::asked(args);
+    let form = ReplyFormat::asked(args);
     args.finish()?;
-    let order = Order {
+    let order = CheckRequest {
         address: Address {
             host: String::from_utf8_lossy(host).into_owned(),
             port: port.into(),
@@ -266,8 +266,8 @@ fn parse(args: &mut Args<'_>) -> CommandResult<(Order, Form)> {
     Ok((order, form))
 }
 
-fn run(shared: &Shared, order: &Order) -> CommandResult<Report> {
-    let is_wanted = || *shared.store.stop.borrow() == Stop::No;
+fn run(shared: &Shared, order: &CheckRequest) -> CommandResult<CheckReport> {
+    let is_wanted = || *shared.store.stop.borrow() == StopMode::No;
     let mut check = Check::open(shared, &order.address, order.sample, &is_wanted)
         .map_err(|why| CommandError::reply(format!("ERR {why}")))?;
     if let Ok(info) = &check.info {
@@ -285,7 +285,7 @@ fn run(shared: &Shared, order: &Order) -> CommandResult<Report> {
             }
             .run(),
             Err(why) => {
-                let mut report = Report::default();
+                let mut report = CheckReport::default();
                 report.turn_to("mode");
                 report.obstacle(why.to_string(), "Every node here must reach each master at the address that CLUSTER NODES tells.");
                 report
@@ -307,5 +307,5 @@ fn run(shared: &Shared, order: &Order) -> CommandResult<Report> {
             reports.extend(joined.map(|it| it.unwrap_or_else(|panic| resume_unwind(panic))));
         });
     }
-    Ok(Report::of_several(&reports))
+    Ok(CheckReport::of_several(&reports))
 }

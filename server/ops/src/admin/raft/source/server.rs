@@ -11,10 +11,10 @@ use storage::proto::shard::Address;
 use storage::rdb::{self, PayloadError};
 
 use super::Check;
-use super::connection::{Answer, Info, Unanswered, part, shown};
+use super::connection::{Info, SourceError, SourceResult, part, shown};
 use super::report::listed;
 use crate::transfer::replicaof::cluster::addresses_of_masters;
-use crate::transfer::replicaof::nodes::Nodes;
+use crate::transfer::replicaof::nodes::RedisNodes;
 use crate::transfer::replicaof::own_capability;
 use crate::transfer::replicaof::source::COUNT_SENTINELS;
 
@@ -24,10 +24,10 @@ const AS_CLUSTER: &str =
     "Start the nodes with cluster-enabled yes, so that its clients can stay as they are.";
 
 /// The major version of Redis that the source is compatible with.
-pub(super) fn major_version(info: &Info) -> Answer<u32> {
+pub(super) fn major_version(info: &Info) -> SourceResult<u32> {
     let major = info.text("redis_version")?.split('.').next();
     let major = major.and_then(|major| major.parse().ok());
-    major.ok_or_else(|| Unanswered::strange("INFO"))
+    major.ok_or_else(|| SourceError::strange("INFO"))
 }
 
 /// Fails for a Sentinel, which has no data. The error names the servers that it watches.
@@ -45,7 +45,7 @@ pub(super) fn refuse_sentinel(info: &Info) -> CommandResult {
     )))
 }
 
-pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn version(check: &mut Check<'_>) -> SourceResult<()> {
     let info = check.info()?;
     let product = match (info.get("tinykv_version"), info.get("valkey_version")) {
         (Some(version), _) => format!("TinyKV {}", shown(version)),
@@ -61,7 +61,7 @@ pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
     }
     // Every dump names the version of the source's format, and FUNCTION DUMP needs no key.
     let payload = check.source.ask(&["FUNCTION", "DUMP"]).map_err(|why| {
-        Unanswered::Other(format!(
+        SourceError::Other(format!(
             "the data format of {product} is not known, because {why}"
         ))
     })?;
@@ -93,14 +93,14 @@ pub(super) fn masters(check: &mut Check<'_>, address: &Address) -> Vec<Address> 
     nodes.map_or_else(Vec::new, |nodes| addresses_of_masters(check.shared, nodes))
 }
 
-fn nodes(check: &mut Check<'_>, address: &Address) -> Answer<Nodes> {
+fn nodes(check: &mut Check<'_>, address: &Address) -> SourceResult<RedisNodes> {
     let reply = check.source.ask(&["CLUSTER", "NODES"])?;
-    Nodes::parse(reply.as_str().unwrap_or_default(), address)
-        .map_err(|_| Unanswered::strange("CLUSTER NODES"))
+    RedisNodes::parse(reply.as_str().unwrap_or_default(), address)
+        .map_err(|_| SourceError::strange("CLUSTER NODES"))
 }
 
 /// The step [`mode`] for a master of a Redis Cluster that is copied as a whole.
-fn master(check: &mut Check<'_>) -> Answer<()> {
+fn master(check: &mut Check<'_>) -> SourceResult<()> {
     let nodes = nodes(check, &Address::default())?;
     let slots: usize = nodes.all().map(|it| it.slots.len()).sum();
     if nodes.own.moves_slots || slots != usize::from(SLOT_COUNT) {
@@ -123,7 +123,7 @@ fn master(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn mode(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn mode(check: &mut Check<'_>) -> SourceResult<()> {
     let info = check.info()?;
     let is_cluster = info.get("cluster_enabled") == Some("1");
     if check.shared.regions.is_sharded() && is_cluster {
@@ -157,17 +157,21 @@ pub(super) fn mode(check: &mut Check<'_>) -> Answer<()> {
 }
 
 /// Sends a command with wrong arguments, to see from the error whether it exists. The inner `Err` says why it is unavailable.
-fn probe(check: &mut Check<'_>, wrong: &[&str]) -> Answer<Answer<()>> {
+fn probe(check: &mut Check<'_>, wrong: &[&str]) -> SourceResult<SourceResult<()>> {
     match check.source.ask(wrong) {
-        Err(Unanswered::Arguments(_)) => Ok(Ok(())),
-        Err(why @ Unanswered::Other(_)) => Err(why),
+        Err(SourceError::Arguments(_)) => Ok(Ok(())),
+        Err(why @ SourceError::Other(_)) => Err(why),
         Err(why) => Ok(Err(why)),
-        Ok(_) => Err(Unanswered::strange(wrong[0])),
+        Ok(_) => Err(SourceError::strange(wrong[0])),
     }
 }
 
 /// Checks that the user may run `command`. [`probe`] cannot see permissions if the number of arguments is wrong.
-fn allows(check: &mut Check<'_>, command: &[&str], wrong: &[&str]) -> Answer<Answer<()>> {
+fn allows(
+    check: &mut Check<'_>,
+    command: &[&str],
+    wrong: &[&str],
+) -> SourceResult<SourceResult<()>> {
     if let Err(why) = probe(check, wrong)? {
         return Ok(Err(why));
     }
@@ -187,19 +191,19 @@ fn allows(check: &mut Check<'_>, command: &[&str], wrong: &[&str]) -> Answer<Ans
         .ask(&[&["ACL", "DRYRUN", user], command].concat())
     {
         Ok(reply) if reply.as_str() == Some("OK") => Ok(Ok(())),
-        Ok(_) => Ok(Err(Unanswered::Forbidden(name.to_owned()))),
-        Err(why) => Err(Unanswered::Other(format!(
+        Ok(_) => Ok(Err(SourceError::Forbidden(name.to_owned()))),
+        Err(why) => Err(SourceError::Other(format!(
             "{name} exists, but the user's permission is not known, because {why}"
         ))),
     }
 }
 
-pub(super) fn replication(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn replication(check: &mut Check<'_>) -> SourceResult<()> {
     let own = own_capability(check.shared);
     match check.source.ask(&["REPLCONF", "capa", &own]) {
         Ok(_) => {}
-        Err(why @ Unanswered::Other(_)) => return Err(why),
-        Err(Unanswered::Refused(..)) if check.info()?.get("tinykv_version").is_some() => {
+        Err(why @ SourceError::Other(_)) => return Err(why),
+        Err(SourceError::Refused(..)) if check.info()?.get("tinykv_version").is_some() => {
             let advice = "Name the server that this cluster is to copy.";
             check.report.obstacle("the source is a node of this cluster", advice);
             return Ok(());
@@ -228,7 +232,7 @@ pub(super) fn replication(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn pause(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn pause(check: &mut Check<'_>) -> SourceResult<()> {
     match probe(check, &["CLIENT", "PAUSE", "never", "WRITE"])? {
         Ok(()) => check.report.fine("CLIENT PAUSE WRITE is allowed"),
         Err(why) => check.report.warning(
@@ -239,10 +243,10 @@ pub(super) fn pause(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn sentinels(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn sentinels(check: &mut Check<'_>) -> SourceResult<()> {
     let reply = check.source.list(COUNT_SENTINELS)?;
     match reply.get(1).and_then(Frame::as_integer) {
-        None => return Err(Unanswered::strange("PUBSUB NUMSUB")),
+        None => return Err(SourceError::strange("PUBSUB NUMSUB")),
         Some(0) => check.report.fine("no Sentinel watches the source"),
         Some(count) => check.report.warning(
             format!("Sentinels watch the source: {count}"),

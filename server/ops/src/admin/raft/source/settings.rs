@@ -4,7 +4,7 @@ use base::config::kind::Choice;
 use storage::ids::{DB_COUNT, DbIndex};
 
 use super::Check;
-use super::connection::{Answer, Unanswered, shown};
+use super::connection::{SourceError, SourceResult, shown};
 use super::server::major_version;
 use crate::admin::info::text::human;
 
@@ -36,7 +36,7 @@ fn of_node(check: &Check<'_>) -> &'static str {
     }
 }
 
-pub(super) fn eviction(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn eviction(check: &mut Check<'_>) -> SourceResult<()> {
     let (info, settings) = (check.info()?, check.shared.store.config.snapshot());
     let theirs = cache(
         info.text("maxmemory_policy")?,
@@ -75,7 +75,7 @@ pub(super) fn eviction(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn size(check: &mut Check<'_>) -> SourceResult<()> {
     let regions = check.shared.regions.each();
     let own_keys: u64 = regions
         .iter()
@@ -93,8 +93,8 @@ pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
         );
     }
     let used = check.for_each_node(check.info()?.number("used_memory")?);
-    let free = check.shared.store.reserve.look();
-    let free = free.map_err(|error| Unanswered::Other(format!("this node's disk: {error}")))?;
+    let free = check.shared.store.reserve.check();
+    let free = free.map_err(|error| SourceError::Other(format!("this node's disk: {error}")))?;
     let text = format!(
         "the source uses {} of memory{}, and this node has {} of free disk",
         human(used),
@@ -112,7 +112,7 @@ pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn backlog(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn backlog(check: &mut Check<'_>) -> SourceResult<()> {
     let bytes = check.info()?.number("repl_backlog_size")?;
     let text = format!(
         "the source keeps {} of writes for a link that breaks",
@@ -129,11 +129,11 @@ pub(super) fn backlog(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn events(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn events(check: &mut Check<'_>) -> SourceResult<()> {
     const NAME: &str = "notify-keyspace-events";
     let reply = check.source.list(&["CONFIG", "GET", NAME])?;
     let theirs = reply.get(1).and_then(|value| value.as_str());
-    let theirs = shown(theirs.ok_or_else(|| Unanswered::strange("CONFIG GET"))?);
+    let theirs = shown(theirs.ok_or_else(|| SourceError::strange("CONFIG GET"))?);
     let ours = check.own_setting(NAME);
     // `A` includes neither the channel flags nor the classes of missed, new, overwritten and retyped keys.
     let is_here =
@@ -150,7 +150,7 @@ pub(super) fn events(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-pub(super) fn users(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn users(check: &mut Check<'_>) -> SourceResult<()> {
     // Users came with Redis 6.
     let major = check.info().and_then(|info| major_version(&info));
     let names = match major {

@@ -11,12 +11,12 @@ use bytes::BytesMut;
 use commands::error::CommandError;
 use commands::number::parse_i64;
 use commands::spec::Group;
-use machine::{Call, batch};
+use machine::{Call, framing};
 use node::services::Shared;
 use resp::{Frame, FrameDecoder};
 use storage::engine::memory::MemoryEngine;
 
-use super::connection::{Answer, Unanswered};
+use super::connection::{SourceError, SourceResult};
 use crate::transfer::import::scratch::Scratch;
 
 /// Larger numbers are clamped to this, so that no offset or count takes much memory or time.
@@ -31,12 +31,12 @@ pub(super) struct SupportCheck {
     accepted: BTreeSet<Vec<u8>>,
 }
 
-fn failed(error: impl std::fmt::Display) -> Unanswered {
-    Unanswered::Other(format!("this node cannot try commands: {error}"))
+fn failed(error: impl std::fmt::Display) -> SourceError {
+    SourceError::Other(format!("this node cannot try commands: {error}"))
 }
 
 impl SupportCheck {
-    pub(super) fn new(shared: &Shared) -> Answer<Self> {
+    pub(super) fn new(shared: &Shared) -> SourceResult<Self> {
         let scratch = Scratch::open(MemoryEngine::new(), 0, shared.store.time.unix_now_ms());
         Ok(Self {
             scratch: scratch.map_err(failed)?,
@@ -45,13 +45,13 @@ impl SupportCheck {
     }
 
     /// Whether a library of functions loads.
-    pub(super) fn loads(&self, code: &[u8]) -> Answer<bool> {
+    pub(super) fn loads(&self, code: &[u8]) -> SourceResult<bool> {
         let error = self.error_of(0, &[vec![b"FUNCTION", b"LOAD", code]])?;
         Ok(error.is_none())
     }
 
     /// Whether the handler accepts the arguments in database `db`. The caller must have checked the arity.
-    pub(super) fn accepts(&mut self, call: Call<'_>, db: u32) -> Answer<bool> {
+    pub(super) fn accepts(&mut self, call: Call<'_>, db: u32) -> SourceResult<bool> {
         let group = call.command.spec.group;
         // A script needs the source's data. MONITOR shows the commands that it has called.
         if group == Group::Scripting {
@@ -83,10 +83,12 @@ impl SupportCheck {
     }
 
     /// Executes commands on empty databases. Returns the error of the last one.
-    fn error_of(&self, db: u32, commands: &[Vec<&[u8]>]) -> Answer<Option<String>> {
+    fn error_of(&self, db: u32, commands: &[Vec<&[u8]>]) -> SourceResult<Option<String>> {
         let mut all = BytesMut::new();
-        batch::push(&mut all, &[b"FLUSHALL"]);
-        commands.iter().for_each(|args| batch::push(&mut all, args));
+        framing::push(&mut all, &[b"FLUSHALL"]);
+        commands
+            .iter()
+            .for_each(|args| framing::push(&mut all, args));
         let mut decoder = FrameDecoder::new();
         decoder.push(&self.scratch.execute(db, all.freeze()).map_err(failed)?);
         let replies = std::iter::from_fn(|| decoder.next_frame().ok().flatten());

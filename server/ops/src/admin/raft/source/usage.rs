@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use commands::spec::{Flags, Spec};
 use machine::Call;
-use node::services::registry::Found;
+use node::services::registry::Lookup;
 use resp::Frame;
 use storage::ids::DB_COUNT;
 
 use super::Check;
-use super::connection::{Answer, Connection, Unanswered, count, shown};
+use super::connection::{SourceConnection, SourceError, SourceResult, count, shown};
 use super::data::own_databases;
 use super::report::listed;
 use super::sample::{self, Sampled};
@@ -32,10 +32,10 @@ struct Calls {
 /// Call counts by lower-case command name. A subcommand is `container|name`.
 type Statistics = BTreeMap<String, Calls>;
 
-fn statistics(source: &mut Connection<'_>) -> Answer<Statistics> {
+fn statistics(source: &mut SourceConnection<'_>) -> SourceResult<Statistics> {
     let info = source.info(&["INFO", "commandstats"])?;
     if !info.has_section("Commandstats") {
-        return Err(Unanswered::Other(
+        return Err(SourceError::Other(
             "the source's INFO has no commandstats".into(),
         ));
     }
@@ -54,14 +54,14 @@ fn title(name: &str) -> String {
     shown(name).replace('|', " ").to_ascii_uppercase()
 }
 
-pub(super) fn commands(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn commands(check: &mut Check<'_>) -> SourceResult<()> {
     let mut used = statistics(&mut check.source)?;
     used.retain(|_, calls| calls.all > calls.failed);
     let (mut on_data, mut others) = (Vec::new(), Vec::new());
     for (name, calls) in &used {
         let words: Vec<_> = name.split('|').map(str::as_bytes).collect();
         let found = check.shared.registry.find(&words);
-        if !matches!(found, Found::Command(entry, _) if entry.spec.level <= check.level()) {
+        if !matches!(found, Lookup::Command(entry, _) if entry.spec.level <= check.level()) {
             let missing = match may_use_data(&mut check.source, name) {
                 true => &mut on_data,
                 false => &mut others,
@@ -91,7 +91,7 @@ pub(super) fn commands(check: &mut Check<'_>) -> Answer<()> {
 }
 
 /// False only if the source reports that the command neither reads nor writes keys.
-fn may_use_data(source: &mut Connection<'_>, name: &str) -> bool {
+fn may_use_data(source: &mut SourceConnection<'_>, name: &str) -> bool {
     // Every Redis Cluster was set up with these commands.
     if name.starts_with("cluster|") {
         return false;
@@ -115,9 +115,9 @@ struct Judged {
     highest_db: u64,
 }
 
-pub(super) fn options(check: &mut Check<'_>) -> Answer<()> {
+pub(super) fn options(check: &mut Check<'_>) -> SourceResult<()> {
     if check.sample.is_zero() {
-        return Err(Unanswered::Other(
+        return Err(SourceError::Other(
             "SAMPLE 0 has turned the sample off".into(),
         ));
     }
@@ -153,7 +153,7 @@ pub(super) fn options(check: &mut Check<'_>) -> Answer<()> {
     }
     judging?;
     match judged.data_commands {
-        0 => Err(Unanswered::Other(format!(
+        0 => Err(SourceError::Other(format!(
             "the sample of {seconds:.1} s has no commands on data"
         ))),
         count => {
@@ -166,14 +166,14 @@ pub(super) fn options(check: &mut Check<'_>) -> Answer<()> {
 }
 
 /// Fills `judged` from the sample, until the deadline.
-fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> Answer<()> {
+fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> SourceResult<()> {
     let mut support = SupportCheck::new(check.shared)?;
     for sampled in sample::commands(lines).take(MAX_SAMPLED) {
         check.source.has_time()?;
-        let sampled = sampled.ok_or_else(|| Unanswered::strange("MONITOR"))?;
+        let sampled = sampled.ok_or_else(|| SourceError::strange("MONITOR"))?;
         judged.highest_db = judged.highest_db.max(sampled.db);
         let args = sampled.args();
-        let Found::Command(entry, _) = check.shared.registry.find(&args) else {
+        let Lookup::Command(entry, _) = check.shared.registry.find(&args) else {
             let name = String::from_utf8_lossy(args[0]);
             judged.unknown.insert(name.to_ascii_lowercase());
             continue;

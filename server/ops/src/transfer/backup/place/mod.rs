@@ -13,10 +13,10 @@ use storage::ids::{FIRST_REGION, Term};
 use storage::proto::backup::{Head, SavedEnd};
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::regions::{Seen, saved_index};
-use super::layout::Layout;
+use self::regions::{RemoteLogStatuses, saved_index};
+use super::layout::RegionLayout;
 use super::lineage;
-use super::log::{self, Log};
+use super::log::{self, RegionLog};
 use super::repository::{KEPT_BUFFER_BYTES, OBJECT_BYTES, Repository, Unavailable};
 use super::series::Series;
 use super::shipper::unix_ms_of;
@@ -32,7 +32,7 @@ pub(super) struct Proposed {
 }
 
 /// A series, and how far its log is saved.
-pub(super) struct Place<'r> {
+pub(super) struct SeriesPosition<'r> {
     pub(super) series: Series<'r>,
     pub(super) head: Head,
     /// The object `head`, as it was last read or written.
@@ -44,10 +44,10 @@ pub(super) struct Place<'r> {
     waiting: u64,
     /// For the next object.
     buffer: BytesMut,
-    seen: RefCell<Seen>,
+    seen: RefCell<RemoteLogStatuses>,
 }
 
-impl<'r> Place<'r> {
+impl<'r> SeriesPosition<'r> {
     fn new(series: Series<'r>) -> Self {
         Self {
             series,
@@ -65,10 +65,10 @@ impl<'r> Place<'r> {
     pub(super) fn start(shared: &Shared, series: Series<'r>) -> anyhow::Result<Self> {
         let mut place = Self::new(series);
         place.hold_logs(shared);
-        place.head.index = Log::root(shared).stand().applied_index;
-        for log in Log::others(shared)? {
+        place.head.index = RegionLog::root(shared).log_status().applied_index;
+        for log in RegionLog::others(shared)? {
             let index = log
-                .stand()
+                .log_status()
                 .applied_index
                 .max(saved_index(&place.head, log.id));
             place.head.regions.insert(
@@ -116,7 +116,7 @@ impl<'r> Place<'r> {
 
     /// Whether the series ends before this node's log begins. Another node may have the entries in between.
     pub(super) fn is_before_log(&self, shared: &Shared) -> bool {
-        self.head.index > 0 && !Log::root(shared).is_kept(self.head.index)
+        self.head.index > 0 && !RegionLog::root(shared).is_kept(self.head.index)
     }
 
     /// Reads the head. True if another node has written it since the last time.
@@ -131,7 +131,7 @@ impl<'r> Place<'r> {
         let Some((first, index)) = self.series.last_segment()? else {
             return Ok(false);
         };
-        if index > self.head.index && Log::root(shared).is_kept(index) {
+        if index > self.head.index && RegionLog::root(shared).is_kept(index) {
             let data = self.series.last_entry((first, index))?;
             if !data.is_empty() {
                 self.go_to(shared, self.head_at(shared, index, &data)?)?;
@@ -143,13 +143,15 @@ impl<'r> Place<'r> {
     fn go_to(&mut self, shared: &Shared, head: Head) -> anyhow::Result<()> {
         let is_same = (head.index, head.entry_hash) == (self.head.index, self.head.entry_hash);
         if !is_same || self.last.is_none() {
-            let entry = Log::root(shared).entry(head.index)?;
+            let entry = RegionLog::root(shared).entry(head.index)?;
             self.last = entry
                 .filter(|(_, data)| xxh3_64(data) == head.entry_hash)
                 .map(|(term, data)| proposed(term, &data))
                 .transpose()?;
         }
-        self.last = self.last.filter(|_| Log::root(shared).is_kept(head.index));
+        self.last = self
+            .last
+            .filter(|_| RegionLog::root(shared).is_kept(head.index));
         self.head = head;
         if self.last.is_some() {
             lineage::claim(shared, &self.series);
@@ -169,7 +171,7 @@ impl<'r> Place<'r> {
 
     /// The time of the head, if the Root's log is saved until `root_ms`.
     pub(super) fn until_ms(&self, shared: &Shared, root_ms: u64) -> u64 {
-        match Layout::of(shared).needs_cut(self.head.cut.as_ref()) {
+        match RegionLayout::of(shared).needs_cut(self.head.cut.as_ref()) {
             true => self.head.until_ms,
             false => self.head.until_ms.max(root_ms),
         }
@@ -189,20 +191,23 @@ impl<'r> Place<'r> {
             shared.regions.root().status().applied_index,
         );
         if self.waiting < first {
-            for (index, entry) in (first..).zip(Log::root(shared).entries(first, last.get())) {
+            for (index, entry) in (first..).zip(RegionLog::root(shared).entries(first, last.get()))
+            {
                 if !entry?.1.is_empty() {
                     self.waiting = index;
                     break;
                 }
             }
         }
-        Ok(self.waiting >= first || self.is_uncut(shared) || !Log::root(shared).is_kept(first))
+        Ok(self.waiting >= first
+            || self.is_uncut(shared)
+            || !RegionLog::root(shared).is_kept(first))
     }
 
     /// Whether about an object's worth of entries waits.
     pub(super) fn is_far_behind(&self, shared: &Shared) -> bool {
-        (self.stands(shared).iter())
-            .any(|(id, stand)| log::fills_object(stand, saved_index(&self.head, *id)))
+        (self.log_statuses(shared).iter())
+            .any(|(id, log_status)| log::fills_object(log_status, saved_index(&self.head, *id)))
     }
 
     /// Writes the head if it has changed, unless it was written a moment ago. True if it was written.
@@ -223,10 +228,10 @@ impl<'r> Place<'r> {
         shared: &Shared,
         between: impl Fn(&mut Self) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let last = Log::root(shared).stand().applied_index;
-        let others: Vec<_> = Log::others(shared)?
+        let last = RegionLog::root(shared).log_status().applied_index;
+        let others: Vec<_> = RegionLog::others(shared)?
             .into_iter()
-            .map(|it| (it.stand().applied_index, it))
+            .map(|it| (it.log_status().applied_index, it))
             .collect();
         loop {
             let mut goes_on = self.save_object(shared, last)?;
@@ -246,7 +251,8 @@ impl<'r> Place<'r> {
     /// Saves the Root's next entries, up to `last` at most. True if more may be left.
     fn save_object(&mut self, shared: &Shared, last: u64) -> anyhow::Result<bool> {
         let first = self.head.index + 1;
-        let Some((index, term, data)) = Log::root(shared).pack((first, last), &mut self.buffer)?
+        let Some((index, term, data)) =
+            RegionLog::root(shared).pack((first, last), &mut self.buffer)?
         else {
             return Ok(false);
         };

@@ -10,21 +10,21 @@ use node::services::Shared;
 use storage::ids::{FIRST_REGION, RegionId, Term};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Cut, Head, SavedEnd};
-use storage::proto::remote::Stand;
+use storage::proto::remote::LogStatus;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Place;
-use crate::transfer::backup::layout::{self, Layout};
-use crate::transfer::backup::log::{self, Log};
+use super::SeriesPosition;
+use crate::transfer::backup::layout::{self, RegionLayout};
+use crate::transfer::backup::log::{self, RegionLog};
 
 /// Time between two checks, by the leader, of the logs that it lacks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The last known log status of the Regions on other nodes, and when it was read.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct RemoteLogStatuses {
     at: Option<Instant>,
-    stands: Vec<(RegionId, Stand)>,
+    log_statuses: Vec<(RegionId, LogStatus)>,
 }
 
 /// How far the log of any Region is saved.
@@ -40,18 +40,18 @@ fn hash(term: Term, data: &[u8]) -> u64 {
     xxh3_64_with_seed(data, term.get())
 }
 
-impl Place<'_> {
+impl SeriesPosition<'_> {
     /// Whether the logs of all these Regions continue from the head.
     pub(in crate::transfer::backup) fn continues_regions(
         &self,
         shared: &Shared,
     ) -> anyhow::Result<bool> {
-        (Log::others(shared)?.iter())
+        (RegionLog::others(shared)?.iter())
             .try_fold(true, |all, region| Ok(all && self.continues(region)?))
     }
 
     /// A power cut in the weaker fsync modes may have taken saved entries, and others have their indexes now.
-    fn continues(&self, log: &Log<'_>) -> anyhow::Result<bool> {
+    fn continues(&self, log: &RegionLog<'_>) -> anyhow::Result<bool> {
         let index = saved_index(&self.head, log.id);
         let end = self.head.regions.get(&log.id.get());
         match end.filter(|end| end.entry_hash != 0 && log.is_kept(index)) {
@@ -63,15 +63,18 @@ impl Place<'_> {
     }
 
     /// The log status of the Regions. Every node covers its own replicas, and the leader also the Regions that it lacks.
-    pub(super) fn stands(&self, shared: &Shared) -> Vec<(RegionId, Stand)> {
-        let Seen { at, stands: seen } = &mut *self.seen.borrow_mut();
+    pub(super) fn log_statuses(&self, shared: &Shared) -> Vec<(RegionId, LogStatus)> {
+        let RemoteLogStatuses {
+            at,
+            log_statuses: seen,
+        } = &mut *self.seen.borrow_mut();
         if !shared.regions.root().leads() || !shared.regions.is_placed() {
             seen.clear();
-        } else if at.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL) {
-            let logs = Log::others(shared).unwrap_or_default();
+        } else if at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
+            let logs = RegionLog::others(shared).unwrap_or_default();
             (*at, *seen) = (
                 Some(Instant::now()),
-                logs.iter().map(|it| (it.id, it.stand())).collect(),
+                logs.iter().map(|it| (it.id, it.log_status())).collect(),
             );
         }
         let own = shared
@@ -84,14 +87,14 @@ impl Place<'_> {
 
     /// Whether the newest moment can only be saved by a cut.
     pub(in crate::transfer::backup) fn needs_cut(&self, shared: &Shared) -> bool {
-        Layout::of_map(shared.regions.root().shard().map()).needs_cut(self.head.cut.as_ref())
+        RegionLayout::of_map(shared.regions.root().shard().map()).needs_cut(self.head.cut.as_ref())
     }
 
     /// Whether an executed entry waits for a cut.
     pub(in crate::transfer::backup) fn is_uncut(&self, shared: &Shared) -> bool {
         let is_behind = |cut| {
-            (self.stands(shared).iter())
-                .any(|(id, stand)| stand.applied_index > layout::index_in(cut, *id))
+            (self.log_statuses(shared).iter())
+                .any(|(id, log_status)| log_status.applied_index > layout::index_in(cut, *id))
         };
         self.needs_cut(shared) && self.head.cut.as_ref().is_none_or(is_behind)
     }
@@ -100,7 +103,7 @@ impl Place<'_> {
     pub(super) fn save_object_of(
         &mut self,
         shared: &Shared,
-        log: &Log<'_>,
+        log: &RegionLog<'_>,
         last: u64,
     ) -> anyhow::Result<bool> {
         let (id, first) = (log.id, saved_index(&self.head, log.id) + 1);
@@ -111,7 +114,7 @@ impl Place<'_> {
             self.continues(log),
             log.pack((first, last), &mut self.buffer),
         );
-        if !Layout::of(shared).others.contains(&id) {
+        if !RegionLayout::of(shared).others.contains(&id) {
             // Its log is being deleted.
             return Ok(false);
         }

@@ -15,10 +15,10 @@ use object_store::{CredentialProvider, ObjectStoreExt as _};
 use tokio::runtime::{self, Runtime};
 use tokio_rustls::rustls::crypto::ring;
 
-use super::role::Role;
+use super::role::IamRole;
 use super::variables::Variables;
-use super::wire::{Refusal, is_broken_link};
-use super::{Loss, Page, Storage, Unavailable};
+use super::wire::{HttpRefusal, is_broken_link};
+use super::{DamageKind, ListingPage, Storage, Unavailable};
 
 /// The credential with which the library signs the next request.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub(super) struct Bucket {
     root: Path,
     credentials_file: String,
     /// Gives the credentials in place of the variables.
-    role: Option<Role>,
+    role: Option<IamRole>,
     signer: Arc<Signer>,
     settings: AmazonS3Builder,
     client: AmazonS3,
@@ -59,31 +59,31 @@ pub(super) struct Bucket {
 }
 
 /// Why a request has failed.
-struct Failure {
+struct BucketError {
     /// For the operator.
     text: String,
     /// The status and the code of the answer, if there was one.
     answer: Option<(u16, String)>,
-    can_pass: bool,
+    is_transient: bool,
 }
 
-impl Failure {
+impl BucketError {
     fn new(what: &str, error: object_store::Error) -> Self {
         let error = anyhow::Error::new(error);
-        let refusal = error.root_cause().downcast_ref::<Refusal>();
+        let refusal = error.root_cause().downcast_ref::<HttpRefusal>();
         Self {
             text: format!("cannot {what}: {}", error.root_cause()),
             answer: refusal.map(|refusal| (refusal.status.as_u16(), refusal.code.clone())),
-            can_pass: refusal.map_or_else(|| is_broken_link(&error), Refusal::can_pass),
+            is_transient: refusal.map_or_else(|| is_broken_link(&error), HttpRefusal::is_transient),
         }
     }
 
     /// Nothing was sent to the bucket.
-    fn without_credential(error: &anyhow::Error, can_pass: bool) -> Self {
+    fn without_credential(error: &anyhow::Error, is_transient: bool) -> Self {
         Self {
             text: format!("{error:#}"),
             answer: None,
-            can_pass,
+            is_transient,
         }
     }
 
@@ -94,15 +94,16 @@ impl Failure {
 
     /// For a request that needs the object `name`.
     fn of_object(self, name: &str) -> anyhow::Error {
-        let unreadable = |advice| Loss::Unreadable(format!("{}. {advice}", self.text)).of(name);
+        let unreadable =
+            |advice| DamageKind::Unreadable(format!("{}. {advice}", self.text)).of(name);
         match self.answer() {
             // A proxy that has lost its service answers like this.
             (404, "") => Unavailable(self.text).into(),
-            (404, code) if code != "NoSuchBucket" => Loss::Missing.of(name),
+            (404, code) if code != "NoSuchBucket" => DamageKind::Missing.of(name),
             (_, "InvalidObjectState") => unreadable(
                 "It is archived. Turn the bucket's lifecycle rule off, and restore the object in S3 if you need it",
             ),
-            (_, code) if code.starts_with("KMS.") && !self.can_pass => {
+            (_, code) if code.starts_with("KMS.") && !self.is_transient => {
                 unreadable("Enable the KMS key that the bucket has encrypted it with")
             }
             _ => self.into(),
@@ -110,10 +111,10 @@ impl Failure {
     }
 }
 
-impl From<Failure> for anyhow::Error {
-    fn from(failure: Failure) -> Self {
+impl From<BucketError> for anyhow::Error {
+    fn from(failure: BucketError) -> Self {
         let advice = match failure.answer() {
-            _ if failure.can_pass => return Unavailable(failure.text).into(),
+            _ if failure.is_transient => return Unavailable(failure.text).into(),
             (_, "NoSuchBucket") => ". Create the bucket, or correct the URL",
             (_, "RequestTimeTooSkewed") => ". Set this machine's clock",
             (301, _) | (_, "AuthorizationHeaderMalformed") => ". Check AWS_REGION",
@@ -132,7 +133,7 @@ impl Bucket {
         let _ = ring::default_provider().install_default();
         let (name, folder) = place.split_once('/').unwrap_or((place, ""));
         let variables = Variables::read(&backup.credentials_file)?;
-        let role = Role::new(backup.role, &variables)?;
+        let role = IamRole::new(backup.role, &variables)?;
         if role.is_none() {
             variables.credential()?;
         }
@@ -162,16 +163,17 @@ impl Bucket {
     }
 
     /// Read for each request, because long work outlasts a session token.
-    fn credential(&self) -> Result<Arc<AwsCredential>, Failure> {
+    fn credential(&self) -> Result<Arc<AwsCredential>, BucketError> {
         if let Some(role) = &self.role {
             let granted = self.runtime.block_on(role.credential());
-            return granted
-                .map_err(|error| Failure::without_credential(&error, error.is::<Unavailable>()));
+            return granted.map_err(|error| {
+                BucketError::without_credential(&error, error.is::<Unavailable>())
+            });
         }
         // The file may be half written just now.
         Variables::read(&self.credentials_file)
             .and_then(|variables| Ok(Arc::new(variables.credential()?)))
-            .map_err(|error| Failure::without_credential(&error, true))
+            .map_err(|error| BucketError::without_credential(&error, true))
     }
 
     fn send<T>(
@@ -179,16 +181,16 @@ impl Bucket {
         verb: &str,
         path: &Path,
         request: impl Future<Output = object_store::Result<T>>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, BucketError> {
         let credential = self.credential()?;
         self.signer.0.store(Some(Arc::clone(&credential)));
         self.runtime.block_on(request).map_err(|error| {
-            let mut failure = Failure::new(&format!("{verb} s3://{}/{path}", self.name), error);
+            let mut failure = BucketError::new(&format!("{verb} s3://{}/{path}", self.name), error);
             if let (Some(role), (_, "ExpiredToken")) = (&self.role, failure.answer()) {
                 role.forget();
             }
             // The key was replaced while the request was under way.
-            failure.can_pass |= matches!(failure.answer(), (401 | 403, _))
+            failure.is_transient |= matches!(failure.answer(), (401 | 403, _))
                 && self.credential().is_ok_and(|now| now != credential);
             // S3 repeats credentials in its refusals.
             let secrets = [&credential.key_id, &credential.secret_key];
@@ -200,7 +202,7 @@ impl Bucket {
     }
 
     /// One PUT. If the checksum, or the lack of one, may have made it fail, the next PUT goes the other way.
-    fn put(&self, path: &Path, object: &Bytes) -> Result<(), Failure> {
+    fn put(&self, path: &Path, object: &Bytes) -> Result<(), BucketError> {
         let client = match self.sends_checksums.get() {
             true => self.summing_client(),
             false => &self.client,
@@ -233,9 +235,9 @@ impl Storage for Bucket {
     fn write(&self, name: &str, object: &Bytes) -> anyhow::Result<()> {
         let path = self.path(name);
         match self.put(&path, object) {
-            Err(first) if matches!(first.answer(), (400 | 501, _)) && !first.can_pass => {
+            Err(first) if matches!(first.answer(), (400 | 501, _)) && !first.is_transient => {
                 self.put(&path, object).map_err(|mut second| {
-                    if !second.can_pass && second.text != first.text {
+                    if !second.is_transient && second.text != first.text {
                         second.text = format!("{}. Then: {}", first.text, second.text);
                     }
                     second.into()
@@ -252,7 +254,7 @@ impl Storage for Bucket {
             .map_err(|failure| failure.of_object(name))
     }
 
-    fn list(&self, folder: &str, token: Option<&str>) -> anyhow::Result<Page> {
+    fn list(&self, folder: &str, token: Option<&str>) -> anyhow::Result<ListingPage> {
         let path = self.path(folder);
         let prefix = Some(format!("{path}/")).filter(|prefix| prefix != "/");
         let options = PaginatedListOptions {

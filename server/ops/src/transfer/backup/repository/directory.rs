@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use base::os::privacy;
 use bytes::Bytes;
 
-use super::{Loss, Page, Storage, Unavailable};
+use super::{DamageKind, ListingPage, Storage, Unavailable};
 use crate::cluster::identity;
 
 /// The errors of a network file system while its server is away.
@@ -21,11 +21,11 @@ const PASSING: [ErrorKind; 5] = [
 ];
 
 /// The storage of a repository in a directory.
-pub(super) struct Directory {
+pub(super) struct DirectoryStorage {
     root: PathBuf,
 }
 
-impl Directory {
+impl DirectoryStorage {
     /// The first write creates the directory.
     pub(super) fn open(path: &str) -> anyhow::Result<Self> {
         let root = resolve(&path::absolute(path)?);
@@ -37,7 +37,7 @@ impl Directory {
     }
 }
 
-impl Storage for Directory {
+impl Storage for DirectoryStorage {
     fn root(&self) -> String {
         self.root.display().to_string()
     }
@@ -63,12 +63,12 @@ impl Storage for Directory {
         let file = self.path(name);
         match fs::read(&file) {
             Ok(object) => Ok(object.into()),
-            Err(error) if is_no_file(&error) => Err(Loss::Missing.of(name)),
+            Err(error) if is_no_file(&error) => Err(DamageKind::Missing.of(name)),
             Err(error) => Err(failure("read", &file, &error)),
         }
     }
 
-    fn list(&self, folder: &str, _token: Option<&str>) -> anyhow::Result<Page> {
+    fn list(&self, folder: &str, _token: Option<&str>) -> anyhow::Result<ListingPage> {
         let folder = self.path(folder);
         let names = fs::read_dir(&folder).and_then(|entries| {
             let names = entries.map(|entry| Ok(entry?.file_name().into_string().ok()));
@@ -76,7 +76,7 @@ impl Storage for Directory {
         });
         match names {
             Ok(names) => Ok((names, None)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Page::default()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(ListingPage::default()),
             Err(error) => Err(failure("list", &folder, &error)),
         }
     }

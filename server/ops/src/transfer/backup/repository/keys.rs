@@ -14,7 +14,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, U
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac;
 
-use super::Loss;
+use super::DamageKind;
 
 /// The line for objects that are not encrypted.
 pub(super) const UNENCRYPTED: &str = "unencrypted";
@@ -27,15 +27,15 @@ const SALT_BYTES: usize = 32;
 pub(super) type KeyId = [u8; ID_BYTES];
 
 /// One key. It has no `Debug`, so no message can show it.
-pub(super) struct Key {
+pub(super) struct EncryptionKey {
     pub(super) id: KeyId,
     secret: [u8; KEY_BYTES],
 }
 
 /// The lines of the file, of which there is at least one. `None` stands for [`UNENCRYPTED`].
-pub(super) struct Keys(Vec<Option<Key>>);
+pub(super) struct EncryptionKeys(Vec<Option<EncryptionKey>>);
 
-impl Keys {
+impl EncryptionKeys {
     /// As the file is now. Without a file, nothing is encrypted.
     pub(super) fn read(file: &str) -> anyhow::Result<Self> {
         if file.is_empty() {
@@ -48,7 +48,7 @@ impl Keys {
             if line == UNENCRYPTED {
                 lines.push(None);
             } else if !line.is_empty() && !line.starts_with('#') {
-                lines.push(Some(Key::parse(line).with_context(|| {
+                lines.push(Some(EncryptionKey::parse(line).with_context(|| {
                     format!("line {number} of backup-key-file {file} is no key of 64 hexadecimal digits. {advice}")
                 })?));
             }
@@ -59,7 +59,7 @@ impl Keys {
     }
 
     /// The key for new objects.
-    pub(super) fn first(&self) -> Option<&Key> {
+    pub(super) fn first(&self) -> Option<&EncryptionKey> {
         self.0[0].as_ref()
     }
 
@@ -69,9 +69,9 @@ impl Keys {
         lines.any(|line| line.as_ref().map(|key| key.id) == id)
     }
 
-    /// The name under which `sealed` was written, and its content. A missing key is no [`Loss`].
+    /// The name under which `sealed` was written, and its content. A missing key is no [`DamageKind`].
     pub(super) fn open(&self, name: &str, sealed: &[u8]) -> anyhow::Result<(String, Vec<u8>)> {
-        let corrupt = || Loss::Corrupt.of(name);
+        let corrupt = || DamageKind::Corrupt.of(name);
         let (id, rest) = sealed.split_first_chunk().ok_or_else(corrupt)?;
         let (salt, rest) = rest.split_first_chunk().ok_or_else(corrupt)?;
         let (len, rest) = rest.split_first_chunk().ok_or_else(corrupt)?;
@@ -96,7 +96,7 @@ impl Keys {
     }
 }
 
-impl Key {
+impl EncryptionKey {
     fn parse(line: &str) -> Option<Self> {
         let digits: Option<Vec<_>> = line.chars().map(|c| c.to_digit(16)).collect();
         let digits = digits.filter(|digits| digits.len() == 2 * KEY_BYTES)?;

@@ -1,12 +1,12 @@
 //! Named objects in a directory or in S3. Every call blocks.
 //!
 //! A request that fails for a transient reason is sent again: for a moment, or for minutes if the repository is
-//! [patient](Repository::patient). The type of an error tells callers what to do:
+//! [patient](Repository::with_long_retries). The type of an error tells callers what to do:
 //!
 //! | error | meaning |
 //! |---|---|
 //! | [`Unavailable`] | the storage has failed for too long. Try later |
-//! | [`Damaged`] | this object is of no use, but others may be. [`Loss`], in the same error, tells why |
+//! | [`Damaged`] | this object is of no use, but others may be. [`DamageKind`], in the same error, tells why |
 //! | any other | an operator has to change a setting, a permission or a key |
 //!
 //! | module | what it does |
@@ -30,9 +30,9 @@ use base::config::backup::BackupSettings;
 use bytes::Bytes;
 
 use bucket::Bucket;
-use directory::Directory;
+use directory::DirectoryStorage;
 use object::Packer;
-use retry::Patience;
+use retry::RetryPolicy;
 
 /// Objects are closed when their content has reached this size.
 pub(super) const OBJECT_BYTES: usize = 4 << 20;
@@ -47,7 +47,7 @@ pub(super) struct Damaged(pub(super) String);
 
 /// Why an object is [`Damaged`].
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Loss {
+pub(super) enum DamageKind {
     #[error("there is no such object")]
     Missing,
     #[error("its content is not what was written")]
@@ -57,7 +57,7 @@ pub(super) enum Loss {
     Unreadable(String),
 }
 
-impl Loss {
+impl DamageKind {
     fn of(self, name: &str) -> anyhow::Error {
         anyhow::Error::new(self).context(Damaged(name.to_owned()))
     }
@@ -79,25 +79,25 @@ trait Storage {
     fn read(&self, name: &str) -> anyhow::Result<Bytes>;
 
     /// Some names in a folder, and the token for the next page if there are more.
-    fn list(&self, folder: &str, token: Option<&str>) -> anyhow::Result<Page>;
+    fn list(&self, folder: &str, token: Option<&str>) -> anyhow::Result<ListingPage>;
 
     fn delete(&self, name: &str) -> anyhow::Result<()>;
 }
 
-type Page = (Vec<String>, Option<String>);
+type ListingPage = (Vec<String>, Option<String>);
 
 /// A store of named objects, with compression, encryption and retries.
 pub(super) struct Repository {
     storage: Box<dyn Storage>,
     packer: Packer,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 }
 
 impl Repository {
     /// Checks the settings for credentials and keys, and sends nothing.
     pub(super) fn open(url: &str, settings: &BackupSettings) -> anyhow::Result<Self> {
         let storage: Box<dyn Storage> = match url.split_once("://").unwrap_or(("file", url)) {
-            ("file", path) => Box::new(Directory::open(path)?),
+            ("file", path) => Box::new(DirectoryStorage::open(path)?),
             ("s3", place) if !place.contains(['@', '?', ':']) => {
                 Box::new(Bucket::open(place, settings)?)
             }
@@ -108,14 +108,14 @@ impl Repository {
         Ok(Self {
             packer: Packer::new(&settings.key_file, storage.root())?,
             storage,
-            patience: Patience::Brief,
+            retry_policy: RetryPolicy::Brief,
         })
     }
 
     /// Retries for minutes, for work that a failure would lose. Nothing may wait for such work when the node stops.
-    pub(super) fn patient(self) -> Self {
+    pub(super) fn with_long_retries(self) -> Self {
         Self {
-            patience: Patience::Long,
+            retry_policy: RetryPolicy::Long,
             ..self
         }
     }
@@ -128,13 +128,14 @@ impl Repository {
     /// Writes an object, and reads it back.
     pub(super) fn put_checked(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
         let written = self.put_raw(name, content)?;
-        ensure!(self.get_raw(name)? == written, Loss::Corrupt.of(name));
+        ensure!(self.get_raw(name)? == written, DamageKind::Corrupt.of(name));
         Ok(())
     }
 
     fn put_raw(&self, name: &str, content: &[u8]) -> anyhow::Result<Bytes> {
         let object = self.packer.pack(name, content)?;
-        self.patience.retry(|| self.storage.write(name, &object))?;
+        self.retry_policy
+            .retry(|| self.storage.write(name, &object))?;
         Ok(object)
     }
 
@@ -144,7 +145,7 @@ impl Repository {
     }
 
     fn get_raw(&self, name: &str) -> anyhow::Result<Bytes> {
-        self.patience.retry(|| self.storage.read(name))
+        self.retry_policy.retry(|| self.storage.read(name))
     }
 
     /// The names of the objects and folders in a folder, ascending. Names that no backup can have may be left out.
@@ -152,7 +153,7 @@ impl Repository {
         let (mut names, mut token) = (Vec::new(), None);
         loop {
             let next_page = || self.storage.list(folder, token.as_deref());
-            let (page, next_token) = self.patience.retry(next_page)?;
+            let (page, next_token) = self.retry_policy.retry(next_page)?;
             names.extend(page);
             token = next_token;
             if token.is_none() {
@@ -164,14 +165,14 @@ impl Repository {
 
     /// Deletes an object, if it is there.
     pub(super) fn delete(&self, name: &str) -> anyhow::Result<()> {
-        unless_damaged(self.patience.retry(|| self.storage.delete(name))).map(drop)
+        unless_damaged(self.retry_policy.retry(|| self.storage.delete(name))).map(drop)
     }
 }
 
-/// Turns [`Damaged`] into `None` if the content is gone for good. [`Loss::Unreadable`] stays an error.
+/// Turns [`Damaged`] into `None` if the content is gone for good. [`DamageKind::Unreadable`] stays an error.
 pub(super) fn unless_damaged<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     match result {
-        Err(error) if matches!(error.downcast_ref(), Some(Loss::Unreadable(_))) => Err(error),
+        Err(error) if matches!(error.downcast_ref(), Some(DamageKind::Unreadable(_))) => Err(error),
         Err(error) if error.is::<Damaged>() => Ok(None),
         result => result.map(Some),
     }

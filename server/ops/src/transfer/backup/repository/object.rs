@@ -11,8 +11,8 @@ use bytes::Bytes;
 use node::health::findings::encryption::{self, ClearWriter};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::keys::{KeyId, Keys, UNENCRYPTED};
-use super::{KEPT_BUFFER_BYTES, Loss};
+use super::keys::{EncryptionKeys, KeyId, UNENCRYPTED};
+use super::{DamageKind, KEPT_BUFFER_BYTES};
 
 const MAGIC: &[u8] = b"TKVBACK";
 const CLEAR: u8 = 1;
@@ -38,7 +38,7 @@ pub(super) struct Packer {
 impl Packer {
     /// Checks the key file, if there is one.
     pub(super) fn new(key_file: &str, root: String) -> anyhow::Result<Self> {
-        Keys::read(key_file)?;
+        EncryptionKeys::read(key_file)?;
         Ok(Self {
             key_file: key_file.to_owned(),
             root,
@@ -49,7 +49,7 @@ impl Packer {
     }
 
     pub(super) fn pack(&self, name: &str, content: &[u8]) -> anyhow::Result<Bytes> {
-        let keys = Keys::read(&self.key_file)?;
+        let keys = EncryptionKeys::read(&self.key_file)?;
         // The new object would continue a history that these keys cannot read.
         ensure!(
             self.last_line.get().is_none_or(|line| keys.has(line)),
@@ -77,7 +77,7 @@ impl Packer {
 
     /// The content of an object.
     pub(super) fn unpack(&self, name: &str, object: &[u8]) -> anyhow::Result<Bytes> {
-        let corrupt = || Loss::Corrupt.of(name);
+        let corrupt = || DamageKind::Corrupt.of(name);
         let (format, rest) = match object.strip_prefix(MAGIC) {
             Some([format @ (CLEAR | SEALED), rest @ ..]) => (*format, rest),
             Some([format, ..]) => {
@@ -88,7 +88,7 @@ impl Packer {
         let (hash, rest) = rest.split_first_chunk().ok_or_else(corrupt)?;
         let hash = u64::from_le_bytes(*hash);
         ensure!(hash == xxh3_64(rest), corrupt());
-        let keys = Keys::read(&self.key_file)?;
+        let keys = EncryptionKeys::read(&self.key_file)?;
         let content = if format == SEALED {
             let (written_as, packed) = keys.open(name, rest)?;
             self.check_name(name, &written_as)?;
@@ -107,11 +107,11 @@ impl Packer {
             return Ok(());
         }
         let text = format!("it was written as {written_as}, and is valid only under that name");
-        Err(Loss::Unreadable(text).of(name))
+        Err(DamageKind::Unreadable(text).of(name))
     }
 
     /// Anyone who can write to the storage can make an unencrypted object, so the key file must allow them.
-    fn admit_clear(&self, keys: &Keys, name: &str, hash: u64) -> anyhow::Result<()> {
+    fn admit_clear(&self, keys: &EncryptionKeys, name: &str, hash: u64) -> anyhow::Result<()> {
         ensure!(
             keys.has(None),
             "{name} is not encrypted. Give every node backup-key-file. To read backups from before the key, add the line \

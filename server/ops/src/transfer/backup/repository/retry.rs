@@ -18,13 +18,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a request is tried.
 #[derive(Clone, Copy)]
-pub(super) enum Patience {
+pub(super) enum RetryPolicy {
     /// For a caller that reports the failure, and then tries again by itself.
     Brief,
     Long,
 }
 
-impl Patience {
+impl RetryPolicy {
     /// Calls `attempt` until it ends with anything but [`Unavailable`], or the time is over.
     pub(super) fn retry<T>(self, attempt: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
         let (began, mut pause) = (Instant::now(), PAUSES.0);

@@ -16,7 +16,7 @@ use reqwest::{Client, RequestBuilder};
 
 use super::Unavailable;
 use super::variables::{Variables, is_endpoint, is_word};
-use super::wire::{Refusal, element, is_broken_link};
+use super::wire::{HttpRefusal, element, is_broken_link};
 
 const INSTANCE_ENDPOINT: &str = "http://169.254.169.254";
 const CONTAINER_ENDPOINT: &str = "http://169.254.170.2";
@@ -57,7 +57,7 @@ struct Grant {
 }
 
 /// Fetches and renews the credentials of a role.
-pub(super) struct Role {
+pub(super) struct IamRole {
     service: Service,
     url: String,
     client: Client,
@@ -66,7 +66,7 @@ pub(super) struct Role {
     token_retries: Cell<u32>,
 }
 
-impl Role {
+impl IamRole {
     /// Checks the variables, and sends nothing. `None` if no role is wanted.
     pub(super) fn new(kind: BackupRole, variables: &Variables) -> anyhow::Result<Option<Self>> {
         let (service, url) = match kind {
@@ -132,16 +132,16 @@ impl Role {
         asked.map_err(|error| {
             let (url, cause) = (&self.url, error.root_cause());
             let text = format!("backup-role gets no credentials from {url}");
-            let can_pass = match error.downcast_ref::<Refusal>() {
+            let is_transient = match error.downcast_ref::<HttpRefusal>() {
                 Some(refusal) if TOKEN_REFUSALS.contains(&refusal.code.as_str()) => {
                     let left = self.token_retries.get();
                     self.token_retries.set(left.saturating_sub(1));
                     left > 0
                 }
-                Some(refusal) => refusal.can_pass(),
+                Some(refusal) => refusal.is_transient(),
                 None => is_broken_link(&error),
             };
-            match can_pass {
+            match is_transient {
                 true => Unavailable(format!("{text}: {cause}")).into(),
                 false => anyhow!("{text}: {error:#}"),
             }
@@ -272,6 +272,6 @@ fn read_token(file: &str) -> anyhow::Result<String> {
 async fn answer(request: RequestBuilder) -> anyhow::Result<String> {
     let response = request.send().await?;
     let (status, body) = (response.status(), response.text().await?);
-    ensure!(status.is_success(), Refusal::new(status, &body));
+    ensure!(status.is_success(), HttpRefusal::new(status, &body));
     Ok(body.trim().to_owned())
 }

@@ -1,7 +1,7 @@
 //! The HTTP requests of `object_store`. This layer does three things that the library does not:
 //!
 //! * It limits silence instead of the whole request, so a large object gets through a slow link.
-//! * It keeps the status and the code of a [`Refusal`].
+//! * It keeps the status and the code of a [`HttpRefusal`].
 //! * It takes odd keys out of a listing. The library would fail the whole listing on one.
 
 use std::future::poll_fn;
@@ -26,14 +26,14 @@ const MAX_MESSAGE_CHARS: usize = 400;
 /// An answer other than success.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", [&self.status.to_string(), &self.code, &self.message].map(String::as_str).join(": ").trim_end_matches([':', ' ', '.']))]
-pub(super) struct Refusal {
+pub(super) struct HttpRefusal {
     pub(super) status: StatusCode,
     /// Such as `NoSuchKey`. Empty if the answer is not from S3, but from a proxy.
     pub(super) code: String,
     message: String,
 }
 
-impl Refusal {
+impl HttpRefusal {
     pub(super) fn new(status: StatusCode, body: &str) -> Self {
         let message = element(body, "Message").unwrap_or_default();
         Self {
@@ -44,7 +44,7 @@ impl Refusal {
     }
 
     /// Whether the same request may succeed later.
-    pub(super) fn can_pass(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         const CODES: [&str; 11] = [
             "BadDigest",
             "ExpiredToken",
@@ -86,7 +86,7 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Wire {
+        Ok(HttpClient::new(HttpTransport {
             client: ReqwestConnector::default().connect(options)?,
             silence_limit: self.silence_limit,
         }))
@@ -94,12 +94,12 @@ impl HttpConnector for Connector {
 }
 
 #[derive(Debug)]
-struct Wire {
+struct HttpTransport {
     client: HttpClient,
     silence_limit: Duration,
 }
 
-impl HttpService for Wire {
+impl HttpService for HttpTransport {
     fn call<'own: 'call, 'call>(
         &'own self,
         request: HttpRequest,
@@ -108,7 +108,7 @@ impl HttpService for Wire {
     }
 }
 
-impl Wire {
+impl HttpTransport {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let query = request.uri().query().unwrap_or_default();
         let is_listing = query.split('&').any(|pair| pair == "list-type=2");
@@ -124,7 +124,7 @@ impl Wire {
             bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
         if !head.status.is_success() {
-            let refusal = Refusal::new(head.status, &String::from_utf8_lossy(&bytes));
+            let refusal = HttpRefusal::new(head.status, &String::from_utf8_lossy(&bytes));
             return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
         }
         if is_listing {
@@ -151,13 +151,13 @@ pub(super) fn element<'x>(xml: &'x str, tag: &str) -> Option<&'x str> {
 /// Removes each element `entry` whose `field` is an odd key followed by `suffix`.
 fn without_odd(listing: &str, entry: &str, field: &str, suffix: &str) -> String {
     let (start, end) = (format!("<{entry}>"), format!("</{entry}>"));
-    let pieces = listing.split_inclusive(&end).map(|piece| {
-        let odd = piece.split_once(&start).filter(|(_, entry)| {
+    let chunks = listing.split_inclusive(&end).map(|chunk| {
+        let odd = chunk.split_once(&start).filter(|(_, entry)| {
             element(entry, field).is_some_and(|key| is_odd(key.strip_suffix(suffix).unwrap_or(key)))
         });
-        odd.map_or(piece, |(before, _)| before)
+        odd.map_or(chunk, |(before, _)| before)
     });
-    pieces.collect()
+    chunks.collect()
 }
 
 /// Only the last part of a key is judged. The rest is the folder that was asked for, and may hold escapes.

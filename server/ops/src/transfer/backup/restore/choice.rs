@@ -12,10 +12,10 @@ use crate::transfer::backup::series::Series;
 use crate::transfer::backup::{layout, time};
 
 /// An initial member of a restored cluster may start this long after the others, which have begun a series by then.
-const LATE_FOUNDER_MS: u64 = 24 * 60 * 60 * 1000;
+const LATE_INITIAL_MEMBER_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// A series that has a backup.
-struct Offer<'r> {
+struct RestoreCandidate<'r> {
     series: Series<'r>,
     moments_ms: RangeInclusive<u64>,
     /// The log indexes of its first and its last moment.
@@ -25,7 +25,7 @@ struct Offer<'r> {
     cuts: (Option<Cut>, Option<Cut>),
 }
 
-impl<'r> Offer<'r> {
+impl<'r> RestoreCandidate<'r> {
     fn of(series: Series<'r>) -> anyhow::Result<Option<Self>> {
         let backups = series.backups()?;
         let ends = backups.first().zip(backups.last());
@@ -64,7 +64,7 @@ impl<'r> Offer<'r> {
     /// Whether its cluster was restored from `earlier` a short time ago.
     fn is_just_restored_from(&self, earlier: &Self) -> bool {
         self.series.id() != earlier.series.id()
-            && self.moments_ms.start() + LATE_FOUNDER_MS > wall_ms()
+            && self.moments_ms.start() + LATE_INITIAL_MEMBER_MS > wall_ms()
     }
 }
 
@@ -77,20 +77,25 @@ pub(super) fn choose<'r>(
     moment_ms: Option<u64>,
     has_cofounders: bool,
 ) -> anyhow::Result<(Series<'r>, u64)> {
-    let (mut offers, mut lost) = (Vec::new(), None);
+    let (mut candidates, mut lost) = (Vec::new(), None);
     for series in Series::all(repository)? {
         let head = series.head()?;
-        match Offer::of(series.clone())? {
-            Some(offer) => offers.push(offer),
+        match RestoreCandidate::of(series.clone())? {
+            Some(candidate) => candidates.push(candidate),
             None if head.backup_ms > 0 => lost = lost.max(Some((head.until_ms, series.url(url)))),
             None => {}
         }
     }
-    offers.sort_by_key(|offer| *offer.moments_ms.end());
-    let listed: String = offers.iter().map(|offer| line(offer, url)).collect();
-    ensure!(!offers.is_empty(), "{url} holds no backup");
-    offers.retain(|offer| moment_ms.is_none_or(|moment_ms| offer.moments_ms.contains(&moment_ms)));
-    let newest = offers.pop();
+    candidates.sort_by_key(|candidate| *candidate.moments_ms.end());
+    let listed: String = candidates
+        .iter()
+        .map(|candidate| line(candidate, url))
+        .collect();
+    ensure!(!candidates.is_empty(), "{url} holds no backup");
+    candidates.retain(|candidate| {
+        moment_ms.is_none_or(|moment_ms| candidate.moments_ms.contains(&moment_ms))
+    });
+    let newest = candidates.pop();
     let newest =
         newest.with_context(|| format!("restore-time is outside of what was saved:{listed}"))?;
     if let Some((until_ms, lost)) = lost.filter(|_| moment_ms.is_none()) {
@@ -99,14 +104,14 @@ pub(super) fn choose<'r>(
             "{lost} has the newest moment, but its backups are missing. For older data, give one of these as the URL:{listed}"
         );
     }
-    if let Some(before) = offers.last() {
+    if let Some(before) = candidates.last() {
         ensure!(
             moment_ms.is_none(),
             "several series have that moment. Give one of them as the URL:{listed}"
         );
         // A cluster that was started on empty disks by mistake has the newest moment, but not the data.
         ensure!(
-            offers.iter().all(|earlier| newest.follows(earlier)),
+            candidates.iter().all(|earlier| newest.follows(earlier)),
             "there are several series, and the newest may lack your data: its cluster began empty, began at an earlier moment, \
              or ran beside another one. Give one of them as the URL, or a restore-time that only one has:{listed}"
         );
@@ -120,11 +125,11 @@ pub(super) fn choose<'r>(
     Ok((newest.series, *newest.moments_ms.end()))
 }
 
-fn line(offer: &Offer<'_>, url: &str) -> String {
+fn line(candidate: &RestoreCandidate<'_>, url: &str) -> String {
     format!(
         "\n  {} from {} to {}",
-        offer.series.url(url),
-        time::show(*offer.moments_ms.start()),
-        time::show(*offer.moments_ms.end())
+        candidate.series.url(url),
+        time::show(*candidate.moments_ms.start()),
+        time::show(*candidate.moments_ms.end())
     )
 }

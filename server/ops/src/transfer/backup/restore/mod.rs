@@ -46,7 +46,7 @@ const MARK: &str = "restored";
 const SHARE: &str = "restored-share";
 
 /// The settings that determine an initial member's share, as one line.
-fn founders(settings: &Settings) -> String {
+fn initial_members(settings: &Settings) -> String {
     let mut ids: Vec<_> = settings
         .cluster_peers
         .iter()
@@ -59,7 +59,7 @@ fn founders(settings: &Settings) -> String {
 /// For an initial member whose configuration was corrected. Fails if it restored a different share than it should now have.
 pub fn check_share(settings: &Settings) -> anyhow::Result<()> {
     let restored = fs::read_to_string(settings.dir.join(SHARE)).ok();
-    let Some(other) = restored.filter(|it| *it != founders(settings)) else {
+    let Some(other) = restored.filter(|it| *it != initial_members(settings)) else {
         return Ok(());
     };
     bail!(
@@ -102,7 +102,7 @@ pub fn at_first_start(
         },
     );
     if restored.context("cannot restore")? {
-        fs::write(dir.join(SHARE), founders(settings))?;
+        fs::write(dir.join(SHARE), initial_members(settings))?;
         File::open(dir.join(SHARE))?.sync_all()?;
     }
     fs::write(dir.join(MARK), order(url, settings))?;

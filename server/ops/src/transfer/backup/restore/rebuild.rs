@@ -21,7 +21,7 @@ use super::bookmark;
 use super::goal::Goal;
 use super::progress::Progress;
 use crate::cluster::folders;
-use crate::transfer::backup::layers::Records;
+use crate::transfer::backup::layers::LayerRecords;
 use crate::transfer::backup::repository::Damaged;
 use crate::transfer::backup::series::{self, BackupId, Series};
 use crate::transfer::backup::shipper::unix_ms_of;
@@ -177,7 +177,7 @@ impl Rebuild<'_> {
 
     /// Writes the records of a backup to the engine, in slices of `checkpoint-size`.
     fn ingest(&mut self, manifest: &Manifest, engine: &dyn Engine) -> anyhow::Result<()> {
-        let mut records = Records::of(self.job.series, manifest);
+        let mut records = LayerRecords::of(self.job.series, manifest);
         if let Some(position) = &self.bookmark.position {
             records.go_to(position);
         }

@@ -8,34 +8,37 @@ use storage::ids::StoreId;
 use storage::level::PLACEMENT;
 
 /// The assignment of Regions to initial members.
-pub(super) struct Share {
+pub(super) struct RestoreShare {
     pub(super) replicas: u32,
     /// Ascending.
-    founders: Vec<StoreId>,
+    initial_members: Vec<StoreId>,
 }
 
-impl Share {
+impl RestoreShare {
     /// `None` if the cluster of the restored Root keeps every Region on every node, at least at first.
     pub(super) fn of(root: &Dataset, settings: &Settings) -> Option<Self> {
         let of_cluster = root.settings().values.get("shard-replicas");
         let of_cluster = of_cluster.and_then(|it| it.value.parse().ok());
         let replicas = of_cluster.unwrap_or(settings.shard_replicas);
-        let mut founders: Vec<_> = settings
+        let mut initial_members: Vec<_> = settings
             .cluster_peers
             .iter()
             .map(|it| it.store_id)
             .collect();
-        founders.sort_unstable();
+        initial_members.sort_unstable();
         let is_possible = root.shard().map().is_wanted && root.level() >= PLACEMENT;
-        (is_possible && replicas > 0 && founders.len() > 1).then_some(Self { replicas, founders })
+        (is_possible && replicas > 0 && initial_members.len() > 1).then_some(Self {
+            replicas,
+            initial_members,
+        })
     }
 
     /// The nodes of the `nth` Region besides the Root, assigned round-robin.
-    pub(super) fn founders(&self, nth: usize) -> Vec<StoreId> {
-        let copies = self.founders.len().min(self.replicas as usize);
-        let turns = self.founders.iter().cycle().skip(nth * copies);
-        let mut founders: Vec<_> = turns.take(copies).copied().collect();
-        founders.sort_unstable();
-        founders
+    pub(super) fn initial_members(&self, nth: usize) -> Vec<StoreId> {
+        let copies = self.initial_members.len().min(self.replicas as usize);
+        let turns = self.initial_members.iter().cycle().skip(nth * copies);
+        let mut initial_members: Vec<_> = turns.take(copies).copied().collect();
+        initial_members.sort_unstable();
+        initial_members
     }
 }

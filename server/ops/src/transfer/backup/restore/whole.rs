@@ -10,22 +10,22 @@ use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::shard::Decision;
-use storage::proto::shard::step::Action;
+use storage::proto::shard::shard_command::Action;
 use storage::shard::Slots;
 
 use super::goal::Goal;
 use super::progress::Progress;
 use super::rebuild::Job;
-use super::share::Share;
+use super::share::RestoreShare;
 use super::{bookmark, choice};
 use crate::cluster::folders;
-use crate::transfer::backup::layout::Layout;
+use crate::transfer::backup::layout::RegionLayout;
 use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::time;
 use crate::transfer::offline::Offline;
 
 /// Builds the data of `restore-time` in the directory `place`, continuing the work of an earlier call with the same order.
-/// Returns the data of each Region, the Root's first. With `shard-replicas`, an initial member builds only its [`Share`].
+/// Returns the data of each Region, the Root's first. With `shard-replicas`, an initial member builds only its [`RestoreShare`].
 pub(in crate::transfer::backup) fn rebuild(
     url: &str,
     settings: &Settings,
@@ -34,7 +34,7 @@ pub(in crate::transfer::backup) fn rebuild(
     progress: &mut Progress,
 ) -> anyhow::Result<Vec<Offline>> {
     let asked_ms = time::parse(&settings.backup.restore_time)?;
-    let repository = Repository::open(url, &settings.backup)?.patient();
+    let repository = Repository::open(url, &settings.backup)?.with_long_retries();
     let has_cofounders = !settings.backup.restore.is_empty() && settings.cluster_peers.len() > 1;
     let (series, last_ms) = choice::choose(&repository, url, asked_ms, has_cofounders)?;
     let goal = Goal::find(&series, asked_ms, last_ms)?;
@@ -47,11 +47,12 @@ pub(in crate::transfer::backup) fn rebuild(
         place,
     };
     let (root, reached_ms) = job.build(FIRST_REGION, progress)?;
-    let mut layout = Layout::of_map(root.machine.dataset().read().shard().map());
-    let share = Share::of(&root.machine.dataset().read(), settings).filter(|_| has_cofounders);
+    let mut layout = RegionLayout::of_map(root.machine.dataset().read().shard().map());
+    let share =
+        RestoreShare::of(&root.machine.dataset().read(), settings).filter(|_| has_cofounders);
     if let Some(share) = &share {
         let (all, own) = (layout.others.iter().enumerate(), settings.store_id());
-        let shared_out = all.filter(|(nth, _)| share.founders(*nth).contains(&own));
+        let shared_out = all.filter(|(nth, _)| share.initial_members(*nth).contains(&own));
         layout.others = shared_out.map(|(_, id)| *id).collect();
     }
     let mut regions = vec![(FIRST_REGION, root)];
@@ -115,18 +116,18 @@ fn take_committed_slots(data: &Offline, all: &[(RegionId, Offline)]) -> anyhow::
         is_committed: true,
         at_ms,
     });
-    data.step(release, at_ms).map(drop)
+    data.apply_shard_command(release, at_ms).map(drop)
 }
 
 /// A restored cluster that went on with REPLICAOF would replace what was restored. It has other members, and no paused clients.
-fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&Share>) {
+fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
     let (index, mut dataset) = (data.index().next(), data.machine.change());
     let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
     txn.clear_staging();
     txn.set_primary(None);
     txn.forget_stores();
     if let Some(share) = share.filter(|_| txn.dataset().shard().is_root()) {
-        txn.place(share.replicas, |nth| share.founders(nth));
+        txn.place(share.replicas, |nth| share.initial_members(nth));
         // Initial members that assign the Regions differently must not find each other.
         let map = txn.dataset().shard().map().encode_to_vec();
         txn.note_reply(&map);

@@ -1,0 +1,726 @@
+//! The pipeline runner: runs the requests that have arrived on a connection, in order.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use base::insight::BatchKind;
+use base::session::{Client, Multi, Reads, ReplyMode, Session};
+use bytes::{Bytes, BytesMut};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{DataCommand, Group};
+use commands::spread::{Cover, Spread};
+use futures_util::future::join_all;
+use machine::Call;
+use resp::Writer;
+use smallvec::SmallVec;
+use storage::dataset::WARM_KEYS;
+use storage::proto::command::RaftCmdResponse;
+use tokio::time::sleep;
+
+use super::batch_stats::{BatchStats, request_bytes};
+use super::builder::{self, BatchBoundary, BatchBuilder, LongFinder};
+use super::hang_up::hang_up;
+use super::pipeline::{Pipeline, RequestArgs};
+use super::read_ahead::ClientStream;
+use super::reads::ReadProgress;
+use super::{browser, gates, pause, upload};
+use crate::region::batch::{CommandBatch, response_of};
+use crate::region::failure::{self, Failure};
+use crate::region::{ReadLoads, Region};
+use crate::route::{Target, replies};
+use crate::services::feeds::{self, FeedListener};
+use crate::services::registry::{CommandHandler, RegistryEntry, TransactionCommand};
+use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
+use crate::store::pause::PauseMode;
+use crate::store::unreadable;
+
+/// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
+pub(crate) const FLUSH_BYTES: usize = 256 << 10;
+
+/// From this pipeline length on, writes to keys on disk are not probed.
+const LONG_PIPELINE: usize = 8;
+
+/// A client's hang-up cancels an admin command only after this time. Most admin commands are quicker.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// Runs the parsed requests of one connection, and collects their replies.
+pub struct PipelineRunner<'c> {
+    pub(crate) shared: &'c Arc<Shared>,
+    pub(crate) session: &'c mut Session,
+    pub(crate) pipeline: &'c Pipeline,
+    pub(crate) out: &'c mut BytesMut,
+    pub(crate) batch_stats: &'c mut BatchStats,
+    pub(crate) stream: &'c mut dyn ClientStream,
+    /// One of its commands may have changed data.
+    pub(crate) has_written: Cell<bool>,
+}
+
+impl<'c> PipelineRunner<'c> {
+    /// A runner for the requests in `pipeline`. Their replies go to `out`.
+    #[inline]
+    pub fn new(
+        shared: &'c Arc<Shared>,
+        session: &'c mut Session,
+        pipeline: &'c Pipeline,
+        out: &'c mut BytesMut,
+        batch_stats: &'c mut BatchStats,
+        stream: &'c mut dyn ClientStream,
+    ) -> Self {
+        Self {
+            shared,
+            session,
+            pipeline,
+            out,
+            batch_stats,
+            stream,
+            has_written: false.into(),
+        }
+    }
+}
+
+/// A data command of a pipeline that has passed the gates.
+pub(crate) struct Passed<'r, 'p> {
+    pub(crate) entry: &'r RegistryEntry,
+    pub(crate) command: &'static DataCommand,
+    pub(crate) first: usize,
+    pub(crate) args: RequestArgs<'p>,
+}
+
+impl Passed<'_, '_> {
+    pub(super) fn call(&self) -> Call<'_> {
+        Call {
+            command: self.command,
+            args: &self.args,
+            first: self.first,
+        }
+    }
+
+    /// True if it cannot be answered as a read: a write without a probe, and not a script.
+    pub(super) fn must_write(&self) -> bool {
+        !self.call().may_only_read()
+    }
+
+    /// The command's timeout in milliseconds, 0 for ever. `None` if it does not block.
+    #[inline]
+    pub(crate) fn timeout_ms(&self) -> Option<u64> {
+        self.command.timeout_ms(&self.args)
+    }
+
+    pub(super) fn counts_keys(&self) -> bool {
+        self.command.traits.counts_keys
+    }
+}
+
+/// Consecutive data commands: nearly always one, or those of a pipeline.
+pub(super) type Row<'r, 'p> = SmallVec<[Passed<'r, 'p>; 1]>;
+
+/// A request after the gates, by the way in which it runs.
+pub(crate) enum Dispatch<'r, 'p> {
+    Data(Passed<'r, 'p>),
+    Session(
+        &'r RegistryEntry,
+        &'static SessionCommand,
+        usize,
+        RequestArgs<'p>,
+    ),
+    Admin(&'r RegistryEntry, &'static AdminCommand, RequestArgs<'p>),
+    Transaction(
+        &'r RegistryEntry,
+        &'static TransactionCommand,
+        RequestArgs<'p>,
+    ),
+    Refused(CommandError, RequestArgs<'p>),
+    /// It waits while a pause of this mode lasts.
+    Paused(&'r RegistryEntry, PauseMode),
+}
+
+impl Dispatch<'_, '_> {
+    /// Whether this is CLIENT, with any subcommand.
+    fn is_about_client(&self) -> bool {
+        matches!(
+            self,
+            Dispatch::Session(entry, ..) | Dispatch::Admin(entry, ..) if entry.spec.name.starts_with("client")
+        )
+    }
+}
+
+impl<'c> PipelineRunner<'c> {
+    /// Runs requests from `at` on, until all are done, the replies should be sent, or the connection closes. Returns the position of the
+    /// next request.
+    pub async fn run(&mut self, mut at: usize) -> usize {
+        // The collections that were loaded for the next command.
+        let mut loads = ReadLoads::default();
+        // The command that CLIENT CACHING applies to.
+        let mut chosen = None;
+        // The last command that subscribed.
+        let mut subscribed = None;
+        // Whether the leader has confirmed the users for the present command, or why it has not.
+        let (mut is_confirmed, mut no_leader) = (false, None);
+        let (shared, from) = (self.shared, at);
+        self.batch_stats.restart();
+        while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
+            let are_current = std::mem::take(&mut is_confirmed)
+                || users::are_current(shared)
+                || Box::pin(users::try_confirm(shared)).await;
+            users::follow(shared, self.session, are_current);
+            if self.session.closing {
+                break;
+            }
+            self.settle_choice(&mut chosen, at);
+            self.take_messages();
+            let mark = self.out.len();
+            let mut next = gate(shared, self.session, self.pipeline.args(at));
+            if !are_current && self.needs_current_users(&next) {
+                let Some(error) = &no_leader else {
+                    no_leader = Box::pin(users::confirm(shared)).await.err();
+                    is_confirmed = no_leader.is_none();
+                    continue;
+                };
+                next = Dispatch::Refused(
+                    CommandError::reply(CommandError::to_string(error)),
+                    self.pipeline.args(at),
+                );
+            }
+            if let Dispatch::Paused(entry, mode) = next {
+                if mark > 0 {
+                    // Send the finished replies before waiting.
+                    break;
+                }
+                Box::pin(self.wait_for_pause(entry, mode)).await;
+                self.batch_stats.restart();
+                continue;
+            }
+            if self.session.tracks.has_chosen && !next.is_about_client() {
+                chosen = Some(at);
+            }
+            if !matches!(self.session.multi, Multi::No) {
+                self.prepare_exec(&next).await;
+                let behind = self.in_multi(next, at).await;
+                if behind > at {
+                    self.settle_reply(mark);
+                }
+                at = behind;
+                continue;
+            }
+            match next {
+                Dispatch::Data(first) if first.timeout_ms().is_some() => {
+                    if !self.out.is_empty() {
+                        // Send the earlier replies before blocking.
+                        break;
+                    }
+                    Box::pin(self.run_blocking(shared, at, first)).await;
+                }
+                Dispatch::Data(ref first) if first.must_write() || self.skips_probe(first, at) => {
+                    at = self
+                        .run_batch(shared, at, std::slice::from_ref(first))
+                        .await;
+                    continue;
+                }
+                Dispatch::Data(first) => {
+                    let Some(region) = shared.regions.of_call(first.call()) else {
+                        at = self.run_batch(shared, at, &[first]).await;
+                        continue;
+                    };
+                    if first.counts_keys() {
+                        region.until_counts_are_exact().await;
+                    }
+                    let ReadProgress {
+                        reads,
+                        rest,
+                        cold,
+                        takes_long,
+                    } = self.run_reads(shared, &region, first, at, loads.on_disk(true));
+                    at += reads;
+                    if reads > 0 || cold.is_none() {
+                        loads.next_read();
+                    }
+                    if let Some(key) = cold {
+                        Box::pin(loads.load(&region, &key)).await;
+                        continue;
+                    }
+                    if takes_long && at > from {
+                        // Send the finished replies before the long read.
+                        break;
+                    } else if takes_long {
+                        at = Box::pin(self.run_long(shared, at, rest)).await;
+                    } else if !rest.is_empty() {
+                        at = self.run_batch(shared, at, &rest).await;
+                    }
+                    continue;
+                }
+                Dispatch::Session(entry, command, first, args) => {
+                    if entry.spec.level > shared.regions.root().level() {
+                        let (level, what) = (entry.spec.level, entry.spec.name);
+                        let asked = shared.regions.require(level, what);
+                        if let Err(failure) = Box::pin(asked).await {
+                            let error = CommandError::reply(failure::text(&failure));
+                            self.refuse(shared, &args, &error);
+                            self.settle_reply(mark);
+                            at += 1;
+                            continue;
+                        }
+                    }
+                    if command.traits.subscribes {
+                        self.prepare_subscription(at, &mut subscribed).await;
+                    } else if command.traits.tracks {
+                        Box::pin(feeds::prepare(shared, Some(FeedListener::Tracker))).await;
+                    }
+                    self.run_session(entry, command, first, &args);
+                    // It may have been AUTH.
+                    users::follow(shared, self.session, are_current);
+                    if command.traits.answers_with_pushes {
+                        self.session.reply.settle();
+                        at += 1;
+                        continue;
+                    }
+                }
+                Dispatch::Admin(entry, command, args) if command.traits.publishes => {
+                    at = self.run_publish(entry, &args, at).await;
+                    self.settle_reply(mark);
+                    continue;
+                }
+                Dispatch::Admin(entry, command, args) => {
+                    Box::pin(self.run_admin(entry, command, &args)).await
+                }
+                Dispatch::Transaction(entry, command, args) => {
+                    self.run_transaction(entry, command.handler, &args, at)
+                        .await;
+                }
+                Dispatch::Refused(error, args) => self.refuse_at_gate(&args, error),
+                // It has waited above.
+                Dispatch::Paused(..) => continue,
+            }
+            self.settle_reply(mark);
+            at += 1;
+        }
+        self.settle_choice(&mut chosen, at);
+        if self.session.tracks.mode.is_some() && self.has_written.get() {
+            Box::pin(self.take_own_invalidations()).await;
+        }
+        at
+    }
+
+    /// Sends the invalidations for a client's own writes together with their replies, as Redis does. Otherwise its next read could come
+    /// from its cache, and be older than its write.
+    async fn take_own_invalidations(&mut self) {
+        let targets = self.shared.regions.targets();
+        feeds::until_own_invalidations_are_sent(self.shared, &targets).await;
+        // On a follower, the invalidations come when this node has executed the writes.
+        join_all(
+            targets
+                .iter()
+                .filter_map(Target::replica)
+                .filter(|region| !region.has_lease())
+                .map(|region| region.barrier()),
+        )
+        .await;
+        self.take_messages();
+    }
+
+    /// Whether a write goes to the log without a check whether it would change anything. The check may read the disk, which blocks this
+    /// thread, and a long pipeline shares an entry anyway.
+    #[inline]
+    fn skips_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
+        let (regions, call) = (&self.shared.regions, first.call());
+        if self.pipeline.len() - at < LONG_PIPELINE || !regions.any(Region::may_be_cold) {
+            return false;
+        }
+        let is_cold = |key| {
+            regions
+                .of_call(call)
+                .is_some_and(|region| region.memory().is_cold(self.session.db, key))
+        };
+        call.probe().is_some() && call.keys().any(is_cold)
+    }
+
+    /// Resets CLIENT CACHING after the command or transaction that it applies to.
+    #[inline]
+    fn settle_choice(&mut self, chosen: &mut Option<usize>, at: usize) {
+        if chosen.is_some_and(|chosen| at > chosen) && matches!(self.session.multi, Multi::No) {
+            self.session.tracks.has_chosen = false;
+            *chosen = None;
+        }
+    }
+
+    /// Writes messages between replies, for a subscriber that keeps the connection busy. A large message waits until the connection is
+    /// idle, and is sent without a copy.
+    fn take_messages(&mut self) {
+        let (protocol, subscriptions) = (self.session.protocol, &self.session.subscriptions);
+        subscriptions.take_small(protocol, self.out, FLUSH_BYTES);
+    }
+
+    /// Runs consecutive data commands as one batch, on whichever node must run it. Returns the next position. The first commands, `passed`,
+    /// have passed the gates already.
+    async fn run_batch(
+        &mut self,
+        shared: &Shared,
+        from: usize,
+        passed: &[Passed<'_, 'c>],
+    ) -> usize {
+        if let Some(value) = upload::position(shared, passed[0].call()) {
+            return Box::pin(self.run_upload(from, &passed[0], value)).await;
+        }
+        let mut ids = SmallVec::new();
+        let builder = self.batch(shared, from, passed, &mut ids);
+        let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
+        batch.request.may_stop_early = true;
+        if let Err(error) = builder::check_size(shared, &batch) {
+            let mark = self.out.len();
+            self.refuse(shared, &passed[0].args, &error);
+            self.settle_reply(mark);
+            return from + 1;
+        }
+        let next = from + ids.len();
+        if !batch.reads_only() && !self.begin_write(from..next) {
+            return from;
+        }
+        // A script is shown before its commands. Others are shown once it is known that they have run.
+        if batch.properties.runs_script {
+            self.show_requests(from..next);
+        }
+        let ran = match self.read_script(&batch).await {
+            Some(replies) => Ok(response_of(replies)),
+            None => shared.regions.run(&batch, self.session.reads()).await,
+        };
+        if let Ok(response) = &ran
+            && !batch.reads_only()
+        {
+            self.session.window.learn(in_window, response.replies.len());
+        }
+        let next = self.finish_batch(ran, &ids, batch.reads_only(), from);
+        if !batch.properties.runs_script {
+            self.show_requests(from..next);
+        }
+        next
+    }
+
+    /// Runs the command at `at` by itself, with its large argument `value` sent in parts. Returns the next position.
+    async fn run_upload(&mut self, at: usize, command: &Passed<'_, 'c>, value: usize) -> usize {
+        if !self.begin_write(at..at + 1) {
+            return at;
+        }
+        self.show_requests(at..at + 1);
+        let ran = upload::run(self.shared, self.session, command.call(), value).await;
+        self.finish_batch(ran, &[command.entry.id], false, at)
+    }
+
+    /// Answers and counts the commands with these ids, from `from` on. Returns the next position.
+    #[inline]
+    fn finish_batch(
+        &mut self,
+        ran: Result<RaftCmdResponse, Failure>,
+        ids: &[usize],
+        reads_only: bool,
+        from: usize,
+    ) -> usize {
+        let mark = self.out.len();
+        self.session.client.note_writing(false);
+        let response = ran.unwrap_or_else(|failure| {
+            let mut errors = BytesMut::new();
+            failure::write(
+                &failure,
+                ids.len(),
+                &mut Writer::new(&mut errors, self.session.protocol),
+            );
+            response_of(errors.freeze())
+        });
+        let mut answered = 0;
+        match ids {
+            &[id] => {
+                self.push_reply(id, &response.replies);
+                answered = 1;
+            }
+            ids => {
+                for (&id, reply) in ids.iter().zip(replies::iter(&response.replies)) {
+                    self.push_reply(id, reply);
+                    answered += 1;
+                }
+            }
+        }
+        if mark == 0 && response.replies.len() > FLUSH_BYTES {
+            // A copy of a long reply would hold up the other connections of this thread.
+            *self.out = response.replies.into();
+        } else {
+            self.out.extend_from_slice(&response.replies);
+        }
+        let batch = self
+            .batch_stats
+            .stop_clock_for_batch(reads_only, response.times);
+        self.count_from(&batch, from);
+        self.settle_reply(mark);
+        // If the batch has stopped early, the next one begins with the rest.
+        from + answered
+    }
+
+    /// On a follower, tries the script of a tracking client as a read, so that this node records its keys.
+    async fn read_script(&self, batch: &CommandBatch) -> Option<Bytes> {
+        if !batch.request.keeps_copies || batch.reads_only() || !batch.is_one_script() {
+            return None;
+        }
+        Box::pin(self.shared.regions.read_script_here(batch)).await
+    }
+
+    /// Runs the first command of `passed`, which is a long read. Returns the next position.
+    async fn run_long(
+        &mut self,
+        shared: &Arc<Shared>,
+        at: usize,
+        mut passed: Row<'_, 'c>,
+    ) -> usize {
+        passed.truncate(1);
+        let Some(first) = passed.first() else {
+            return at;
+        };
+        let (mark, id) = (self.out.len(), first.entry.id);
+        let mut builder = BatchBuilder::on(shared, 1);
+        builder.push(first.call());
+        let command_batch = builder.finish(self.session);
+        if !first.call().runs_script() {
+            self.show_requests(at..at + 1);
+            let ran = shared
+                .regions
+                .run(&command_batch, self.session.reads())
+                .await;
+            return self.finish_batch(ran, &[id], true, at);
+        }
+        let Some(reply) = shared.regions.read_long_script(&command_batch).await else {
+            // The script has something to write, or this node no longer leads.
+            return self.run_batch(shared, at, &passed).await;
+        };
+        self.show_requests(at..at + 1);
+        self.out.extend_from_slice(&reply);
+        self.push_reply(id, &reply);
+        let batch = self.batch_stats.stop_clock(BatchKind::Read);
+        self.count_from(&batch, at);
+        self.settle_reply(mark);
+        at + 1
+    }
+
+    /// The commands from `from` on that go into one batch. Their ids are added to `ids`.
+    fn batch(
+        &self,
+        shared: &Shared,
+        from: usize,
+        passed: &[Passed<'_, 'c>],
+        ids: &mut SmallVec<[usize; WARM_KEYS]>,
+    ) -> BatchBuilder {
+        let mut builder = BatchBuilder::on(shared, self.pipeline.len() - from);
+        // SCRIPT and FUNCTION can change which code the later scripts name.
+        let mut names_change = false;
+        let mut long = LongFinder::new(&shared.regions, self.pipeline.len() - from);
+        for at in from..self.pipeline.len() {
+            let gated;
+            let next = match passed.get(at - from) {
+                Some(next) => next,
+                None => {
+                    gated = gate(shared, self.session, self.pipeline.args(at));
+                    let Dispatch::Data(next) = &gated else { break };
+                    next
+                }
+            };
+            // A suppressed reply must be kept apart from the next one.
+            let mut alone = self.session.reply == ReplyMode::Skip && at > from;
+            // CLIENT CACHING applies only to the first command.
+            alone |= self.session.tracks.has_chosen && at > from;
+            // A script that may never end must not enter the log with other commands.
+            alone |= next.call().runs_script()
+                && at > from
+                && (names_change || !self.is_quick(shared, next));
+            // An earlier command may free the memory that the script needs.
+            alone |= at > from
+                && next.call().runs_script()
+                && shared.regions.any(Region::is_out_of_memory);
+            // After a stale read, the users may not be current.
+            alone |= at > from
+                && matches!(self.session.reads(), Reads::Stale(_))
+                && next.call().writes()
+                && !users::are_current(self.shared);
+            // A blocking command runs alone.
+            alone |= at > from && next.timeout_ms().is_some();
+            if alone
+                || builder.is_full_for(&next.args)
+                || builder.exceeds(self.session.window, next.call())
+            {
+                break;
+            }
+            let cut = long.cut(&shared.regions, self.session.db, &builder, next.call());
+            if cut == BatchBoundary::Before {
+                break;
+            }
+            if next.entry.spec.group == Group::Scripting && !next.call().runs_script() {
+                shared.known_scripts.forget();
+                names_change = true;
+            }
+            builder.push(next.call());
+            ids.push(next.entry.id);
+            if cut == BatchBoundary::Behind {
+                break;
+            }
+        }
+        builder
+    }
+
+    pub(crate) fn run_session(
+        &mut self,
+        entry: &RegistryEntry,
+        command: &SessionCommand,
+        first: usize,
+        args: &[&[u8]],
+    ) {
+        let mark = self.out.len();
+        self.session.client.note_command(entry.id);
+        let mut cursor = if first == 2 {
+            Args::of_subcommand(args)
+        } else {
+            Args::new(args)
+        };
+        let mut out = Writer::new(self.out, self.session.protocol);
+        let result = (command.handler)(self.session, self.shared, &mut cursor, &mut out);
+        self.show(entry, args);
+        self.finish_command(entry, args, result, mark);
+    }
+
+    pub(crate) async fn run_admin(
+        &mut self,
+        entry: &RegistryEntry,
+        command: &AdminCommand,
+        args: &[&[u8]],
+    ) {
+        let mark = self.out.len();
+        self.session.client.note_command(entry.id);
+        if command.traits.counts_keys {
+            for region in self.shared.regions.each() {
+                region.until_counts_are_exact().await;
+            }
+        }
+        let call = AdminCall::of(self.shared, self.session, args);
+        if command.traits.waits_on_purpose {
+            self.session.client.is_held.store(true, Ordering::Relaxed);
+        }
+        let result = tokio::select! {
+            biased;
+            result = (command.handler)(call) => result,
+            // A client that has closed its sending half may still read for a moment.
+            () = async { sleep(GRACE).await; hang_up(self.stream.socket()).await } => {
+                self.session.closing = true;
+                return;
+            }
+        };
+        if command.traits.waits_on_purpose {
+            self.session.client.is_held.store(false, Ordering::Relaxed);
+            self.batch_stats.restart();
+        }
+        self.session.closing |= self.session.client.closes_behind_reply();
+        let result = result.map(|reply| self.out.extend_from_slice(&reply));
+        self.show(entry, args);
+        self.finish_command(entry, args, result, mark);
+    }
+
+    pub(crate) fn finish_command(
+        &mut self,
+        entry: &RegistryEntry,
+        args: &[&[u8]],
+        result: CommandResult,
+        mark: usize,
+    ) {
+        if let Err(error) = result {
+            self.out.truncate(mark);
+            self.write_error(&error);
+            self.shared
+                .store
+                .stats
+                .add_error(Some(entry.id), false, &self.out[mark..]);
+        }
+        self.batch_stats.push(entry.id, self.out.len() - mark);
+        let batch = self.batch_stats.stop_clock(BatchKind::Other);
+        self.count(&batch, request_bytes(args), &|_| args.into());
+    }
+
+    pub(crate) fn refuse(&mut self, shared: &Shared, args: &[&[u8]], error: &CommandError) {
+        if browser::is_http(args) {
+            browser::warn(&self.session.client);
+            self.out.clear();
+            self.session.closing = true;
+            return;
+        }
+        self.log_if_denied(args);
+        let mark = self.out.len();
+        self.write_error(error);
+        let id = args
+            .first()
+            .and_then(|name| shared.registry.by_name(name))
+            .map(|entry| entry.id);
+        shared.store.stats.add_error(id, true, &self.out[mark..]);
+        self.batch_stats.restart();
+    }
+
+    pub(crate) fn write_error(&mut self, error: &CommandError) {
+        let mut out = Writer::new(self.out, self.session.protocol);
+        match error {
+            CommandError::Reply(text) => out.error_bytes(text),
+            CommandError::Storage(error) => unreadable(error),
+        }
+    }
+
+    /// Drops the reply since `mark` if the client does not want it.
+    pub(super) fn settle_reply(&mut self, mark: usize) {
+        if !self.session.reply.settle() {
+            self.out.truncate(mark);
+        }
+    }
+}
+
+pub(crate) fn gate<'r, 'p>(
+    shared: &'r Shared,
+    session: &Session,
+    mut args: RequestArgs<'p>,
+) -> Dispatch<'r, 'p> {
+    let (entry, first) = match gates::pass(shared, session, &args) {
+        Ok(passed) => passed,
+        Err(error) => return Dispatch::Refused(error, args),
+    };
+    if let Some(mode) = pause::holds(shared, session, entry, &args) {
+        return Dispatch::Paused(entry, mode);
+    }
+    match entry.runs {
+        CommandHandler::Data(command) => {
+            if shared.registry.has_renamed() {
+                // The log and other nodes know it by its own name only.
+                let name = command.spec.name.split('|').next();
+                args[0] = name.unwrap_or_default().as_bytes();
+            }
+            if shared.store.cluster_enabled
+                && command.traits.spread == Spread::Everywhere(Cover::Scan)
+            {
+                args[1] = shared.regions.cursor_for(args[1], session.client.connected);
+            }
+            Dispatch::Data(Passed {
+                entry,
+                command,
+                first,
+                args,
+            })
+        }
+        CommandHandler::Session(command) => Dispatch::Session(entry, command, first, args),
+        CommandHandler::Admin(command) => Dispatch::Admin(entry, command, args),
+        CommandHandler::Transaction(command) => Dispatch::Transaction(entry, command, args),
+    }
+}
+
+/// Counts bytes that were read from a client.
+pub fn note_received(shared: &Shared, client: &Client, bytes: usize) {
+    let total = &shared.store.stats.net_input_bytes;
+    total.fetch_add(bytes as u64, Ordering::Relaxed);
+    client.traffic.received_bytes.add(bytes);
+    client.traffic.reads.add(1);
+}
+
+/// Counts bytes that were written to a client.
+pub fn note_sent(shared: &Shared, client: &Client, bytes: usize) {
+    let total = &shared.store.stats.net_output_bytes;
+    total.fetch_add(bytes as u64, Ordering::Relaxed);
+    client.traffic.sent_bytes.add(bytes);
+}

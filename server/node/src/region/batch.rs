@@ -1,0 +1,205 @@
+//! Consecutive data commands of a pipeline, framed to be run or sent as one.
+
+use bytes::{Bytes, BytesMut};
+use commands::spec::Flags;
+use machine::{Call, framing, transaction};
+use raftstore::{Error, Result};
+use storage::level::{self, Level};
+use storage::proto::command::{Lack, RaftCmdResponse, Request};
+use storage::rdb;
+
+/// The most bytes of commands in a batch; the next command starts another. This bounds the duration of one entry, and of one exclusive
+/// lock.
+pub const MAX_BATCH_BYTES: usize = 256 << 10;
+
+/// At this many bytes of replies, a batch that `may_stop_early` runs no further reads. Its client must receive these replies first.
+pub const ENOUGH_REPLY_BYTES: usize = 2 << 20;
+
+/// The end of a leader's refusal of a command that its version does not know.
+pub const NO_DATA_COMMAND: &str = " is not a data command";
+
+/// Commands of one connection in one database, in order.
+#[derive(Clone, Debug)]
+pub struct CommandBatch {
+    /// The request, as it is proposed or forwarded.
+    pub request: Request,
+    /// The properties of its commands.
+    pub properties: BatchProperties,
+}
+
+/// The properties of a request's commands that routing and admission need. Each node computes them once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BatchProperties {
+    /// How many data commands there are.
+    pub commands: usize,
+    /// The request needs an entry of the log, or may.
+    pub writes: bool,
+    /// A command may need more memory.
+    pub needs_memory: bool,
+    /// A command runs a script.
+    pub runs_script: bool,
+    /// A command looks for scripts, and runs none.
+    pub finds_scripts: bool,
+    /// A command counts keys.
+    pub counts_keys: bool,
+    /// There is only one command, and it reads one key.
+    pub is_of_one_key: bool,
+}
+
+impl BatchProperties {
+    /// The facts of a request for the log that has no data commands.
+    pub const ADMIN: Self = Self {
+        commands: 0,
+        writes: true,
+        needs_memory: false,
+        runs_script: false,
+        finds_scripts: false,
+        counts_keys: false,
+        is_of_one_key: false,
+    };
+
+    /// The facts of another node's request. Returns the reason for a refusal if it holds anything but data commands.
+    pub fn of(request: &Request) -> std::result::Result<Self, String> {
+        let mut properties = Self {
+            writes: transaction::publishes(request),
+            ..Self::default()
+        };
+        for args in framing::iter(&request.commands) {
+            let args = args.map_err(|error| error.to_string())?;
+            let unknown = || format!("{}{NO_DATA_COMMAND}", String::from_utf8_lossy(args[0]));
+            properties.add(Call::find(&args).ok_or_else(unknown)?);
+        }
+        Ok(properties)
+    }
+
+    /// Adds the facts of further commands.
+    pub fn extend(&mut self, more: Self) {
+        *self = Self {
+            commands: self.commands + more.commands,
+            writes: self.writes || more.writes,
+            needs_memory: self.needs_memory || more.needs_memory,
+            runs_script: self.runs_script || more.runs_script,
+            finds_scripts: self.finds_scripts || more.finds_scripts,
+            counts_keys: self.counts_keys || more.counts_keys,
+            is_of_one_key: self.commands == 0 && more.is_of_one_key,
+        };
+    }
+
+    /// Adds the facts of one command.
+    #[inline]
+    pub fn add(&mut self, call: Call<'_>) {
+        self.commands += 1;
+        self.writes |= call.writes();
+        self.needs_memory |= call.command.spec.flags.has(Flags::DENYOOM);
+        self.runs_script |= call.runs_script();
+        self.finds_scripts |= call.command.traits.finds_scripts;
+        self.counts_keys |= call.command.traits.counts_keys;
+        self.is_of_one_key =
+            self.commands == 1 && !self.writes && call.command.has_one_key(call.args);
+    }
+}
+
+impl CommandBatch {
+    /// A batch of data commands that the server has made itself.
+    pub fn own(request: Request) -> Self {
+        let properties = BatchProperties::of(&request).expect("the server knows its own commands");
+        Self {
+            request,
+            properties,
+        }
+    }
+
+    /// Wraps a request for the log that has no data commands.
+    pub fn admin(request: Request) -> Self {
+        Self {
+            request,
+            properties: BatchProperties::ADMIN,
+        }
+    }
+
+    /// None of its commands writes.
+    #[inline]
+    pub fn reads_only(&self) -> bool {
+        !self.properties.writes
+    }
+
+    /// Whether the batch is a single script, which may turn out to only read.
+    pub fn is_one_script(&self) -> bool {
+        self.properties.commands == 1
+            && self.properties.runs_script
+            && self.request.transaction.is_none()
+    }
+
+    /// A batch with only the command `args`, and this batch's settings.
+    pub fn only(&self, args: &[&[u8]]) -> Self {
+        let (mut commands, request) = (BytesMut::new(), &self.request);
+        framing::push(&mut commands, args);
+        let needs_level = match Call::find(args) {
+            Some(call) if call.runs_script() && request.lack() == Lack::Replicas => {
+                level::SAFEGUARDS
+            }
+            Some(call) if request.databases > 0 && may_name_database(call) => level::SAFEGUARDS,
+            _ => needs_level(args),
+        };
+        Self::own(Request {
+            commands: commands.freeze(),
+            needs_level: needs_level.0,
+            ..request.clone()
+        })
+    }
+}
+
+/// A response that has nothing but these replies.
+pub fn response_of(replies: Bytes) -> RaftCmdResponse {
+    RaftCmdResponse {
+        replies,
+        ..RaftCmdResponse::default()
+    }
+}
+
+/// The level that a command needs: see [`storage::level`].
+pub fn needs_level(args: &[&[u8]]) -> Level {
+    Call::find(args).map_or(level::FIRST, |call| call.command.needs_level(args))
+}
+
+/// Whether a command may name a database other than its own.
+pub fn may_name_database(call: Call<'_>) -> bool {
+    call.runs_script() || !(call.command.spec.databases.named)(call.args).is_empty()
+}
+
+/// False if [`check_length`] certainly passes.
+#[inline]
+pub fn may_be_too_long(request: &Request) -> bool {
+    request.commands.len() > framing::MAX_BYTES / rdb::MOST_COMPRESSION
+}
+
+/// Refuses a request that is too long, or makes a value that is: a payload of RESTORE may be compressed. Going through a payload takes
+/// about 5 ms a megabyte, so another thread does it.
+pub async fn check_length(request: &Request) -> Result<()> {
+    if !may_be_too_long(request) {
+        return Ok(());
+    }
+    let request = request.clone();
+    let longest = tokio::task::spawn_blocking(move || longest(&request));
+    match longest.await {
+        Ok(bytes) if bytes > framing::MAX_BYTES => Err(Error::TooLong(bytes)),
+        Ok(_) => Ok(()),
+        Err(_) => Err(Error::Stopped),
+    }
+}
+
+/// The bytes of a request, or of the longest value that it makes.
+fn longest(request: &Request) -> usize {
+    payloads(request)
+        .map(rdb::longest_string)
+        .fold(request.commands.len(), usize::max)
+}
+
+/// The payloads of DUMP among the arguments of a request.
+fn payloads(request: &Request) -> impl Iterator<Item = &[u8]> {
+    framing::iter(&request.commands).filter_map(|args| {
+        let args = args.ok()?;
+        let position = Call::find(&args)?.command.traits.payload?;
+        args.get(position).copied()
+    })
+}

@@ -1,0 +1,240 @@
+//! The only place where an error of the Raft core or of forwarding becomes a reply.
+//!
+//! Client libraries resend a command on TRYAGAIN, LOADING, CLUSTERDOWN, READONLY, MASTERDOWN and NOREPLICAS. So a command that may have
+//! been appended must never get one of these errors: it could run twice.
+
+use std::time::Duration;
+
+use commands::budget::{self, TOO_LARGE_TO_LOAD};
+use commands::error::CommandError;
+use machine::framing;
+use resp::Writer;
+use storage::ids::StoreId;
+use transport::ForwardError;
+
+/// Why a batch got no replies from the Region that it was sent to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// Nothing was appended: it may be sent again, to `leader` if one is named.
+    TryAgain {
+        /// The leader, as far as the refusing node knows.
+        leader: Option<StoreId>,
+    },
+    /// Nothing was executed: the Region does not serve all slots now, or does not exist any more. It is to be routed anew.
+    Elsewhere,
+    /// Nothing was appended, and sending it again at once will not help.
+    Refused(Refusal),
+    /// It may have been executed, or may yet be.
+    Unknown,
+}
+
+/// Nothing was appended: another try may reach a leader.
+pub const AGAIN: Failure = Failure::TryAgain { leader: None };
+
+impl Failure {
+    /// Whether the failed batch may run again in the same Region: it was not executed, or it only reads.
+    pub fn may_run_again(&self, reads_only: bool) -> bool {
+        match self {
+            Self::TryAgain { .. } => true,
+            Self::Unknown => reads_only,
+            Self::Refused(_) | Self::Elsewhere => false,
+        }
+    }
+}
+
+/// Refusals that are final.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// No leader was found in time.
+    NoLeader(Duration),
+    /// This node was removed from the cluster.
+    NoMember,
+    /// The disk is nearly full.
+    DiskFull,
+    /// Memory is full at the leader, and nothing may be deleted.
+    OutOfMemory,
+    /// This node's memory is older than the reads accept.
+    TooStale(Duration),
+    /// A request of this many bytes fits no log entry.
+    TooLong(usize),
+    /// This node is stopping.
+    Stopping,
+    /// Too many commands are waiting.
+    Busy,
+    /// A sharded cluster does not allow it: see [`machine::Reach`].
+    Sharded(&'static str),
+    /// A command needs whole collections that do not fit into the leader's memory.
+    TooLargeToLoad,
+    /// The other node gave this reason.
+    Remote(String),
+}
+
+impl Refusal {
+    /// Most reasons travel between nodes as text.
+    fn of_reason(reason: String) -> Self {
+        match reason == TOO_LARGE_TO_LOAD {
+            true => Self::TooLargeToLoad,
+            false => Self::Remote(reason),
+        }
+    }
+}
+
+impl From<raftstore::Error> for Failure {
+    fn from(error: raftstore::Error) -> Self {
+        use raftstore::Error;
+        match error {
+            Error::NotLeader { leader } => Self::TryAgain { leader },
+            Error::EpochNotMatch | Error::RegionNotFound | Error::ProposalDropped | Error::Busy => {
+                Self::TryAgain { leader: None }
+            }
+            Error::StaleCommand => Self::Unknown,
+            Error::Elsewhere => Self::Elsewhere,
+            Error::Full => Self::Refused(Refusal::DiskFull),
+            Error::TooLong(bytes) => Self::Refused(Refusal::TooLong(bytes)),
+            Error::Stopped => Self::Refused(Refusal::Stopping),
+            Error::Refused { reason } => Self::Refused(Refusal::of_reason(reason)),
+        }
+    }
+}
+
+impl From<Failure> for CommandError {
+    fn from(failure: Failure) -> Self {
+        Self::reply(text(&failure))
+    }
+}
+
+impl From<ForwardError> for Failure {
+    fn from(error: ForwardError) -> Self {
+        match error {
+            ForwardError::NotLeader { leader } => Self::TryAgain { leader },
+            ForwardError::NotSent | ForwardError::Busy => Self::TryAgain { leader: None },
+            ForwardError::Unknown => Self::Unknown,
+            ForwardError::Full => Self::Refused(Refusal::DiskFull),
+            ForwardError::OutOfMemory => Self::Refused(Refusal::OutOfMemory),
+            ForwardError::Refused { reason } => Self::Refused(Refusal::of_reason(reason)),
+        }
+    }
+}
+
+/// Converts a final refusal for the node that forwarded the request.
+impl From<Refusal> for ForwardError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::DiskFull => Self::Full,
+            Refusal::OutOfMemory => Self::OutOfMemory,
+            Refusal::Remote(reason) => Self::Refused { reason },
+            Refusal::TooLargeToLoad => Self::Refused {
+                reason: TOO_LARGE_TO_LOAD.to_owned(),
+            },
+            Refusal::Busy => Self::Busy,
+            other => Self::Refused {
+                reason: text(&Failure::Refused(other)),
+            },
+        }
+    }
+}
+
+/// Converts an error of the Raft core for the node that forwarded the request.
+pub fn to_forward_error(error: raftstore::Error) -> ForwardError {
+    use raftstore::Error;
+    match error {
+        Error::NotLeader { leader } => ForwardError::NotLeader { leader },
+        Error::EpochNotMatch | Error::RegionNotFound | Error::ProposalDropped => {
+            ForwardError::NotLeader { leader: None }
+        }
+        Error::Busy | Error::Elsewhere => ForwardError::Busy,
+        Error::StaleCommand => ForwardError::Unknown,
+        Error::Full => ForwardError::Full,
+        Error::TooLong(bytes) => Refusal::TooLong(bytes).into(),
+        Error::Stopped => ForwardError::NotLeader { leader: None },
+        Error::Refused { reason } => ForwardError::Refused { reason },
+    }
+}
+
+/// Writes the failure's error reply once for each command of a batch.
+pub fn write(failure: &Failure, commands: usize, out: &mut Writer<'_>) {
+    let text = text(failure);
+    for _ in 0..commands {
+        out.error(&text);
+    }
+}
+
+/// The text of the error reply for a failure.
+pub fn text(failure: &Failure) -> String {
+    match failure {
+        Failure::TryAgain { .. } => "TRYAGAIN The leader changed while the command waited; it was not executed".to_owned(),
+        Failure::Elsewhere => "TRYAGAIN A slot of the command is moving, and that takes too long; it was not executed".to_owned(),
+        Failure::Refused(Refusal::Sharded(text)) => (*text).to_owned(),
+        Failure::Refused(Refusal::NoLeader(held)) => format!(
+            "CLUSTERDOWN The cluster has had no leader for {} ms; the command was not executed",
+            held.as_millis()
+        ),
+        Failure::Refused(Refusal::NoMember) => {
+            "CLUSTERDOWN This node is no member of the cluster any more: it was removed. Connect to another one".to_owned()
+        }
+        Failure::Refused(Refusal::DiskFull) => CommandError::DISK_FULL.to_string(),
+        Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
+        Failure::Refused(Refusal::TooStale(bound)) => format!(
+            "MASTERDOWN This node could not show within {} ms that its memory is not older than that",
+            bound.as_millis()
+        ),
+        Failure::Refused(Refusal::TooLong(bytes)) => format!(
+            "ERR the command is too long: {bytes} bytes, and {} are the most that one write may have. Send the data in several \
+             commands",
+            framing::MAX_BYTES
+        ),
+        Failure::Refused(Refusal::Stopping) => "CLUSTERDOWN This node is shutting down; the command was not executed".to_owned(),
+        Failure::Refused(Refusal::Busy) => "TRYAGAIN Too many commands are waiting; this one was not executed".to_owned(),
+        Failure::Refused(Refusal::TooLargeToLoad) => budget::too_large_to_load().to_string(),
+        Failure::Refused(Refusal::Remote(reason)) => format!("ERR the leader refused: {reason}"),
+        Failure::Unknown => "UNCERTAIN the command may or may not have been executed: the leader was lost before it \
+                             answered. Read before you send it again"
+            .to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Failure, Refusal, write};
+    use bytes::BytesMut;
+    use raftstore::Error;
+    use resp::{Protocol, Writer};
+    use std::time::Duration;
+    use transport::ForwardError;
+
+    /// Client libraries send a command again when an error begins with one of these.
+    const RESENT: [&str; 6] = [
+        "TRYAGAIN",
+        "LOADING",
+        "CLUSTERDOWN",
+        "READONLY",
+        "MASTERDOWN",
+        "NOREPLICAS",
+    ];
+
+    fn text(failure: &Failure) -> String {
+        let mut bytes = BytesMut::new();
+        write(failure, 1, &mut Writer::new(&mut bytes, Protocol::Resp2));
+        String::from_utf8(bytes.to_vec()).expect("ASCII")
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_never_resent() {
+        for failure in [
+            Failure::from(Error::StaleCommand),
+            Failure::from(ForwardError::Unknown),
+        ] {
+            assert_eq!(failure, Failure::Unknown);
+            let text = text(&failure);
+            assert!(RESENT.iter().all(|code| !text.contains(code)), "{text}");
+        }
+    }
+
+    #[test]
+    fn every_command_of_a_batch_is_answered() {
+        let mut bytes = BytesMut::new();
+        let failure = Failure::Refused(Refusal::NoLeader(Duration::from_secs(2)));
+        write(&failure, 3, &mut Writer::new(&mut bytes, Protocol::Resp3));
+        assert_eq!(bytes.iter().filter(|byte| **byte == b'-').count(), 3);
+    }
+}

@@ -1,0 +1,272 @@
+//! A parsed command about clients, and its execution on this node's own clients.
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
+use machine::framing;
+use prost::Message;
+use storage::ids::StoreId;
+use storage::proto::command::{RaftCmdResponse, Request};
+use storage::proto::store::Pause;
+use transport::{ForwardError, ForwardReply};
+
+use super::filter::ClientFilter;
+use super::line;
+use super::unlogged::leads;
+use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
+use crate::services::Shared;
+use crate::store::pause::{self, ANY_VERSION, PauseMode};
+
+/// The subcommand of [`ClientCommand::HoldBack`].
+pub(super) const HOLD_BACK: &[u8] = b"hold-back";
+
+/// The subcommand of [`ClientCommand::Learn`].
+pub(super) const LEARN: &[u8] = b"learn";
+
+/// A command about clients.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ClientCommand {
+    /// CLIENT LIST
+    List(ClientFilter),
+    /// CLIENT KILL
+    Kill(ClientFilter),
+    /// CLIENT UNBLOCK client-id [TIMEOUT | ERROR]
+    Unblock {
+        /// The connection's id.
+        id: u64,
+        /// Unblock with an error instead of a timeout.
+        with_error: bool,
+    },
+    /// CLIENT PAUSE timeout [WRITE | ALL]
+    Pause(PauseMode, Duration),
+    /// CLIENT UNPAUSE
+    Unpause,
+    /// `CLIENT hold-back timeout WRITE|ALL node-id [node-id ...]`: a pause has not reached these nodes. Only nodes can send it, not
+    /// clients. The response is 1 if the receiver leads.
+    HoldBack(PauseMode, Duration, Vec<StoreId>),
+    /// `CLIENT learn`, also only between nodes. It only delivers the pause state that travels with every command.
+    Learn,
+}
+
+impl ClientCommand {
+    /// Parses a command. `args` begins with its name and the subcommand's name.
+    pub fn parse(args: &[&[u8]]) -> CommandResult<Self> {
+        let name = args.get(1).copied().unwrap_or_default();
+        let mut args = Args::of_subcommand(args);
+        let client_command = match name.to_ascii_lowercase().as_slice() {
+            b"list" => Self::List(ClientFilter::of_list(&mut args)?),
+            b"kill" => Self::Kill(ClientFilter::of_kill(&mut args)?),
+            b"unblock" => unblocks(&mut args)?,
+            b"pause" => pauses(&mut args)?,
+            b"unpause" => Self::Unpause,
+            HOLD_BACK => holds_back(&mut args)?,
+            LEARN => Self::Learn,
+            _ => return Err(CommandError::wrong_subcommand("CLIENT", name)),
+        };
+        args.finish()?;
+        Ok(client_command)
+    }
+}
+
+fn unblocks(args: &mut Args<'_>) -> CommandResult<ClientCommand> {
+    let id = args.int()?;
+    let with_error = args.flag("ERROR");
+    if !with_error && !args.is_empty() && !args.flag("TIMEOUT") {
+        return Err(CommandError::reply(
+            "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
+        ));
+    }
+    Ok(ClientCommand::Unblock {
+        // No client has the id 0.
+        id: u64::try_from(id).unwrap_or(0),
+        with_error,
+    })
+}
+
+fn pauses(args: &mut Args<'_>) -> CommandResult<ClientCommand> {
+    let length_ms = args.bytes()?;
+    let mode = if args.remaining() > 1 {
+        let name = args.all().get(1).copied().unwrap_or_default();
+        return Err(CommandError::wrong_subcommand("CLIENT", name));
+    } else if args.flag("WRITE") {
+        PauseMode::Write
+    } else if args.is_empty() || args.flag("ALL") {
+        PauseMode::All
+    } else {
+        let text = "ERR CLIENT PAUSE mode must be WRITE or ALL";
+        return Err(CommandError::reply(text));
+    };
+    Ok(ClientCommand::Pause(mode, length(length_ms)?))
+}
+
+fn holds_back(args: &mut Args<'_>) -> CommandResult<ClientCommand> {
+    let length = length(args.bytes()?)?;
+    let mode = match args.flag("WRITE") {
+        true => PauseMode::Write,
+        false if args.flag("ALL") => PauseMode::All,
+        false => return Err(CommandError::SYNTAX),
+    };
+    let mut unnotified = Vec::new();
+    while !args.is_empty() {
+        unnotified.push(StoreId(args.int()? as u64));
+    }
+    Ok(ClientCommand::HoldBack(mode, length, unnotified))
+}
+
+/// Parses the length of a pause. Its end must fit in a Unix time.
+fn length(milliseconds: &[u8]) -> CommandResult<Duration> {
+    let length_ms = parse_i64(milliseconds).ok_or(CommandError::reply(
+        "ERR timeout is not an integer or out of range",
+    ))?;
+    let length_ms =
+        u64::try_from(length_ms).map_err(|_| CommandError::reply("ERR timeout is negative"))?;
+    let now_ms = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |now| now.as_millis() as u64);
+    if length_ms > i64::MAX as u64 - now_ms {
+        return Err(CommandError::reply("ERR timeout is out of range"));
+    }
+    Ok(Duration::from_millis(length_ms))
+}
+
+pub(super) fn list(shared: &Shared, filter: &ClientFilter, asked_by: Option<u64>) -> String {
+    let mut lines = String::new();
+    for client in filter.choose(shared, asked_by) {
+        let line = line::of(&client, shared);
+        let _ = writeln!(lines, "{line}"); // writing to a String does not fail
+    }
+    lines
+}
+
+/// Closes the matching connections and returns their number. If the caller's connection matches, it gets its reply first.
+pub(super) fn kill(shared: &Shared, filter: &ClientFilter, asked_by: Option<u64>) -> u64 {
+    let mut closed = 0;
+    for client in filter.choose(shared, asked_by) {
+        // An id may be given twice, and counts once.
+        if Some(client.id) != asked_by {
+            closed += u64::from(shared.clients.kill(&client));
+        } else if !client.closes_behind_reply() {
+            client.close_behind_reply();
+            closed += 1;
+        }
+    }
+    closed
+}
+
+pub(super) fn unblock(shared: &Shared, id: u64, with_error: bool) -> bool {
+    let client = shared.clients.get(id);
+    client.is_some_and(|client| client.release(with_error))
+}
+
+/// Handles a client command from another node. A command that does not parse comes from a newer version, and is refused.
+pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+    let mut commands = framing::iter(&request.commands);
+    let client_command = match commands.next() {
+        Some(Ok(args)) => ClientCommand::parse(&args),
+        _ => Err(CommandError::SYNTAX),
+    };
+    let client_command = match client_command {
+        Ok(client_command) => client_command,
+        Err(error) => {
+            let reason = error.to_string();
+            return reply(Err(ForwardError::Refused { reason }));
+        }
+    };
+    let mut version = ANY_VERSION;
+    if let Some(Ok(args)) = commands.next()
+        && let [known] = args[..]
+        && let Ok(known) = Pause::decode(known)
+    {
+        pause::learn(&shared.store, &known);
+        version = known.version;
+    }
+    // Pauses begin and end in the order in which they were asked for.
+    match &client_command {
+        ClientCommand::Pause(mode, length) => {
+            pause::begin(&shared.store, *mode, *length, &[], version)
+        }
+        ClientCommand::HoldBack(mode, length, unnotified) => {
+            pause::begin(&shared.store, *mode, *length, unnotified, version);
+        }
+        ClientCommand::Unpause => shared.store.pause.end(),
+        ClientCommand::List(_)
+        | ClientCommand::Kill(_)
+        | ClientCommand::Unblock { .. }
+        | ClientCommand::Learn => {}
+    }
+    let own = Arc::clone(shared);
+    // The thread that receives the request must not wait.
+    let answer = async move { reply(Ok(finish(&own, client_command).await)) };
+    shared.store.background.spawn(answer);
+}
+
+/// Does the rest of a client command, and returns the response.
+async fn finish(shared: &Shared, client_command: ClientCommand) -> RaftCmdResponse {
+    CLIENTS.respond(match client_command {
+        ClientCommand::List(filter) => return LIST_CLIENTS.respond(list(shared, &filter, None)),
+        ClientCommand::Kill(filter) => Some(kill(shared, &filter, None)),
+        ClientCommand::Unblock { id, with_error } => Some(unblock(shared, id, with_error).into()),
+        ClientCommand::Pause(..) => {
+            super::pause::settled(shared).await;
+            None
+        }
+        ClientCommand::HoldBack(..) => Some(leads(shared).await.into()),
+        ClientCommand::Unpause | ClientCommand::Learn => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(words: &str) -> Result<ClientCommand, String> {
+        let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
+        ClientCommand::parse(&args).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn commands_are_read_alike_on_every_store() {
+        let second = Duration::from_secs(1);
+        let unblock = |id, with_error| Ok(ClientCommand::Unblock { id, with_error });
+        for (words, client_command) in [
+            ("CLIENT UnPause", Ok(ClientCommand::Unpause)),
+            (
+                "client pause 1000",
+                Ok(ClientCommand::Pause(PauseMode::All, second)),
+            ),
+            (
+                "client pause 1000 write",
+                Ok(ClientCommand::Pause(PauseMode::Write, second)),
+            ),
+            ("client unblock 5", unblock(5, false)),
+            ("client unblock 5 error", unblock(5, true)),
+            ("client unblock -5 timeout", unblock(0, false)),
+            (
+                "client hold-back 1000 all 2 3",
+                Ok(ClientCommand::HoldBack(
+                    PauseMode::All,
+                    second,
+                    vec![StoreId(2), StoreId(3)],
+                )),
+            ),
+            (
+                "client list",
+                Ok(ClientCommand::List(ClientFilter::default())),
+            ),
+        ] {
+            assert_eq!(parse(words), client_command, "{words}");
+        }
+        assert!(parse("client kill id 5").is_ok());
+        for newer in [
+            "client pause 1 reads",
+            "client kill colour red",
+            "client sing",
+        ] {
+            assert!(parse(newer).is_err(), "{newer}");
+        }
+    }
+}

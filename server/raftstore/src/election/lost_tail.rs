@@ -1,0 +1,442 @@
+//! Voters that may have lost their log's tail.
+//!
+//! With `appendfsync everysec` or `no`, a voter acknowledges entries before they are on its disk. A power cut loses the last of them. But
+//! Raft's proof assumes that voters forget nothing: a majority that has an entry and a majority that elects share a voter, *and that voter
+//! still has the entry*. So a node checks at startup whether the end of its log may be lost (`storage::peer_storage::marks`). If so, its
+//! Peer has a *gap*, and this module keeps the proof valid. A killed process loses nothing, and terms and votes are always synced.
+//!
+//! **The rule.** A Peer with a gap neither votes nor campaigns until its log again has every entry that it may have acknowledged. It still
+//! follows a leader, and its new acknowledgements are valid. `T` is its term at startup: it acknowledged nothing in a later term.
+//!
+//! **The gap is closed** when the log has
+//!
+//! - all entries up to the index that a leader reported for this gap, which was the leader's last index at that moment. An entry that this
+//!   Peer acknowledged is committed at or before that index, or not at all. Each gap has a random number, which distinguishes this answer
+//!   from an answer about an earlier gap;
+//! - or an entry of a term after `T`: that term's leader had all entries that were committed before.
+//!
+//! The leader resets its record of this Peer's progress, and probes. Its heartbeats may carry a commit index that the Peer's log no longer
+//! reaches, or reaches with different entries. So only appends advance the commit index until the gap is closed. A Peer without a known gap
+//! that receives such an index has discovered a gap: its disk, or an earlier release, has silently lost entries.
+//!
+//! **A Peer votes in spite of a gap** if the candidate certainly has the lost entries, or if no voter can know more:
+//!
+//! | the candidate | why |
+//! |---|---|
+//! | has led in `T` or later, and lost nothing since | its log has all that was committed in its term |
+//! | has the newest log of the reachable voters, and the wait for the others is over | see below |
+//! | runs a release that does not know this rule | it would go on without the rule anyway |
+//! | belongs to a release that does not know this rule | it would go on without it, as before |
+//!
+//! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
+//! gap are not a majority. In the second, there was no leader anywhere for [`TIMEOUT_MS`]. The Peer with the newest log should then lead,
+//! even if it has a gap. If it fails before it is elected, the others wait for it until that same timeout.
+//!
+//! Acknowledged writes can be lost here and only here. At risk are the writes of the last second before the power cut (with `no`, all that
+//! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A node that returns later
+//! may have executed an entry that the others have replaced. It then stops, and tells the operator how to replace the node.
+//!
+//! **Leases** count a Peer with a gap. Like any voter it refuses other candidates after a heartbeat, and a gap only restricts its votes.
+//!
+//! **A leader of an older release** reports no index. The Peer waits [`REPORTING_MS`] for one. After that, an append that reaches the
+//! leader's commit index closes the gap. Such a leader probes only because the power cut broke the connection.
+
+use std::collections::BTreeMap;
+
+use raft::eraftpb::{Message, MessageType};
+use storage::ids::PeerId;
+use storage::proto::command::{LogEnd, LogGap, RaftMessage};
+
+use crate::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
+use crate::peer::ready::Outbox;
+use crate::peer::{Peer, StepResult, asks_for_a_vote, mix};
+
+/// A leader that reports no index for this long is assumed to run an older release.
+const REPORTING_MS: u64 = 2_000;
+
+/// A Peer's state about gaps: its own and, on a leader, those of the voters.
+#[derive(Debug, Default)]
+pub(crate) struct LostTail {
+    /// The gap in this Peer's log.
+    gap: Option<TailGap>,
+    /// On a leader: its report to each voter that has a gap.
+    reported: BTreeMap<PeerId, LogGap>,
+    /// The newest term in which this Peer has led, since it started.
+    led_term: u64,
+    /// Questions and answers to be sent.
+    outgoing: Vec<(u64, LogEnd)>,
+    /// A leader whose log has a different entry at an index that this Peer has executed.
+    contradicted_by: Option<u64>,
+}
+
+impl LostTail {
+    /// Called when this Peer becomes leader.
+    pub(crate) fn on_lead(&mut self, term: u64) {
+        self.reported.clear();
+        self.led_term = term;
+    }
+}
+
+impl Peer {
+    /// Whether this Peer may have lost its log's tail.
+    pub fn may_lack_tail(&self) -> bool {
+        self.lost_tail.gap.is_some()
+    }
+
+    /// Called at startup: opens a gap if the log's marks show that its tail may be lost.
+    pub(crate) fn note_gap(&mut self) {
+        let Some(term) = self.raw.store().forgotten_term() else {
+            return;
+        };
+        if self.is_alone() {
+            tracing::warn!(
+                "the machine was started again while writes were not on its disk: the last ones that were acknowledged may be lost, up \
+                 to a second's worth with appendfsync everysec, what the system had not written with no"
+            );
+            self.raw.mut_store().close_gap();
+            return;
+        }
+        tracing::warn!(
+            "the machine was started again while writes were not on its disk: the end of this node's log may be missing. It does not \
+             vote until a leader has brought it up to date"
+        );
+        self.open_gap(term.get());
+    }
+
+    fn open_gap(&mut self, term: u64) {
+        // 0 is not a valid gap number.
+        let number = mix(self.config.seed ^ term) | 1;
+        self.lost_tail.gap = Some(TailGap::new(term, number));
+        self.lost_tail.led_term = 0;
+    }
+
+    fn close_gap(&mut self) {
+        self.lost_tail.gap = None;
+        self.raw.mut_store().close_gap();
+        let last = self.stored_last();
+        tracing::info!("this node's log is whole again, up to index {last} at least: it votes");
+    }
+
+    /// Called once a tick.
+    pub(crate) fn tick_gap(&mut self) {
+        if self.lost_tail.gap.is_none() {
+            return;
+        }
+        let last_term = self.raw.store().last_term().get();
+        let (me, term) = (self.config.peer.get(), self.raw.raft.term);
+        let (has_leader, is_alone) = (self.raw.raft.leader_id != 0, self.is_alone());
+        let voters = self.all_voters();
+        let Some(gap) = &mut self.lost_tail.gap else {
+            return;
+        };
+        if last_term > gap.term || is_alone {
+            return self.close_gap();
+        }
+        let tick_ms = self.config.tick_ms;
+        if has_leader {
+            gap.on_leader();
+            gap.unreported_ms = match gap.until {
+                Some((reported, _)) if reported == term => 0,
+                _ => gap.unreported_ms + tick_ms,
+            };
+            return;
+        }
+        gap.unreported_ms = 0;
+        gap.leaderless_ms += tick_ms;
+        gap.round_ms += tick_ms;
+        if gap.round_ms >= ROUND_MS && voters.contains(&me) {
+            gap.round_ms = 0;
+            gap.round += 1;
+            let question = LogEnd {
+                round: gap.round_number(),
+                asks: true,
+                ..LogEnd::default()
+            };
+            let others = voters.iter().filter(|voter| **voter != me);
+            let questions = others.map(|other| (*other, question));
+            self.lost_tail.outgoing.extend(questions);
+        }
+        if gap.leaderless_ms >= TIMEOUT_MS {
+            self.settle_for_less();
+        }
+    }
+
+    /// All voters. During a membership change, that includes the old and the new ones.
+    fn all_voters(&self) -> Vec<u64> {
+        self.raw.raft.prs().conf().voters().ids().iter().collect()
+    }
+
+    /// Stops waiting for a voter with a newer log: either all have answered, or the timeout is over.
+    fn settle_for_less(&mut self) {
+        let voters = self.all_voters().len();
+        let Some(gap) = &mut self.lost_tail.gap else {
+            return;
+        };
+        if std::mem::replace(&mut gap.is_settled, true) {
+            return;
+        }
+        let whole = whole(gap.present());
+        if whole >= voters - voters / 2 {
+            tracing::info!(
+                "the nodes that are there have all that was acknowledged: the one with the newest log is to lead"
+            );
+            return;
+        }
+        tracing::warn!(
+            "of {voters} nodes that vote only {whole} are there whose log is certainly whole: the power failed at the others, or they are \
+             gone. The one with the newest log is to lead. Writes acknowledged just before the power failed are lost if no other disk \
+             has them: up to a second's worth with appendfsync everysec, what the system had not written with no"
+        );
+    }
+
+    /// This node's report on the end of its log.
+    fn log_end(&self) -> LogEnd {
+        let raft = &self.raw.raft;
+        LogEnd {
+            last_term: raft.raft_log.last_term(),
+            last_index: raft.raft_log.last_index(),
+            may_lack_tail: self.lost_tail.gap.is_some(),
+            has_leader: raft.leader_id != 0,
+            led_term: self.lost_tail.led_term,
+            ..LogEnd::default()
+        }
+    }
+
+    /// Handles a question or an answer about the end of a log.
+    pub(crate) fn step_log_end(&mut self, message: &RaftMessage, end: LogEnd) -> StepResult {
+        let from = message.from_peer.map_or(0, |peer| peer.id);
+        let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
+        if from == 0 || !self.may_hear(PeerId(from), conf_ver) {
+            return StepResult::Ignored("about the end of a log, from a Peer that is not a member");
+        }
+        if end.asks {
+            let answer = LogEnd {
+                round: end.round,
+                ..LogEnd::default()
+            };
+            self.lost_tail.outgoing.push((from, answer));
+            return StepResult::Stepped;
+        }
+        let mut others = self.all_voters();
+        others.retain(|voter| *voter != self.config.peer.get());
+        let gap = self.lost_tail.gap.as_mut();
+        if gap.is_some_and(|gap| gap.on_answer(from, end, &others)) {
+            self.settle_for_less();
+        }
+        StepResult::Stepped
+    }
+
+    /// Sends the queued questions and answers.
+    pub(crate) fn send_log_ends(&mut self, out: &mut dyn Outbox) {
+        for (to, LogEnd { round, asks, .. }) in std::mem::take(&mut self.lost_tail.outgoing) {
+            let end = LogEnd {
+                round,
+                asks,
+                ..self.log_end()
+            };
+            out.send(RaftMessage {
+                log_end: Some(end),
+                ..match asks {
+                    true => self.envelope(to),
+                    false => self.envelope_of_response(to),
+                }
+            });
+        }
+    }
+
+    /// Whether this Peer may ask for votes.
+    pub(crate) fn may_campaign(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        let gap = self.lost_tail.gap.as_ref();
+        gap.is_none_or(|gap| gap.is_settled && (log.last_term(), log.last_index()) >= gap.newest())
+    }
+
+    /// Drops the vote requests of a campaign that Raft began on its own timer. So no voter is asked, and the term stays the same.
+    pub(crate) fn withhold_candidacy(&mut self) {
+        let messages = &mut self.raw.raft.msgs;
+        messages.retain(|message| !asks_for_a_vote(message.get_msg_type()));
+    }
+
+    /// Checks a message before Raft sees it. Returns the reason if a gap forbids the message.
+    pub(crate) fn check_gap(
+        &mut self,
+        message: &mut Message,
+        end: Option<&LogEnd>,
+    ) -> Option<&'static str> {
+        let raft = &self.raw.raft;
+        match message.get_msg_type() {
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
+                let gap = self.lost_tail.gap.as_ref()?;
+                let trusted = gap.trusts((message.log_term, message.index), end);
+                (!trusted).then_some("a vote asked of a Peer whose log may lack its end")
+            }
+            MessageType::MsgTimeoutNow => {
+                let gap = self.lost_tail.gap.as_ref();
+                gap.map(|_| "a Peer whose log may lack its end is to lead")
+            }
+            MessageType::MsgHeartbeat if message.term >= raft.term => {
+                if message.commit > raft.raft_log.last_index() && self.lost_tail.gap.is_none() {
+                    self.discover_gap(message.commit);
+                }
+                if self.lost_tail.gap.is_some() {
+                    message.commit = 0;
+                }
+                None
+            }
+            MessageType::MsgAppend if message.term >= raft.term => {
+                if self.contradicts(message) {
+                    self.lost_tail.contradicted_by = Some(message.from);
+                    return Some(
+                        "of a leader that has another entry where this Peer has executed one",
+                    );
+                }
+                if let Some(gap) = &mut self.lost_tail.gap
+                    && gap.unreported_ms >= REPORTING_MS
+                {
+                    gap.until = Some((message.term, message.commit));
+                }
+                None
+            }
+            MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
+                if self.is_leader()
+                    && message.term == raft.term
+                    && message.commit > raft.raft_log.last_index() =>
+            {
+                let reported = LogGap {
+                    beyond: true,
+                    ..LogGap::default()
+                };
+                self.lost_tail
+                    .reported
+                    .insert(PeerId(message.from), reported);
+                Some("of a voter that has committed more than this leader has")
+            }
+            _ => None,
+        }
+    }
+
+    fn discover_gap(&mut self, commit: u64) {
+        let last = self.raw.raft.raft_log.last_index();
+        tracing::error!(
+            "this node has acknowledged the log up to index {commit} and has it up to {last}: its disk has lost what was written. It does \
+             not vote until the leader has brought it up to date. If this happens with appendfsync always, the disk loses what it \
+             says it has synced"
+        );
+        self.raw.mut_store().forget();
+        self.open_gap(self.raw.raft.term);
+    }
+
+    /// Whether the leader's entries differ from committed entries of this log. Raft would not notice that.
+    fn contradicts(&self, message: &Message) -> bool {
+        let log = &self.raw.raft.raft_log;
+        if message.index > log.committed {
+            return false;
+        }
+        let entries = message
+            .entries
+            .iter()
+            .map(|entry| (entry.index, entry.term));
+        let mut theirs = std::iter::once((message.index, message.log_term)).chain(entries);
+        theirs.any(|(index, term)| {
+            let own = log.term(index).unwrap_or(0);
+            index <= log.committed && own != 0 && own != term
+        })
+    }
+
+    /// The reason why this node must stop, if the cluster has gone on without entries that this node has executed.
+    pub(crate) fn contradiction(&self) -> Option<String> {
+        let by = self.lost_tail.contradicted_by?;
+        let me = self.config.store;
+        Some(format!(
+            "node {by} leads without writes that this node has executed: the power failed at a majority of the nodes, and they went on \
+             without this one. What only it has is lost to the others. To look at it, copy the directory and start the copy alone; to \
+             replace the node: RAFT.NODE REMOVE {me} on a member, then start it with an empty dir and --join host:port"
+        ))
+    }
+
+    /// Handles a voter's heartbeat response, which carries its `commit` index. At the first report of a gap, this leader resets its record
+    /// of the voter's progress.
+    pub(crate) fn on_voter_gap(&mut self, voter: PeerId, gap: Option<LogGap>, commit: u64) {
+        let Some(LogGap { number, .. }) = gap else {
+            self.lost_tail.reported.remove(&voter);
+            return;
+        };
+        let reported = self.lost_tail.reported.get(&voter);
+        if reported.is_some_and(|reported| reported.number == number) {
+            // Only an append advances its commit index, and an idle Region sends none.
+            if commit < self.applied.get() {
+                self.raw.raft.send_append(voter.get());
+            }
+            return;
+        }
+        let raft = &mut self.raw.raft;
+        let until_index = raft.raft_log.last_index();
+        let Some(progress) = raft.mut_prs().get_mut(voter.get()) else {
+            return;
+        };
+        progress.matched = progress.matched.min(commit);
+        progress.snapshot_failure();
+        progress.become_probe();
+        raft.send_append(voter.get());
+        self.lost_tail.reported.insert(
+            voter,
+            LogGap {
+                number,
+                until_index,
+                beyond: false,
+            },
+        );
+    }
+
+    /// Handles the leader's report on this Peer's gap.
+    pub(crate) fn on_gap_report(&mut self, reported: Option<LogGap>) {
+        if reported.is_some_and(|reported| reported.beyond) {
+            self.lost_tail.contradicted_by = Some(self.raw.raft.leader_id);
+        }
+        let (Some(reported), Some(gap)) = (reported, &mut self.lost_tail.gap) else {
+            return;
+        };
+        if reported.number != gap.number {
+            return;
+        }
+        gap.until = Some((self.raw.raft.term, reported.until_index));
+        if self.raw.raft.raft_log.committed >= reported.until_index {
+            self.close_gap();
+        }
+    }
+
+    /// The reports on a gap and on the log's end that go with an outgoing message.
+    pub(crate) fn gap_stamps(&self, message: &Message) -> (Option<LogGap>, Option<LogEnd>) {
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeat => {
+                let reported = self.lost_tail.reported.get(&PeerId(message.to));
+                (reported.copied(), None)
+            }
+            MessageType::MsgHeartbeatResponse => {
+                let gap = self.lost_tail.gap.as_ref();
+                let reported = gap.map(|gap| LogGap {
+                    number: gap.number,
+                    ..LogGap::default()
+                });
+                (reported, None)
+            }
+            kind if asks_for_a_vote(kind) => (None, Some(self.log_end())),
+            _ => (None, None),
+        }
+    }
+
+    /// Called when a response leaves, after its entries are saved. Closes the gap if the response acknowledges the required index.
+    pub(crate) fn on_answer_sent(&mut self, answer: &Message) {
+        let Some(TailGap {
+            until: Some((term, index)),
+            ..
+        }) = self.lost_tail.gap
+        else {
+            return;
+        };
+        let acknowledges = answer.get_msg_type() == MessageType::MsgAppendResponse;
+        if acknowledges && !answer.reject && answer.term == term && answer.index >= index {
+            self.close_gap();
+        }
+    }
+}

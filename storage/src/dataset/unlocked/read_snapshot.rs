@@ -1,0 +1,127 @@
+//! Read snapshots: some keys as they are at one moment, for a command that takes too long to run under the lock.
+//!
+//! A read snapshot is a data set of its own, so every handler runs on it unchanged. Making one takes constant time for each key: it shares
+//! large collections with the Region's memory. A shared collection never changes. A write to it makes a copy first, or works on a part
+//! while the loader makes the copy ([`crate::dataset::cold::loading`]).
+
+use std::sync::Arc;
+
+use super::large_slots::LargeSlots;
+use crate::Result;
+use crate::dataset::Dataset;
+use crate::dataset::format::position::Position;
+use crate::dataset::format::record::{PhysicalDb, RecordKey};
+use crate::dataset::memory::collection::LargeValue;
+use crate::dataset::memory::entry::Entry;
+use crate::dataset::object::Object;
+use crate::engine::memory::MemoryEngine;
+use crate::ids::DbIndex;
+
+/// A read snapshot: a private data set with some keys as they were at one moment.
+pub struct ReadSnapshot {
+    pub(crate) dataset: Dataset,
+    /// Counts this snapshot among the Region's read snapshots in use.
+    _counted: Arc<()>,
+}
+
+impl ReadSnapshot {
+    /// The snapshot's data set. Its keys are in the same database as in the Region.
+    pub fn dataset(&self) -> &Dataset {
+        &self.dataset
+    }
+}
+
+impl Dataset {
+    /// Takes a read snapshot of these keys. Each counts as a lookup. `None` if one is a cold collection that takes long to load.
+    pub fn read_snapshot(
+        &mut self,
+        logical: DbIndex,
+        keys: &[&[u8]],
+    ) -> Result<Option<ReadSnapshot>> {
+        let db = self.physical(logical);
+        let mut dataset = self.scratch()?;
+        let mut hits = 0;
+        for key in keys {
+            let at = self.hasher.position(key);
+            if !self.load_if_quick(db, at, key)? {
+                return Ok(None);
+            }
+            let shared = self.database_mut(db).update(at, key, Entry::share);
+            let Some(entry) = shared.flatten() else {
+                continue;
+            };
+            hits += 1;
+            let database = dataset.database_mut(db);
+            if database.find(at, key).is_none() {
+                database.counts.add(at.slot);
+                database.count_expiring(None, entry.expire_at_ms());
+                database.insert(at, entry);
+            }
+        }
+        self.counters.add_lookups(hits, keys.len() as u64 - hits);
+        let _counted = Arc::clone(&self.read_snapshots);
+        Ok(Some(ReadSnapshot { dataset, _counted }))
+    }
+
+    /// Loads a cold `key` if that is quick. Returns false if the key stays on disk.
+    fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
+        if !self.is_cold_at(db, at, key) {
+            return Ok(true);
+        }
+        match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))? {
+            Some(stored) if self.takes_long(db, at.slot, &stored)? => Ok(false),
+            Some(stored) => self.admit(db, at, key, &stored).map(|()| true),
+            None => Ok(true),
+        }
+    }
+
+    /// A data set without keys and without a disk, which executes commands as this one does.
+    pub(crate) fn scratch(&self) -> Result<Self> {
+        let mut scratch = Self::read(self.region, MemoryEngine::new(), self.hasher.clone())?;
+        scratch.applied.level = self.applied.level;
+        scratch.applied.applied_index = self.applied.applied_index;
+        scratch.set_command_max_bytes(self.command_max_bytes, self.replies_max_bytes);
+        scratch.mapping = self.mapping;
+        scratch.shard = Arc::clone(&self.shard);
+        scratch.preload_from_elements = self.preload_from_elements;
+        scratch.primary.clone_from(&self.primary);
+        scratch.set_eviction_policy(self.eviction_policy());
+        Ok(scratch)
+    }
+
+    /// Whether any read snapshot of this data set is in use.
+    #[inline]
+    pub(crate) fn has_read_snapshots(&self) -> bool {
+        Arc::strong_count(&self.read_snapshots) > 1
+    }
+
+    /// Whether this amount of [work](Object::work) takes too long to run under the lock.
+    #[inline]
+    pub fn is_long(&self, work: u64) -> bool {
+        work > self.longest_work
+    }
+
+    /// The most work that may run under the lock.
+    pub fn longest_work(&self) -> u64 {
+        self.longest_work
+    }
+
+    /// The slots in which commands may take long. A data set that [succeeds](Self::succeed) this one keeps them.
+    pub fn large_slots(&self) -> &Arc<LargeSlots> {
+        &self.large_slots
+    }
+
+    /// Marks the slot if a collection that comes into memory is large enough to make commands take long.
+    pub(crate) fn note_size(&self, slot: u16, object: &LargeValue) {
+        if object.work(usize::MAX) >= self.preload_from_elements {
+            self.large_slots.add(slot);
+        }
+    }
+
+    /// The value of `key` if it is in memory, even if it has expired. Does not count as a use or a lookup.
+    pub fn resident(&self, db: DbIndex, key: &[u8]) -> Option<Object<'_>> {
+        let database = self.database(self.physical(db));
+        let entry = database.find(self.hasher.position(key), key)?;
+        Some(Object::memory(entry, self.now_ms()))
+    }
+}
