@@ -22,7 +22,7 @@
 //! let mut lua = Lua::new();
 //! let script = lua.compile(b"return redis.call('echo', KEYS[1] .. ARGV[1])", "a script's SHA").unwrap();
 //! let mut reply = BytesMut::new();
-//! let run = Run { keys: &[b"a"], args: &[b"b"], seed: 1, steps: 1_000_000 };
+//! let run = Run { keys: &[b"a"], args: &[b"b"], seed: 1, fuel: 1_000_000 };
 //! let outcome = lua.run(&script, &run, &mut Echo, &mut resp::Writer::new(&mut reply, resp::Protocol::Resp2));
 //! assert_eq!(outcome.ending, Ending::Replied);
 //! assert_eq!(reply, "$2\r\nab\r\n");

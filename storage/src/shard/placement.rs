@@ -1,7 +1,8 @@
 //! Which nodes have a replica of each Region, and the shard commands that change this. Each returns whether it took effect.
 //!
 //! ```text
-//! balancer: reseat ─► joining ─► leader: seated ─► taken ─► replaced, or reseat ─► leaving ─► leader: unseated ─► gone
+//! balancer: move_replica ─► Joining ─► leader: replica_added ─► Taken (it votes)
+//! Taken ─► its replacement votes, or balancer: move_replica ─► Leaving ─► leader: replica_removed ─► unlisted
 //! ```
 //!
 //! A node creates its Peer when the replica is listed, and deletes it when the replica is unlisted. In between, the Region's leader adjusts

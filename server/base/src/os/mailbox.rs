@@ -1,8 +1,8 @@
 //! Carries responses from other threads to connections.
 //!
 //! Waking a task of another thread costs a system call each time. A group commit, or a packet from the leader, has responses for dozens of
-//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`notifier`]. A task on the I/O thread
-//! then hands each response to its connection, which costs nothing.
+//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`notifier`]. A task on the I/O
+//! thread then hands each response to its connection, which costs nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ struct MailboxQueue<T> {
     arrived: Arc<Notify>,
     /// The slots that are [`MailboxSlot::Abandoned`].
     abandoned: Mutex<BTreeSet<usize>>,
-    /// Makes the response for a letter that was dropped unsent.
+    /// Makes the response for a [`ReplySender`] that was dropped unused.
     lost: fn() -> T,
 }
 
@@ -55,7 +55,7 @@ pub struct Mailbox<T> {
 }
 
 impl<T: 'static> Mailbox<T> {
-    /// Starts the task that empties the mailbox, which needs a `LocalSet`. `lost` makes the response for a dropped letter.
+    /// Starts the task that empties the mailbox, which needs a `LocalSet`. `lost` makes the response for a dropped sender.
     pub fn open(lost: fn() -> T) -> Rc<Self> {
         let queue = MailboxQueue {
             waiting: Mutex::default(),
@@ -71,7 +71,7 @@ impl<T: 'static> Mailbox<T> {
         mailbox
     }
 
-    /// Returns a letter for another thread to send, and the future that receives its response on this thread.
+    /// Returns a sender for another thread, and the future that receives its response on this thread.
     pub fn expect(self: &Rc<Self>) -> (ReplySender<T>, ReplyReceiver<T>) {
         let slot = Some(self.slots.borrow_mut().insert(MailboxSlot::Waiting(None)));
         let (queue, mailbox) = (Arc::clone(&self.queue), Rc::clone(self));

@@ -1,4 +1,4 @@
-//! A connection's state. The commands that change it are elsewhere.
+//! A connection's state. The commands that change it are in `node::client`.
 
 pub mod clients;
 pub mod ids;
@@ -104,13 +104,13 @@ pub struct Session {
     pub login: Login,
     /// What happens to replies.
     pub reply: ReplyMode,
-    /// Where its reads run, unless it tracks: see [`Self::reads`].
+    /// Where its reads run, unless CLIENT TRACKING overrides that: see [`Self::reads`].
     pub reads: Reads,
-    /// CLIENT TRACKING.
+    /// Its mode and flags of CLIENT TRACKING.
     pub tracks: Tracks,
     /// Whether its commands are queued for EXEC.
     pub multi: Multi,
-    /// Bounds the replies to its pipelines.
+    /// The most commands with long replies that it may put into one log entry.
     pub window: Window,
     /// The keys that it watches.
     pub watch: Option<SessionWatch>,
@@ -118,7 +118,7 @@ pub struct Session {
     pub monitor: Option<MonitorFeed>,
     /// What it has subscribed to.
     pub subscriptions: Subscriptions,
-    /// The messages of the transaction that EXEC runs are part of its entry.
+    /// The present EXEC publishes its Pub/Sub messages as part of its log entry, not after it.
     pub publishes_in_entry: bool,
     /// It is on the Sentinel port.
     pub is_sentinel: bool,
@@ -193,13 +193,13 @@ impl Session {
         }
     }
 
-    /// Publishes its subscription counts to other threads.
+    /// Makes its subscription counts visible to other threads.
     pub fn note_subscriptions(&self) {
         self.client.subscribed.note(&self.subscriptions);
         self.note_hears();
     }
 
-    /// Publishes what the client can receive besides replies.
+    /// Records in the client's mailbox what it can receive besides replies.
     fn note_hears(&self) {
         self.client.mailbox.note_hears(match self.protocol {
             Protocol::Resp3 => PushSupport::Pushes,

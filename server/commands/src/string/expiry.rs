@@ -31,7 +31,7 @@ impl Unit {
             .map(|(_, unit)| unit)
     }
 
-    /// Takes the option's value. The same option may be repeated, and the last value counts. A different one is refused.
+    /// Takes the option's value. `reported` is the command's earlier expiry option, if any. Only the same option may follow it.
     pub(crate) fn value<'a>(
         self,
         args: &mut Args<'a>,

@@ -12,10 +12,10 @@ use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use crate::budget::Budget;
 
-/// The most pairs of prefixes. Redis takes four bytes for each, up to its default for the longest string.
+/// The most cells of the table, one for each pair of prefixes. Redis takes 4 bytes a cell, up to `proto-max-bulk-len` (512 MB by default).
 const MAX_CELLS: u64 = 128 << 20;
 
-/// Cells of the table that take as long as one small element of a collection.
+/// The cells that count as one unit of [work](Object::work), which is the time to visit a small element of a collection.
 const CELLS_PER_WORK: u64 = 64;
 
 /// A common substring, with its range in each string.
@@ -70,9 +70,10 @@ pub(super) fn lcs(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
-    // The table, and for each byte its copy and a length.
+    // A bit for each cell. For each byte of the strings, its copy and a `u16` length.
     let bytes = cells / 8 + 3 * objects.iter().map(len).sum::<u64>();
     Budget::of(&ctx.view).check(bytes as usize)?;
+    // A long LCS runs again without the lock, and replies then.
     if ctx.defers(cells / CELLS_PER_WORK) {
         return Ok(());
     }
@@ -168,7 +169,7 @@ impl Table {
         self.drops_left[cell / 64] >> (cell % 64) & 1 == 1
     }
 
-    /// The runs of one longest common subsequence, the last one first, as Redis walks.
+    /// The runs of one longest common subsequence, the last one first, in Redis's order.
     fn runs(&self, left: &[u8], right: &[u8]) -> Vec<Run> {
         let (mut i, mut j) = (left.len(), right.len());
         let mut runs: Vec<Run> = Vec::new();

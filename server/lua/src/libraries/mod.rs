@@ -1,7 +1,7 @@
 //! Libraries that scripts find as globals.
 //!
-//! They are reimplemented, because the loops of the originals use no fuel, and some originals can end the process. Results and errors match
-//! the originals in Redis 7.4.
+//! They are rewritten in Rust. Loops in the C originals would use no fuel (a script's limit of work), and some originals can end the
+//! process. Results and errors match the originals in Redis 7.4.
 
 mod bit;
 mod json;
@@ -34,7 +34,7 @@ pub(crate) fn open(lua: Stack) -> *const c_void {
     settings
 }
 
-/// Pushes a table of functions that is a global, too.
+/// Makes a table of functions the global `name`, and leaves it on the stack for additions.
 fn push_module(lua: Stack, name: &CStr, functions: &[(&CStr, Function)]) {
     lua.push_table(0, functions.len());
     crate::globals::add_functions(lua, functions);

@@ -1,7 +1,7 @@
-//! The events `overwritten` and `type_changed`.
+//! The keyspace events `overwritten` and `type_changed`.
 //!
 //! They need the type that a key had before a command. So a node that publishes them looks up the command's keys first, and adds the two
-//! events to the command's own events afterwards. No data changes, so replicas may differ in this.
+//! events to the command's own events afterwards. This changes no data, so other replicas need not do it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,11 +33,11 @@ impl Overwrite {
     }
 }
 
-/// The keys of a command before it runs.
+/// What is noted before a command runs, to find the keys that it overwrites.
 pub(crate) struct Overwrites<'a> {
     /// The types of the keys that exist.
     kinds: BTreeMap<(DbIndex, Cow<'a, [u8]>), Kind>,
-    /// The position of the command's first event.
+    /// The position of the command's first event among those of the [`Txn`].
     first_event: usize,
 }
 
@@ -89,11 +89,11 @@ impl<'a> Overwrites<'a> {
             match replacement {
                 Overwrite::Anew => events.extend([event.clone()].into_iter().chain(added)),
                 Overwrite::InPlace => {
-                    // A command that stores a collection deletes the key first, but the key is not new.
+                    // Drop the `new` event: a command that stores a collection deletes the key first, but the key is not new.
                     events.pop_if(|last| {
                         last.kind == "new" && last.key == event.key && txn.level() >= REDIS_8
                     });
-                    // MSETEX sends its `expire` event first.
+                    // MSETEX sends `expire` before `set`. The added events go before both.
                     let expire =
                         events.pop_if(|last| last.kind == "expire" && last.key == event.key);
                     events.extend(added.chain(expire).chain([event.clone()]));
@@ -107,6 +107,7 @@ impl<'a> Overwrites<'a> {
     }
 }
 
+/// The type of a key. The lookup counts neither as a hit nor as a miss.
 fn kind(txn: &Txn<'_>, db: DbIndex, key: &[u8]) -> storage::Result<Option<Kind>> {
     let view = txn.view_of(db);
     let kind = view.head(key)?.map(|object| object.kind());

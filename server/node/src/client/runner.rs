@@ -40,7 +40,7 @@ use crate::store::unreadable;
 /// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
 pub(crate) const FLUSH_BYTES: usize = 256 << 10;
 
-/// From this pipeline length on, writes to keys on disk are not probed.
+/// From this pipeline length on, a write to a key on disk gets no *probe*: the check whether it would change anything.
 const LONG_PIPELINE: usize = 8;
 
 /// A client's hang-up cancels an admin command only after this time. Most admin commands are quicker.
@@ -85,6 +85,7 @@ impl<'c> PipelineRunner<'c> {
 pub(crate) struct Passed<'r, 'p> {
     pub(crate) entry: &'r RegistryEntry,
     pub(crate) command: &'static DataCommand,
+    /// The position in `args` of the first argument after the command's name.
     pub(crate) first: usize,
     pub(crate) args: RequestArgs<'p>,
 }
@@ -673,6 +674,7 @@ impl<'c> PipelineRunner<'c> {
     }
 }
 
+/// Passes a request through the [gates], and finds the way in which it runs.
 pub(crate) fn gate<'r, 'p>(
     shared: &'r Shared,
     session: &Session,

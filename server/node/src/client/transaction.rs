@@ -369,7 +369,7 @@ impl PipelineRunner<'_> {
         None
     }
 
-    /// Writes the replies of a whole transaction, from MULTI to EXEC, and adds all its commands to the tally.
+    /// Writes the replies of a whole transaction, from MULTI to EXEC, and adds all its commands to the statistics.
     fn answer_whole(&mut self, ids: &[usize], reply: &[u8]) {
         let mut out = Writer::new(self.out, self.session.protocol);
         out.ok();

@@ -10,8 +10,8 @@ use std::cell::{Cell, RefCell};
 use raftstore::{GatheredProposals, Proposal, RaftRouter};
 
 /// At this many bytes of commands (about a hundred small ones), proposals go to the store thread without waiting for more. It then pays
-/// that one thread persists while the other parses, unless nothing waits for the disk. If this thread becomes idle with fewer bytes, it
-/// persists and executes them itself.
+/// that one thread persists while the other parses, unless nothing waits for the disk. If this thread becomes idle with fewer bytes, and
+/// this node is the only voter, it persists and executes them itself.
 const ENOUGH_BYTES: usize = 16 << 10;
 
 /// The threshold from [`MANY_PROPOSALS`] on. With a higher one, nearly all pipelines of small commands land in one group, and INCR at -P 16
@@ -87,8 +87,8 @@ fn hand_over_after_this_turn() {
     }
 }
 
-/// Hands over this thread's proposals. Its runtime calls this before it parks. They are few, so this thread persists and executes them
-/// before the call returns (see [`GatheredProposals::propose_and_drive`]).
+/// Hands over this thread's proposals. Its runtime calls this before it parks. If this node is the only voter, this thread usually
+/// persists and executes them before the call returns (see [`GatheredProposals::propose_and_drive`]).
 pub fn hand_over() {
     if let Some(gathered) = take() {
         gathered.propose_and_drive(true);

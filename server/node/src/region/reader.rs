@@ -15,13 +15,13 @@ use super::Region;
 /// How reads deal with large collections that are only on disk.
 #[derive(Clone, Copy)]
 pub struct OnDisk<'l> {
-    /// A read that needs all of such a collection is not answered: see [`Ran::Needs`].
+    /// A read does not load such a collection under the lock. It returns [`Ran::Needs`], and the caller loads it and tries again.
     pub refuse: bool,
     /// The parts that were already fetched for the reads.
     pub fetched: &'l [Fetched],
-    /// The memory that the measured collections would take.
+    /// The bytes that each collection would take in memory, as earlier tries have measured them.
     pub footprints: &'l [(UnreadKey, u64)],
-    /// A read of one key may see a fetched part as of its fetch.
+    /// A read of one key may use a fetched part even if the key has changed since the fetch.
     pub as_of_fetch: bool,
 }
 
@@ -45,7 +45,7 @@ pub struct CommandReader<'l> {
     pub on_disk: OnDisk<'l>,
     /// The work to do after the lock is released: see [`Self::finish`].
     pub effects: ReadEffects,
-    /// Whether to record the keys used, because the leader does not see reads of this memory: see `uses`.
+    /// Whether to record the keys that are read, so that the leader does not evict them as unused: see `region::uses`.
     pub notes_used: bool,
     region: &'l Region,
     skew: ClockSkew,
@@ -99,7 +99,7 @@ impl<'l> CommandReader<'l> {
         }
     }
 
-    /// Prefetches for the first of these commands, if there are enough of them.
+    /// Prefetches the first keys of these commands into the CPU's cache, if there are at least [`WARM_FROM`] commands.
     #[inline]
     pub fn warm<'a>(
         &self,
@@ -113,7 +113,7 @@ impl<'l> CommandReader<'l> {
         }
     }
 
-    /// Runs a script for as long as it reads, or until it is killed.
+    /// Runs a long script until it ends, tries to write, or is killed.
     pub fn run_for_long(
         &mut self,
         dataset: &Dataset,
@@ -133,7 +133,7 @@ impl<'l> CommandReader<'l> {
     }
 
     /// Runs one command.
-    // Inlined for the same reason as what it calls.
+    // Inlined: a view is large, and would be copied from function to function.
     #[inline(always)]
     pub fn run(
         &mut self,

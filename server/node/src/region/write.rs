@@ -43,7 +43,7 @@ impl Region {
         !batch.reads_only() && self.leads() && !self.may_delay(batch.properties, &batch.request)
     }
 
-    /// [`Self::write`] for a batch that it [takes at once](Self::can_write_at_once). It is on its way before it is awaited.
+    /// [`Self::write`] for a batch that [needs no admission](Self::can_write_at_once). The write starts even before the result is awaited.
     #[inline]
     pub fn write_at_once(
         &self,

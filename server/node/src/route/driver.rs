@@ -89,7 +89,7 @@ impl Regions {
                     .unwrap_or_else(|failure| Event::Answer(Err(failure))),
                 Action::RunHere => Event::Answer(run_here(sender).await),
                 Action::Forward(attempt, request) => {
-                    // Before, or a change could be missed. Afterwards too, because an older change may have used that record up.
+                    // Track the keys before the read, or a change could be missed. And after it: an older change may have untracked them.
                     self.track_remote_reads(sender);
                     let answer = self.forward(attempt, request, Transport::forward_gathered);
                     let answer = answer.await;

@@ -101,7 +101,7 @@ const MAX_GROUPS_IN_FLIGHT: u64 = 2;
 /// Once this many bytes are held, they are proposed without waiting for a commit.
 const GROUP_BYTES: usize = 64 << 10;
 
-/// Proposals that wait for a commit of an entry in flight, for the throttle, or for a cut.
+/// Proposals that wait for a commit of an entry in flight, for the throttle, or for a backup's [cut](super::cut).
 #[derive(Default)]
 pub(crate) struct HeldProposals {
     proposals: Vec<Proposal>,

@@ -82,9 +82,9 @@ impl GatheredProposals {
         ))
     }
 
-    /// Proposes the gathered requests. If possible, this thread does the store thread's work for them, which saves two thread switches. If
-    /// they are small, it also executes them, and calls their callbacks before it returns. If entries wait for an fsync and `may_wait` is
-    /// false, it leaves them to the store thread.
+    /// Proposes the gathered requests. If this node is the only voter, this thread tries to do the store thread's work for them, which
+    /// saves two thread switches. If they are small, it also executes them, and calls their callbacks before it returns. If entries wait
+    /// for an fsync and `may_wait` is false, it leaves them to the store thread.
     pub fn propose_and_drive(mut self, may_wait: bool) {
         if let Some(driver_lock) = &self.driver_lock {
             driver_lock.drive(&mut self.groups, may_wait);

@@ -28,7 +28,7 @@ pub(super) const PENDING_IN_TURN: u32 = 8 << 24;
 
 /// Bytes of an id.
 const ID_BYTES: usize = 16;
-/// Bytes of the first ids of the last and of the first node, near the end of the stream's own record. Only a [`IdmpHead`] may follow.
+/// Bytes of the first ids of the last and of the first node, near the end of the stream's own record. Only an [`IdmpHead`] may follow.
 const END_NODES_BYTES: usize = 2 * ID_BYTES;
 
 /// In place of a number that is not known.

@@ -1,4 +1,4 @@
-//! Log positions: one index for each Region. Log indexes of two Regions are never compared.
+//! Log positions: one index for each Region. They say which entries' messages must reach subscribers first.
 
 use smallvec::SmallVec;
 use storage::ids::{LogIndex, RegionId};
@@ -34,7 +34,7 @@ impl LogPositions {
         self.0.is_empty()
     }
 
-    /// The form that a request carries: pairs of Region id and index, in one flat list.
+    /// The form for other nodes, as in `Request::behind`: pairs of Region id and index, in one flat list.
     pub fn numbers(&self) -> Vec<u64> {
         self.iter()
             .flat_map(|(region, index)| [region.get(), index.get()])

@@ -23,6 +23,7 @@ use crate::admin::replicas::Replicas;
 /// The facts of this moment.
 pub fn facts(shared: &Shared) -> InfoFacts {
     let settings = shared.store.config.snapshot();
+    // Under one lock, so that a Region that is ending counts exactly once.
     let (each, ended) = {
         let ended = shared.store.stats.ended_regions.lock();
         (shared.regions.each(), ended.clone())
@@ -32,6 +33,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
     let regions: Vec<_> = each.iter().map(|region| RegionFacts::of(region)).collect();
     let mut data = sum(regions.iter());
     data.add_counts(&ended);
+    // A master of a Redis Cluster reports only the keys of the Regions that it leads.
     let is_counted = |region: &&RegionFacts| {
         !shared.is_one_of_masters() || region.raft.leader == Some(shared.store.id)
     };
@@ -151,7 +153,7 @@ fn master(shared: &Shared) -> (String, u16) {
     })
 }
 
-/// Without a leader nothing can be answered: at a start until the first election, and while no majority is reachable.
+/// INFO reports `loading` while no leader is known: until the first election, and while no majority is reachable.
 fn is_loading(raft: &Status) -> bool {
     raft.leader.is_none()
 }
@@ -210,6 +212,7 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
     }
 }
 
+/// The counters of each command that was used, by clients or by scripts.
 fn commands(shared: &Shared) -> Vec<CommandCounters> {
     let entries = shared.registry.entries();
     let times = shared.store.insight.counts.by_id(entries.len());

@@ -15,7 +15,7 @@ use super::text::{Exposition, MetricKind, label};
 
 /// Every family that is recorded: its type, its name after `tinykv_`, and its help.
 ///
-/// The counters of the transport were released without `_total`, and keep their names. The name of a new counter ends with it.
+/// The counters of the transport were released without `_total`, and keep their names. New counters end with `_total`.
 #[rustfmt::skip]
 const FAMILIES: &[(MetricKind, &str, &str)] = &[
     (MetricKind::Counter, "transport_sent_bytes", "Bytes sent to other nodes."),
@@ -49,7 +49,8 @@ impl MetricsRecorder {
         }
     }
 
-    /// Writes all families, also those without a series so far. Leaves out the series of nodes that are not among `others`.
+    /// Writes all families, also those without a series so far. `others` has the ids of the linked nodes. The series of
+    /// any other node are left out.
     pub(super) fn write(&self, others: &[String], text: &mut Exposition) {
         // Copies, so that no thread waits while text is written.
         let mut counters = self.counters.lock().clone();
@@ -123,6 +124,7 @@ impl metrics::Recorder for MetricsRecorder {
 #[derive(Default)]
 struct Durations(Mutex<CounterSeries>);
 
+/// The values of one histogram. Each bucket includes the lower ones.
 #[derive(Clone, Copy, Default)]
 struct CounterSeries {
     up_to_bound: [u64; BOUNDS_SECONDS.len()],

@@ -1,17 +1,17 @@
-//! The results of a check: a line for each, then advice, then the overall outcome.
+//! The report of RAFT.SOURCE CHECK and of RAFT.SHARD's DRYRUN: a line for each result, then advice, then the verdict.
 
 use std::fmt;
 
-/// Names in one line of the report. The others are counted.
+/// The most names in one line of the report. The others are only counted.
 const MAX_LISTED: usize = 20;
 
 /// The severity of a result, the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Grade {
-    /// The copy would stop, or clients would fail or lose data after the switch.
+    /// The planned change would fail, or clients would fail or lose data after it.
     Obstacle,
     Unchecked,
-    /// The move works, but something needs a decision.
+    /// The change works, but something needs a decision.
     Warning,
     Fine,
 }
@@ -138,7 +138,7 @@ impl fmt::Display for CheckReport {
     }
 }
 
-/// Names for one line.
+/// Joins up to [`MAX_LISTED`] names with commas, and counts the rest.
 pub(super) fn listed(names: impl IntoIterator<Item = String>) -> String {
     let mut names = names.into_iter();
     let first: Vec<_> = names.by_ref().take(MAX_LISTED).collect();
