@@ -1,7 +1,7 @@
-//! Accounts between which clients move money: whatever fails, none is made or lost.
+//! Bank accounts between which clients move money. No fault may create or destroy any.
 //!
-//! A transfer is one transaction or script: it takes, gives, and writes itself into a ledger. All accounts begin with nothing, so at any moment
-//! they sum up to nothing; at the end the ledger must explain every balance.
+//! A transfer is one transaction or script: it debits, credits, and appends its id to a ledger. All balances start at 0, so their sum is
+//! always 0. At the end, the ledger must explain every balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use storage::ids::DbIndex;
 use super::client::{Outcome, push_script};
 use super::world::World;
 
-/// Accounts that there are.
+/// The number of accounts.
 pub(super) const ACCOUNTS: u8 = 4;
 
-/// A string of the numbers of transfers.
+/// The key of the ledger, a string of transfer ids.
 const LEDGER: &str = "{bank}:ledger";
 
 /// Money that went from one account to another, or may have.
@@ -28,11 +28,11 @@ pub(super) struct Transfer {
     is_certain: bool,
 }
 
-/// What clients did with accounts, and were told.
+/// The clients' operations on accounts, and their outcomes.
 #[derive(Debug, Default)]
 pub(super) struct Accounts {
     transfers: BTreeMap<u64, Transfer>,
-    /// Operations that saw another sum than nothing.
+    /// Operations that saw a sum other than 0.
     wrong: BTreeMap<u64, i64>,
 }
 
@@ -67,7 +67,7 @@ impl Accounts {
         }
     }
 
-    /// What is wrong with these balances and this ledger.
+    /// Checks these balances and this ledger. The error says what is wrong.
     fn judge(&self, balances: &[i64], ledger: &[u64]) -> Result<(), String> {
         if let Some((id, sum)) = self.wrong.first_key_value() {
             return Err(format!("operation {id} saw accounts that sum up to {sum}"));
@@ -97,12 +97,12 @@ impl Accounts {
     }
 }
 
-/// All accounts have the slot of the ledger.
+/// The key of an account. All accounts are in the ledger's slot.
 pub(super) fn account(number: u8) -> String {
     format!("{{bank}}:{number}")
 }
 
-/// The commands of a transfer.
+/// Appends the commands of a transfer.
 pub(super) fn push_transfer(commands: &mut BytesMut, id: u64, (from, to): (u8, u8), amount: u8) {
     let amount = amount.to_string();
     let (from, to) = (account(from), account(to));
@@ -117,7 +117,7 @@ const TRANSFER: &str = "
     redis.call('INCRBY', KEYS[2], ARGV[1])
     return redis.call('APPEND', KEYS[3], ARGV[2])";
 
-/// A script that does the same.
+/// Appends a transfer as one script.
 pub(super) fn push_scripted_transfer(
     commands: &mut BytesMut,
     id: u64,
@@ -136,7 +136,7 @@ fn text(view: &View<'_>, key: &str) -> Option<String> {
     Some(String::from_utf8(text.to_vec()).expect("digits"))
 }
 
-/// The balances and the ledger as they stand.
+/// Reads the balances and the ledger.
 fn read(machine: &Machine) -> (Vec<i64>, Vec<u64>) {
     let dataset = machine.dataset().read();
     let view = dataset.view(DbIndex(0), dataset.now_ms());
@@ -152,14 +152,14 @@ fn read(machine: &Machine) -> (Vec<i64>, Vec<u64>) {
     )
 }
 
-/// What all accounts have together.
+/// The sum of all balances.
 pub(super) fn sum(machine: &Machine) -> i64 {
     read(machine).0.iter().sum()
 }
 
 impl World {
-    /// Panics unless every transfer was done wholly and once, or not at all, as its client was told. All members must have the same
-    /// data.
+    /// Panics unless every transfer was executed completely and once, or not at all, in line with its reply. All members must have the
+    /// same data.
     pub fn assert_accounts(&mut self) {
         self.history.settle_open(self.time_ns);
         let members = self.member_nodes();

@@ -1,5 +1,5 @@
-//! Clients of the simulated world: registers that are written, incremented, read, and changed if they are as they were; and accounts.
-//! With a history of every answer.
+//! The operations of simulated clients, and the history of their outcomes. A *register* is a key that holds one number. Clients write,
+//! increment, read and compare-and-set registers, and move money between accounts.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::accounts::{Accounts, push_scripted_transfer, push_transfer};
 use super::linearizable::{Event, Op, is_linearizable};
 use super::watching::WatchReply;
 
-/// What a client asks for.
+/// An operation that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
     /// SET.
@@ -25,27 +25,27 @@ pub enum Client {
     Increment,
     /// WATCH.
     Watch,
-    /// MULTI, SET, EXEC of who has watched the register, and read it since.
+    /// MULTI, SET, EXEC by a client that has watched the register and then read it.
     Swap {
-        /// The operation that began to watch.
+        /// The id of the WATCH operation.
         watch: u64,
-        /// What was read.
+        /// The value that was read.
         seen: Option<u64>,
-        /// What is to take its place.
+        /// The value to write.
         new: u64,
     },
-    /// EVAL of a script that writes `new` if the register has `seen`, and answers what it has otherwise.
+    /// EVAL of a script that writes `new` if the register holds `seen`, and otherwise returns the register's value.
     CompareAndSet {
-        /// What must be there.
+        /// The expected value.
         seen: Option<u64>,
-        /// What is to take its place.
+        /// The value to write.
         new: u64,
     },
-    /// DECRBY, INCRBY, APPEND as one step: from the account of the register's number to another one.
+    /// DECRBY, INCRBY and APPEND, atomically. The money comes from the account whose number is the operation's `key`.
     Transfer {
-        /// Who gets it.
+        /// The receiving account.
         to: u8,
-        /// How much.
+        /// The amount to move.
         amount: u8,
         /// By EVAL, not by MULTI and EXEC.
         by_script: bool,
@@ -63,17 +63,17 @@ impl Client {
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// SET answered OK.
+    /// SET replied OK.
     Written,
-    /// INCR answered this.
+    /// The reply of INCR.
     Number(u64),
-    /// GET answered this.
+    /// The reply of GET.
     Value(Option<u64>),
-    /// WATCH answered OK.
+    /// WATCH replied OK.
     Watched(WatchReply),
-    /// EXEC answered null: what was watched has changed.
+    /// EXEC replied null: the watched key has changed.
     Changed,
-    /// The accounts have so much together.
+    /// The sum of all balances.
     Sum(i64),
     /// Certainly not executed.
     Refused,
@@ -89,7 +89,7 @@ struct Open {
     invoked: u64,
 }
 
-/// Everything that clients asked and were told.
+/// All operations of clients, and their outcomes.
 #[derive(Debug, Default)]
 pub(super) struct History {
     next: u64,
@@ -98,11 +98,11 @@ pub(super) struct History {
     outcomes: BTreeMap<u64, Outcome>,
     pub(super) accounts: Accounts,
     pub(super) acknowledged: u64,
-    /// Transactions that held, though others may have changed what they watch.
+    /// Transactions that committed, although other clients could have changed the watched key.
     pub(super) swapped: u64,
-    /// Transactions that did not.
+    /// Transactions that aborted because the watched key had changed.
     pub(super) changed: u64,
-    /// Scripts that found what they had expected.
+    /// Scripts that found the expected value.
     pub(super) compared: u64,
 }
 
@@ -120,7 +120,7 @@ impl History {
         self.next
     }
 
-    /// Notes the outcome of an operation; a second outcome of the same operation is a bug of the server.
+    /// Records the outcome of an operation. A second outcome for the same operation is a bug in the server.
     pub(super) fn settle(&mut self, id: u64, outcome: Outcome, now: u64) {
         let Some(Open {
             key,
@@ -152,7 +152,7 @@ impl History {
                 self.swapped += u64::from(returned.is_some());
                 (Op::Swap { seen, new }, returned)
             }
-            // It was not as expected, and is no more than read.
+            // The comparison failed, so the operation counts as a read.
             (Client::CompareAndSet { .. }, Outcome::Number(found)) => {
                 (Op::Read(Some(found)), Some(now))
             }
@@ -178,14 +178,14 @@ impl History {
         });
     }
 
-    /// What was never answered has an unknown outcome.
+    /// Gives every unanswered operation an unknown outcome.
     pub(super) fn settle_open(&mut self, now: u64) {
         for id in self.open.keys().copied().collect::<Vec<_>>() {
             self.settle(id, Outcome::Unknown, now);
         }
     }
 
-    /// What was asked so far is checked no more.
+    /// Excludes all operations so far from later checks.
     pub(super) fn forget(&mut self) {
         self.open.clear();
         self.events.clear();
@@ -205,7 +205,7 @@ impl History {
         self.open.contains_key(&id)
     }
 
-    /// Panics unless one register explains each key's history. Operations still open count as unknown.
+    /// Panics unless each key's history is linearizable. Operations still open count as unknown.
     pub(super) fn assert_linearizable(&mut self, seed: u64, now: u64) {
         self.settle_open(now);
         if let Some((key, events)) = self
@@ -228,7 +228,7 @@ pub(super) fn key_name(key: u8) -> String {
     format!("register:{key}")
 }
 
-/// The request of an operation; reads do not travel in the log.
+/// Builds the request for an operation. Reads do not go through the log.
 pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
     let mut commands = BytesMut::new();
     let name = key_name(key);
@@ -294,15 +294,15 @@ const COMPARE_AND_SET: &str = "
     end
     return tonumber(found)";
 
-/// EVAL of a script with so many keys, which come first.
+/// Appends an EVAL. The first `keys` of `args` are keys.
 pub(super) fn push_script(commands: &mut BytesMut, script: &str, keys: u8, args: &[&[u8]]) {
     let count = keys.to_string();
     let eval: [&[u8]; 3] = [b"EVAL", script.as_bytes(), count.as_bytes()];
     framing::push(commands, &[&eval, args].concat());
 }
 
-/// Changes of collections that travel with a write: their state is compared by digest, wherever it came from (log, snapshot,
-/// checkpoint). A few of each, so that they become large, lose members at random, and go.
+/// Appends changes of collections to a write. Digests compare their state, whether it came from the log, a snapshot or a checkpoint.
+/// There are a few changes of each, so that collections grow large, lose random members, and disappear.
 fn change_collections(commands: &mut BytesMut, value: u64) {
     let text = value.to_string();
     let text = text.as_bytes();
@@ -361,7 +361,7 @@ fn change_collections(commands: &mut BytesMut, value: u64) {
     }
 }
 
-/// What the reply to a write means: the last one, behind those of [`change_collections`].
+/// Decodes the outcome of a write from its last reply, which follows the replies to [`change_collections`].
 pub(super) fn decode(response: &RaftCmdResponse) -> Outcome {
     let text = std::str::from_utf8(&response.replies).expect("a reply in ASCII");
     let last = text.trim_end().rsplit("\r\n").next();

@@ -1,4 +1,4 @@
-//! What a world does to wall clocks, and what becomes of the Region's time.
+//! Faults of wall clocks, and their effect on the Region's time.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,20 +12,20 @@ use super::World;
 use super::node::Clock;
 
 impl World {
-    /// Sets this Store's wall clock wrong by so much.
+    /// Makes this node's wall clock wrong by `wrong_by_ms`.
     pub fn set_clock(&mut self, store: u64, wrong_by_ms: i64) {
         tracing::info!(target: "sim", "the clock of {store} is wrong by {wrong_by_ms} ms");
         self.node(store).clock.wall_offset_ms = wrong_by_ms;
     }
 
-    /// By how much the time of the last entry that this Store has executed is ahead of the right time now.
+    /// How far the time of this node's last applied entry is ahead of the true time.
     pub fn time_ahead_ms(&self, store: u64) -> i64 {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         let machine = &running.expect("a running Store").machine;
         machine.dataset().read().now_ms() as i64 - Clock::right_ms(self.time_ns) as i64
     }
 
-    /// How far the others' wall clocks are from this Store's, as it sees them.
+    /// The skew of the other nodes' wall clocks, as this node sees it.
     pub fn clocks(&self, store: u64) -> Vec<ClockApart> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running.expect("a running Store").peer.status().clocks
@@ -37,19 +37,19 @@ impl World {
         self.node(store).next_stall_ns = ms * 1_000_000;
     }
 
-    /// The time by which a read at this Store would see keys expire now.
+    /// The time against which a read at this node would check expiry now.
     pub(super) fn read_time_ms(&self, store: StoreId) -> u64 {
         let node = &self.nodes[&store];
         let running = node.running.as_ref().expect("a running Store");
         running.peer.logical_time().at(node.now(self.time_ns))
     }
 
-    /// What a true clock shows.
+    /// The true wall-clock time.
     pub fn true_ms(&self) -> u64 {
         Clock::right_ms(self.time_ns)
     }
 
-    /// Sends `SET lock 1 NX PX ms` to this Store, and waits. False unless it has answered OK.
+    /// Sends `SET lock 1 NX PX ms` to this node, and waits. Returns true if the reply is OK.
     pub fn try_lock(&mut self, store: u64, ms: u64) -> bool {
         let id = StoreId(store);
         self.run_until(10_000, "it runs", |world| {

@@ -1,4 +1,4 @@
-//! What a world does to its Stores, their clocks and their network.
+//! Faults that tests inject into nodes, their clocks, their disks and the network.
 
 use raftstore::DiskRoom;
 use rand::Rng as _;
@@ -14,7 +14,7 @@ impl World {
         self.end(store, End::PowerFailed);
     }
 
-    /// The Store stops at once.
+    /// Stops the node at once.
     pub(super) fn end(&mut self, store: u64, end: End) {
         let what = match end {
             End::Killed => "is killed",
@@ -34,7 +34,7 @@ impl World {
         }
     }
 
-    /// Crashes, and its disk is lost: the next start finds an empty one.
+    /// Crashes the node and loses its disk. The next start finds an empty disk.
     pub fn wipe(&mut self, store: u64) {
         if self.is_up(store) {
             self.crash(store);
@@ -45,31 +45,31 @@ impl World {
             .replace_disk(&mut self.rng);
     }
 
-    /// Why this Store has stopped by itself, if it has: it was told that its data is lost.
+    /// Why this node has stopped itself, if it has: it has learnt that its data is lost.
     pub fn refusal(&self, store: u64) -> Option<&str> {
         self.nodes[&StoreId(store)].refusal.as_deref()
     }
 
-    /// True if this Store runs and takes part in Raft.
+    /// True if this node runs and takes part in Raft.
     pub fn is_admitted(&self, store: u64) -> bool {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running.is_some_and(|running| running.peer.is_admitted())
     }
 
-    /// The power of this Store fails with the `nth` write to its disk from now, in the middle of whatever that belongs to.
+    /// Cuts this node's power at its `nth` disk write from now, in the middle of the work that the write belongs to.
     pub fn cut_power_at(&mut self, store: u64, nth: u64) {
         tracing::info!(target: "sim", "the power of {store} fails with write {nth}");
         self.node(store).fuse.set(nth);
     }
 
-    /// `store` is told soon that the process of `gone` is, truly or not.
+    /// Soon reports to `store` that the process of `gone` has ended, whether or not that is true.
     pub fn refuse(&mut self, store: u64, gone: u64) {
         tracing::info!(target: "sim", "{store} is told that {gone} is gone");
         let after_ns = self.rng.random_range(100_000..60_000_000);
         self.schedule_own(StoreId(store), after_ns, Happening::Refused(StoreId(gone)));
     }
 
-    /// Starts a Store on what its disk holds.
+    /// Starts a node from the contents of its disk.
     pub fn restart(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} starts again");
         let (time_ns, sabotage) = (self.time_ns, self.options.sabotage);
@@ -83,41 +83,41 @@ impl World {
         self.schedule_sync(StoreId(store));
     }
 
-    /// When this Store starts again, it is with a version that executes so much.
+    /// Installs a version that supports the level `executes`. It takes effect at the node's next start.
     pub fn install(&mut self, store: u64, executes: Level) {
         self.node(store).executes = executes;
     }
 
-    /// The level that is in force on this Store.
+    /// The level that is in force on this node.
     pub fn level(&self, store: u64) -> Level {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         let running = running.expect("a running Store");
         running.machine.dataset().read().level()
     }
 
-    /// From now on the disk of this Store takes so long for everything. Nobody waits for it: only the measure changes.
+    /// From now on every disk operation of this node takes `ms`. Nothing really waits: only the measured time changes.
     pub fn slow_disk(&mut self, store: u64, ms: u64) {
         self.node(store).disk_ns = ms * 1_000_000;
     }
 
-    /// The apply worker of this Store begins nothing for so long. Its Peer goes on.
+    /// Stalls this node's apply worker for `ms`. Its Peer keeps running.
     pub fn stall_apply(&mut self, store: u64, ms: u64) {
         self.node(store).applies_from_ns = self.time_ns + ms * 1_000_000;
     }
 
-    /// From now on (or no longer) the disk of this Store has no room for the log.
+    /// Sets whether this node's disk is too full for the log.
     pub fn fill_disk(&mut self, store: u64, full: bool) {
         self.node(store).raft.set_full(full);
     }
 
-    /// From now on (or no longer) the disk of this Store, until it crashes, is nearly full.
+    /// Sets whether this node's disk is nearly full. A crash resets that.
     pub fn lower_disk(&mut self, store: u64, low: bool) {
         let room = if low { DiskRoom::Low } else { DiskRoom::Enough };
         let running = self.node(store).running.as_mut().expect("it runs");
         running.peer.set_disk_room(room);
     }
 
-    /// The next command that nobody waits for at this Store is lost on its way to the data.
+    /// Makes this node skip the next command that has no local callback, so that its data diverges.
     pub fn forget(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} is to forget a command");
         let node = self.node(store);
@@ -125,31 +125,31 @@ impl World {
         node.running.as_mut().expect("it runs").forgets = true;
     }
 
-    /// True while this Store runs.
+    /// True while this node runs.
     pub fn is_up(&self, store: u64) -> bool {
         self.nodes[&StoreId(store)].running.is_some()
     }
 
-    /// SIGSTOP for `ms` milliseconds: nothing of this Store happens, but its clocks go on.
+    /// SIGSTOP for `ms` milliseconds: the node does nothing, but its clocks keep running.
     pub fn pause(&mut self, store: u64, ms: u64) {
         tracing::info!(target: "sim", "{store} stands still for {ms} ms");
         let until = self.time_ns + ms * 1_000_000;
         self.node(store).paused_until_ns = until;
     }
 
-    /// Sets this Store's wall clock off by so much more.
+    /// Shifts this node's wall clock by a further `ms`.
     pub fn jump_clock(&mut self, store: u64, ms: i64) {
         tracing::info!(target: "sim", "the clock of {store} jumps by {ms} ms");
         self.node(store).clock.wall_offset_ms += ms;
     }
 
-    /// Messages from the first to the second are lost.
+    /// From now on, messages from `from` to `to` are lost.
     pub fn cut(&mut self, from: u64, to: u64) {
         tracing::info!(target: "sim", "cut from {from} to {to}");
         self.network.cut(StoreId(from), StoreId(to));
     }
 
-    /// Cuts this Store off from all others, both ways.
+    /// Cuts this node off from all others, both ways.
     pub fn isolate(&mut self, store: u64) {
         for other in self.stores() {
             self.cut(store, other);
@@ -157,19 +157,19 @@ impl World {
         }
     }
 
-    /// From now on every message takes so long, and a little more, from one Store to another.
+    /// From now on, every message between nodes takes a little more than `ms`.
     pub fn lengthen_lines(&mut self, ms: u64) {
         self.network.line_ns = ms * 1_000_000;
     }
 
-    /// Repairs every cut; what was held is lost.
+    /// Repairs every cut link. Held messages are lost.
     pub fn heal(&mut self) {
         tracing::info!(target: "sim", "the network is whole");
         self.network.heal();
         self.held.clear();
     }
 
-    /// Asks the leader `store` to hand over to `to`.
+    /// Asks the leader `store` to transfer leadership to `to`.
     pub fn transfer(&mut self, store: u64, to: u64) {
         tracing::info!(target: "sim", "{store} is to hand over to {to}");
         let now = self.nodes[&StoreId(store)].now(self.time_ns);
@@ -179,7 +179,7 @@ impl World {
         self.settle(StoreId(store));
     }
 
-    /// The Store takes no new clients any more, as after SIGTERM. It goes on answering other Stores.
+    /// The node stops accepting new clients, as after SIGTERM. It still answers other nodes.
     pub fn begin_to_stop(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} begins to stop");
         if let Some(running) = self.node(store).running.as_mut() {
@@ -187,19 +187,19 @@ impl World {
         }
     }
 
-    /// The Store is to lead rather than those of a lower priority; at first all have 0.
+    /// Sets the node's priority for leadership. A higher priority is preferred, and all start at 0.
     pub fn prefer(&mut self, store: u64, priority: i64) {
         tracing::info!(target: "sim", "{store} has priority {priority}");
         self.node(store).priority.set(priority);
     }
 
-    /// From now on messages from the first to the second wait for [`World::release_one`].
+    /// From now on, messages from `from` to `to` wait for [`World::release_one`].
     pub fn hold(&mut self, from: u64, to: u64) {
         tracing::info!(target: "sim", "messages from {from} to {to} are held");
         self.network.hold(StoreId(from), StoreId(to));
     }
 
-    /// The oldest message that is held arrives; false if there is none.
+    /// Delivers the oldest held message. Returns false if none is held.
     pub fn release_one(&mut self) -> bool {
         let Some((to, message)) = self.held.pop_front() else {
             return false;

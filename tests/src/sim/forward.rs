@@ -38,22 +38,22 @@ pub(super) struct Routed {
     key: u8,
     action: Client,
     sender: Sender,
-    /// Counts the sender's actions. An event that belongs to an earlier one comes too late.
+    /// Counts the sender's actions. An event for an earlier action is stale.
     attempt: u64,
     forwarded: Option<sender::Forwarded<SimRoute>>,
-    /// The request waits for another leader than this one.
+    /// The request waits for a leader other than this one.
     tried: Option<Option<StoreId>>,
-    /// What a leader has answered. Reads of this world have no encoded replies, so it passes by the sender.
+    /// The leader's answer. Reads in this world have no encoded replies, so it bypasses the sender.
     answered: Option<Outcome>,
 }
 
-/// What a request's node hears, or notices by its clock.
+/// An event for a request at its client's node: an answer or a timer.
 pub(super) enum Wake {
     /// The wait before the next attempt is over.
     Ready,
     /// The leader has answered, or the connection is given up.
     Answer(Result<Outcome, Failure>),
-    /// The time for the log's answer is over.
+    /// The wait for an outcome from the log has timed out.
     Timeout,
 }
 
@@ -111,7 +111,7 @@ pub(super) struct Forwarded {
     request: Request,
 }
 
-/// What a leader has to say, to be sent to who asked.
+/// A leader's answer, to be sent to the node that forwarded the request.
 pub(super) struct Answer {
     id: u64,
     attempt: u64,
@@ -123,11 +123,11 @@ pub(super) struct Answer {
 /// Answers that callbacks have given and the world has not yet sent.
 pub(super) type Answers = Arc<Mutex<Vec<Answer>>>;
 
-/// What comes of running a request at the Store that leads.
+/// Receives the result of running a request at the leader.
 pub(super) type Respond = Box<dyn FnOnce(Result<Outcome, Error>) + Send>;
 
 impl World {
-    /// A client that is connected to `store` asks for an operation, without waiting; the id finds its outcome.
+    /// Starts an operation for a client that is connected to `store`, without waiting. Returns the operation's id.
     pub fn ask(&mut self, store: u64, key: u8, action: Client) -> u64 {
         let id = self.history.invoke(key, action, self.time_ns);
         tracing::info!(target: "sim", "operation {id}: {action:?} of register {key}, asked of {store}");
@@ -174,12 +174,12 @@ impl World {
         id
     }
 
-    /// True while the Store that was asked lives and has not answered.
+    /// True while the operation's node is up and has not answered.
     pub fn is_waiting(&self, id: u64) -> bool {
         self.routed.contains_key(&id)
     }
 
-    /// The connections to this Store break: nobody learns what became of their requests.
+    /// Breaks the client connections to this node. The outcomes of their requests stay unknown.
     pub(super) fn drop_clients(&mut self, store: StoreId) {
         self.routed.retain(|_, routed| routed.store != store);
         self.watches.retain(|_, (watching, _)| *watching != store);
@@ -251,7 +251,7 @@ impl World {
         }
         let silent = reported(ForwardError::Unknown, self.options.sabotage);
         self.wake_after(id, SILENCE, Wake::Answer(Err(silent.into())));
-        // To this process of the leader's node: a connection does not outlive it.
+        // Only the leader's current process may receive it: a connection does not survive a restart.
         if let Some(after_ns) = self.first_delay_ns(asker, leader) {
             self.schedule_own(leader, after_ns, Happening::Forwarded(Box::new(forwarded)));
         }
@@ -266,13 +266,13 @@ impl World {
         );
     }
 
-    /// When one message arrives, if it does: streams neither repeat nor lose anything unless they break.
+    /// The delay of one message, or `None` if it is lost. A stream never repeats a message, and loses one only by breaking.
     fn first_delay_ns(&mut self, from: StoreId, to: StoreId) -> Option<u64> {
         let delays = self.network.delays_ns(from, to, &mut self.rng);
         delays.into_iter().next()
     }
 
-    /// A request has come to the Store that was taken for the leader.
+    /// Handles a forwarded request at the node that the sender believed to be the leader.
     pub(super) fn run_forwarded(&mut self, store: StoreId, forwarded: Forwarded) {
         let Forwarded {
             id,
@@ -308,7 +308,7 @@ impl World {
         })
     }
 
-    /// Runs an operation at a Store that should lead.
+    /// Runs an operation at a node that should lead.
     pub(super) fn execute(
         &mut self,
         store: StoreId,
@@ -351,7 +351,7 @@ impl World {
             }));
     }
 
-    /// Sends what leaders have answered.
+    /// Sends the leaders' pending answers.
     pub(super) fn send_answers(&mut self) {
         let answers = std::mem::take(&mut *self.answers.lock());
         for Answer {
@@ -375,7 +375,7 @@ impl World {
         }
     }
 
-    /// Passes an event on to a request, unless it comes too late.
+    /// Passes an event on to a request, unless the event is stale.
     pub(super) fn wake(&mut self, id: u64, attempt: u64, wake: Wake) {
         let Some(routed) = self.routed.get(&id).filter(|it| it.attempt == attempt) else {
             return;
@@ -412,7 +412,7 @@ impl World {
         }
     }
 
-    /// Passes on what this node's replica knows by now: another leader, or the outcome of a forwarded write.
+    /// Gives waiting requests the news from this node's replica: a new leader, or the outcome of a forwarded write.
     pub(super) fn poll_requests(&mut self, store: StoreId) {
         let own = self.routed.iter().filter(|(_, it)| it.store == store);
         for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {

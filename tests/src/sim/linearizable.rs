@@ -1,5 +1,5 @@
-//! Is a history of one register linearizable? (Wing and Gong's search with Lowe's memory of visited states; "Testing for
-//! linearizability", 2017.) The search knows nothing of how the history came about.
+//! Checks that the history of one register is linearizable. This is Wing and Gong's search with Lowe's cache of visited states ("Testing
+//! for linearizability", 2017). The search does not know how the history was produced.
 
 use std::collections::HashSet;
 
@@ -10,25 +10,25 @@ pub enum Op {
     Write(u64),
     /// Read this value.
     Read(Option<u64>),
-    /// Added one; `Some` is the value that was answered, `None` an unknown answer.
+    /// Added one. Holds the returned value, or `None` if that is unknown.
     Increment(Option<u64>),
-    /// Wrote `new` where nothing had changed since `seen` was read.
+    /// Wrote `new`, because the register had not changed since `seen` was read.
     Swap {
-        /// What was read.
+        /// The value that was read.
         seen: Option<u64>,
-        /// What was written.
+        /// The value that was written.
         new: u64,
     },
 }
 
-/// An operation with the time between which it took effect, if it did.
+/// An operation, and the interval within which it took effect, if it did.
 #[derive(Clone, Copy, Debug)]
 pub struct Event {
-    /// What was done and answered.
+    /// The operation and its result.
     pub op: Op,
-    /// When it was asked for.
+    /// When the operation was invoked.
     pub invoked: u64,
-    /// When it was answered; `None` for an unknown outcome: at any later time, or never.
+    /// When it returned. `None` for an unknown outcome: it may take effect at any later time, or never.
     pub returned: Option<u64>,
 }
 
@@ -96,7 +96,7 @@ pub fn is_linearizable(events: &[Event]) -> bool {
     true
 }
 
-/// The first event at or after `from` that may come next and leads to a state not visited before; it is marked done.
+/// Finds the first event at or after `from` that may come next and leads to an unvisited state, and marks it done.
 fn next_step(
     events: &[Event],
     done: &mut Bits,
@@ -104,7 +104,7 @@ fn next_step(
     from: usize,
     visited: &mut HashSet<(Bits, Option<u64>)>,
 ) -> Option<(usize, Option<u64>)> {
-    // Whatever was invoked after the earliest return among the rest cannot come before it.
+    // An event that was invoked after the earliest remaining return cannot come next.
     let open = (0..events.len()).filter(|&at| !done.has(at));
     let horizon = open
         .filter_map(|at| events[at].returned)

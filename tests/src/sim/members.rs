@@ -1,4 +1,4 @@
-//! Changes of members: new Stores, promotions, removals, joint changes; and what must hold of them at the end.
+//! Membership changes: new nodes, promotions, removals and joint changes. Also the final checks of the members.
 
 use raftstore::{Members, Proposal};
 use storage::ids::StoreId;
@@ -9,12 +9,12 @@ use super::node::Node;
 use super::world::World;
 
 impl World {
-    /// Ids of all Stores that there are, members or not.
+    /// The ids of all nodes, members or not.
     pub fn stores(&self) -> Vec<u64> {
         self.nodes.keys().map(|store| store.get()).collect()
     }
 
-    /// A new Store with an empty disk, started as one that joins; its id. It is no member yet.
+    /// Starts a joining node with an empty disk, and returns its id. It is not a member yet.
     pub fn spawn(&mut self) -> u64 {
         let id = self
             .nodes
@@ -54,7 +54,7 @@ impl World {
         let proposal = Proposal {
             header: None,
             request,
-            // Whoever waits looks at the members.
+            // A caller that wants to wait polls the members.
             callback: Box::new(|_| {}),
         };
         if let Some(running) = self.node(store).running.as_mut() {
@@ -63,8 +63,8 @@ impl World {
         self.settle(StoreId(store));
     }
 
-    /// Asks again and again until it is `done`: a change is refused while another one is under way, and by a leader that does
-    /// not know yet who answers.
+    /// Repeats the request until `done` is true. A change is refused while another one is under way, and by a leader that does not yet
+    /// know which members respond.
     ///
     /// # Panics
     /// When it is not done in time.
@@ -84,20 +84,20 @@ impl World {
         panic!("{steps:?} is not done:\n{}", self.describe());
     }
 
-    /// Who votes, as this Store knows it; nobody while it is down.
+    /// The voters as this node knows them. Empty while it is down.
     pub fn voters(&self, store: u64) -> Vec<u64> {
         let members = self.members(store).unwrap_or_default();
         let voters = members.list.iter().filter(|member| member.voter);
         voters.map(|member| member.store.get()).collect()
     }
 
-    /// The members as this Store knows them; none while it is down.
+    /// The members as this node knows them; `None` while it is down.
     pub fn members(&self, store: u64) -> Option<Members> {
         let running = self.nodes[&StoreId(store)].running.as_ref()?;
         Some(Members::clone(running.peer.members()))
     }
 
-    /// The members of the newest configuration that any running Store has.
+    /// The members of the newest configuration that any running node has.
     pub(super) fn newest_members(&self) -> Members {
         let known = self
             .nodes
@@ -108,7 +108,7 @@ impl World {
             .unwrap_or_default()
     }
 
-    /// The Stores of the newest configuration.
+    /// The nodes of the newest configuration.
     pub(super) fn member_nodes(&self) -> Vec<&Node> {
         let members = self.newest_members();
         let nodes = self.nodes.values();

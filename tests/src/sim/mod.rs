@@ -1,20 +1,20 @@
-//! The simulated world: several Stores, their network, clocks and disks, in one thread and from one seed.
+//! A deterministic simulation, the *world*: several nodes with their network, clocks and disks, in one thread and from one seed.
 //!
-//! It drives the same `Peer`, `PeerStorage`, `Machine` and `Dataset` as the server does. Time is a number; messages are
-//! delayed, lost, repeated and reordered; a crash, in the middle of anything, drops what was not synced, and logs are synced with each
-//! entry or once a second; a pause stops a Store while its clock goes
-//! on. The same seed gives the same run, whatever the machine.
+//! It drives the same `Peer`, `PeerStorage`, `Machine` and `Dataset` as the server does. Time is only a number. Messages are delayed, lost,
+//! repeated and reordered. A crash can come at any point, and drops unsynced writes. Logs are synced with each entry or once a second.
+//! A pause stops a node while its clock keeps running.
+//! The same seed gives the same run on every machine.
 //!
-//! Two uses: directed tests (`tests/sim/scenarios.rs`) call the verbs of [`World`] and read like English; the swarm
-//! ([`swarm`]) mixes faults and load at random and then asks checkers that know nothing of the load:
+//! Directed tests (`tests/sim/scenarios.rs`) script a scenario with the methods of [`World`]. The [`swarm`] mixes faults and load at
+//! random, and then runs checkers that know nothing about the load:
 //!
-//! - every index of the log holds one entry, whoever applies it (`World::assert_one_history`, checked on every apply);
+//! - every index of the log holds one entry, on every node (`World::assert_one_history`, checked on every apply);
 //! - replicas at the same applied index have the same digest;
 //! - the history of every register is linearizable ([`linearizable`]);
-//! - money that moves between accounts is neither made nor lost, and moves once;
+//! - money that moves between accounts is neither created nor lost, and moves only once;
 //! - after healing, a write succeeds, every member votes, and every replica catches up.
 //!
-//! A failing seed is replayed with every step printed ([`trace`], `swarm --trace SEED`).
+//! To replay a failing seed with every event printed, run `swarm --trace SEED` ([`trace`]).
 //!
 //! [`Sabotage`] breaks one rule on purpose: tests prove that some seed then fails. [`sharded`] is a world of several Regions.
 

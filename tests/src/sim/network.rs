@@ -9,22 +9,22 @@ use storage::ids::StoreId;
 /// How bad the network is.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
-    /// Of 1000 messages, so many are lost.
+    /// The number of messages in 1000 that are lost.
     pub lost_permille: u32,
-    /// Of 1000 messages, so many arrive twice.
+    /// The number of messages in 1000 that arrive twice.
     pub repeated_permille: u32,
-    /// Of 1000 messages, so many are very late.
+    /// The number of messages in 1000 that are very late.
     pub late_permille: u32,
 }
 
 impl Weather {
-    /// Nothing lost, everything within two milliseconds.
+    /// No message is lost, and each arrives within two milliseconds.
     pub const FAIR: Self = Self {
         lost_permille: 0,
         repeated_permille: 0,
         late_permille: 0,
     };
-    /// What a swarm uses.
+    /// The bad network that swarms use.
     pub const FOUL: Self = Self {
         lost_permille: 20,
         repeated_permille: 20,
@@ -32,11 +32,11 @@ impl Weather {
     };
 }
 
-/// Links between Stores.
+/// Links between nodes.
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) weather: Weather,
-    /// What every message takes at least, in nanoseconds.
+    /// The minimum delay of a message, in nanoseconds.
     pub(super) line_ns: u64,
     /// One-way: messages from the first to the second are lost.
     cut: BTreeSet<(StoreId, StoreId)>,
@@ -75,7 +75,7 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// After how many nanoseconds a message arrives: none, one or two times.
+    /// The delay in nanoseconds of each delivery of a message. There are zero, one or two deliveries.
     pub(super) fn delays_ns(&self, from: StoreId, to: StoreId, rng: &mut ChaCha8Rng) -> Vec<u64> {
         if self.is_cut(from, to) || rng.random_ratio(self.weather.lost_permille, 1000) {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! One Store of the simulated world: its disk, its clock, and what runs on it until it crashes.
+//! One node of the simulated world: its disk, its clock, and its running process.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,10 +39,10 @@ const FIRST_BOOT: u64 = 100;
 /// The id of the simulated cluster.
 const CLUSTER_ID: [u8; 16] = [7; 16];
 
-/// Outcomes of operations that callbacks have reported and the world has not yet noted.
+/// Outcomes of operations that callbacks have reported and the world has not yet recorded.
 pub(super) type Outcomes = Arc<Mutex<Vec<(u64, Outcome)>>>;
 
-/// A clock of its own speed and its own idea of the date.
+/// A node's clock, with its own drift and its own wall-clock offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     offset_ns: u64,
@@ -59,7 +59,7 @@ impl Clock {
         }
     }
 
-    /// What this Store's clocks show at the world's `time_ns`.
+    /// What this node's clocks show at the world's `time_ns`.
     pub(super) fn now(&self, time_ns: u64) -> Now {
         let drift = (time_ns as i64) / 1_000_000 * self.drift_ppm;
         Now {
@@ -68,13 +68,13 @@ impl Clock {
         }
     }
 
-    /// What a right wall clock shows.
+    /// The true wall-clock time at the world's `time_ns`.
     pub(super) fn right_ms(time_ns: u64) -> u64 {
         1_700_000_000_000 + time_ns / 1_000_000
     }
 }
 
-/// When a Store's Peers tick, beat and campaign. See [`PeerConfig`].
+/// The tick length, and the heartbeat and election timing of a node's Peers. See [`PeerConfig`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
     pub(super) tick_ms: u64,
@@ -93,29 +93,29 @@ impl Timing {
     };
 }
 
-/// What an apply changed, for the checker of the one history.
+/// An applied entry, for the check that all replicas apply the same log.
 pub(super) struct AppliedEntry {
     pub(super) index: u64,
     pub(super) term: u64,
     pub(super) data: bytes::Bytes,
 }
 
-/// What runs on a Store between its start and its crash.
+/// The state of a replica from the node's start to its crash.
 pub(super) struct Running {
     pub(super) peer: Peer,
-    /// 0 in a Region without seats.
+    /// 0 unless the Region is placed.
     pub(super) replica_id: u64,
     pub(super) machine: Machine,
     pub(super) lease: Arc<Lease>,
     pub(super) tasks: VecDeque<ApplyTask>,
     pub(super) checkpoint: Option<Checkpoint>,
     kv: Arc<MemoryEngine>,
-    /// The next command is lost on its way to the data, as by a bug or a bad memory.
+    /// Apply skips the next command, as a bug or faulty memory might.
     pub(super) forgets: bool,
 }
 
 impl Running {
-    /// The Peer, and where its output goes.
+    /// Returns the Peer, and a collector for its output.
     pub(super) fn collect(
         &mut self,
         disk_ns: u64,
@@ -162,7 +162,7 @@ impl Running {
     }
 }
 
-/// One Store.
+/// One node.
 pub(super) struct Node {
     pub(super) store: StoreId,
     pub(super) kv: BTreeMap<RegionId, Arc<MemoryEngine>>,
@@ -171,35 +171,35 @@ pub(super) struct Node {
     pub(super) timing: Timing,
     /// The Root's replica. A sharded world keeps its replicas itself.
     pub(super) running: Option<Running>,
-    /// Counts starts: events of an earlier one are void.
+    /// Counts the node's starts. Events for an earlier start are void.
     pub(super) incarnation: u64,
     pub(super) paused_until_ns: u64,
-    /// Its apply worker executes nothing until then.
+    /// The apply worker executes nothing before this time.
     pub(super) applies_from_ns: u64,
     /// How long its store thread stalls in the next tick.
     pub(super) next_stall_ns: u64,
     pub(super) priority: SharedPriority,
-    /// What its version executes.
+    /// The level that the installed version supports.
     pub(super) executes: Level,
-    /// How long its disk takes.
+    /// The duration of a disk operation.
     pub(super) disk_ns: u64,
-    /// Its data was made to differ: it may stop.
+    /// A test has made its data diverge, so the node is allowed to stop.
     pub(super) is_wrong: bool,
-    /// Its disk was lost once: it is to be replaced.
+    /// The node has lost its disk once, and must be replaced.
     pub(super) is_lost: bool,
     /// Why it has stopped for good, if it has: its disk was lost.
     pub(super) refusal: Option<String>,
-    /// Of its disk.
+    /// Identifies the node's current disk.
     birth: u64,
-    /// When the power fails.
+    /// Decides when the power fails.
     pub(super) fuse: Fuse,
     durability: Durability,
-    /// Of its machine.
+    /// Counts the boots of the node's machine.
     boots: u64,
-    /// While it is down: the end of its log may be lost.
+    /// While the node is down: it may have lost its log's tail.
     lacks_end: bool,
     seed: u64,
-    /// Who founded the cluster; empty for a Store that joins.
+    /// The cluster's initial members. Empty for a node that joins.
     initial_members: Vec<StoreId>,
     log_retention_bytes: u64,
 }
@@ -252,7 +252,7 @@ impl Node {
         })
     }
 
-    /// Starts on whatever the disk holds. An error means that the power has failed again meanwhile.
+    /// Starts from the contents of the disk. An error means that the power has failed again during the start.
     ///
     /// # Panics
     /// When the disk does not hold a consistent state.
@@ -268,7 +268,7 @@ impl Node {
         Ok(())
     }
 
-    /// The disks as a Region sees them. Its kv engine is made if there is none.
+    /// The engines of a Region. Creates its kv engine if it has none.
     pub(super) fn engines(&mut self, region: RegionId, sabotage: Sabotage) -> Engines {
         let (of_records, of_log) = match sabotage {
             Sabotage::CompactBeyondCheckpoint | Sabotage::InstallWithoutMark => {
@@ -283,7 +283,7 @@ impl Node {
         }
     }
 
-    /// A Region whose voters are the cluster's founders.
+    /// A Region whose voters are the cluster's initial members.
     fn initial_region(&self) -> storage::proto::store::Region {
         let peers: Vec<(StoreId, PeerId)> = self
             .initial_members
@@ -293,7 +293,7 @@ impl Node {
         bootstrap_region(&peers)
     }
 
-    /// The first thing that a process does.
+    /// Bootstraps the disk. Every process does this first.
     pub(super) fn bootstrap(&mut self, sabotage: Sabotage) -> storage::Result<()> {
         self.incarnation += 1;
         let ident = StoreIdent {
@@ -310,7 +310,7 @@ impl Node {
         )
     }
 
-    /// Opens the replica of the Root, or of another Region beside that `root`.
+    /// Opens the replica of a Region. For any Region but the Root, `root` is the Root's replica.
     pub(super) fn open(
         &mut self,
         region: RegionId,
@@ -406,14 +406,14 @@ impl Node {
         self.lacks_end |= self.durability == Durability::Buffered;
     }
 
-    /// Whether its log may lack its end, or will.
+    /// Whether the node may have lost its log's tail, or will lose it.
     pub(super) fn may_lack_tail(&self) -> bool {
         let running = self.running.as_ref();
         let lacks_end = running.map_or(self.lacks_end, |running| running.peer.may_lack_tail());
         lacks_end || self.durability == Durability::Buffered && self.fuse.is_set()
     }
 
-    /// A new disk, empty, in the place of one that is lost.
+    /// Replaces a lost disk with an empty one.
     pub(super) fn replace_disk(&mut self, rng: &mut ChaCha8Rng) {
         assert!(self.running.is_none(), "{} runs", self.store);
         self.kv.clear();
@@ -429,7 +429,7 @@ impl Node {
     }
 }
 
-/// The Region that a Store is bootstrapped with: without peers for one that joins.
+/// The Region that a node is bootstrapped with. It has no peers if the node joins.
 fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Region {
     use storage::proto::store::{Peer, Region, RegionEpoch};
     Region {
@@ -464,20 +464,20 @@ fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dat
     Dataset::open(region, kv.clone(), options)
 }
 
-/// Collects what a Peer decides; the world sends and applies it when their time has come.
+/// Collects a Peer's output. The world sends the messages and applies the tasks later, in simulated time.
 pub(super) struct Collected<'a> {
     pub(super) messages: Vec<RaftMessage>,
     pub(super) snapshots: Vec<(RaftMessage, SnapshotSource)>,
-    /// The Stores whose snapshots are of no use.
+    /// The nodes whose snapshots the Peer has cancelled.
     pub(super) stopped: Vec<StoreId>,
     pub(super) tasks: &'a mut VecDeque<ApplyTask>,
     pub(super) checkpoint: &'a mut Option<Checkpoint>,
     pub(super) machine: &'a Machine,
     pub(super) kv: &'a Arc<MemoryEngine>,
     pub(super) applied: Vec<AppliedEntry>,
-    /// Only differences mean something.
+    /// A clock for measuring durations. Only differences between readings have a meaning.
     pub(super) clock_ns: Cell<u64>,
-    /// How long the disk takes for everything.
+    /// The duration of every disk operation.
     pub(super) disk_ns: u64,
     pub(super) sabotage: Sabotage,
 }
@@ -523,7 +523,7 @@ impl Outbox for Collected<'_> {
     }
 }
 
-/// The entries of a task as the checker of the one history compares them.
+/// The entries of a task, in the form in which the checker compares them across replicas.
 pub(super) fn entries_of(task: &ApplyTask) -> Vec<AppliedEntry> {
     let entries = task.entries.iter().map(|committed| &committed.entry);
     entries
@@ -535,7 +535,7 @@ pub(super) fn entries_of(task: &ApplyTask) -> Vec<AppliedEntry> {
         .collect()
 }
 
-/// Makes nothing of the first command that nobody waits for; false if there is none.
+/// Empties the first entry that has commands and no callback. Returns false if there is no such entry.
 pub(super) fn lose_command(task: &mut ApplyTask) -> bool {
     let lost = task.entries.iter_mut().find(|committed| {
         let entry = &committed.entry;
@@ -548,7 +548,7 @@ pub(super) fn lose_command(task: &mut ApplyTask) -> bool {
     lost.map(|committed| committed.entry.data.clear()).is_some()
 }
 
-/// The replica draws random numbers of its own.
+/// Makes this replica draw different random numbers from the others.
 pub(super) fn draw_anew(task: &mut ApplyTask, store: StoreId) {
     for committed in &mut task.entries {
         let entry = &mut committed.entry;
@@ -563,7 +563,7 @@ pub(super) fn draw_anew(task: &mut ApplyTask, store: StoreId) {
     }
 }
 
-/// Small ones, so that collections of a few elements become large.
+/// Small limits, so that a collection of a few elements counts as large.
 fn limits() -> Limits {
     Limits {
         hash_max_listpack_entries: 8,

@@ -1,4 +1,4 @@
-//! Processes that are killed, machines that lose power, and logs that reach the disk now and then (`appendfsync everysec`).
+//! Killed processes, power cuts, and logs that are synced only periodically (`appendfsync everysec`).
 
 use rand::Rng as _;
 use storage::engine::Durability;
@@ -11,29 +11,29 @@ use super::world::{Happening, World};
 /// Time between two syncs of a log whose entries are not synced one by one.
 const SYNC_MS: u64 = 1_000;
 
-/// What a Store that stops at once leaves.
+/// How a node stops abruptly, which decides what remains on its disk.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The system has everything.
+    /// The operating system keeps every write.
     Killed,
-    /// Of what was not synced, anything up to a random point may have reached the disk.
+    /// Unsynced writes up to a random point may have reached the disk.
     PowerFailed,
-    /// Nothing that was not synced has.
+    /// Every unsynced write is lost.
     AllUnsyncedLost,
 }
 
 impl World {
-    /// kill -9: what was written is there at the next start.
+    /// kill -9: every write survives until the next start.
     pub fn kill(&mut self, store: u64) {
         self.end(store, End::Killed);
     }
 
-    /// The power fails, and everything is lost that was not synced.
+    /// Cuts the power, and loses every unsynced write.
     pub fn lose_unsynced(&mut self, store: u64) {
         self.end(store, End::AllUnsyncedLost);
     }
 
-    /// The power fails, or, where that could lose what was acknowledged, the process is killed.
+    /// Cuts the power. If that could lose an acknowledged write, only kills the process.
     pub(super) fn fail(&mut self, store: u64) {
         match self.may_lose_power(store) {
             true => self.crash(store),
@@ -41,25 +41,25 @@ impl World {
         }
     }
 
-    /// Whether fewer than a majority lack the end of their log when this Store does too.
+    /// Whether the nodes that may have lost their log's tail stay fewer than a majority if this node joins them.
     pub(super) fn may_lose_power(&self, store: u64) -> bool {
         let lacking = |node: &&Node| node.store.get() == store || node.may_lack_tail();
         let lacking = self.nodes.values().filter(lacking).count();
         self.options.durability == Durability::Synced || lacking <= (self.nodes.len() - 1) / 2
     }
 
-    /// True while this Store runs and its log may lack its end.
+    /// True while this node runs and may have lost its log's tail.
     pub fn may_lack_tail(&self, store: u64) -> bool {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running.is_some_and(|running| running.peer.may_lack_tail())
     }
 
-    /// From now on this Store speaks, and hears, as one of the release before gaps in logs were known.
+    /// From now on this node sends and understands only the messages of the release that did not know about gaps in logs.
     pub fn make_old(&mut self, store: u64) {
         self.old.insert(StoreId(store));
     }
 
-    /// What the receiver understands of a message.
+    /// Strips the newer fields from a message if its sender or receiver runs the old release.
     pub(super) fn as_understood(
         &self,
         from: StoreId,
@@ -78,7 +78,7 @@ impl World {
         }
     }
 
-    /// The connection from the first to the second breaks, which the first notices.
+    /// Breaks the connection from `from` to `to`. The node `from` notices that.
     pub fn disconnect(&mut self, from: u64, to: u64) {
         if let Some(running) = self.node(from).running.as_mut() {
             running.peer.report_unreachable(StoreId(to));
@@ -86,13 +86,13 @@ impl World {
         self.settle(StoreId(from));
     }
 
-    /// The majority has lost what only it had: what comes now is another history.
+    /// Accepts that a majority has lost entries that no other node had. The checkers start a new history.
     pub fn accept_loss(&mut self) {
         self.committed.clear();
         self.history.forget();
     }
 
-    /// A Store that does not sync each entry has started.
+    /// Schedules the next sync of a node's log, unless every entry is synced.
     pub(super) fn schedule_sync(&mut self, store: StoreId) {
         if self.options.durability == Durability::Buffered {
             let after_ms = self.rng.random_range(SYNC_MS / 2..SYNC_MS);
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    /// What the store thread has done every second.
+    /// Syncs the log, as the store thread has it done every second.
     pub(super) fn sync_log(&mut self, store: StoreId) {
         let Some(running) = self.node(store.get()).running.as_mut() else {
             return;

@@ -1,4 +1,4 @@
-//! The route to a Region as both worlds show it to the server's [`RequestSender`].
+//! The route to a Region that both simulated worlds give to the server's [`RequestSender`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) type Sender = RequestSender<'static, SimRoute>;
 
 #[derive(Clone)]
 pub(super) enum SimRoute {
-    /// With its leader at the moment of the lookup. A simulated attempt begins in that same moment.
+    /// A local replica, with its leader at the time of the lookup. A simulated attempt begins at that same time.
     Replica(Leadership, Arc<PendingRequests>),
     Remote(Arc<RemoteRegion>),
 }

@@ -1,4 +1,4 @@
-//! Rules broken on purpose, to prove that the checkers notice, and the disk of a Store: the seam at which most are broken.
+//! Rules that are broken on purpose, to prove that the checkers notice. Most are broken in a node's simulated disk, which is also here.
 //!
 //! Production code knows nothing of this: a [`Disk`] stands between it and a [`MemoryEngine`].
 
@@ -22,65 +22,65 @@ pub enum Sabotage {
     None,
     /// The Raft log is never synced.
     SkipFsync,
-    /// The Raft log is synced by the next write only, when its acknowledgement has left.
+    /// The Raft log is synced only by the next write, after the acknowledgement was sent.
     AcknowledgeBeforeFsync,
-    /// A log that lacks its end after a power cut does not know it.
+    /// A node does not notice that a power cut may have cost its log's tail.
     IgnorePowerCuts,
     /// Votes are not written.
     ForgetVote,
-    /// A conflicting tail of the log stays where the new entries end before it.
+    /// A conflicting tail of the log is kept if it is longer than the new entries.
     KeepStaleTail,
-    /// A checkpoint is called durable, and the log before it given up, while it is not synced.
+    /// An unsynced checkpoint counts as durable, and the log before it is compacted.
     CompactBeyondCheckpoint,
     /// The installation of a snapshot is not marked before data is touched.
     InstallWithoutMark,
-    /// A voter that restarts owes no loyalty to the leader it had heard.
+    /// A restarted voter forgets its loyalty to the last leader, and may vote for another node at once.
     ForgetLoyalty,
     /// Replicas draw different random numbers.
     ApplyAtRandom,
-    /// A request is proposed whatever epoch and term it was made for.
+    /// A request is proposed without a check of its epoch and term.
     IgnoreEpoch,
-    /// A write whose outcome is unknown is said to be not executed.
+    /// A write with an unknown outcome is reported as not executed.
     RefuseTheUnknown,
     /// A forwarded write whose leader does not answer is sent again, whatever the log says.
     SendTwice,
     /// A forwarded write is appended in any term.
     UnbindForwarded,
-    /// Whoever waits for a forwarded write is not told that a snapshot may have hidden it.
+    /// A pending forwarded write is not notified that a snapshot may have hidden its entry.
     KeepPendingRequests,
-    /// Reads are answered by whoever believes to lead, without a look at the lease.
+    /// Any node that believes it leads answers reads, without checking its lease.
     IgnoreLease,
-    /// Reads are answered by any replica as it stands.
+    /// Any replica answers reads from its current state.
     SkipReadIndex,
-    /// EXEC executes whatever has changed of what was watched.
+    /// EXEC executes even if a watched key has changed.
     IgnoreWatch,
-    /// What was watched is judged when EXEC arrives, not when the log executes it.
+    /// Watched keys are checked when EXEC arrives, not when its entry is applied.
     JudgeAtArrival,
-    /// A move counts as committed without an entry of its source.
+    /// A move counts as committed without an entry in the source's log.
     CommitOutsideTheLog,
     /// The slots of a write are checked before it is proposed, and not at apply.
     CheckSlotsOnlyAtArrival,
     /// Reads see the keys of slots that their Region does not serve.
     ReadForeignKeys,
-    /// A Store that starts makes its Peers anew, except for the Root's.
+    /// A starting node recreates all its Peers, except the Root's.
     MakePeerTwice,
-    /// A target that waits too long for the decision gives its copy up.
+    /// A move's target drops its copy if it waits too long for the decision.
     DropCopyAfterTimeout,
-    /// Steps of sharding are synced no sooner than other entries.
+    /// Shard commands are synced no sooner than other entries.
     LeaveShardCommandsUnsynced,
-    /// EXEC takes the source's log index to the Region that its key has moved to.
+    /// EXEC uses a log index of the source in the Region that its key has moved to.
     CompareIndexesOfRegions,
-    /// The leaders are asked only once where their logs end.
+    /// For a consistent cut, the leaders are asked only once where their logs end.
     CutWithOneQuestion,
     /// After a broken link, a blocked client is sent again while it is still in the leader's queue.
     SkipDismissal,
-    /// A flush stops no moves, and a Region flushes whatever slots it has.
+    /// A flush does not stop moves, and each Region flushes the slots that it happens to have.
     FlushWhileSlotsMove,
-    /// A Peer takes the messages that are meant for a former Peer of its Store.
+    /// A Peer accepts messages that are meant for a former Peer on its node.
     IgnoreReplicaIds,
 }
 
-/// Writes that still succeed before the power fails; shared by the disks of a Store.
+/// Counts down the writes until the power fails. All disks of a node share it.
 #[derive(Clone, Default)]
 pub(super) struct Fuse(Arc<AtomicU64>);
 
@@ -106,7 +106,7 @@ impl Fuse {
         self.0.load(Ordering::Relaxed) == 1
     }
 
-    /// One write more; true if the power fails with it.
+    /// Counts one write. Returns true if the power fails with it.
     fn burn(&self) -> bool {
         match self.0.load(Ordering::Relaxed) {
             NEVER => false,
@@ -159,7 +159,7 @@ impl Disk {
         Ok(broken)
     }
 
-    /// The state with the end of the log that is on the disk, if that is longer.
+    /// Returns the state with the last index of the log on disk, if that log is longer.
     fn with_longer_log(&self, value: &[u8]) -> Result<Vec<u8>> {
         let mut state = RaftLocalState::decode(value).expect("our own");
         if let Some(old) = self.engine.get(&keys::raft_state(FIRST_REGION))? {
@@ -212,7 +212,7 @@ impl Engine for Disk {
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let batch = self.broken(batch)?;
         if self.check_power().is_err() {
-            // It may have reached the disk, or not.
+            // The write may or may not have reached the disk.
             self.engine.write(batch, Durability::Buffered)?;
             return Err(Error::Engine("the power fails".to_owned()));
         }

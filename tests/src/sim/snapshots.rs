@@ -1,4 +1,4 @@
-//! Snapshots between the Stores of the world, in place of the transport.
+//! Carries snapshots between simulated nodes, in place of the transport.
 
 use std::path::Path;
 
@@ -20,22 +20,22 @@ pub(super) struct Transfer {
 }
 
 impl World {
-    /// From now on snapshots are under way for so long at most.
+    /// From now on a snapshot transfer takes at most `ms`.
     pub fn slow_snapshots(&mut self, ms: u64) {
         self.snapshot_ns = ms * 1_000_000 / 30..ms * 1_000_000;
     }
 
-    /// From now on snapshots are under way for exactly so long.
+    /// From now on a snapshot transfer takes exactly `ms`.
     pub fn time_snapshots(&mut self, ms: u64) {
         self.snapshot_ns = ms * 1_000_000..ms * 1_000_000 + 1;
     }
 
-    /// Snapshots that were sent so far.
+    /// The number of snapshots sent so far.
     pub fn snapshots_sent(&self) -> u64 {
         self.snapshots_sent
     }
 
-    /// The bytes per second to which this leader slows writers.
+    /// The rate, in bytes per second, to which this leader throttles writers.
     pub fn slowed_to(&self, leader: u64) -> Option<u64> {
         let running = self.nodes[&StoreId(leader)].running.as_ref()?;
         running.peer.status().slowed_to
@@ -46,7 +46,7 @@ impl World {
         self.transfers.values().map(|it| it.from.get()).collect()
     }
 
-    /// Returns the receiver, and how long it takes.
+    /// Starts a transfer. Returns the receiver and the duration.
     pub(super) fn begin_snapshot(
         &mut self,
         from: StoreId,
@@ -68,7 +68,7 @@ impl World {
         (to, takes_ns)
     }
 
-    /// The newest snapshot that reaches this Store from a living sender. A nanosecond stands for a byte.
+    /// The newest snapshot on its way to this node from a running sender. One nanosecond stands for one byte.
     pub(super) fn arriving_at(&self, store: StoreId) -> Option<SnapshotArrival> {
         let arrives = |it: &&Transfer| {
             it.to == store && self.is_up(it.from.get()) && !self.network.is_cut(it.from, store)

@@ -14,10 +14,10 @@ use super::world::{Options, World};
 /// Registers that the load uses.
 const KEYS: u8 = 6;
 
-/// Clients that stay connected to a Store.
+/// Clients that stay connected to a node.
 const SESSIONS: usize = 2;
 
-/// Values of sessions are above those of other clients.
+/// Sessions write values from this number on. Other clients stay below it.
 const FIRST_OF_SESSIONS: u64 = 1_000_000;
 
 /// Rounds of load and fault.
@@ -28,8 +28,8 @@ pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
     run_with(seed, Durability::Synced, sabotage)
 }
 
-/// One run with logs that are synced once a second. Machines lose power, one after the other and several together, but at any time
-/// fewer than a majority lack the end of their log: nothing that was acknowledged may be lost.
+/// One run with logs that are synced once a second. Machines lose power, singly and together. The nodes that have lost their log's tail
+/// are always fewer than a majority, so no acknowledged write may be lost.
 pub fn run_unsynced(seed: u64, sabotage: Sabotage) -> Summary {
     run_with(seed, Durability::Buffered, sabotage)
 }
@@ -48,7 +48,7 @@ fn run_with(seed: u64, durability: Durability, sabotage: Sabotage) -> Summary {
         log_retention_bytes,
         durability,
         sabotage,
-        // Some worlds begin with the first release, and each Store that starts again is upgraded.
+        // Some worlds begin with the first release, and each node that starts again is upgraded.
         executes: if seed % 3 == 2 {
             level::FIRST
         } else {
@@ -80,24 +80,24 @@ fn run_with(seed: u64, durability: Durability, sabotage: Sabotage) -> Summary {
     }
 }
 
-/// What a run came to.
+/// The statistics of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
     /// Operations that were answered.
     pub acknowledged: u64,
-    /// Transactions that found what they watched unchanged.
+    /// Transactions that found the watched key unchanged.
     pub swapped: u64,
-    /// Transactions that did not.
+    /// Transactions that found the watched key changed.
     pub changed: u64,
-    /// Scripts that found what they had expected.
+    /// Scripts that found the expected value.
     pub compared: u64,
-    /// Times that the members changed.
+    /// The number of membership changes.
     pub member_changes: u64,
     /// Milliseconds of the world's time.
     pub simulated_ms: u64,
 }
 
-/// At most one new fault, and sometimes a repair.
+/// Injects at most one new fault, and sometimes repairs one.
 fn trouble(world: &mut World) {
     let stores = world.stores();
     let store = stores[world.rng.random_range(0..stores.len())];
@@ -127,7 +127,7 @@ fn trouble(world: &mut World) {
                 fail_briefly(world, store);
             }
         }
-        // Whoever lacks the end of its log is one of a known number.
+        // With unsynced logs the members stay fixed, so the nodes without their log's tail can be counted against a majority.
         34..40 if world.options.durability == Durability::Buffered => fail_briefly(world, store),
         34..40 if loses_disks(world) => lose_disk(world, store),
         34..40 => change_members(world, store),
@@ -139,13 +139,13 @@ fn trouble(world: &mut World) {
             let nth = world.rng.random_range(1..12);
             world.cut_power_at(store, nth);
         }
-        // A firewall refuses what the process would take.
+        // A firewall refuses a connection although the process runs.
         40..43 => world.refuse(store, other),
         _ => {}
     }
 }
 
-/// A Store fails, if it runs, and starts again.
+/// A node fails, if it runs, and starts again.
 fn fail_briefly(world: &mut World, store: u64) {
     if world.is_up(store) {
         world.fail(store);
@@ -158,12 +158,12 @@ fn start_again(world: &mut World, store: u64) {
     world.restart(store);
 }
 
-/// Some worlds lose a disk, and the others change members: where both happened, a majority might be lost.
+/// Some worlds lose a disk, and the others change members. Both together could lose a majority.
 fn loses_disks(world: &World) -> bool {
     world.options.seed % 5 == 1
 }
 
-/// One Store for good, once all have taken part.
+/// Wipes a node's disk, but only once in a run, and only after all nodes have been admitted.
 fn lose_disk(world: &mut World, store: u64) {
     let whole = world
         .nodes
@@ -174,10 +174,10 @@ fn lose_disk(world: &mut World, store: u64) {
     }
 }
 
-/// Stores that a world may come to have.
+/// The most nodes that a world may have.
 const MOST_STORES: usize = 9;
 
-/// A Store joins, leaves, or takes another one's place, if there is a leader to ask.
+/// A node joins, leaves, or takes another one's place, if there is a leader to ask.
 fn change_members(world: &mut World, store: u64) {
     let Some(leader) = world.leader() else { return };
     match world.rng.random_range(0..6) {
@@ -213,20 +213,20 @@ fn change_members(world: &mut World, store: u64) {
     }
 }
 
-/// A client that is connected to one Store, whichever that is, and asks for one thing at a time.
+/// A client that stays connected to any one node, and has one operation open at a time.
 #[derive(Clone, Copy, Default)]
 struct Session {
-    /// None: its connection broke.
+    /// `None` if the connection has broken.
     store: Option<u64>,
     operation: Option<u64>,
-    /// Of the operation.
+    /// The register of the current operation.
     key: u8,
     /// The operation that watches this register, which the session is about to change.
     watch: Option<u64>,
 }
 
 impl Session {
-    /// Asks for the next thing if the last one is answered.
+    /// Starts the next operation if the last one is answered.
     fn go_on(&mut self, world: &mut World) {
         let mut answered = None;
         if let Some(id) = self.operation {
@@ -278,7 +278,7 @@ impl Session {
         }
     }
 
-    /// The connection has broken.
+    /// Handles a broken connection.
     fn give_up(&mut self, world: &mut World) {
         self.store = None;
         if let Some(watch) = self.watch.take() {
@@ -287,7 +287,7 @@ impl Session {
     }
 }
 
-/// From which account, and the rest.
+/// Returns a random transfer, with the account that pays.
 fn any_transfer(world: &mut World) -> (u8, Client) {
     let from = world.rng.random_range(0..ACCOUNTS);
     let to = (from + world.rng.random_range(1..ACCOUNTS)) % ACCOUNTS;
@@ -301,7 +301,7 @@ fn any_transfer(world: &mut World) -> (u8, Client) {
     (from, transfer)
 }
 
-/// A few operations: most at the Store that leads, some at any.
+/// Starts a few operations: most at the leader, some at any node.
 fn load(world: &mut World, round: u32) {
     for nth in 0..world.rng.random_range(0..4u64) {
         let stores = world.stores();

@@ -1,4 +1,4 @@
-//! Prints what happens in a world, line by line, with the world's time: what it does to its Stores, what they say, what Raft says.
+//! Prints a world's events line by line, with the simulated time: injected faults, the nodes' log lines, and Raft's.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The world's time, for the lines. A process traces one world.
+/// The simulated time that each line shows. A process traces only one world.
 static TIME_NS: AtomicU64 = AtomicU64::new(0);
 
 struct WorldTime;
@@ -25,7 +25,7 @@ pub(super) fn note_time(time_ns: u64) {
     TIME_NS.store(time_ns, Ordering::Relaxed);
 }
 
-/// From now on everything is printed; `RUST_LOG` chooses, for instance `raft=debug` or `raft=trace,sim=debug`.
+/// Turns printing on. `RUST_LOG` filters it, for instance `raft=debug` or `raft=trace,sim=debug`.
 pub fn print() {
     let chosen = std::env::var("RUST_LOG");
     let chosen = chosen.unwrap_or("sim=debug,raft=debug,server=debug,storage=debug".to_owned());

@@ -1,4 +1,4 @@
-//! WATCH and EXEC as a Store that serves clients does them (`node::route::watch`), without its connections.
+//! WATCH and EXEC as a client's node runs them (`node::route::watch`), without real connections.
 
 use storage::dataset::Watch;
 use storage::ids::{DbIndex, LogIndex, StoreId};
@@ -9,7 +9,7 @@ use super::client::{Client, Outcome, key_name};
 use super::sabotage::Sabotage;
 use super::world::World;
 
-/// What a leader tells of a key that somebody begins to watch.
+/// The leader's report on a key when a client begins to watch it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchReply {
     since: LogIndex,
@@ -17,7 +17,7 @@ pub struct WatchReply {
     until_ms: u64,
 }
 
-/// Looks at a register as the leader does.
+/// Inspects a register as the leader does for WATCH.
 pub(super) fn inspect(machine: &machine::Machine, key: u8) -> WatchReply {
     let dataset = machine.dataset().read();
     let name = key_name(key);
@@ -31,7 +31,7 @@ pub(super) fn inspect(machine: &machine::Machine, key: u8) -> WatchReply {
 }
 
 impl World {
-    /// What the Store makes of WATCH and EXEC before anything is sent to the leader: what the log is to demand, or how it ended.
+    /// Checks WATCH and EXEC before anything is sent to the leader. Returns the conditions for the log to check, or an early outcome.
     pub(super) fn prepare(
         &mut self,
         store: StoreId,
@@ -39,14 +39,14 @@ impl World {
     ) -> Result<Option<Transaction>, Outcome> {
         let running = self.nodes[&store].running.as_ref();
         match action {
-            // Until then checkpoints do not hold what decides them.
+            // Below this level, checkpoints lack the data that decides transactions.
             Client::Watch
                 if running.is_none_or(|running| running.machine.level() < TRANSACTIONS) =>
             {
                 Err(Outcome::Refused)
             }
             Client::Swap { watch, .. } => {
-                // None if the connection has broken since.
+                // The watch is missing if the connection has broken since.
                 let (_, watch) = self.watches.remove(&watch).ok_or(Outcome::Refused)?;
                 self.demand(store, &watch).ok_or(Outcome::Changed).map(Some)
             }
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// The Store watches a register for its client, who finds that by the operation's id.
+    /// Starts to watch a register for a client. The operation's id identifies the watch.
     pub(super) fn begin_to_watch(
         &mut self,
         id: u64,
@@ -78,12 +78,12 @@ impl World {
         self.watches.extend(watch.map(|watch| (id, (store, watch))));
     }
 
-    /// UNWATCH: the client is gone, or asks for nothing more.
+    /// UNWATCH: the client is gone, or has no more requests.
     pub fn unwatch(&mut self, id: u64) {
         self.watches.remove(&id);
     }
 
-    /// What EXEC demands of the log; none if what was watched has changed already.
+    /// The conditions that the log must check for EXEC. `None` if the watched key has already changed.
     fn demand(&self, store: StoreId, watch: &Watch) -> Option<Transaction> {
         let running = self.nodes[&store].running.as_ref()?;
         let unchanged = running.machine.dataset().read().unchanged_up_to(watch);

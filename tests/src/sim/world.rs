@@ -1,4 +1,4 @@
-//! The world's clock and events, and the verbs that tests use.
+//! The world's clock and event queue, and the methods that tests call.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -28,17 +28,17 @@ use super::trace;
 /// Length of a tick.
 pub(super) const TICK_MS: u64 = 25;
 
-/// Of 1000 applied tasks, after so many a checkpoint starts.
+/// The number of applied tasks in 1000 after which a checkpoint starts.
 const CHECKPOINT_PERMILLE: u32 = 60;
 
-/// What kind of world.
+/// The settings of a world.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Everything random comes from here.
+    /// The source of all randomness.
     pub seed: u64,
-    /// Stores, all voters.
+    /// The number of nodes. All are voters.
     pub stores: u64,
-    /// What their version executes at first.
+    /// The level that their version supports at first.
     pub executes: Level,
     /// The network.
     pub weather: Weather,
@@ -51,7 +51,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Three Stores, fair weather.
+    /// Three nodes and a reliable network.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -65,33 +65,33 @@ impl Options {
     }
 }
 
-/// Something that will happen.
+/// An event in the simulation.
 pub(super) enum Happening {
     Tick,
-    /// The store thread goes on with a tick, for which it had read the clocks before it stalled.
+    /// The store thread resumes a stalled tick, with the time that it read before the stall.
     StalledTick(Now),
     Sync,
     Apply,
     Checkpoint,
-    /// A connection to this Store is refused.
+    /// A connection to this node is refused.
     Refused(StoreId),
     Deliver(Box<RaftMessage>),
     /// The end of one of [`World::transfers`], unless it was stopped.
     DeliverSnapshot(u64),
-    /// A request that another Store forwards.
+    /// A request that another node forwards.
     Forwarded(Box<Forwarded>),
-    /// An event for an attempt at an operation.
+    /// An event for one attempt of an operation: the operation's id, the attempt, and the event.
     Wake(u64, u64, Wake),
 }
 
 struct Event {
     store: StoreId,
-    /// The Store's incarnation that this is meant for; messages are for any.
+    /// The incarnation of the node that this event is for. A message is for any incarnation.
     incarnation: Option<u64>,
     happening: Happening,
 }
 
-/// Several Stores, their network, clocks and disks.
+/// Several nodes, their network, clocks and disks.
 pub struct World {
     pub(super) options: Options,
     pub(super) rng: ChaCha8Rng,
@@ -101,30 +101,30 @@ pub struct World {
     events: BTreeMap<u64, Event>,
     pub(super) nodes: BTreeMap<StoreId, Node>,
     pub(super) network: Network,
-    /// Stores of an earlier release.
+    /// The nodes that run an earlier release.
     pub(super) old: BTreeSet<StoreId>,
     /// How long a snapshot is under way, in nanoseconds.
     pub(super) snapshot_ns: std::ops::Range<u64>,
     /// Snapshots under way, numbered in the order of their start.
     pub(super) transfers: BTreeMap<u64, Transfer>,
-    /// Snapshots that were sent.
+    /// The number of snapshots sent.
     pub(super) snapshots_sent: u64,
     /// Messages on links that are held, in order.
     pub(super) held: VecDeque<(StoreId, RaftMessage)>,
     pub(super) history: History,
     outcomes: Outcomes,
-    /// Operations that wait at the Store that was asked for them.
+    /// Operations that wait at their client's node.
     pub(super) routed: BTreeMap<u64, Routed>,
     pub(super) answers: Answers,
-    /// What Stores watch for their clients, by the operation that began it.
+    /// The watches that nodes keep for their clients, by the id of the WATCH operation.
     pub(super) watches: BTreeMap<u64, (StoreId, Watch)>,
-    /// The one history: what is committed at each index.
+    /// The committed entry at each index. All replicas must agree with it.
     pub(super) committed: BTreeMap<u64, (u64, Bytes)>,
     pub(super) snapshots: tempfile::TempDir,
 }
 
 impl World {
-    /// A world whose Stores have just started.
+    /// A world whose nodes have just started.
     pub fn new(options: Options) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(options.seed);
         let members: Vec<StoreId> = (1..=options.stores).map(StoreId).collect();
@@ -172,7 +172,7 @@ impl World {
         world
     }
 
-    // Verbs of tests.
+    // Methods for tests.
 
     /// Lets `ms` milliseconds pass.
     pub fn run_ms(&mut self, ms: u64) {
@@ -195,7 +195,7 @@ impl World {
         }
     }
 
-    /// The state of every Store, for a failure's message.
+    /// The state of every node, for a failure's message.
     pub fn describe(&self) -> String {
         let lines = self.nodes.values().map(|node| match &node.running {
             Some(running) => {
@@ -212,7 +212,7 @@ impl World {
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    /// The Store that leads in the highest term, if it runs.
+    /// The node that leads in the highest term, if it runs.
     pub fn leader(&self) -> Option<u64> {
         let leaders = self.nodes.values().filter_map(|node| {
             let running = node.running.as_ref()?;
@@ -225,7 +225,7 @@ impl World {
     }
 
     /// Waits for a leader that has applied the first entry of its term. It holds a lease soon after, unless it has tried
-    /// to hand over in this term.
+    /// to transfer leadership in this term.
     pub fn elect(&mut self) -> u64 {
         self.run_until(10_000, "a leader", |world| {
             let leader = world
@@ -236,7 +236,7 @@ impl World {
         self.leader().expect("just elected")
     }
 
-    /// True if this Store may answer reads on its own now.
+    /// True if this node may answer reads on its own now.
     pub fn has_lease(&self, store: u64) -> bool {
         let node = &self.nodes[&StoreId(store)];
         let now_ns = node.now(self.time_ns).monotonic_ns;
@@ -245,14 +245,14 @@ impl World {
             .is_some_and(|running| running.lease.is_valid_at(now_ns))
     }
 
-    /// Finishes a checkpoint under way on this Store, then starts another and finishes it.
+    /// Finishes a checkpoint under way on this node, then starts another and finishes it.
     pub fn checkpoint(&mut self, store: u64) {
         self.finish_checkpoint(StoreId(store));
         self.freeze(StoreId(store));
         self.finish_checkpoint(StoreId(store));
     }
 
-    /// Asks `store` for an operation, without waiting; the id finds its outcome.
+    /// Starts an operation at `store`, without waiting. Returns the operation's id.
     pub fn invoke(&mut self, store: u64, key: u8, action: Client) -> u64 {
         assert!(!matches!(action, Client::Swap { .. }), "only `ask` watches");
         let id = self.history.invoke(key, action, self.time_ns);
@@ -262,7 +262,7 @@ impl World {
         id
     }
 
-    /// Writes what was made for this Region, epoch and term; how that ended.
+    /// Writes with the Region, epoch and term of `made_for`, and waits for the outcome.
     pub fn write_made_for(
         &mut self,
         store: u64,
@@ -278,7 +278,7 @@ impl World {
         self.history.outcome(id).expect("it was answered")
     }
 
-    /// Asks for an operation and waits for its outcome.
+    /// Starts an operation and waits for its outcome.
     pub fn perform(&mut self, store: u64, key: u8, action: Client) -> Outcome {
         let id = self.invoke(store, key, action);
         self.run_until(5_000, "an answer", |world| !world.history.is_open(id));
@@ -294,7 +294,7 @@ impl World {
         );
     }
 
-    /// Reads and waits; `None` when the Store refused to answer.
+    /// Reads and waits; `None` when the node refused to answer.
     pub fn read(&mut self, store: u64, key: u8) -> Option<Option<u64>> {
         match self.perform(store, key, Client::Read) {
             Outcome::Value(value) => Some(value),
@@ -302,7 +302,7 @@ impl World {
         }
     }
 
-    /// The value that this Store's memory holds, right or wrong.
+    /// The value that this node's memory holds, right or wrong.
     pub fn peek(&self, store: u64, key: u8) -> Option<u64> {
         let running = self.nodes[&StoreId(store)]
             .running
@@ -311,12 +311,12 @@ impl World {
         lookup(running, key)
     }
 
-    /// The index up to which this Store has applied.
+    /// The index up to which this node has applied.
     pub fn applied(&self, store: u64) -> LogIndex {
         self.nodes[&StoreId(store)].applied()
     }
 
-    /// The first index that this Store's log still holds.
+    /// The first index that this node's log still holds.
     pub fn first_log_index(&self, store: u64) -> LogIndex {
         let running = self.nodes[&StoreId(store)]
             .running
@@ -325,7 +325,7 @@ impl World {
         running.peer.storage().first_index()
     }
 
-    /// The last index of this Store's log, committed or not.
+    /// The last index of this node's log, committed or not.
     pub fn last_log_index(&self, store: u64) -> LogIndex {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running
@@ -335,13 +335,13 @@ impl World {
             .last_index()
     }
 
-    /// Bytes of this Store's log.
+    /// Bytes of this node's log.
     pub fn log_bytes(&self, store: u64) -> u64 {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running.expect("a running Store").peer.storage().log_bytes()
     }
 
-    /// The term of this Store's Peer.
+    /// The term of this node's Peer.
     pub fn term(&self, store: u64) -> Term {
         self.nodes[&StoreId(store)]
             .running
@@ -351,14 +351,14 @@ impl World {
             .term()
     }
 
-    /// The Stores to which this one sends clients.
+    /// The nodes to which this one sends clients.
     pub fn live_members(&self, store: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         let live_members = running.expect("the Store runs").peer.status().live_members;
         live_members.into_iter().map(StoreId::get).collect()
     }
 
-    /// The Stores that this leader takes for lost.
+    /// The nodes that this leader considers lost.
     pub fn lost(&self, leader: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(leader)].running.as_ref();
         let peers = running.expect("the leader runs").peer.status().peers;
@@ -366,7 +366,7 @@ impl World {
         lost.map(|peer| peer.store.get()).collect()
     }
 
-    /// Everything works again; removes the members whose disk was lost, waits until every member votes and has applied all that any has, then compares digests.
+    /// Repairs all faults and removes members that lost their disk. Waits until all members vote and have caught up, then compares digests.
     pub fn converge(&mut self) {
         self.heal();
         self.network.weather = Weather::FAIR;
@@ -377,7 +377,7 @@ impl World {
                 self.restart(store);
             }
         }
-        // An election may still be under way: the write is asked for until it is acknowledged.
+        // An election may still be under way, so repeat the write until it is acknowledged.
         let acknowledged = (0..20).any(|_| {
             let leader = self.elect();
             let outcome = self.perform(leader, u8::MAX, Client::Write(self.sequence));
@@ -412,7 +412,7 @@ impl World {
         self.history.outcome(id)
     }
 
-    /// Number of operations that were asked for.
+    /// The number of operations that were started.
     pub fn asked(&self) -> u64 {
         self.history.asked()
     }
@@ -422,7 +422,7 @@ impl World {
         self.history.acknowledged
     }
 
-    // What happens.
+    // Events.
 
     pub(super) fn node(&mut self, store: u64) -> &mut Node {
         self.nodes
@@ -449,7 +449,7 @@ impl World {
         );
     }
 
-    /// Lets the next thing happen; false if nothing happens before `end_ns`.
+    /// Runs the next event. Returns false if there is none before `end_ns`.
     pub(super) fn step_until(&mut self, end_ns: u64) -> bool {
         let Some(&Reverse((at, sequence))) = self.order.peek() else {
             return false;
@@ -476,7 +476,7 @@ impl World {
             return true;
         }
         if node.paused_until_ns > self.time_ns {
-            // It waits in a buffer until the process goes on.
+            // The event waits in a buffer until the process resumes.
             let after_ns = node.paused_until_ns - self.time_ns;
             self.schedule(event, after_ns);
             return true;
@@ -638,7 +638,7 @@ impl World {
         }
     }
 
-    /// The power has failed in the middle of something.
+    /// Handles a power cut in the middle of a disk operation.
     pub(super) fn power_fails(&mut self, store: StoreId, error: &storage::Error) {
         assert!(
             self.nodes[&store].fuse.has_burnt(),
@@ -681,7 +681,7 @@ impl World {
         );
     }
 
-    /// What follows everything that happens on a Store: its Ready is handled, its messages leave.
+    /// Runs after every event on a node: handles its Ready and sends its messages.
     pub(super) fn settle(&mut self, store: StoreId) {
         let now = self.nodes[&store].now(self.time_ns);
         let node = self.nodes.get_mut(&store).expect("a Store of this world");
@@ -717,7 +717,7 @@ impl World {
         if starts {
             self.schedule_apply(store);
         }
-        // What left before the power failed has left.
+        // Messages that were sent before the power failed still travel.
         if let Err(error) = result {
             self.power_fails(store, &error);
         }
@@ -773,7 +773,7 @@ impl World {
 
     // Checkers.
 
-    /// Every index holds one entry, whoever applies it and whenever.
+    /// Panics unless every replica applies the same entry at each index, every time.
     fn assert_one_history(&mut self, entries: Vec<AppliedEntry>) {
         for AppliedEntry { index, term, data } in entries {
             let (known_term, known) = self
@@ -788,7 +788,7 @@ impl World {
         }
     }
 
-    /// A read under a lease sees all that this Store has executed. Some sabotages break leases, and the history must show that.
+    /// A read under a lease must see all that this node has applied. Sabotages that break leases are left for the history check to find.
     fn assert_not_ahead_of_lease(&self, store: StoreId) {
         let (applied, seed) = (self.applied(store.get()), self.options.seed);
         let is_honest = self.options.sabotage == Sabotage::None;

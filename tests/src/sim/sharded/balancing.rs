@@ -1,4 +1,4 @@
-//! What the Root's leader does: it tells [`placement`] which Stores answer, and logs the tasks that it gets.
+//! The balancer on the Root's leader: it reports to [`placement`] which nodes respond, and proposes the resulting tasks.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,12 +15,12 @@ use super::placed::Placing;
 use super::store::Store;
 use crate::sim::node::HASH_SEED;
 
-/// Since when each Store has been silent, by the leader's monotonic clock.
+/// Since when each node has been silent, by the leader's monotonic clock.
 #[derive(Default)]
 struct Silences(BTreeMap<StoreId, u64>);
 
 impl Silences {
-    /// The Stores as of now. A Store is long away after half the time that makes it lost.
+    /// Returns the current health of all nodes. A node is `LongAway` after half the time that makes it `Lost`.
     fn check(&mut self, status: &Status, placing: Placing, now_ns: u64) -> NodeInfos {
         let (mut nodes, before) = (NodeInfos::new(), std::mem::take(&mut self.0));
         for peer in status.peers.iter().filter(|it| it.voter || it.observer) {
@@ -44,7 +44,7 @@ impl Silences {
 }
 
 impl Store {
-    /// Unlike the server, it ends an empty Region at once: safety must not depend on a grace.
+    /// Runs the balancer. Unlike the server, it ends an empty Region at once: safety must not depend on a grace period.
     pub(super) async fn balance(self: Rc<Self>) -> Option<()> {
         let (scene, mut at_rest, mut silences) = (&self.scene, None, Silences::default());
         loop {
@@ -77,13 +77,13 @@ impl Store {
                 let change = voters::next_change(&root, level, &status, nodes, placing.root_voters);
                 if let Some((action, store)) = change {
                     let request = status.change_request(action, store, 0);
-                    // A refusal shows in the next look.
+                    // The next poll notices a refusal.
                     let _ = self.propose(FIRST_REGION, request).await;
                 }
             }
             let regions = balancer::wanted_regions(&root, status.nodes, 0);
             let state = (revision, regions, nodes.unwrap_or_default());
-            // A change of voters leaves all that as it is, but the map is to be settled again.
+            // A change of voters leaves `state` unchanged, but the map must be settled again.
             if at_rest.as_ref() == Some(&state) && root.map().is_balanced {
                 continue;
             }
@@ -100,7 +100,7 @@ impl Store {
     }
 }
 
-/// The step for a task of the Root's leader with this `status`. A move gets `batch_slots` at most.
+/// The shard command for a task of the Root's leader with this `status`. A move gets at most `batch_slots` slots.
 pub(super) fn action_of(task: PlacementTask, status: &Status, batch_slots: usize) -> Action {
     let add_region = |is_initial_member: &dyn Fn(StoreId) -> bool| {
         Action::AddRegion(new_region(

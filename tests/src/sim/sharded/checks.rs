@@ -1,4 +1,4 @@
-//! What must hold after every entry, for every cut, when a Peer is deleted, and of what clients were told.
+//! The invariants that are checked after every entry, for every consistent cut, when a Peer is deleted, and on the clients' history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::sim::Sabotage;
 use crate::sim::accounts::account;
 use crate::sim::node::AppliedEntry;
 
-/// It holds only the [`fixed_keys`].
+/// The database that holds only the [`fixed_keys`].
 pub(super) const FIXED_DB: u32 = 1;
 
 /// Keys that are written before sharding, and never again. No power cut may lose them.
@@ -28,7 +28,7 @@ pub(super) fn fixed_keys() -> impl Iterator<Item = String> {
     (0..12).map(|number| format!("fixed:{number}"))
 }
 
-/// The entries of a move.
+/// The log entries that make up a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "they are the actions of shard.proto")]
 pub enum MoveStep {
@@ -45,7 +45,7 @@ pub enum MoveStep {
 }
 
 impl MoveStep {
-    /// In their order.
+    /// All of them, in order.
     pub const ALL: [Self; 10] = [
         Self::Plan,
         Self::Begin,
@@ -76,14 +76,14 @@ impl MoveStep {
     }
 }
 
-/// What runs came to.
+/// The statistics of runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Operations that were answered.
     pub acknowledged: u64,
-    /// Waves of commands that a Region refused.
+    /// Fan-outs of commands that a Region refused.
     pub rerouted: u64,
-    /// Jobs that blocked clients have got.
+    /// Jobs that blocked clients received.
     pub popped: u64,
     /// Locks that were taken.
     pub locked: u64,
@@ -95,21 +95,21 @@ pub struct Summary {
     pub moved: u64,
     /// Regions that ended.
     pub ended: u64,
-    /// Cuts that counted.
+    /// Consistent cuts that were completed and checked.
     pub cuts: u64,
     /// Snapshots that arrived.
     pub snapshots: u64,
-    /// Peers that were made for a seat in a Region that was there before.
+    /// Peers that were created as a new replica of an existing Region.
     pub replicas: u64,
-    /// Of those, the ones that replace a lost Store.
+    /// New replicas that replace one on a lost node.
     pub replacements: u64,
-    /// Of those, the ones on a Store that has had the Region before.
+    /// New replicas on a node that had the Region before.
     pub returns: u64,
-    /// Writes of a Store without a replica whose outcome the replicas told.
+    /// Writes from a node without a replica, whose outcome the replicas reported.
     pub verdicts: u64,
-    /// Stores that were added.
+    /// Nodes that were added.
     pub joined: u64,
-    /// Stores that were removed.
+    /// Nodes that were removed.
     pub removed: u64,
 }
 
@@ -144,7 +144,7 @@ struct Committed {
     executed_ns: u64,
 }
 
-/// What any replica has executed.
+/// A record of everything that any replica has executed.
 #[derive(Default)]
 pub(super) struct Record {
     entries: BTreeMap<(RegionId, u64), Committed>,
@@ -152,7 +152,7 @@ pub(super) struct Record {
     shards: BTreeMap<RegionId, (LogIndex, Arc<Shard>)>,
     /// The newest members of each Region.
     members: BTreeMap<RegionId, Arc<Members>>,
-    /// Since a test last cleared it.
+    /// The entries of moves that were executed since a test last cleared this list.
     pub(super) steps: Vec<MoveStep>,
 }
 
@@ -163,7 +163,7 @@ impl Record {
     }
 }
 
-/// A slot that `shard` owns, and for which `claims` is true of another Region.
+/// Finds a slot that `shard` owns and for which `claims` is true. `None` if `other` is the same Region.
 fn common_slot(shard: &Shard, other: &Shard, claims: impl Fn(Slot) -> bool) -> Option<Slot> {
     let mut starts = [shard, other]
         .into_iter()
@@ -184,7 +184,7 @@ fn assert_apart(shard: &Shard, other: &Shard) {
     );
 }
 
-/// Keys on their way in or out do not count, and none of its own is missing.
+/// Panics unless DBSIZE counts exactly the Region's own keys. Keys that are moving in or out must not count.
 pub(super) fn assert_counts_own_keys(machine: &Machine) {
     let shard = machine.shard();
     let own = fixed_keys()
@@ -203,7 +203,7 @@ pub(super) fn assert_counts_own_keys(machine: &Machine) {
 }
 
 impl Scene {
-    /// Every index of a Region holds one entry, whoever executes it.
+    /// Checks that all replicas of a Region apply the same entry at each index.
     pub(super) fn check_entry(&self, region: RegionId, entry: AppliedEntry) {
         let (mut record, index) = (self.record.borrow_mut(), entry.index);
         if let Some(Committed { entry: known, .. }) = record.entries.get(&(region, index)) {
@@ -235,7 +235,7 @@ impl Scene {
         );
     }
 
-    /// After the entry at `index`: no other Region owns a slot of this one, and no leader of one would still answer a read of it.
+    /// Checks after the entry at `index` that no other Region owns a slot of this Region, or would still answer a read of such a slot.
     pub(super) fn check_slots(&self, machine: &Machine, index: LogIndex) {
         let (mut record, shard) = (self.record.borrow_mut(), machine.shard());
         let (since, before) = record
@@ -272,8 +272,8 @@ impl Scene {
         assert_counts_own_keys(machine);
     }
 
-    /// The Store `at` has executed the entry at `index`: a read under another Store's lease sees it too. Some sabotages break leases, and
-    /// the history must show that.
+    /// The node `at` has applied the entry at `index`, so a read under another node's lease must see it too. Sabotages that break leases
+    /// are left for the history check to find.
     pub(super) fn check_leases(&self, region: RegionId, at: StoreId, index: LogIndex) {
         if self.options.sabotage != Sabotage::None {
             return;
@@ -291,7 +291,7 @@ impl Scene {
         }
     }
 
-    /// A replica has these members.
+    /// Records the members that a replica has.
     pub(super) fn note_members(&self, region: RegionId, members: Arc<Members>) {
         let mut record = self.record.borrow_mut();
         let newest = record.members.entry(region).or_default();
@@ -300,7 +300,7 @@ impl Scene {
         }
     }
 
-    /// No Store deletes a Peer whose vote the Region still counts on.
+    /// Checks that no node deletes a Peer whose vote the Region still counts on.
     pub(super) fn check_deletion(&self, region: RegionId, store: StoreId, replica_id: u64) {
         let record = self.record.borrow();
         let member = record.members.get(&region).and_then(|it| it.get(store));
@@ -310,7 +310,7 @@ impl Scene {
         );
     }
 
-    /// No request inside a cut was sent after an entry outside it had been executed.
+    /// Checks that no request inside a cut was sent after an entry outside the cut had been executed.
     pub(super) fn check_cut(&self, cutting: &Cutting) {
         let entries = &self.record.borrow().entries;
         let inside = cutting
@@ -328,7 +328,7 @@ impl Scene {
         self.summary.borrow_mut().cuts += 1;
     }
 
-    /// Registers are linearizable. Transfers are whole and done once, unless a loss was accepted. Operations still open count as unknown.
+    /// Checks that registers are linearizable, and transfers atomic and done once unless a loss was accepted. Open operations are unknown.
     pub(super) fn check_history(&self) {
         let (mut history, store) = (self.history.borrow_mut(), &self.running()[0]);
         history.assert_linearizable(self.options.seed, self.tasks.time_ns());

@@ -1,4 +1,4 @@
-//! Clients that stay connected to one Store: pipelines, MSET and MGET over several slots, WATCH, and transfers between accounts.
+//! Clients that stay connected to one node: pipelines, MSET and MGET over several slots, WATCH, and transfers between accounts.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,10 +23,10 @@ use crate::sim::{Client, Outcome, Sabotage};
 /// Registers in use, each in a slot of its own.
 pub(super) const REGISTERS: u8 = 8;
 
-/// Of the whole cluster; but each Store has at least one.
+/// The number of clients in the whole cluster, but each node has at least one.
 const CLIENTS: usize = 3;
 
-/// Stores with greater ids have no clients. Even quiet ones would slow a large cluster down.
+/// Nodes with greater ids have no clients. Even quiet ones would slow a large cluster down.
 const LAST_WITH_CLIENTS: u64 = 16;
 
 /// A pipeline of commands whose arguments have no spaces.
@@ -53,7 +53,7 @@ pub(super) struct Watched {
     seen: Option<u64>,
 }
 
-/// What the reply to a command of a pipeline tells.
+/// The meaning of the reply to one command of a pipeline.
 enum Asked {
     /// The outcome of these operations.
     Operations(Vec<u64>),
@@ -97,7 +97,7 @@ impl Store {
             }
             8 => self.audit().await,
             9 | 10 => self.push_job().await,
-            // A connection of its own, because it may wait for long.
+            // The pop gets its own connection, because it may block for a long time.
             11 | 12 => drop(self.spawn(Self::pop_job)),
             13 => self.take_lock().await,
             // Each flush stops all moves for a second, so they are rare.
@@ -139,7 +139,7 @@ impl Store {
         outcome
     }
 
-    /// The `count` replies to a request.
+    /// Sends a request, and returns its `count` replies.
     pub(super) async fn ask(self: &Rc<Self>, request: Request, count: usize) -> Vec<Frame> {
         let mut decoder = FrameDecoder::new();
         match self.run(&CommandBatch::own(request)).await {
@@ -152,7 +152,7 @@ impl Store {
         replies
     }
 
-    /// An operation of one command or transaction.
+    /// Performs an operation of one command or transaction.
     pub(super) async fn perform(self: &Rc<Self>, key: u8, action: Client) -> Outcome {
         let id = self.invoke(key, action);
         let request = match action {
@@ -242,7 +242,7 @@ impl Store {
         )
     }
 
-    /// WATCH and GET. `None` if either is refused, or if this Store lacks the Region.
+    /// WATCH and GET. `None` if either is refused, or if this node lacks the Region.
     pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
         let slot = slot_of(key_name(key).as_bytes());
         let watched = vec![WatchedKey {
@@ -283,7 +283,7 @@ impl Store {
         }
     }
 
-    /// MULTI, SET and EXEC. Whether the key has moved is left to the log, as on a Store that lags.
+    /// MULTI, SET and EXEC. Only the log checks whether the key has moved, as on a node that lags.
     pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
         let Some(known) = self
             .inspect(watch.region(), |it| {

@@ -1,4 +1,4 @@
-//! What Stores do by themselves. They carry out what [`Mover`] and [`Cutting`] decide, and pass the catalog on.
+//! The nodes' background work: they carry out the decisions of [`Mover`] and [`Cutting`], and pass the catalog on.
 
 use std::rc::Rc;
 
@@ -16,12 +16,12 @@ use super::store::Store;
 use crate::sim::Sabotage;
 use crate::sim::route::HOLD;
 
-/// About a dozen records, so that a move takes several pieces.
+/// About a dozen records, so that a move takes several chunks.
 const CHUNK_BYTES: usize = 2_000;
 const PURGE_KEYS: u32 = 8;
 
 impl Store {
-    /// Puts a step into a Region's log.
+    /// Proposes a shard command to a Region, once.
     pub(super) async fn step_once(
         self: &Rc<Self>,
         region: RegionId,
@@ -37,7 +37,7 @@ impl Store {
         Some(outcome)
     }
 
-    /// The same. In foul weather a copy may follow: at once, or when its move is long over.
+    /// Proposes a shard command. On a bad network a duplicate may follow: at once, or long after its move has ended.
     pub(super) async fn propose_shard_command(
         self: &Rc<Self>,
         region: RegionId,
@@ -51,13 +51,13 @@ impl Store {
                 store.step_once(region, action, revision).await
             });
         }
-        // A step outlives the patience of its sender.
+        // A shard command goes on even if its sender has timed out.
         self.spawn(async move |store| store.step_once(region, action, revision).await)
             .await
             .ok()?
     }
 
-    /// Gives a setting of the cluster any value. `None` without an answer.
+    /// Sets a cluster setting to an arbitrary value. Returns `None` if there is no answer.
     pub(super) async fn change_a_setting(self: Rc<Self>) -> Option<()> {
         let settings = vec![SettingChange {
             name: "timeout".to_owned(),
@@ -70,7 +70,7 @@ impl Store {
         self.log_in(FIRST_REGION, request).await.ok().map(drop)
     }
 
-    /// Runs as long as the replica.
+    /// Moves slots out of a Region. Runs as long as the replica exists.
     pub(super) async fn move_out_of(self: Rc<Self>, region: RegionId) -> Option<()> {
         let (machine, mut last_move) = (self.machine(region)?, 0);
         loop {
@@ -141,7 +141,7 @@ impl Store {
         Some(())
     }
 
-    /// Only a replica can tell what a Region lacks. Without one, its leader is asked to.
+    /// Brings a Region's catalog up to date. Only a replica knows what is missing, so a node without one asks the Region's leader.
     async fn bring_catalog(self: &Rc<Self>, region: RegionId) -> Option<ShardCommandResult> {
         let route = self.route(region)?;
         if route.remote().is_none() {
@@ -151,7 +151,7 @@ impl Store {
         self.call(route.leader()?, send).await.ok()?
     }
 
-    /// One try, if the Region seems to lack something.
+    /// Tries once to send the catalog, if the Region seems to lack part of it.
     pub(super) async fn send_catalog(
         self: &Rc<Self>,
         region: RegionId,
@@ -169,7 +169,7 @@ impl Store {
             .await
     }
 
-    /// Every Store takes cuts, so some overlap.
+    /// Takes consistent cuts. Every node does, so some cuts overlap.
     pub(super) async fn take_cuts(self: Rc<Self>) {
         loop {
             self.scene.rest_ms(0..400 * self.scene.options.stores).await;
@@ -209,7 +209,7 @@ impl Store {
         }
     }
 
-    /// One leader after the other, so that much can happen in between.
+    /// Asks the leaders for their log marks one after the other, so that much can happen in between.
     async fn ask_marks(&self, regions: &[RegionId], stop_ms: u32) -> Vec<Option<LogMark>> {
         let mut marks = Vec::new();
         for &region in regions {

@@ -1,4 +1,4 @@
-//! Clients of the state that moves and elections may disturb: blocked clients, keys that expire, and flushes. With their checkers.
+//! Clients whose state moves and elections may disturb, and their checkers: blocked clients, expiring keys, and flushes.
 //!
 //! | clients | the checker requires |
 //! |---|---|
@@ -36,22 +36,22 @@ const FIRST_COUNTER: u8 = 128;
 
 const LOCK_TTL_MS: u64 = 300;
 
-/// By how much a lock may expire early. Clocks drift, and time has a resolution of one millisecond.
+/// How much a lock may expire early. Clocks drift, and time has a resolution of one millisecond.
 const LOCK_TOLERANCE_MS: u64 = 5;
 
-/// The answers that these clients have got.
+/// The replies that these clients have received.
 #[derive(Default)]
 pub(super) struct Jobs {
     /// The number of jobs and pops so far.
     count: u64,
     /// The list of each pop, with the jobs that it must hold. `None` while the outcome is unknown.
     pops: BTreeMap<String, Option<Vec<Frame>>>,
-    /// For each lock that was taken: when it was asked for and when it was granted, in the world's time.
+    /// For each lock that was taken: when it was requested and when it was granted, in simulated time.
     locks: BTreeMap<u64, Vec<(u64, u64)>>,
 }
 
 impl Jobs {
-    /// Unsynced entries may be lost, so earlier answers are checked no more.
+    /// Unsynced entries may be lost, so earlier answers are no longer checked.
     pub(super) fn accept_loss(&mut self) {
         self.pops.clear();
         self.locks.clear();

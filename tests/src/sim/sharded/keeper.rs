@@ -1,4 +1,4 @@
-//! A Store keeps the replicas that the Root's map lists for it. The map, [`life`] and [`first_descriptor`] decide.
+//! Creates and deletes a node's replicas to match the Root's map. The map, [`life`] and [`first_descriptor`] decide.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use super::store::Store;
 use crate::sim::Sabotage;
 
-/// What a process remembers of that.
+/// A process's state for managing its replicas.
 #[derive(Default)]
 pub(super) struct Kept {
-    /// The revision of the map that it has followed last.
+    /// The last revision of the map that the process has followed.
     followed: Option<u64>,
-    /// The duties of a replica end when its sender is dropped. They must not go on with the Store's next replica of that Region.
+    /// A replica's tasks end when its sender is dropped. They must not continue with the node's next replica of that Region.
     alive: BTreeMap<RegionId, watch::Sender<()>>,
 }
 
@@ -66,7 +66,7 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes the replicas whose Region or seat is over, and makes those that are due.
+    /// Deletes the replicas whose Region has ended or that were moved away, and creates the replicas that are due.
     pub(super) fn follow_map(self: &Rc<Self>) -> storage::Result<()> {
         let (root, sabotage) = (self.root(), self.scene.options.sabotage);
         let map = root.map();
@@ -109,7 +109,7 @@ impl Store {
         self.open(region, replica_id)
     }
 
-    /// Also deletes what a crash has left.
+    /// Deletes a replica, or the remains of one after a crash.
     fn delete(
         &self,
         raft: &dyn Engine,
@@ -137,7 +137,7 @@ impl Store {
         Ok(())
     }
 
-    /// Counts a new replica that is no founder. The Store had the record `before`.
+    /// Counts a new replica that is not an initial member. `before` is the node's previous record of the Region.
     fn count_replica(&self, map: &Map, region: RegionId, before: Option<LifeRecord>) {
         let replica_id = map.placement(region).and_then(|it| it.replica_of(self.id));
         let is_empty = self.members(region).is_some_and(|it| it.list.is_empty());

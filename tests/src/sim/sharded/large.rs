@@ -1,7 +1,7 @@
-//! Placed clusters of hundreds of Stores, with the server's default timing.
+//! Placed clusters of hundreds of nodes, with the server's default timing.
 //!
-//! Every entry of the Root is executed by every Store, so sharding 1,000 Stores step by step would take hours. The balancer therefore
-//! runs on one map first, and the Stores start on disks that hold its result. They count as admitted, the first nine vote, and Store 1
+//! Every node executes every entry of the Root, so sharding 1,000 nodes entry by entry would take hours. The balancer therefore
+//! runs on one map first, and the nodes start on disks that hold its result. They count as admitted, the first nine vote, and node 1
 //! campaigns first.
 
 use std::rc::Rc;
@@ -44,17 +44,17 @@ const PLACING: Placing = Placing {
     root_voters: 9,
 };
 
-/// After the last write, leaders compare their replicas once more, and wait before they rest.
+/// After the last write, leaders compare their replicas once more, and wait before they go idle.
 const UNTIL_REST_MS: u64 = 3_500;
 
 /// The name of the system record that holds a [`ShardState`].
 const SHARD_RECORD: &[u8] = b"m";
 
-/// The map at which the balancer rests, with one Region for each Store and three copies.
+/// The fully balanced map, with one Region for each node and three replicas of each Region.
 pub struct Layout {
-    /// The decisions that led to it.
+    /// The number of balancer decisions that led to this map.
     pub decisions: u32,
-    /// Their CPU time.
+    /// The CPU time of those decisions.
     pub cpu: Duration,
     root: Shard,
     members: Arc<Members>,
@@ -110,7 +110,7 @@ impl Layout {
         }
     }
 
-    /// Writes the Root, and the Regions in which a Store has a seat.
+    /// Writes the Root to a node's disk, and the Regions of which the node has a replica.
     fn write(&self, node: &mut Node) -> storage::Result<()> {
         node.bootstrap(Sabotage::None)?;
         let root = node.engines(FIRST_REGION, Sabotage::None);
@@ -135,7 +135,7 @@ impl Layout {
         Ok(())
     }
 
-    /// The state of a Region that has got its slots and the catalog.
+    /// The state of a Region that has received its slots and the catalog.
     fn state_of(&self, region: RegionId) -> ShardState {
         let mut owners = self.root.owners().ranges().to_vec();
         owners.retain(|it| it.region == region.get());
@@ -152,7 +152,7 @@ impl Layout {
 }
 
 impl ShardedWorld {
-    /// Starts all Stores of a layout, and waits until each Region has the leader that the map names. Then it writes some keys.
+    /// Starts all nodes of a layout, and waits until each Region has the leader that the map names. Then it writes some keys.
     pub fn laid_out(layout: &Layout) -> Self {
         let options = Options {
             stores: layout.members.list.len() as u64,
@@ -182,7 +182,7 @@ impl ShardedWorld {
         world
     }
 
-    /// Lets the time pass after which idle leaders send fewer heartbeats.
+    /// Lets time pass until idle leaders send fewer heartbeats.
     pub fn let_leaders_rest(&self) {
         self.run_ms(UNTIL_REST_MS);
     }
@@ -202,7 +202,7 @@ fn voter(store: StoreId) -> Member {
     }
 }
 
-/// Takes the votes of all founders but the first ones.
+/// Turns all initial members but the first few into observers.
 fn write_observers(root: &Engines) -> storage::Result<()> {
     let keys = [
         keys::apply_state(FIRST_REGION),

@@ -1,4 +1,4 @@
-//! How the members and the leaders of Regions follow the Root's map. [`follow_root`] and [`leaders`] decide. A new Store asks to be added.
+//! Makes the members and leaders of Regions follow the Root's map. [`follow_root`] and [`leaders`] decide. New nodes ask to be added.
 
 use std::rc::Rc;
 
@@ -14,11 +14,11 @@ use storage::proto::store::StoreAddress;
 
 use super::store::Store;
 
-/// A transfer that fails costs the lease, so the next one waits.
+/// A failed leadership transfer costs the lease, so the next transfer waits this long.
 const TRANSFER_PAUSE_NS: u64 = 300_000_000;
 
 impl Store {
-    /// The duties of a Region's leader. Runs as long as the replica.
+    /// The duties of a Region's leader. Runs as long as the replica exists.
     pub(super) async fn lead(self: Rc<Self>, region: RegionId) -> Option<()> {
         let mut next_transfer_ns = 0;
         loop {
@@ -48,7 +48,7 @@ impl Store {
         follow_root::next_step(&self.root(), status, |region| self.members(region))
     }
 
-    /// Takes a step, if it is still right when this Store has caught up. Unlike the server, it gives a removal up at once.
+    /// Carries out a membership action, if it is still right once this node has caught up. Unlike the server, it gives up a removal at once.
     async fn take(self: &Rc<Self>, status: &Status, step: MembershipAction) -> Option<()> {
         let region = status.region;
         if let (FIRST_REGION, MembershipAction::Remove(_)) = (region, step) {
@@ -91,7 +91,7 @@ impl Store {
         self.propose(region, request).await.ok().map(drop)
     }
 
-    /// Tells the Root of a change of members, once that is synced and in a checkpoint.
+    /// Reports a change of members to the Root, once the change is synced and in a checkpoint.
     async fn report(self: &Rc<Self>, status: &Status, news: Action) -> Option<()> {
         let inspect = Request {
             made_for: Some(Box::new(status.leadership().made_for(true))),
@@ -104,7 +104,7 @@ impl Store {
             .map(drop)
     }
 
-    /// A Store that knows no members asks any other one to add it, until its first snapshot is there.
+    /// A node that knows no members asks any other node to add it, until its first snapshot arrives.
     pub(super) async fn join(self: Rc<Self>) {
         let step = MemberStep {
             action: MemberAction::AddLearner.into(),
@@ -126,7 +126,7 @@ impl Store {
             let (ids, request) = (self.scene.ids(), request.clone());
             let other = ids[self.scene.any(0..ids.len() as u64) as usize];
             let add = async move |other: Rc<Self>| other.log_in(FIRST_REGION, request).await;
-            // The snapshot tells whether it has worked.
+            // The arrival of the snapshot shows whether the request has worked.
             let _ = self.call(other, add).await;
             self.scene.rest_ms(50..150).await;
         }

@@ -1,4 +1,4 @@
-//! Measures what Stores cost: their Raft messages, and the CPU time of the server's code. The world's own work is not counted.
+//! Measures what nodes cost: their Raft messages, and the CPU time of the server's code. The world's own work is not counted.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,27 +11,27 @@ use storage::proto::command::RaftMessage;
 
 use super::world::ShardedWorld;
 
-/// What one Store takes.
+/// The cost of one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
     /// Raft messages, sent and received.
     pub messages: u64,
     /// Their encoded size.
     pub bytes: u64,
-    /// In its Peers and machines.
+    /// The CPU time of its Peers and machines.
     pub cpu: Duration,
 }
 
 /// The costs of one simulated second at rest.
 #[derive(Clone, Copy, Debug)]
 pub struct IdleCosts {
-    /// Of the Store that leads the Root.
+    /// The cost of the Root's leader.
     pub root_leader: Cost,
-    /// The mean of all others.
+    /// The mean cost of all other nodes.
     pub other: Cost,
 }
 
-/// See the module's page.
+/// Adds up the messages and the CPU time of each node.
 #[derive(Default)]
 pub(super) struct Meter {
     /// `None` while nothing is measured.
@@ -40,7 +40,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Runs the server's code for a Store.
+    /// Runs server code, and charges its CPU time to a node.
     pub(super) fn charge<T>(&self, store: StoreId, work: impl FnOnce() -> T) -> T {
         if self.costs.borrow().is_none() {
             return work();
@@ -63,7 +63,7 @@ impl Meter {
         }
     }
 
-    /// Runs a decision of the balancer.
+    /// Runs a decision of the balancer, and measures its CPU time.
     pub(super) fn time_decision<T>(&self, decide: impl FnOnce() -> T) -> T {
         let (decided, cpu) = timed(decide);
         self.slowest_decision
@@ -80,7 +80,7 @@ pub(super) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 }
 
 impl ShardedWorld {
-    /// Lets `seconds` pass, and measures them. The cluster must be at rest, and have two Stores or more.
+    /// Lets `seconds` pass, and measures them. The cluster must be at rest, and have two nodes or more.
     pub fn measure_idle(&self, seconds: u32) -> IdleCosts {
         let (meter, leader) = (&self.scene.meter, self.leader(FIRST_REGION.get()));
         meter.costs.replace(Some(BTreeMap::new()));

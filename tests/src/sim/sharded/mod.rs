@@ -1,21 +1,21 @@
-//! The simulated world of a sharded cluster: a Store has Peers of several Regions, and they share its raft engine. It has every Region,
+//! The simulated world of a sharded cluster: a node has Peers of several Regions, and they share its raft engine. It has every Region,
 //! unless the world is [placed](ShardedWorld::placed).
 //!
-//! The server's own code decides: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`, the life of a
-//! replica, `Cutting`, and routing (`BatchSplit`, `Flush`, `RequestSender`). The world only carries their decisions out, with its own network
-//! and time. Nodes, disks, the network and the checkers of histories are those of the
+//! The server's own code makes every decision: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`,
+//! the life cycle of a replica, `Cutting`, and routing (`BatchSplit`, `Flush`, `RequestSender`). The world only carries the decisions out,
+//! with its own network and time. It shares its nodes, disks, network and history checkers with the
 //! [world of one Region](super::World).
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `tasks`, `scene` | futures that run in simulated time; what all Stores share |
-//! | `store`, `keeper` | a Store's process: its Peers, their Readies, entries and checkpoints; how it makes and deletes them |
+//! | `tasks`, `scene` | futures that run in simulated time; the state that all nodes share |
+//! | `store`, `keeper` | a node's process: its Peers, their Readies, entries and checkpoints; creating and deleting replicas |
 //! | `routing`, `remote`, `serve` | the driver of routing; questions to a Region's replicas; the leader's end of a request |
 //! | `clients`, `jobs` | pipelines and transactions; blocked clients, keys that expire, and flushes |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
-//! | `checks`, `rest` | what must hold after every entry; what must hold at rest |
-//! | `world`, `placed`, [`swarm`] | the verbs of tests; those of placed clusters; random runs |
-//! | `large`, `meter` | clusters of hundreds of Stores; what an idle Store costs |
+//! | `checks`, `rest` | invariants after every entry; invariants at rest, when no work is left |
+//! | `world`, `placed`, [`swarm`] | the methods that tests call; those for placed clusters; random runs |
+//! | `large`, `meter` | clusters of hundreds of nodes; what an idle node costs |
 
 mod balancing;
 mod checks;

@@ -1,4 +1,4 @@
-//! The verbs of a world whose Regions have seats, and whose Stores come and go.
+//! The methods that tests call on a placed cluster, whose nodes come and go.
 
 use std::rc::Rc;
 
@@ -21,7 +21,7 @@ use crate::sim::{Client, Options, Outcome};
 pub struct Placing {
     /// `shard-replicas` at first.
     pub replicas: u32,
-    /// The Stores take turns in this number of zones. 0: they have none.
+    /// The number of zones, which nodes are assigned to in turn. 0 means no zones.
     pub zones: u64,
     /// `shard-replace-after`.
     pub replace_after_ms: u64,
@@ -30,7 +30,7 @@ pub struct Placing {
 }
 
 impl Placing {
-    /// A Store that answers, as the balancer sees it.
+    /// A responsive node, as the balancer sees it.
     pub(super) fn node(self, store: StoreId) -> NodeInfo {
         let zone = store.get().checked_rem(self.zones);
         NodeInfo {
@@ -41,18 +41,18 @@ impl Placing {
 }
 
 impl ShardedWorld {
-    /// Like [`Self::new`], but the Regions get seats once the cluster is sharded. It takes no cuts.
+    /// Like [`Self::new`], but the Regions are placed once the cluster is sharded. This world takes no consistent cuts.
     pub fn placed(options: Options, placing: Placing) -> Self {
         Self::bootstrap(Scene::new(options, Some(placing)))
     }
 
-    /// Starts a new Store, which asks to be added.
+    /// Starts a new node, which asks to be added.
     pub(super) fn add_store(&self) {
         self.scene.start(self.scene.add_node(Vec::new()));
         self.scene.summary.borrow_mut().joined += 1;
     }
 
-    /// Stops for good the Stores whose removal is over, as an operator does.
+    /// Permanently stops the nodes whose removal is complete, as an operator would.
     pub(super) fn retire_removed(&self) {
         let Some(leader) = self.leader(FIRST_REGION.get()).map(|id| self.store(id)) else {
             return;
@@ -74,10 +74,10 @@ impl ShardedWorld {
         }
     }
 
-    /// The power of a Store fails. Waits until other Stores have all its seats. It is back when the cluster comes to rest.
+    /// Cuts a node's power, and waits until the map has moved all its replicas away. The node returns when the cluster comes to rest.
     pub fn lose(&self, store: u64) {
         self.crash(store);
-        // As its broken links would. Otherwise an observer is missed only at its turn.
+        // Report the node as unreachable, as its broken links would. Otherwise an observer is missed only at its turn.
         for other in self.scene.running() {
             other.stir(FIRST_REGION, |peer, _| {
                 peer.report_unreachable(StoreId(store))
@@ -93,7 +93,7 @@ impl ShardedWorld {
         });
     }
 
-    /// The power fails at all voters of the Root, and they lose all that they have not synced.
+    /// Cuts the power of all voters of the Root. They lose every unsynced write.
     pub fn cut_power_of_voters(&self) {
         let members = self.scene.running()[0].root_members();
         for voter in members.list.iter().filter(|it| it.voter) {
@@ -101,14 +101,14 @@ impl ShardedWorld {
         }
     }
 
-    /// Logs an entry of the Root that changes nothing. A change would be followed by a step of the balancer, which syncs the log.
+    /// Logs an entry in the Root that changes nothing. After a change the balancer would propose a shard command, which syncs the log.
     pub fn log_in_the_root(&self) {
         let entry = Request::default();
         let logged = self.complete(async move |store| store.log_in(FIRST_REGION, entry).await);
         assert!(logged.is_ok(), "the entry is logged");
     }
 
-    /// Lets time pass until every running Store has executed as much of the Root as any has now.
+    /// Lets time pass until every running node has applied the Root's log as far as the most advanced node has now.
     pub fn until_all_have_executed_the_root(&self) {
         let applied = || {
             let stores = self.scene.running().into_iter();
@@ -125,14 +125,14 @@ impl ShardedWorld {
         self.scene.running()[0].root().owners().of(slot).region
     }
 
-    /// The Stores that have a replica of a Region.
+    /// The nodes that have a replica of a Region.
     pub fn stores_with(&self, region: u64) -> Vec<u64> {
         let mut stores = self.scene.running();
         stores.retain(|it| it.machine(RegionId(region)).is_some());
         stores.iter().map(|it| it.id.get()).collect()
     }
 
-    /// Lists a seat for the Store `to` in the place of `from`, as the balancer would. Waits until the Root has executed that.
+    /// Moves a replica from `from` to `to` in the map, as the balancer would. Waits until the Root has executed that.
     pub fn move_replica(&self, region: u64, from: u64, to: u64) {
         let action = Action::MoveReplica(MoveReplica {
             region,
@@ -140,7 +140,7 @@ impl ShardedWorld {
             to,
             reason: 0,
         });
-        // It counts once the last change of this Region is over.
+        // The command takes effect only once the Region's previous change is complete.
         self.complete(async move |store| {
             loop {
                 let revision = store.root().map().revision;
@@ -155,7 +155,7 @@ impl ShardedWorld {
         });
     }
 
-    /// Lets a Store lead a Region.
+    /// Makes the node `to` the leader of a Region.
     pub fn hand_over(&self, region: u64, to: u64) {
         self.store(self.leader(region).expect("a leader"))
             .stir(RegionId(region), |peer, now| {
@@ -164,7 +164,7 @@ impl ShardedWorld {
         self.run_until("a transfer", || self.leader(region) == Some(to));
     }
 
-    /// Nothing gets through between a Store and these others, until the cluster comes to rest.
+    /// Cuts the links between a node and `others`, until the cluster comes to rest.
     pub fn separate(&self, store: u64, others: &[u64]) {
         let mut network = self.scene.network.borrow_mut();
         for other in others {
@@ -173,7 +173,7 @@ impl ShardedWorld {
         }
     }
 
-    /// Stores stand still while `meanwhile` runs, which must take less than `ms`. Lets the rest of that time pass.
+    /// Pauses `stores` for `ms` and runs `meanwhile`, which must take less than that. Then lets the remaining time pass.
     pub fn freeze(&self, stores: &[u64], ms: u64, meanwhile: impl FnOnce()) {
         let end_ns = self.scene.tasks.time_ns() + ms * 1_000_000;
         for store in stores {
@@ -196,7 +196,7 @@ impl ShardedWorld {
             .inspect(RegionId(region), |it| it.peer.term())
     }
 
-    /// The Root's leader, as this Store knows it.
+    /// The Root's leader, as this node knows it.
     pub fn leader_at(&self, store: u64) -> Option<u64> {
         let known = self
             .store(store)
@@ -204,12 +204,12 @@ impl ShardedWorld {
         known.flatten().map(StoreId::get)
     }
 
-    /// The map, as this Store has executed it.
+    /// The map, as this node has executed it.
     pub fn map_at(&self, store: u64) -> Map {
         self.store(store).root().map().clone()
     }
 
-    /// GET of a register, by a client of this Store.
+    /// GET of a register, by a client of this node.
     pub fn read_at(&self, store: u64, key: u8) -> Outcome {
         self.complete_at(&self.store(store), async move |store| {
             store.perform(key, Client::Read).await

@@ -73,7 +73,7 @@ impl Store {
         }
     }
 
-    /// A new leader announces itself. To keep large worlds quick, only to the nodes that have used its Region without a replica.
+    /// Announces a new leader. To keep large worlds fast, only nodes that have used the Region without a replica are notified.
     pub(super) fn announce(self: &Rc<Self>, region: RegionId) {
         let has_used = |it: &Rc<Self>| it.remotes.borrow().contains_key(&region);
         let leader_info = self.leader_info(region).expect("it leads");
@@ -85,7 +85,7 @@ impl Store {
         }
     }
 
-    /// The outcome of a request. It takes until one replica is certain, or all say that they never will be.
+    /// Asks for the outcome of a request. Waits until one replica is certain, or all report that they never will be.
     pub(super) async fn ask_for_outcome(
         &self,
         region: RegionId,

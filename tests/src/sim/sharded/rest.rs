@@ -1,4 +1,4 @@
-//! When a cluster is at rest, and what must hold then. All Stores must run.
+//! Decides whether a cluster is *at rest*, with no work left, and checks the invariants of that state. All nodes must be running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use super::store::Store;
 
 const BALANCER_HAS_WORK: &str = "the balancer has work";
 
-/// The Stores that have a replica of each Region, ascending.
+/// The nodes that have a replica of each Region, ascending.
 type Holders = BTreeMap<RegionId, Vec<Rc<Store>>>;
 
 impl Scene {
@@ -31,7 +31,7 @@ impl Scene {
         holders
     }
 
-    /// Why the cluster is not at rest yet.
+    /// Why the cluster is not at rest yet, or `None` if it is.
     pub(super) fn unrest(&self) -> Option<&'static str> {
         let (root, ids) = (self.running()[0].root(), self.ids());
         if root.is_sharded() && !root.map().is_balanced {
@@ -47,7 +47,7 @@ impl Scene {
             .or_else(|| self.unrest_of_placement(&root, self.placing?))
     }
 
-    /// The map stays balanced until the Root's leader has noticed a change of the Stores.
+    /// Why placement is not at rest yet. The map still counts as balanced until the Root's leader notices a change of the nodes.
     fn unrest_of_placement(&self, root: &Shard, placing: Placing) -> Option<&'static str> {
         let (map, ids) = (root.map(), self.ids());
         let nodes = ids.iter().map(|id| (*id, placing.node(*id))).collect();
@@ -67,7 +67,7 @@ impl Scene {
         has_work.then_some(BALANCER_HAS_WORK)
     }
 
-    /// Every slot has one owner, which the Root knows. Replicas are equal, and the balancer wants nothing more.
+    /// Checks that every slot has one owner, which the Root knows, that replicas are equal, and that the balancer has no task left.
     pub(super) fn check_rest(&self) {
         let (stores, holders) = (self.running(), self.holders());
         let (root, root_machine) = (stores[0].root(), stores[0].machine(FIRST_REGION));
@@ -113,8 +113,8 @@ impl Scene {
         }
     }
 
-    /// Each Region has its number of copies, in as many zones as it can. Without zones, Stores differ by one at most in the Regions that
-    /// they have and lead. It looks at the replicas, not at the seats.
+    /// Checks that each Region has its number of replicas, in as many zones as possible. Without zones, nodes differ by at most one in the
+    /// Regions that they have and lead. It counts the real replicas, not those in the map.
     fn check_spread(&self, map: &Map, holders: &Holders, placing: Placing) {
         let ids = self.ids();
         let zones = |stores: &[StoreId]| {
@@ -150,7 +150,7 @@ impl Scene {
     }
 }
 
-/// Why a Region that these `stores` have is not at rest yet. `all` are the Stores of the cluster.
+/// Why a Region that these `stores` have is not at rest yet. `all` are the nodes of the cluster.
 fn unrest_of(
     region: RegionId,
     stores: &[Rc<Store>],
@@ -217,7 +217,7 @@ fn unrest_of(
         .find_map(|(holds, reason)| holds.then_some(reason))
 }
 
-/// Every slot belongs to exactly one of these Regions.
+/// Panics unless every slot belongs to exactly one of these Regions.
 fn assert_one_owner(regions: impl Iterator<Item = Machine>) {
     let mut owners = vec![None; SLOT_COUNT.into()];
     for shard in regions.map(|it| it.shard()) {

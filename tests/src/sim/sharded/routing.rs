@@ -67,7 +67,7 @@ impl NodeView for Store {
         own.filter(|_| route.remote().is_none())
     }
 
-    /// A replica that joins or leaves does not count.
+    /// The route to a Region. A local replica that is joining or leaving is not used.
     fn route(&self, region: RegionId) -> Option<SimRoute> {
         let root = self.root();
         let placement = root.map().placement(region);
@@ -161,7 +161,7 @@ impl Store {
         Sender::new(Cow::Owned(batch), purpose, to, self)
     }
 
-    /// Drives a request to its result. A blocked client has a time of the world at which it is released.
+    /// Drives a request to its result. For a blocked client, `released_ns` is the simulated time at which it is released.
     pub(super) async fn send(
         self: &Rc<Self>,
         sender: &mut Sender,
@@ -220,7 +220,7 @@ impl Store {
         released_ns: Option<u64>,
     ) -> RouteResult {
         let (region, leader) = (attempt.sent.route.region(), attempt.sent.leader);
-        // The link of a blocked client breaks at any time, and the leader does not notice.
+        // The link of a blocked client may break at any time, without the leader noticing.
         let limit = released_ns.map_or(SILENCE, |_| {
             Duration::from_millis(self.scene.any(20..1_000))
         });
@@ -250,7 +250,7 @@ impl Store {
         answer
     }
 
-    /// Drives a forwarded attempt to its end. As on a real link, no dismissal overtakes its request: it waits until that `has_arrived`.
+    /// Drives a forwarded attempt to its end. As on a real link, a dismissal never overtakes its request: it waits for `has_arrived`.
     async fn drive_forwarded(
         &self,
         attempt: &mut Forwarded<SimRoute>,

@@ -1,4 +1,4 @@
-//! What all Stores share: time, chance, the network, their machines, and the records of the checkers.
+//! The state that all nodes share: time, randomness, the network, their machines, and the checkers' records.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +22,10 @@ use crate::sim::network::{Network, Weather};
 use crate::sim::node::Node;
 use crate::sim::power::End;
 
-/// See the module's page.
+/// The environment in which all nodes of a sharded world run.
 pub(super) struct Scene {
     pub(super) options: Options,
-    /// `None` in a world without seats and without changes of members.
+    /// `None` in a world without placement and without membership changes.
     pub(super) placing: Option<Placing>,
     /// `shard-replicas`, as it is set now.
     pub(super) replicas: Cell<u32>,
@@ -37,26 +37,26 @@ pub(super) struct Scene {
     pub(super) record: RefCell<Record>,
     pub(super) summary: RefCell<Summary>,
     pub(super) meter: Meter,
-    /// Clients ask for things.
+    /// Whether clients send requests.
     pub(super) has_load: Cell<bool>,
-    /// Clients take new registers after each accepted loss.
+    /// The first register in use. Clients move on to new registers after each accepted loss.
     pub(super) first_register: Cell<u8>,
     /// The most slots of a move.
     pub(super) batch_slots: Cell<usize>,
-    /// Between two looks of a Store for work.
+    /// The time between a node's polls for work.
     pub(super) poll_ms: Range<u64>,
-    /// Stores that are down, and are not started with the others.
+    /// Nodes that are down, and are not started with the others.
     pub(super) absent: RefCell<BTreeSet<StoreId>>,
     nodes: RefCell<BTreeMap<StoreId, Rc<RefCell<Node>>>>,
-    /// The greatest id that was ever given.
+    /// The greatest node id so far.
     last_store: Cell<u64>,
-    /// Those that run.
+    /// The running nodes.
     stores: RefCell<BTreeMap<StoreId, Rc<Store>>>,
     rng: RefCell<ChaCha8Rng>,
 }
 
 impl Scene {
-    /// With the empty disks of the founders. Nothing runs yet.
+    /// Creates the initial members with empty disks. Nothing runs yet.
     pub(super) fn new(options: Options, placing: Option<Placing>) -> Self {
         let scene = Self {
             options,
@@ -87,7 +87,7 @@ impl Scene {
         scene
     }
 
-    /// In the other worlds wall clocks are seconds apart, and a clock that is ahead lets keys expire early.
+    /// Whether wall clocks are right. In other worlds they are seconds apart, and a clock that is ahead lets keys expire early.
     pub(super) fn has_right_clocks(&self) -> bool {
         self.options.seed % 4 < 2
     }
@@ -108,7 +108,7 @@ impl Scene {
         self.rest_ms(self.poll_ms.clone()).await;
     }
 
-    /// All Stores, whether they run or not.
+    /// All nodes, whether they run or not.
     pub(super) fn ids(&self) -> Vec<StoreId> {
         self.nodes.borrow().keys().copied().collect()
     }
@@ -117,7 +117,7 @@ impl Scene {
         Rc::clone(&self.nodes.borrow()[&id])
     }
 
-    /// A machine with the next id. One that joins has no `initial_members`.
+    /// Adds a machine with the next id. A node that joins has no `initial_members`.
     pub(super) fn add_node(&self, initial_members: Vec<StoreId>) -> StoreId {
         self.last_store.set(self.last_store.get() + 1);
         let id = StoreId(self.last_store.get());
@@ -135,7 +135,7 @@ impl Scene {
         id
     }
 
-    /// The Store stops for good.
+    /// Stops a node permanently.
     pub(super) fn remove_node(&self, id: StoreId) {
         self.end(id, &End::Killed);
         self.nodes.borrow_mut().remove(&id);
@@ -149,7 +149,7 @@ impl Scene {
         self.stores.borrow().values().cloned().collect()
     }
 
-    /// When a message arrives: never, once or twice.
+    /// The delay of each delivery of a message. There are zero, one or two deliveries.
     pub(super) fn delays(&self, from: StoreId, to: StoreId) -> impl Iterator<Item = Duration> {
         self.network
             .borrow()
@@ -158,7 +158,7 @@ impl Scene {
             .map(Duration::from_nanos)
     }
 
-    /// Waits while a message is on a connection. `None` if that breaks.
+    /// Waits while a message travels over a connection. Returns `None` if the connection breaks.
     pub(super) async fn travel(&self, from: StoreId, to: StoreId) -> Option<()> {
         self.tasks.sleep(self.delays(from, to).next()?).await;
         Some(())
@@ -170,7 +170,7 @@ impl Scene {
         self.stores.borrow_mut().insert(id, store);
     }
 
-    /// The Store stops at once, if it runs.
+    /// Stops a node at once, if it runs.
     pub(super) fn end(&self, id: StoreId, end: &End) {
         tracing::info!(target: "sim", "{id} ends: {end:?}");
         if let Some(store) = self.stores.borrow_mut().remove(&id) {
@@ -182,7 +182,7 @@ impl Scene {
             .end(end, &mut self.rng.borrow_mut());
     }
 
-    /// Drops all Stores and tasks.
+    /// Drops all nodes and tasks.
     pub(super) fn clear(&self) {
         for store in self.stores.take().values() {
             store.process.has_ended.set(true);

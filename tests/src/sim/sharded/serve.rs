@@ -53,7 +53,7 @@ impl Store {
             return self.wait(&machine, request, times, released_ns).await;
         }
         if properties.commands > 0 && self.scene.any(0..4) == 0 {
-            // An admission that takes time.
+            // Simulates an admission that takes time.
             self.scene.rest_ms(0..20).await;
         }
         if self.breaks(Sabotage::CheckSlotsOnlyAtArrival) {
@@ -62,7 +62,7 @@ impl Store {
         self.propose(region, request).await
     }
 
-    /// Keeps a blocked client in the queue until it is served, its time is over, or this node stops leading its slot.
+    /// Keeps a blocked client in the queue until it is served, it times out, or this node stops leading its slot.
     async fn wait(
         &self,
         machine: &Machine,
@@ -116,7 +116,7 @@ impl Store {
         }
     }
 
-    /// Proposes the pops of blocked clients for which an entry has brought something. Runs as long as the replica.
+    /// Proposes the pops of blocked clients whose elements have arrived. Runs as long as the replica exists.
     pub(super) async fn serve_due(self: Rc<Self>, region: RegionId) -> Option<()> {
         let machine = self.machine(region)?;
         loop {
@@ -153,7 +153,7 @@ impl Store {
         receiver.await.unwrap_or(Err(Error::StaleCommand))
     }
 
-    /// Ready when this Store's replica has all that was acknowledged before.
+    /// Waits until this node's replica has every write that was acknowledged before the call.
     pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.stir(region, |peer, _| {

@@ -1,4 +1,4 @@
-//! A Store's process, from its start to its crash: its Peers, their Readies, entries and checkpoints.
+//! A node's process, from its start to its crash: its Peers, their Readies, entries and checkpoints.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ use crate::sim::node::{Clock, Node, Running, entries_of};
 use crate::sim::power::End;
 use crate::sim::{Sabotage, snapshots};
 
-/// The most by which a tick is late.
+/// The maximum delay of a tick, in percent.
 const LATE_TICK_PERCENT: u64 = 8;
 
 /// The most keys that one entry removes.
@@ -36,18 +36,18 @@ pub(super) struct Store {
     pub(super) id: StoreId,
     pub(super) process: Rc<Process>,
     pub(super) replicas: RefCell<BTreeMap<RegionId, Running>>,
-    /// The newest that it knows of all slots.
+    /// The newest owners of all slots that this node knows.
     pub(super) owners: RefCell<Arc<Owners>>,
-    /// The Regions that it has reached without a replica.
+    /// The Regions that this node has reached without having a replica.
     pub(super) remotes: RefCell<BTreeMap<RegionId, Arc<RemoteRegion>>>,
-    /// The nodes that it is asking for the leader of a Region.
+    /// The nodes that this node is asking for the leader of a Region.
     pub(super) asked_for_leader: RefCell<BTreeSet<(RegionId, StoreId)>>,
-    /// The last term in which it has announced that it leads a Region.
+    /// For each Region, the last term in which this node has announced itself as leader.
     announced: RefCell<BTreeMap<RegionId, Term>>,
-    /// Rings when a leader or the slots of a replica may have changed.
+    /// Notified when a leader or the slots of a replica may have changed.
     pub(super) changed: Notify,
     pub(super) kept: RefCell<Kept>,
-    /// The revision of the Root's map whose owners it has learnt.
+    /// The revision of the Root's map from which this node last learnt the owners.
     learnt: Cell<u64>,
     /// The Peers that have had an input since their last Ready.
     stirred: RefCell<BTreeSet<RegionId>>,
@@ -57,7 +57,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Starts on what the node's disks hold.
+    /// Starts from the contents of the node's disks.
     pub(super) fn start(scene: &Rc<Scene>, id: StoreId) -> Rc<Self> {
         let node = scene.node(id);
         let clock = node.borrow().clock;
@@ -101,7 +101,7 @@ impl Store {
         self.scene.tasks.spawn(&self.process, work(Rc::clone(self)))
     }
 
-    /// The same for work that writes to a disk, and ends the process if the power fails meanwhile.
+    /// Spawns work that writes to a disk. The process ends if the power fails during the work.
     fn spawn_on_disk<F: Future<Output = storage::Result<()>> + 'static>(
         self: &Rc<Self>,
         work: impl FnOnce(Rc<Self>) -> F + 'static,
@@ -126,7 +126,7 @@ impl Store {
         self.clock.now(self.scene.tasks.time_ns())
     }
 
-    /// Looks at a replica, if this Store has it.
+    /// Inspects a replica, if this node has it.
     pub(super) fn inspect<T>(
         &self,
         region: RegionId,
@@ -147,7 +147,7 @@ impl Store {
         Some(self.scene.meter.charge(self.id, || input(peer, now)))
     }
 
-    /// Ready when `condition` holds. It may depend on this node's leaders and slots.
+    /// Waits until `condition` holds. The condition may depend on the leaders and slots that this node knows.
     pub(super) async fn until(&self, condition: impl Fn() -> bool) {
         while !condition() {
             self.changed.notified().await;
@@ -166,12 +166,12 @@ impl Store {
         self.replicas.borrow()[&FIRST_REGION].machine.shard()
     }
 
-    /// The members of a Region, if this Store has it.
+    /// The members of a Region, if this node has it.
     pub(super) fn members(&self, region: RegionId) -> Option<Arc<Members>> {
         self.inspect(region, |it| Arc::clone(it.peer.members()))
     }
 
-    /// Empty until a Store that joins has its first snapshot.
+    /// The Root's members. Empty until a joining node has its first snapshot.
     pub(super) fn root_members(&self) -> Arc<Members> {
         self.members(FIRST_REGION).expect("the Root")
     }
@@ -201,7 +201,7 @@ impl Store {
                 .sleep(Duration::from_nanos(tick_ns + late_ns))
                 .await;
             self.follow_map()?;
-            // Later than the server does, so that many requests go astray.
+            // Do this later than the server does, so that many requests go to the wrong Region.
             if self.scene.any(0..6) == 0 {
                 self.learn_owners();
             }
@@ -260,7 +260,7 @@ impl Store {
     async fn drive(self: Rc<Self>) -> storage::Result<()> {
         loop {
             self.notifier.notified().await;
-            // Inputs of other Regions come meanwhile, and share the write.
+            // Inputs for other Regions arrive meanwhile, and share the disk write.
             self.scene.rest_ms(0..1).await;
             let stirred = self.stirred.borrow().clone();
             self.handle_readies()?;
@@ -303,7 +303,7 @@ impl Store {
                 handled = handle_raft_readies(&mut peers, now);
             }
         });
-        // What left before the power failed has left.
+        // Messages that were sent before the power failed still travel.
         for (region, was_idle, (peer, out)) in each {
             assert_eq!(peer.refusal(), None, "Region {region} of {} stops", self.id);
             out.applied
@@ -366,7 +366,7 @@ impl Store {
         self.stir(region, |peer, _| peer.report_snapshot(to, ok));
     }
 
-    /// Runs until no task is left.
+    /// Applies a Region's tasks until none is left.
     async fn apply(self: Rc<Self>, region: RegionId) -> Option<()> {
         loop {
             // Now and then followers are far ahead of their leader.
@@ -398,7 +398,7 @@ impl Store {
         }
     }
 
-    /// The checkpoints under way reach the disk, and no log is synced behind them. The power must fail next.
+    /// Writes the checkpoints that are under way, without syncing any log afterwards. The caller must cut the power next.
     pub(super) fn write_checkpoints(&self) {
         self.node().fuse.clear();
         for replica in self.replicas.borrow_mut().values_mut() {
@@ -410,7 +410,7 @@ impl Store {
         }
     }
 
-    /// Ready when a checkpoint has all that the replica has executed by now.
+    /// Waits until a checkpoint holds everything that the replica has applied by now.
     pub(super) async fn save(self: &Rc<Self>, region: RegionId) -> Option<()> {
         let applied = self.inspect(region, |it| it.peer.applied())?;
         while self.inspect(region, |it| it.peer.storage().checkpoint_index())? < applied {
@@ -420,7 +420,7 @@ impl Store {
         Some(())
     }
 
-    /// Begins one, unless one is under way.
+    /// Begins a checkpoint, unless one is under way.
     pub(super) fn checkpoint(self: &Rc<Self>, region: RegionId) {
         if let Some(mut replica) = self.replica(region) {
             replica.freeze();

@@ -1,4 +1,4 @@
-//! Random orders and random faults from one seed, while clients work.
+//! Random operator commands and random faults from one seed, while clients work.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -14,17 +14,17 @@ use crate::sim::network::Weather;
 use crate::sim::power::End;
 use crate::sim::{Options, Sabotage};
 
-/// The number of Stores, by seed. Large clusters take long, so they are rare.
+/// The number of nodes, by seed. Large clusters take long, so they are rare.
 const STORES: [u64; 19] = [3, 1, 3, 2, 3, 5, 1, 3, 4, 9, 3, 3, 6, 3, 1, 7, 3, 5, 8];
 
-/// Rounds of orders and faults.
+/// Rounds of operator commands and faults.
 const ROUNDS: u32 = 100;
 
-/// The same for placed clusters: their first Stores, and their rounds. A replacement alone takes a second.
+/// For placed clusters: the initial number of nodes, by seed, and the rounds. One replacement alone takes a second.
 const PLACED_STORES: [u64; 7] = [4, 5, 3, 4, 6, 9, 7];
 const PLACED_ROUNDS: u32 = 200;
 
-/// Joins and removals keep the number of Stores within these bounds.
+/// Joins and removals keep the number of nodes within these bounds.
 const STORES_RANGE: RangeInclusive<usize> = 3..=9;
 
 /// One run. With an odd seed, logs are synced once a second.
@@ -39,11 +39,11 @@ pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
     swarm.world.finish()
 }
 
-/// The same for a cluster that places its Regions. Besides, Stores stay away, join and are removed, and `shard-replicas` changes.
+/// One run of a placed cluster. In addition, nodes stay away, join and are removed, and `shard-replicas` changes.
 pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
     let stores = PLACED_STORES[seed as usize % PLACED_STORES.len()];
     let placing = Placing {
-        // Some are sharded first, and get seats later.
+        // Some clusters are sharded first, and placed later.
         replicas: if seed % 11 == 10 { 0 } else { 3 },
         zones: [0, 0, 3, 0, 2][seed as usize % 5],
         replace_after_ms: 300,
@@ -55,7 +55,7 @@ pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
     ));
     for _ in 0..PLACED_ROUNDS {
         let mover = swarm.run_to_any_step();
-        // Seats move only while the balancer has time for them.
+        // Replicas move only while the balancer has time for them.
         if swarm.world.scene.any(0..4) == 0 {
             swarm.operate();
         }
@@ -85,11 +85,11 @@ fn options(seed: u64, stores: u64, sabotage: Sabotage) -> Options {
 
 struct Swarm {
     world: ShardedWorld,
-    /// Stores whose logs may lack their ends.
+    /// Nodes that may have lost their log's tail.
     may_lack_tail: BTreeSet<StoreId>,
-    /// Stores whose removal was asked for.
+    /// Nodes whose removal was asked for.
     dismissed: BTreeSet<StoreId>,
-    /// When the Store that stays away may return.
+    /// When the node that stays away may return.
     away_until_ns: u64,
 }
 
@@ -113,7 +113,7 @@ impl Swarm {
         ids[self.world.scene.any(0..ids.len() as u64) as usize]
     }
 
-    /// Lets some time pass, but only up to a chosen step of a move. Answers the leader of one end of a move, if there is one.
+    /// Lets some time pass, but stops at a chosen entry of a move. Returns the leader of a move's source or target, if there is one.
     fn run_to_any_step(&self) -> Option<StoreId> {
         let scene = &self.world.scene;
         let step = MoveStep::ALL[scene.any(0..MoveStep::ALL.len() as u64) as usize];
@@ -132,7 +132,7 @@ impl Swarm {
         Action::TurnOn(scene.any(2..4).div_ceil(scene.options.stores) as u32)
     }
 
-    /// Now and then an operator asks any Store for something, and does not wait.
+    /// Now and then sends an operator's command to any node, without waiting.
     fn operate(&self) {
         let scene = &self.world.scene;
         let Some(store) = scene.store(self.any_store()) else {
@@ -166,7 +166,7 @@ impl Swarm {
         store.spawn(async |store| store.step_once(FIRST_REGION, action, 0).await);
     }
 
-    /// Now and then a Store stays away, joins or is removed, or Regions get another number of seats.
+    /// Now and then a node stays away, joins or is removed, or the number of replicas changes.
     fn change_stores(&mut self) {
         self.world.retire_removed();
         let (id, scene) = (self.any_store(), &self.world.scene);
@@ -187,7 +187,7 @@ impl Swarm {
                 self.away_until_ns = scene.tasks.time_ns() + scene.any(500..3_500) * 1_000_000;
                 self.fail(id);
             }
-            // Ids are given in ascending order, so the last Store must be a member first.
+            // Ids are given in ascending order, so the last node must be a member first.
             8..11 if ids.len() < *STORES_RANGE.end() && ids.last().is_some_and(knows_members) => {
                 self.world.add_store();
             }
@@ -214,7 +214,7 @@ impl Swarm {
         }
     }
 
-    /// At most one new fault, or a repair.
+    /// Injects at most one new fault, or repairs one.
     fn trouble(&mut self, id: StoreId) {
         let (other, scene) = (self.any_store(), &self.world.scene);
         let cut = |from, to| {
@@ -260,7 +260,7 @@ impl Swarm {
         }
     }
 
-    /// The power fails, or, where that could lose what was acknowledged, the process is killed.
+    /// Cuts the power. If that could lose an acknowledged write, only kills the process.
     fn fail(&mut self, id: StoreId) {
         let scene = &self.world.scene;
         let ids = scene.ids();

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::sim::trace;
 
-/// The owner of tasks. They stand still with it, and end with it.
+/// The owner of tasks. They pause and end with their process.
 #[derive(Default)]
 pub(super) struct Process {
     pub(super) has_ended: Cell<bool>,
@@ -41,7 +41,7 @@ impl Wake for Notifier {
 #[derive(Default)]
 pub(super) struct Tasks {
     time_ns: Cell<u64>,
-    /// Numbers tasks and timers.
+    /// The counter that numbers tasks and timers.
     sequence: Cell<u64>,
     all: RefCell<BTreeMap<u64, Task>>,
     woken: Arc<Mutex<VecDeque<u64>>>,
@@ -53,7 +53,7 @@ impl Tasks {
         self.time_ns.get()
     }
 
-    /// The task runs even if nobody waits for its result.
+    /// Spawns a task. It runs even if its result is never awaited.
     pub(super) fn spawn<T: 'static>(
         &self,
         process: &Rc<Process>,
@@ -91,7 +91,7 @@ impl Tasks {
         .await
     }
 
-    /// Ready at this time of the world. Never without one.
+    /// Sleeps until the simulated time `end_ns`, or forever if that is `None`.
     pub(super) async fn sleep_until(&self, end_ns: Option<u64>) {
         match end_ns {
             Some(end_ns) => {
@@ -114,7 +114,7 @@ impl Tasks {
         }
     }
 
-    /// Lets the next thing happen. False if nothing happens before `end_ns`, which is then the time.
+    /// Runs the next event. If there is none before `end_ns`, advances the time to `end_ns` and returns false.
     pub(super) fn step_until(&self, end_ns: u64) -> bool {
         let woken = self.woken.lock().pop_front();
         if let Some(task) = woken {

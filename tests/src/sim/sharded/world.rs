@@ -1,4 +1,4 @@
-//! The verbs that tests use.
+//! The methods that tests call on a sharded cluster.
 
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -17,13 +17,13 @@ use crate::sim::network::{Network, Weather};
 use crate::sim::power::End;
 use crate::sim::{Client, Options, Outcome};
 
-/// Whatever a test waits for happens within this time.
+/// The timeout for anything that a test waits for.
 const TIMEOUT_MS: u64 = 20_000;
 
-/// Between two looks at whether the cluster rests.
+/// The time between checks of whether the cluster is at rest.
 const POLL_MS: u64 = 20;
 
-/// Several Stores with several Regions, their network, clocks and disks.
+/// Several nodes with several Regions, their network, clocks and disks.
 pub struct ShardedWorld {
     pub(super) scene: Rc<Scene>,
 }
@@ -76,7 +76,7 @@ impl ShardedWorld {
         }
     }
 
-    /// Runs `work` on the first Store that is up, and waits for it.
+    /// Runs `work` on the first node that is up, and waits for it.
     pub(super) fn complete<F: Future + 'static>(
         &self,
         work: impl FnOnce(Rc<Store>) -> F,
@@ -127,7 +127,7 @@ impl ShardedWorld {
         lines.join("\n")
     }
 
-    /// Sends an operator's step to the Root until it is answered. True if it has counted.
+    /// Sends an operator's shard command to the Root until it is answered. Returns true if it took effect.
     pub fn order(&self, action: Action) -> bool {
         self.complete(async move |store| {
             loop {
@@ -150,14 +150,14 @@ impl ShardedWorld {
         })));
     }
 
-    /// Lets time pass until the first replica has executed such a step since [`Self::pin`]. Its sender does not know of that yet.
+    /// Lets time pass until the first replica has executed `step` since [`Self::pin`]. The command's sender does not know that yet.
     pub fn run_until_executed(&self, step: MoveStep) {
         self.run_until("the step of a move", || {
             self.scene.record.borrow().steps.contains(&step)
         });
     }
 
-    /// The Store that leads a Region in the highest term.
+    /// The node that leads a Region in the highest term.
     pub fn leader(&self, region: u64) -> Option<u64> {
         let leaders = self
             .scene
@@ -169,7 +169,7 @@ impl ShardedWorld {
             .map(|store| store.id.get())
     }
 
-    /// Clients of every Store ask for things, until the cluster comes to rest.
+    /// Starts the clients of every node. They send requests until the cluster comes to rest.
     pub fn start_load(&self) {
         self.scene.has_load.set(true);
     }
@@ -206,12 +206,12 @@ impl ShardedWorld {
             .for_each(|store| store.checkpoint(RegionId(region)));
     }
 
-    /// The power of a Store fails.
+    /// Cuts a node's power.
     pub fn crash(&self, store: u64) {
         self.scene.end(StoreId(store), &End::PowerFailed);
     }
 
-    /// The power fails everywhere, just when the checkpoints under way are written.
+    /// Cuts the power everywhere, right after the checkpoints under way are written.
     /// If logs are synced only once a second, clients' last writes may be lost, but nothing else.
     pub fn black_out(&self) {
         let scene = &self.scene;
@@ -237,7 +237,7 @@ impl ShardedWorld {
         }
     }
 
-    /// Starts the Stores that are down, unless they stay away.
+    /// Starts the nodes that are down, unless they stay away.
     pub fn restart_all(&self) {
         for id in self.scene.ids() {
             if self.scene.store(id).is_none() && !self.scene.absent.borrow().contains(&id) {
@@ -246,7 +246,7 @@ impl ShardedWorld {
         }
     }
 
-    /// Everything works again, and clients stop. Waits until nothing is left to do, and checks slots and replicas.
+    /// Repairs all faults and stops the clients. Waits until no work is left, and checks slots and replicas.
     pub fn come_to_rest(&self) {
         let scene = &self.scene;
         *scene.network.borrow_mut() = Network::new(Weather::FAIR);
@@ -277,7 +277,7 @@ impl ShardedWorld {
         }
     }
 
-    /// Comes to rest, writes every register once more, and checks all that clients were told.
+    /// Comes to rest, writes every register once more, and checks the clients' whole history.
     pub fn finish(self) -> Summary {
         self.come_to_rest();
         for key in (self.scene.first_register.get()..).take(REGISTERS.into()) {
@@ -303,7 +303,7 @@ impl ShardedWorld {
     }
 }
 
-/// Stores and tasks refer to the scene that holds them.
+/// Breaks a reference cycle: nodes and tasks refer to the scene that holds them.
 impl Drop for ShardedWorld {
     fn drop(&mut self) {
         if std::thread::panicking() {
