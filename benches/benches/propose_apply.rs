@@ -269,7 +269,7 @@ impl Outbox for Tasks {
     }
 }
 
-/// A single Store without threads.
+/// A single node without threads.
 struct Node {
     peer: Peer,
     machine: Machine,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// Nothing here takes longer, however busy the machine is.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Between two looks at a condition.
+/// The time between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What a node adds to its port for the other nodes.

@@ -61,7 +61,7 @@ fn membership_change_during_a_partition() {
     for seed in 0..20 {
         let (mut world, leader) = elected(Options::new(seed));
         world.write(leader, 1, 7);
-        // The old leader is alone with its wish; the others elect another one and remove it.
+        // The old leader is alone with its request. The others elect a new leader and remove the old one.
         world.isolate(leader);
         let new = world.spawn();
         world.change(leader, &[(AddLearner, new)]);
@@ -223,7 +223,7 @@ fn a_node_removed_but_still_running() {
     }
 }
 
-/// The same of one that was down when it was removed, and starts later with all its data.
+/// A node is removed while it is down, and starts later with all its data.
 #[test]
 fn a_node_removed_while_it_was_down() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -326,7 +326,7 @@ fn first_read(node: &Server, key: &str) -> Frame {
     })
 }
 
-/// Of the snapshot that a node receives, the percentage that has arrived.
+/// The percentage of an incoming snapshot that a node has received.
 fn received(node: &Server) -> Option<u64> {
     let mut client = Client::connect(node.port()).ok()?;
     let info = client.call(&["INFO", "raft"]).ok()?;

@@ -5,7 +5,7 @@ use commands::spec::{Command, Spec};
 use node::client;
 use ops::admin;
 
-/// Of the commands of these families, and of their subcommands.
+/// The specs of the commands in these families, and of their subcommands.
 fn specs<H>(families: &'static [&'static [Command<H>]]) -> impl Iterator<Item = &'static Spec> {
     let rows = families.iter().copied().flatten();
     rows.flat_map(|row| std::iter::once(row).chain(row.subcommands))

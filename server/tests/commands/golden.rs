@@ -5,7 +5,7 @@
 //!
 //! | line | effect |
 //! |---|---|
-//! | `advance 1500` | the leader's clock goes on by so many milliseconds |
+//! | `advance 1500` | the leader's clock advances by 1500 milliseconds |
 //! | `clock 1700000000000` | it shows this |
 //! | `select 1` | the connection's database |
 //! | `hello 3` | the connection's protocol |

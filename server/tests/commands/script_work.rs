@@ -31,7 +31,7 @@ impl Replica {
             level,
             limits: Limits::default(),
         };
-        // Strings are kept in pieces only from the entry after the one that raises the level.
+        // Strings are kept in chunks only from the entry after the one that raises the level.
         replica.apply(&["DBSIZE"]);
         replica
     }
@@ -75,7 +75,7 @@ impl Replica {
         self.apply(&["EVAL", script, "0"])
     }
 
-    /// The steps that a script takes for a command.
+    /// The fuel that a script uses for a command.
     pub(super) fn fuel(&self, command: &str) -> u64 {
         const TIMED: &str = "local before = os.clock() redis.call(unpack(ARGV)) return (os.clock() - before) * 1e8 + 0.5";
         let words: Vec<&str> = ["EVAL", TIMED, "0"]

@@ -3,7 +3,7 @@
 use super::node::{Client, Node};
 use crate::common::until;
 
-/// More than is kept in one piece, of every type.
+/// Enough elements to make a collection of any type large.
 const ELEMENTS: usize = 2000;
 
 /// The keys that [`fill`] makes, one of each type, small and large.

@@ -12,7 +12,7 @@ use crate::common::until;
 /// With one thread a client is in the queue as soon as others see that it waits.
 fn node() -> Node {
     let node = Node::start(&["--io-threads", "1"]);
-    // A node that has just been founded lets nobody wait yet.
+    // A node that has just been bootstrapped does not let clients block yet.
     assert_eq!(node.connect().text("BLPOP none 0.001"), "(nil)");
     node
 }
@@ -159,7 +159,7 @@ fn what_one_takes_is_brought_to_the_next() {
     ];
     let waiting = waiting.map(|command| wait(&node, command));
     assert_eq!(client.text("RPUSH a job"), "1");
-    // It was one step.
+    // It was atomic.
     assert_eq!(client.text("EXISTS a b c"), "0");
     let served = waiting.map(|waiting| waiting.join().expect("no panic"));
     assert_eq!(served, ["job", "job", "c job"]);

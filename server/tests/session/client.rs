@@ -1,4 +1,4 @@
-//! CLIENT: what connections are told about each other, and ending them.
+//! CLIENT: information about other connections, and killing them.
 
 use super::node::{Client, Node, field};
 use crate::common::until;

@@ -7,7 +7,7 @@ fn is_listed(judge: &mut Client, id: &str) -> bool {
     !judge.text(&format!("CLIENT LIST ID {id}")).is_empty()
 }
 
-/// Sends the beginning of a command that has an argument of so many bytes, and waits until the server holds it, or has closed the client.
+/// Sends the start of a command with an argument of `bytes` bytes. Waits until the server holds it, or has closed the client.
 fn fill(judge: &mut Client, client: &mut Client, bytes: usize) -> String {
     let id = client.text("CLIENT ID");
     client.send(format!("*2\r\n$4\r\nECHO\r\n${bytes}\r\n").as_bytes());

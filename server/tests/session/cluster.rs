@@ -10,7 +10,7 @@ struct Trio {
 }
 
 impl Trio {
-    /// Nodes that hold requests so long while nobody leads.
+    /// Starts nodes that hold requests for `hold_ms` while there is no leader.
     fn start(hold_ms: u32) -> Self {
         let hold_ms = hold_ms.to_string();
         let directory = tempfile::tempdir().expect("a directory");
@@ -197,7 +197,7 @@ fn a_follower_s_client_keeps_its_settings() {
             .map(|_| show(&client.next().expect("a reply")))
             .collect();
         assert_eq!(replies, expected);
-        // RESP3 travels with the segment.
+        // RESP3 travels with the batch.
         client.call("HELLO 3");
         assert_eq!(client.call("GET none"), resp::Frame::Null);
         client.send(

@@ -287,7 +287,7 @@ impl Drop for Over<'_> {
     }
 }
 
-/// What changes while it is read for somebody is answered as it was at some moment since he asked.
+/// A collection may change while it is read for a client. The reply shows its state at some moment since the request.
 #[test]
 fn a_collection_that_changes_all_the_while_is_read_as_it_was_when_asked() {
     // So little that neither comes back into memory for good.
@@ -338,7 +338,7 @@ fn a_collection_that_changes_all_the_while_is_read_as_it_was_when_asked() {
             });
         }
     });
-    // In steps that are read for him, too.
+    // A scan, whose steps are also read from disk for the client.
     let (mut cursor, mut fields) = ("0".to_owned(), 0);
     loop {
         let reply = client.text(&format!("HSCAN hash {cursor} COUNT 3000"));

@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use super::node::{Client, Node};
 use crate::redis_server::RedisServer;
 
-/// What is said, and what is heard.
+/// Requests and their expected replies.
 const OPEN: &[(&str, &str)] = &[
     // Nothing after QUIT is looked at, not even what breaks the protocol.
     (
@@ -95,7 +95,7 @@ const OPEN: &[(&str, &str)] = &[
     ("GET me\r\nQUIT\r\n", "$1\r\n1\r\n+OK\r\n"),
 ];
 
-/// The same with `requirepass secret`.
+/// Requests and their expected replies with `requirepass secret`.
 const LOCKED: &[(&str, &str)] = &[
     (
         "PING\r\nGET a\r\nNOSUCH a\r\nGET\r\nCLIENT ID\r\nRESET\r\nQUIT\r\nPING\r\n",

@@ -184,7 +184,7 @@ fn overwritten_keys_and_changed_types_are_reported_on_request() {
     );
 }
 
-/// The same.
+/// The events and their order are those of Redis 8.8.
 #[test]
 fn events_of_hashes_name_their_fields() {
     let all = "__subkeyspace@0__:h hset|1:a,2:bb; __subkeyevent@0__:hset 1:h|1:a,2:bb; __subkeyspaceitem@0__:h\na hset; \
@@ -217,7 +217,7 @@ fn events_of_hashes_name_their_fields() {
     );
 }
 
-/// Of a small and a large hash; when some fields expire, and when all do. A large hash may be only on disk.
+/// Covers a small and a large hash, in which some or all fields expire. A large hash may be only on disk.
 #[test]
 fn expired_fields_are_named() {
     let node = Node::start(&[

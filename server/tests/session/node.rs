@@ -100,7 +100,7 @@ impl Drop for Node {
     }
 }
 
-/// A client that sends what it is told, right or wrong.
+/// A client that sends any bytes, valid or not.
 pub(crate) struct Client {
     stream: TcpStream,
     decoder: FrameDecoder,
@@ -158,7 +158,7 @@ impl Client {
             .unwrap_or_else(|| panic!("{words}: closed"))
     }
 
-    /// The same as text.
+    /// The reply to a command, as text.
     pub(crate) fn text(&mut self, words: &str) -> String {
         show(&self.call(words))
     }

@@ -3,7 +3,7 @@
 use super::node::{Client, Node, field};
 use crate::common::until;
 
-/// Waits until so many clients wait.
+/// Waits until `count` clients are blocked.
 fn await_blocked(judge: &mut Client, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");
     until(&line, || {

@@ -174,7 +174,7 @@ fn transactions_hold_scripts() {
     assert_eq!(client.text("EXEC"), "5 6 6");
 }
 
-/// Scripts and functions are data: whoever has loaded them finds them after a restart.
+/// Scripts and functions are data: once loaded, they survive a restart.
 #[test]
 fn what_was_loaded_is_there_after_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -257,7 +257,7 @@ fn functions_are_checked_when_they_are_loaded() {
     );
 }
 
-/// Whoever waits for a script that never ends is told, and can end it.
+/// A client that waits for an endless script is notified, and can kill the script.
 #[test]
 fn a_script_that_only_reads_is_killed() {
     let node = Node::start(&["--busy-reply-threshold", "20"]);

@@ -17,7 +17,7 @@ use super::nodes::{Node, Ports, bounded, echo, pair, request, until};
 use super::proxy::{Proxy, Rule};
 use super::wire::{FOR_FORWARDING, FORWARD_REQUEST, FORWARD_RESPONSE, Hello, PONG, Raw, frame};
 
-/// Two Stores; what the first sends to the second passes the proxy.
+/// Two nodes; what the first sends to the second passes the proxy.
 async fn pair_with_proxy(change: impl Fn(&mut TransportConfig)) -> (Node, Node, Proxy) {
     let mut ports = Ports::bind(2).await;
     let proxy = Proxy::to(&ports.addresses[1]).await;
@@ -145,7 +145,7 @@ async fn a_request_at_the_very_start_waits_for_the_first_attempt() {
         let transport = Arc::clone(&one.transport);
         tokio::spawn(async move { transport.forward(StoreId(2), request(b"early")).await })
     };
-    // The port is bound and calls wait in its backlog, so the first attempt succeeds whenever the Store starts.
+    // The port is bound and calls wait in its backlog, so the first attempt succeeds whenever the node starts.
     let two = ports.start(1, |_| ()).await;
     until("it has arrived", || !two.seen.kept.lock().is_empty()).await;
     let (request, reply) = two.seen.kept.lock().remove(0);

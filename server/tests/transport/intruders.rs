@@ -1,4 +1,4 @@
-//! Whoever does not know the secret, or is not meant, gets nowhere.
+//! A peer that lacks the secret, or is not the intended node, is refused.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::wire::{
     REFUSED, Raw, WELCOME, frame, proof,
 };
 
-/// Store 2, whose peer, Store 1, does not run.
+/// Node 2, whose peer, node 1, does not run.
 async fn lonely() -> Node {
     let mut ports = Ports::bind(2).await;
     ports.close(0);
@@ -196,7 +196,7 @@ async fn a_recorded_connection_is_worth_nothing() {
     assert_eq!(two.seen.numbers(), [1], "not a second time");
 }
 
-/// A Store that is fooled into dialing someone without the secret says nothing but its proof.
+/// A node that is fooled into dialing someone without the secret says nothing but its proof.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acceptor_without_the_secret_learns_nothing() {
     for welcome in ["invented", "reflected"] {

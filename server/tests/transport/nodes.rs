@@ -1,4 +1,4 @@
-//! Stores for tests: a transport and a handler that remembers.
+//! Nodes for tests: a transport and a handler that remembers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,7 +118,7 @@ pub(crate) fn echo(request: Request, reply: ForwardReply) {
     }));
 }
 
-/// A started Store.
+/// A started node.
 pub(crate) struct Node {
     pub(crate) id: StoreId,
     pub(crate) transport: Arc<Transport>,
@@ -187,10 +187,10 @@ pub(crate) fn options() -> TransportOptions {
     }
 }
 
-/// Bound ports, so that every Store can know the addresses of all before any starts.
+/// Bound ports, so that every node can know the addresses of all before any starts.
 pub(crate) struct Ports {
     listeners: Vec<Option<TcpListener>>,
-    /// What each Store, by position, tells the others; a proxy's address may be put in its place.
+    /// What each node, by position, tells the others; a proxy's address may be put in its place.
     pub(crate) addresses: Vec<String>,
 }
 
@@ -231,7 +231,7 @@ impl Ports {
         }
     }
 
-    /// Starts the Store at `position`, whose id is one more.
+    /// Starts the node at `position`, whose id is one more.
     pub(crate) async fn start(
         &mut self,
         position: usize,
@@ -257,7 +257,7 @@ impl Ports {
         }
     }
 
-    /// Binds the port of a Store that has been shut down.
+    /// Binds the port of a node that has been shut down.
     pub(crate) async fn bind_again(&mut self, position: usize, address: &str) {
         self.listeners[position] = Some(TcpListener::bind(address).await.expect("free again"));
     }
@@ -268,7 +268,7 @@ impl Ports {
     }
 }
 
-/// Two connected Stores.
+/// Two connected nodes.
 pub(crate) async fn pair(change: impl Fn(&mut TransportConfig)) -> (Node, Node) {
     let mut ports = Ports::bind(2).await;
     let (one, two) = (ports.start(0, &change).await, ports.start(1, &change).await);

@@ -1,4 +1,4 @@
-//! A proxy between two Stores that can stop, cut, damage and record what a purpose's connections carry.
+//! A proxy between two nodes that can stop, cut, damage and record what a purpose's connections carry.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ pub(crate) struct Rule {
     pub(crate) closed: bool,
     /// Nothing more is read from the dialer, so that its socket fills up.
     pub(crate) stalled: bool,
-    /// The same, once the dialer has sent so many bytes.
+    /// Stalls once the dialer has sent this many bytes.
     pub(crate) stall_at: Option<usize>,
     /// What the dialer sends is read and thrown away, as is what comes back.
     pub(crate) black_hole: bool,
     /// Answers are not passed on.
     pub(crate) mute: bool,
-    /// The connection is cut when the dialer has sent so many bytes.
+    /// The connection is cut when the dialer has sent this many bytes.
     pub(crate) cut_at: Option<usize>,
     /// The bits of the byte at this position are flipped.
     pub(crate) damage_at: Option<usize>,

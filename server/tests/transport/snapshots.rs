@@ -135,7 +135,7 @@ async fn raft_messages_pass_a_snapshot_that_is_under_way() {
     let source = source(3_000_000);
     let start = Instant::now();
     send(&one, &two, &source);
-    // A second one to the same Store does not begin, and has no answer of its own.
+    // A second one to the same node does not begin, and has no answer of its own.
     send(&one, &two, &source);
     one.send(&two, 1, b"heartbeat");
     until("the heartbeat", || two.seen.numbers() == [1]).await;
@@ -155,7 +155,7 @@ async fn raft_messages_pass_a_snapshot_that_is_under_way() {
     assert_eq!(two.seen.received.lock().len(), 1);
 }
 
-/// Two Stores with a proxy before the second, and a snapshot of `bytes` of which the proxy lets only the first 2 MB through.
+/// Two nodes with a proxy before the second, and a snapshot of `bytes` of which the proxy lets only the first 2 MB through.
 async fn stuck(bytes: usize, timeout: Duration) -> (Node, Node, Proxy) {
     let mut ports = Ports::bind(2).await;
     let proxy = Proxy::to(&ports.addresses[1]).await;
@@ -269,7 +269,7 @@ async fn without_a_peer_a_snapshot_fails() {
     }
 }
 
-/// What a sender with the secret but bad data can do: be told so.
+/// A sender with the secret but bad data only gets an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_chunks_are_refused_with_a_reason() {
     let mut ports = Ports::bind(2).await;

@@ -35,7 +35,7 @@ pub(crate) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     [&[kind], &length[..], &crc.to_le_bytes(), payload].concat()
 }
 
-/// What a hello says; the default is the truth of Store 1 dialing Store 2.
+/// What a hello says; the default is the truth of node 1 dialing node 2.
 #[derive(Clone)]
 pub(crate) struct Hello {
     pub(crate) magic: [u8; 6],

@@ -11,7 +11,7 @@ use super::support::Bench;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Pushes to the list, by a command that says that it looks at the ends only.
+    /// Pushes to the list, by a command that declares that it needs only the ends.
     Push {
         head: bool,
         lengths: Vec<usize>,

@@ -11,7 +11,7 @@ fn field(number: u32) -> Vec<u8> {
     format!("field:{number}").into_bytes()
 }
 
-/// A hash of so many fields, of which the first `expiring` expire at a time.
+/// Creates a hash of `fields` fields, of which the first `expiring` expire at `at_ms`.
 fn fill(bench: &mut Bench, key: &[u8], fields: u32, expiring: u32, at_ms: u64) {
     let fill = |txn: &mut storage::dataset::Txn<'_>| {
         txn.edit_hash(key, |hash, edit| {
@@ -188,7 +188,7 @@ fn fields_of_a_large_hash_on_disk_are_read_without_the_others() {
     assert!(!is_there(&bench, 7) && is_there(&bench, 999));
     assert_eq!(counted(&bench).unwrap(), Some(700));
     assert!(!must_be_loaded(&bench));
-    // Of very many that have expired it is not known how many are left.
+    // When very many fields have expired, the number of remaining fields is unknown.
     let at_ms = bench.now_ms + 10;
     fill(&mut bench, b"large", 6000, 5999, at_ms);
     bench.checkpoint();

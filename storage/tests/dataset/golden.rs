@@ -12,7 +12,7 @@ use super::support::Bench;
 
 type Answer = Result<String, Box<dyn Error>>;
 
-/// Of longer values only the beginning is shown.
+/// Only the beginning of a longer value is shown.
 const LONG_BYTES: usize = 40;
 
 struct Script {
@@ -199,7 +199,7 @@ impl Runner for Script {
                 let expiry = self.expiry(command)?;
                 self.write(|txn| txn.set_string(text(0), text(1), expiry).map(|()| ""))
             }
-            // A value of so many bytes.
+            // A value of the given length.
             "fill" => {
                 let value = vec![b'v'; number(1)? as usize];
                 self.write(|txn| txn.set_string(text(0), &value, Expiry::Clear).map(|()| ""))

@@ -321,7 +321,7 @@ impl World {
         let len = set.len();
         let run = |txn: &mut storage::dataset::Txn<'_>| {
             txn.set_limits(limits());
-            // As commands do that say what they look at; the others bring the whole set into memory.
+            // Like the commands that declare which members they need. The others load the whole set.
             if members.first().is_some_and(|number| number % 3 > 0) {
                 let named: Vec<Vec<u8>> = members.iter().map(|&number| member(number)).collect();
                 txn.focus([KeyNeed::new(
@@ -660,7 +660,7 @@ impl World {
     }
 }
 
-/// So many cases, or as many as the environment's PROPTEST_CASES says.
+/// Runs `cases` cases, unless the environment sets PROPTEST_CASES.
 fn config(cases: u32) -> ProptestConfig {
     let asked = std::env::var("PROPTEST_CASES").ok();
     let cases = asked.and_then(|asked| asked.parse().ok()).unwrap_or(cases);

@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// Reads what the command has said that it looks at. Unless a member is a long one, the whole is never read.
+    /// Reads the part that the command has declared. The whole set is read only if a member is long.
     fn read<R>(
         &self,
         need: KeyNeed<'_>,
@@ -588,7 +588,7 @@ fn members_of_one_score_are_found_by_their_own_order() {
     }
 }
 
-/// What a reader sees who says what it looks at; none if it is to come back.
+/// The view of a reader that declares which part it needs. Returns the unread key if the reader must retry.
 fn seen(
     bench: &Bench,
     selection: &RankSelection,
@@ -636,7 +636,7 @@ fn seen(
     }
 }
 
-/// A part, read for somebody.
+/// Reads a part of a collection for a reader.
 fn fetched(fetch: Fetch) -> Fetched {
     let (fetched, _) = fetch.read().unwrap().expect("a part is enough");
     fetched
@@ -703,7 +703,7 @@ fn what_is_far_from_both_ends_is_fetched_without_the_lock() {
         let key = refused.expect_err("it takes too long under the lock");
         assert_eq!(key.selection, Some(LongSelection::Ranks(selection.clone())));
         let early = bench.dataset.fetch(&key).unwrap().expect("it is on disk");
-        // Somebody changes it meanwhile.
+        // Another client changes it meanwhile.
         bench.now_ms += 1;
         let last = name(MEMBERS - 1);
         let score = bench.now_ms as f64;

@@ -1,4 +1,4 @@
-//! An excerpt stays as it was, and the writes that go on beside it have the same effects as without it.
+//! A read snapshot never changes, and concurrent writes have the same effects as without it.
 
 use storage::dataset::{ReadSnapshot, Txn};
 use storage::ids::DbIndex;

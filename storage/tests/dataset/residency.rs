@@ -154,7 +154,7 @@ fn a_key_that_is_used_much_on_disk_is_promoted_once() {
     assert_eq!(engine.gets.load(Ordering::Relaxed), promoted);
 }
 
-/// Of each eight uses one loads a string, on average; parts of a large collection load it more seldom the larger it is.
+/// On average one use in eight loads a string. The larger a collection is, the more rarely a use of its parts loads it.
 #[test]
 fn what_is_used_once_on_disk_stays_there() {
     let (mut bench, _) = counting();

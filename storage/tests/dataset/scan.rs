@@ -241,7 +241,7 @@ fn member(n: usize) -> Vec<u8> {
     format!("member:{n}{}", "+".repeat(n % 50 / 49 * 700)).into_bytes()
 }
 
-/// Adds an element to the collections, or removes it, by commands that say that they look at nothing else.
+/// Adds an element to the collections, or removes it, by commands that declare that they need only that element.
 fn change(bench: &mut Bench, n: usize, value: &[u8], there: bool) {
     let name = member(n);
     bench.entry(0, |txn| {

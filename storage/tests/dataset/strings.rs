@@ -10,7 +10,7 @@ use storage::types::{Encoding, Limits};
 
 use super::support::Bench;
 
-/// Several pieces, the last one short.
+/// Several chunks, the last one short.
 const MOST_BYTES: usize = 30_000;
 
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What a founder must not forget.
+//! The bootstrap state that an initial member must keep.
 
 use storage::engine::{Durability, Engine, WriteBatch};
 use storage::ids::FIRST_REGION;

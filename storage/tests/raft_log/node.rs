@@ -71,8 +71,8 @@ impl Disk {
         }
     }
 
-    /// With `peers` voters, and a log that begins with index 1, so that indexes count entries: bootstrapped as a Store that
-    /// joins, and told the configuration.
+    /// With `peers` voters, and a log that begins with index 1, so that indexes count entries: bootstrapped as a node that
+    /// joins, and given the configuration.
     pub(crate) fn bootstrapped(id: u64, peers: u64) -> Self {
         let disk = Self::empty(id);
         PeerStorage::bootstrap(&disk.engines(), &ident(id), &region(0)).unwrap();

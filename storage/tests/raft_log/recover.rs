@@ -1,4 +1,4 @@
-//! One Store goes on alone with what it has.
+//! One node goes on alone with what it has.
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use storage::ids::FIRST_REGION;

@@ -1,4 +1,4 @@
-//! What a Store finds after a restart.
+//! What a node finds after a restart.
 
 use proptest::prelude::*;
 use raft::eraftpb::HardState;

@@ -124,7 +124,7 @@ fn before_installation() -> (Cluster, Node, raft::Ready) {
     (cluster, behind, ready)
 }
 
-/// Where the disk fails during the installation: after so many more writes of an engine.
+/// Where the disk fails during the installation: after the given number of further writes of an engine.
 #[derive(Clone, Copy, Debug)]
 enum Failure {
     Kv(u64),

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 /// Small, so that listings have several pages.
 const PAGE_ENTRIES: usize = 3;
 
-/// A [`Reply::Slowly`] comes in this many pieces.
+/// A [`Reply::Slowly`] comes in this many chunks.
 const SLOW_CHUNKS: u32 = 20;
 
 /// What a client has sent.
@@ -42,11 +42,11 @@ impl Request {
     }
 }
 
-/// What a rule makes of a request.
+/// A rule's decision on a request.
 pub enum Reply {
     /// The bucket serves it.
     Serve,
-    /// The same, and the body of the answer takes this long.
+    /// The bucket serves it, but sending the body takes this long.
     Slowly(Duration),
     /// An error of S3, with its status and code.
     Refuse(u16, &'static str),
@@ -65,14 +65,14 @@ struct State {
     rule: Mutex<Rule>,
 }
 
-/// It serves `s3://bucket` on the loopback, until the process ends.
+/// A server for `s3://bucket` on the loopback. It runs until the process ends.
 pub struct Bucket {
     url: String,
     state: Arc<State>,
 }
 
 impl Bucket {
-    /// An empty one.
+    /// Starts an empty bucket.
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));

@@ -21,7 +21,7 @@ impl Default for Authority {
 }
 
 impl Authority {
-    /// A new one, which nobody trusts yet.
+    /// Creates an authority that is not trusted anywhere yet.
     pub fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -58,13 +58,13 @@ impl Authority {
         (certificate.expect("signed").pem(), key.serialize_pem())
     }
 
-    /// What a client has that trusts this authority and shows no certificate.
+    /// The configuration of a client that trusts this authority and presents no certificate.
     pub fn stranger(&self) -> Arc<ClientConfig> {
         let builder = self.trusting();
         Arc::new(builder.with_no_client_auth())
     }
 
-    /// What a client has that trusts this authority and shows a certificate of `signer`.
+    /// The configuration of a client that trusts this authority and presents a certificate from `signer`.
     pub fn client_of(&self, signer: &Self) -> Arc<ClientConfig> {
         let (certificate, key) = signer.sign();
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).expect("PEM");

@@ -110,7 +110,7 @@ impl Client {
         }
     }
 
-    /// The reply to a command as text; of an error, its text.
+    /// The reply to a command as text. For an error reply, its message.
     ///
     /// # Panics
     /// When the connection breaks, or the reply is not text or a number.
@@ -126,7 +126,7 @@ impl Client {
         }
     }
 
-    /// The reply to a command that answers an array of texts.
+    /// The reply to a command that returns an array of texts.
     ///
     /// # Panics
     /// When the connection breaks, or the reply is something else.

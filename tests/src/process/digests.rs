@@ -7,7 +7,7 @@ use super::{Client, until};
 /// Waits until all nodes have the same data, at the same index of the log.
 ///
 /// # Panics
-/// When they have other data at one index.
+/// When they have different data at the same index.
 pub fn wait_for_equal_digests(nodes: &[SocketAddr]) {
     until("equal digests at an equal index", || {
         have_equal_digests(nodes, &[]).then_some(())
@@ -18,7 +18,7 @@ pub fn wait_for_equal_digests(nodes: &[SocketAddr]) {
 /// themselves, or keys expire, the index grows.
 ///
 /// # Panics
-/// When they have other data at one index.
+/// When they have different data at the same index.
 pub fn have_equal_digests(nodes: &[SocketAddr], args: &[&str]) -> bool {
     let all: Option<Vec<(i64, String)>> = std::thread::scope(|scope| {
         let asked = nodes.iter().map(|node| scope.spawn(|| digest(*node, args)));
@@ -34,7 +34,7 @@ pub fn have_equal_digests(nodes: &[SocketAddr], args: &[&str]) -> bool {
     true
 }
 
-/// What a node has executed, and the digest of its data then.
+/// A node's applied index, and the digest of its data at that index.
 fn digest(node: SocketAddr, args: &[&str]) -> Option<(i64, String)> {
     let mut client = Client::connect_to(node).ok()?;
     let reply = client.call(&[&["RAFT.DIGEST"], args].concat()).ok()?;

@@ -48,14 +48,14 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts `writers` of them. Each uses one of `ports` until its connection breaks, then the next; they begin with different
-    /// ones.
+    /// Starts `writers` writers. Each uses one of `ports` until its connection breaks, and then the next. They begin with different
+    /// ports.
     pub fn start(writers: u64, ports: &[u16], seed: u64) -> Self {
         let addresses: Vec<SocketAddr> = ports.iter().map(|&port| local(port)).collect();
         Self::start_at(writers, &addresses, seed)
     }
 
-    /// The same against servers anywhere.
+    /// Starts `writers` writers for the servers at `addresses`.
     pub fn start_at(writers: u64, addresses: &[SocketAddr], seed: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicU64::new(0));
@@ -94,7 +94,7 @@ impl Load {
         });
     }
 
-    /// Stops the writers; what must be there now.
+    /// Stops the writers, and returns the writes that the server must have now.
     pub fn stop(self, seed: u64) -> Verdict {
         self.stop.store(true, Ordering::Relaxed);
         let records = self
@@ -109,7 +109,7 @@ impl Load {
 struct Writer {
     name: String,
     addresses: Vec<SocketAddr>,
-    /// With which of them it begins.
+    /// The index of the first address to use.
     first: usize,
     random: ChaCha8Rng,
     stop: Arc<AtomicBool>,
@@ -231,7 +231,7 @@ impl Verdict {
         self.records.iter().map(|record| record.broken).sum()
     }
 
-    /// What happened was to go without error replies.
+    /// Checks that there was no error reply.
     ///
     /// # Panics
     /// When there was one.
@@ -246,10 +246,10 @@ impl Verdict {
         );
     }
 
-    /// What happened was to break no connection, and to go without error replies.
+    /// Checks that no connection broke, and that there was no error reply.
     ///
     /// # Panics
-    /// When it did.
+    /// When either happened.
     pub fn check_undisturbed(&self) {
         self.check_no_errors();
         assert_eq!(self.broken(), 0, "seed {}: broken connections", self.seed);
@@ -258,7 +258,7 @@ impl Verdict {
     /// Asks the server for everything that was acknowledged.
     ///
     /// # Panics
-    /// When something is missing, or a counter counted what nobody sent.
+    /// When a write is missing, or a counter is above the number of INCRs sent.
     pub fn check(&self, client: &mut Client) {
         for (writer, record) in self.records.iter().enumerate() {
             let name = format!("{}:{writer}", self.seed);

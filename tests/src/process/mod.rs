@@ -22,13 +22,13 @@ pub use program::{build_program, program};
 /// How long anything may take on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Between two looks at a condition.
+/// The time between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Asks until the answer is there.
+/// Polls `ask` until it returns `Some`.
 ///
 /// # Panics
-/// With `what` when it does not come.
+/// With the message `what`, on timeout.
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {

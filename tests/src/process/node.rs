@@ -1,4 +1,4 @@
-//! Starting, killing, pausing and starting again.
+//! Starts, kills, pauses and restarts server processes.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -13,13 +13,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::program::program;
 use super::{Client, until};
 
-/// What a node adds to its client port for the other nodes.
+/// The offset from a node's client port to its port for other nodes.
 const BUS_OFFSET: u16 = 10_000;
 
 /// The processes that run.
 static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
-/// Where a panic aborts this process, as in release builds, nothing is dropped: what runs is ended before.
+/// Kills the running servers on a panic. A panic that aborts, as in release builds, runs no destructors.
 fn end_all_before_an_abort() {
     static ONCE: Once = Once::new();
     if cfg!(panic = "abort") {
@@ -41,14 +41,14 @@ fn pid(process: u32) -> Pid {
     id.expect("a process id")
 }
 
-/// Ports of clients: with those of the nodes they stay below 32768, from where the system takes ports for connections.
+/// The first client port. Client and node ports stay below 32768, where the system's ephemeral ports begin.
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 2_700;
 
 /// The golden section of [`PORTS`], so that its first multiples lie far apart.
 const PORTS_APART: u64 = 1_669;
 
-/// A port that nobody listens on, nor on the port that a node adds to it. Tests of one process never get the same.
+/// A free port whose port for other nodes is free too. Tests of one process never get the same port.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     // Processes that start together have neighbouring ids, and would try the same ports at the same time.
@@ -78,7 +78,7 @@ impl Server {
         Self::start_on(free_port(), dir, options)
     }
 
-    /// The same on a port of the caller's choice.
+    /// Starts a server on `port`, its data in `dir`, and waits until it answers.
     pub fn start_on(port: u16, dir: &Path, options: &[&str]) -> Self {
         let options = options.iter().map(ToString::to_string).collect();
         let mut server = Self::spawn(port, dir.to_owned(), options, Vec::new());
@@ -122,7 +122,7 @@ impl Server {
         }
     }
 
-    /// Tries to start a server that refuses to; what it says on standard error.
+    /// Runs a server that must refuse to start. Returns its standard error.
     pub fn refused(dir: &Path, options: &[&str]) -> String {
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
         let output = command(free_port(), dir, &options)
@@ -177,7 +177,7 @@ impl Server {
         kill_process(pid(self.child.id()), signal).expect("the process lives");
     }
 
-    /// Stops the process where it stands; returns when each of its threads does.
+    /// Pauses the process. Returns when all its threads have stopped.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
         let threads = PathBuf::from(format!("/proc/{}/task", self.child.id()));
@@ -251,7 +251,7 @@ impl Server {
         std::fs::remove_dir_all(&self.dir).expect("its directory is there");
     }
 
-    /// Starts it again in the same way, and waits until it ends by itself; what it says on standard error.
+    /// Restarts the server in the same way, and waits until it exits by itself. Returns its standard error.
     pub fn refuses_to_start_again(&self) -> String {
         let output = command(self.port, &self.dir, &self.options)
             .stdout(Stdio::null())
@@ -285,7 +285,7 @@ fn command(port: u16, dir: &Path, options: &[String]) -> Command {
     command
 }
 
-/// What the nodes of a [`Cluster`] know each other by.
+/// The secret with which the nodes of a [`Cluster`] authenticate each other.
 const CLUSTER_SECRET: &str = "secret of the tests";
 
 /// Nodes 1, 2 and 3 of one cluster.
@@ -330,7 +330,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node more, its data in `dir`, which joins this cluster.
+    /// Starts one more node, its data in `dir`, which joins this cluster.
     pub fn join(&self, dir: &Path) -> Server {
         let through = format!("127.0.0.1:{}", self.nodes[0].port());
         Server::start(
@@ -344,7 +344,7 @@ impl Cluster {
         self.nodes.iter().map(Server::port).collect()
     }
 
-    /// Waits for a node that says it leads, other than `not`; its place in `nodes`.
+    /// Waits for a node other than `not` that says it leads. Returns its index in `nodes`.
     pub fn leader(&self, not: Option<usize>) -> usize {
         until("a leader", || {
             (0..self.nodes.len())

@@ -1,4 +1,4 @@
-//! What operators do by mistake with nodes of a cluster: they are told what to do, and nobody else notices.
+//! Operators' mistakes with the nodes of a cluster: the operator gets advice, and nothing else is affected.
 
 use std::path::Path;
 

@@ -116,7 +116,7 @@ fn one_node_of_a_grown_cluster_moves() {
     }
 }
 
-/// Nobody knows a new address of anybody: each is told by `cluster-peers`, once.
+/// No node knows another node's new address. Each learns them from `cluster-peers`, once.
 #[test]
 fn all_nodes_of_a_grown_cluster_move_at_once() {
     let dir = tempfile::tempdir().expect("a directory");

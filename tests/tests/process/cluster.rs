@@ -1,4 +1,4 @@
-//! Three nodes as processes: whoever is killed, whenever, nothing that was acknowledged is lost, and reads are never stale.
+//! Three nodes as processes. Any node may be killed at any time: no acknowledged write is lost, and reads are never stale.
 
 use bytes::BytesMut;
 use resp::encode_command;
@@ -150,7 +150,7 @@ fn waitaof_counts_who_is_there() {
     let mut client = cluster.nodes[leader].client();
     let gone = (leader + 1) % 3;
     cluster.nodes[gone].kill();
-    // A busy disk, or a founder that is still being let in, takes longer than one time-out.
+    // A busy disk, or an initial member that is still being admitted, takes longer than one time-out.
     until("the leader and one follower are counted", || {
         (wait_aof(&mut client, ["1", "2", "300"]) == [1, 1]).then_some(())
     });

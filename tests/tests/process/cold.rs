@@ -1,12 +1,12 @@
-//! Sorted sets that are only on disk answer every command that looks at their order, or for places, as in memory, and are not loaded for it.
+//! Sorted sets that are only on disk answer all commands on order or on geo positions as in memory, without being loaded.
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tests::process::{Client, Server};
 
-/// More than are loaded because somebody looks at some of them.
+/// Too many members for a read of a few of them to load the set.
 const MEMBERS: usize = 25_000;
-/// So many members have the same score.
+/// The number of members with the same score.
 const PER_SCORE: usize = 10;
 const COMMANDS: usize = 1300;
 

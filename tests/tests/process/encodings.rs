@@ -173,7 +173,7 @@ fn debug_populates_and_reloads() {
     }
 }
 
-/// Of two streams that differ in any one thing, the digests differ; times aside, a copy has the same.
+/// Streams that differ in any one thing have different digests. Apart from times, a copy has the same digest.
 #[test]
 fn digests_of_streams_report_what_is_in_them() {
     let dir = tempfile::tempdir().expect("a directory");

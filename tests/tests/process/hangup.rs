@@ -99,7 +99,7 @@ fn the_cluster_secret_is_changed_node_by_node() {
     }
     nodes.restart(2);
     nodes.check_all();
-    // Whoever knows the old one alone is a stranger now.
+    // A peer that knows only the old one is a stranger now.
     fs::write(&nodes.files[2], OLD).expect("written");
     nodes.restart(2);
     let answer = nodes.servers[2].client().text(&["SET", "key", "value"]);

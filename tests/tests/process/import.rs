@@ -1,4 +1,4 @@
-//! Data that somebody brings along is not lost: neither a file that lies in the way, nor a part of an import taken for the whole.
+//! A user's existing data is not lost: a file that is in the way is kept, and a partial import never counts as complete.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -14,7 +14,7 @@ use tests::process::{Client, Cluster, Server, free_port, until};
 /// The place of the first key's type in [`rdb`]'s files.
 const FIRST_TYPE: usize = 29;
 
-/// A file of redis-server 7.0 with so many strings of 100 KB.
+/// A file of redis-server 7.0 with `keys` strings of 100 KB.
 fn rdb(keys: usize) -> Vec<u8> {
     let mut file = b"REDIS0010\xfa\x09redis-ver\x067.0.15\xfe\x00".to_vec();
     assert_eq!(file.len(), FIRST_TYPE);
@@ -121,7 +121,7 @@ fn an_import_that_is_killed_is_not_served_either() {
     assert!(why.contains("only a part of"), "{why}");
 }
 
-/// Clients are told how far it is, instead of waiting in silence; and the option may stay on the command line.
+/// Clients get the import's progress instead of waiting in silence. The option may stay on the command line.
 /// By a node that follows: what it reads goes through the leader to all.
 #[test]
 fn an_import_reaches_all_nodes_of_a_cluster() {

@@ -39,7 +39,7 @@ fn job(reply: &Frame) -> String {
 /// The cluster, and the places of its leader and of a follower.
 fn cluster() -> (Cluster, usize, usize) {
     let cluster = Cluster::start(&[]);
-    // A cluster that has just been founded lets nobody wait yet.
+    // A cluster that has just been bootstrapped does not let clients block yet.
     let mut client = cluster.nodes[0].client();
     until("clients may wait", || {
         (client.text(&["BLPOP", "none", "0.001"]) == "(nil)").then_some(())

@@ -113,7 +113,7 @@ fn a_long_sort_sees_the_keys_of_its_patterns_at_one_moment() {
             let stored = client
                 .call(&["LRANGE", "list", "0", "-1"])
                 .expect("a reply");
-            // The long read before it must not take the SORT to an excerpt.
+            // The long read before it must not make the SORT run on a read snapshot.
             for queued in [&["MULTI"][..], &["SMEMBERS", "set"], &sort] {
                 client.text(queued);
             }

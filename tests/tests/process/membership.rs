@@ -295,7 +295,7 @@ fn a_cluster_describes_itself_as_redisraft_does() {
     assert!(info.contains(&format!("current_term:{term}")), "{info}");
 }
 
-/// One command is enough for the node that leads; and what a change comes to is told before it is made.
+/// One command is enough for the leader. The consequences of a change are reported before it is made.
 #[test]
 fn the_leader_is_removed_by_one_command() {
     let dir = tempfile::tempdir().expect("a directory");

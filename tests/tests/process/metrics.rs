@@ -1,4 +1,4 @@
-//! Counters for Prometheus as a scraper gets them, and what load balancers are told.
+//! Counters for Prometheus as a scraper gets them, and the answers to load balancers.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};

@@ -46,7 +46,7 @@ fn number_after(text: &str, words: &str) -> u32 {
 
 struct Playground {
     child: Child,
-    /// Of node 1.
+    /// The port of node 1.
     port: u16,
     /// Has the output, and the playground's TMPDIR.
     dir: TempDir,

@@ -1,4 +1,4 @@
-//! Pub/Sub through three nodes: everybody is heard everywhere, and who may have missed something is told so.
+//! Pub/Sub through three nodes: messages reach every node, and a subscriber that may have missed one is notified.
 
 use std::io::ErrorKind;
 use std::net::Shutdown;
@@ -216,7 +216,7 @@ fn messages_come_in_order_and_behind_the_writes_before_them() {
     }
 }
 
-/// So many that their node does not serve them on the thread that hears the others.
+/// There are too many subscribers for their node to serve them on the thread that receives from other nodes.
 #[test]
 fn many_subscribers_of_another_node_hear_messages_in_order() {
     const SUBSCRIBERS: usize = 300;
@@ -270,7 +270,7 @@ fn a_killed_node_disturbs_no_subscriber() {
     }
 }
 
-/// A node that stands still cannot be told from one that is cut off: what it would say may be missed, and what is said to it.
+/// A paused node looks like one that is cut off: messages from it and to it may be missed.
 #[test]
 fn who_may_have_missed_messages_is_disconnected() {
     let cluster = Cluster::start(&[]);

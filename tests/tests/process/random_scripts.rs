@@ -11,7 +11,7 @@ use tests::process::{Client, Cluster, Server, wait_for_equal_digests};
 /// Scripts after each restart, unless the environment's SCRIPTS says how many.
 const SCRIPTS: u32 = 300;
 
-/// Of the scripts, unless the environment's SEED is another.
+/// The seed of the scripts, unless the environment sets SEED.
 const SEED: u64 = 1;
 
 /// Most statements of one script.

@@ -21,7 +21,7 @@ fn error(client: &mut Client, args: &[&str]) -> String {
     reply.as_str().expect("text").to_owned()
 }
 
-/// Waits until this node, which may be starting again, serves in a cluster of so many voters.
+/// Waits until this node, which may be starting again, serves in a cluster with `voters` voters.
 fn wait_for_voters(node: &Server, voters: &str) {
     until("the number of voters", || {
         let mut client = Client::connect(node.port()).ok()?;

@@ -1,4 +1,4 @@
-//! What clients of Redis Cluster and of Sentinel are told about the nodes, through kills, stops, freezes and changes of members.
+//! How the nodes appear to clients of Redis Cluster and of Sentinel, through kills, stops, freezes and changes of members.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -128,7 +128,7 @@ fn items(frame: &Frame) -> &[Frame] {
     frame.as_slice().expect("an array")
 }
 
-/// Of a list of field lists, the field `wanted` of the one that has `key`.
+/// Finds the field list that has `key`, and returns its field `wanted`.
 fn field_of(list: &Frame, key: (&str, &str), wanted: &str) -> Option<String> {
     items(list).iter().find_map(|fields| {
         let pairs = items(fields).chunks(2);

@@ -1,4 +1,4 @@
-//! Client-side caching through three nodes: no copy stays stale, wherever it was read and whoever writes.
+//! Client-side caching through three nodes: no copy stays stale, wherever it was read or written.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ impl Cache {
         }
     }
 
-    /// Sends a command, and heeds what it is told before the reply.
+    /// Sends a command, and handles the invalidations that arrive before the reply.
     fn ask(&mut self, args: &[&str]) -> Frame {
         let mut reply = self.client.call(args).expect("the connection stands");
         while let Frame::Push(reported) = &reply {
@@ -128,7 +128,7 @@ fn a_read_that_has_waited_is_remembered_by_every_node() {
         });
         writer.text(&["XADD", &key, "*", "f", "v"]);
         while let Frame::Push(_) = cache.client.reply().expect("a reply") {}
-        // The first entry is told of before the next reply.
+        // The first entry is reported before the next reply.
         cache.ask(&["GET", "other"]);
         cache.ask(&["PING"]);
         assert_eq!(node.client().info("stats", "tracking_total_keys"), "2");

@@ -1,4 +1,4 @@
-//! Founders of a cluster that are late, and founders that come back without what they had.
+//! Initial members that start late, or come back without their data.
 
 use storage::proto::command::MemberAction::{AddLearner, Remove};
 use tests::sim::{Options, World};
@@ -17,7 +17,7 @@ fn bootstrapped(seed: u64) -> (World, u64, [u64; 2]) {
     (world, leader, [second, third])
 }
 
-/// A world whose third Store never started.
+/// A world whose third node never started.
 fn without_the_third(seed: u64) -> World {
     let mut world = World::new(Options::new(seed));
     world.wipe(3);
@@ -42,7 +42,7 @@ fn a_voter_without_its_disk_elects_nobody_who_lacks_what_it_had_acknowledged() {
         world.run_ms(1_000);
         let leader = world.elect();
         assert_eq!(world.read(leader, 1), Some(Some(7)), "seed {seed}");
-        // Another Store takes its place.
+        // Another node takes its place.
         let new = world.spawn();
         for _ in 0..20 {
             world.change(leader, &[(AddLearner, new), (Remove, acknowledges)]);

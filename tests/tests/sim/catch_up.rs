@@ -1,4 +1,4 @@
-//! A new Store catches up under writes, through elections, and a dead one holds nobody up.
+//! A new node catches up under writes, through elections, and a dead one holds nobody up.
 
 use storage::proto::command::MemberAction::{AddLearner, Remove};
 use tests::sim::{Client, Options, World};
@@ -11,7 +11,7 @@ const MOST_LOG_BYTES: u64 = 12 * RETENTION_BYTES;
 /// A world in which a snapshot has just begun.
 struct Joining {
     world: World,
-    /// The Store that led when it began.
+    /// The node that led when it began.
     sender: u64,
     new: u64,
     writes: u64,
@@ -37,7 +37,7 @@ impl Joining {
         }
     }
 
-    /// One client writes as fast as it is answered until `done`, and all Stores make checkpoints.
+    /// One client writes as fast as it is answered until `done`, and all nodes make checkpoints.
     fn write_until(&mut self, what: &str, done: impl Fn(&World) -> bool) {
         let world = &mut self.world;
         for _ in 0..5_000 {
@@ -70,7 +70,7 @@ impl Joining {
         self.write_until("writes are slowed", |it| it.slowed_to(leader).is_some());
     }
 
-    /// Lets the next founder lead.
+    /// Lets the next initial member lead.
     fn hand_over(&mut self) {
         let from = self.world.elect();
         let to = from % 3 + 1;
@@ -135,7 +135,7 @@ fn a_change_of_members_does_not_wait_behind_slowed_writers() {
 fn a_snapshot_outlasts_elections() {
     for seed in 0..4 {
         let mut joining = Joining::begin(seed, 20_000);
-        // By then the followers would have compacted their logs, if they kept nothing for the new Store.
+        // By then the followers would have compacted their logs, if they kept nothing for the new node.
         let first = joining.sender;
         joining.write_until("the log is long", |it| {
             it.log_bytes(first) > 2 * RETENTION_BYTES

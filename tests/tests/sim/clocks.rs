@@ -9,7 +9,7 @@ const HOUR: i64 = 3_600_000;
 /// What an entry takes to be executed, and how well clocks are known.
 const CLOSE_MS: i64 = 200;
 
-/// Stores whose clocks are wrong by so much.
+/// A world whose nodes' clocks are wrong by `wrong_by_ms`.
 fn world(wrong_by_ms: &[i64]) -> World {
     let mut world = World::new(Options {
         stores: wrong_by_ms.len() as u64,
@@ -21,7 +21,7 @@ fn world(wrong_by_ms: &[i64]) -> World {
     world
 }
 
-/// Has each Store lead in turn and write; answers by how much the time of the entry was ahead of the right one, each time.
+/// Lets each node lead in turn and write. Returns how far each entry's time was ahead of the true time.
 fn ahead_under_each(world: &mut World) -> Vec<i64> {
     let stores = world.stores();
     let under = |next: u64| {

@@ -1,16 +1,16 @@
-//! Golden scripts of Raft scenarios in the simulated world: what each Store holds after every step, to be read and compared. Rules
+//! Golden scripts of Raft scenarios in the simulated world: what each node holds after every step, to be read and compared. Rules
 //! that must hold whatever the order of events are asserted in `scenarios.rs`.
 //!
 //! | command | |
 //! |---|---|
-//! | `world [retention=BYTES] [seed=N]` | three new Stores; the first command |
+//! | `world [retention=BYTES] [seed=N]` | three new nodes; the first command |
 //! | `elect` | waits for a leader |
-//! | `name NAME leader`, `name NAME not STORE…` | a name for a Store: that of the leader, or of the first that is none of those |
+//! | `name NAME leader`, `name NAME not STORE…` | a name for a node: that of the leader, or of the first that is none of those |
 //! | `write`, `begin STORE KEY VALUE` | waits for the outcome, or does not |
-//! | `read`, `peek STORE KEY` | linearizably, or what is in that Store's memory |
+//! | `read`, `peek STORE KEY` | linearizably, or what is in that node's memory |
 //! | `crash`, `restart`, `isolate`, `checkpoint STORE` | `crash` loses what was not synced |
 //! | `cut FROM TO`, `heal`, `run MS`, `pause STORE MS`, `clock STORE MS`, `transfer STORE TO` | |
-//! | `status` | of every Store: role, term, applied index, its log from the first to the last index |
+//! | `status` | of every node: role, term, applied index, its log from the first to the last index |
 //! | `converge` | everything works again, and all have the same; asserts that the history is linearizable |
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test --test system sim::golden` writes them anew.

@@ -9,7 +9,7 @@ use super::placement::five_stores_at_rest;
 
 const ROOT: u64 = 1;
 
-/// Stores 1 to 9 vote in the Root.
+/// Nodes 1 to 9 vote in the Root.
 fn resting(stores: u64) -> ShardedWorld {
     let world = ShardedWorld::laid_out(&Layout::plan(stores));
     world.let_leaders_rest();

@@ -10,7 +10,7 @@ fn released(seed: u64) -> World {
     })
 }
 
-/// Restarts a Store with this version.
+/// Restarts a node with this version.
 fn upgrade(world: &mut World, store: u64) {
     world.crash(store);
     world.install(store, level::NEWEST);

@@ -19,7 +19,7 @@ fn is_member(world: &World, leader: u64, store: u64) -> bool {
     })
 }
 
-/// Adds a Store and waits until it votes.
+/// Adds a node and waits until it votes.
 fn grow(world: &mut World, leader: u64) -> u64 {
     let new = world.spawn();
     world.change_until(leader, &[(AddLearner, new)], |world| {
@@ -39,7 +39,7 @@ fn a_new_store_gets_everything_and_counts_for_a_majority() {
         let fourth = grow(&mut world, leader);
         let fifth = grow(&mut world, leader);
         assert_eq!(world.peek(fourth, 1), Some(7));
-        // Two of the founders may go now.
+        // Two of the initial members may go now.
         let others: Vec<u64> = (1..=3).filter(|store| *store != leader).collect();
         for other in others {
             world.crash(other);
@@ -92,7 +92,7 @@ fn a_joining_store_crashes_at_any_moment_and_joins_all_the_same() {
     }
 }
 
-/// A leader that keeps little of the log, under a load that never ends, while a new Store gets a snapshot that takes long.
+/// A leader that keeps little of the log, under a load that never ends, while a new node gets a snapshot that takes long.
 fn joins_under_load(log_retention_bytes: u64, snapshot_ms: u64, rounds: u64) -> (World, u64, u64) {
     let mut world = World::new(Options {
         log_retention_bytes,

@@ -1,4 +1,4 @@
-//! Placed clusters: swarms, and a sabotage of the check of seats.
+//! Placed clusters: swarms, and a sabotage of the check of replica ids.
 //!
 //! More seeds: `cargo run --release -p tests --example trials -- swarm --placed 100 1000` (first seed, number of seeds).
 
@@ -29,7 +29,7 @@ fn no_seed_breaks_a_promise() {
     );
 }
 
-/// Five Stores with three copies of each Region. None is replaced.
+/// Five nodes with three copies of each Region. None is replaced.
 pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> ShardedWorld {
     let options = Options {
         stores: 5,
@@ -47,7 +47,7 @@ pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> Shard
     world
 }
 
-/// A leader stands still while its Region moves on. Then it reaches only a former follower, which has an empty Peer with a new seat.
+/// A leader stands still while its Region moves on. Then it reaches only a former follower, which has an empty Peer with a new replica id.
 fn wake_a_former_leader(sabotage: Sabotage) {
     let options = Options {
         sabotage,

@@ -11,7 +11,7 @@ const SEEDS: u64 = 60;
 /// Longer than any election.
 const LONG_MS: u64 = 3_000;
 
-/// Longer than a Store that lacks the end of its log waits for others.
+/// Longer than a node that lacks the end of its log waits for others.
 const TIMEOUT_MS: u64 = 70_000;
 
 fn world(stores: u64, sabotage: Sabotage) -> World {
@@ -111,7 +111,7 @@ fn all_that_lose_power_together_elect_the_one_that_has_most() {
         world.run_ms(1_100);
         world.write(leader, 1, 2);
         world.run_ms(10);
-        // Of one of them the system had just written everything.
+        // On one of them, the operating system had just written everything.
         world.kill(others[0]);
         for store in world.stores() {
             if world.is_up(store) {

@@ -1,6 +1,6 @@
 //! The proof that the checkers notice a broken rule: builds that break one on purpose, each of which a named check must catch.
 //!
-//! Most are caught by the swarm within a few seeds. Where chance would have to be kind, a scenario leads to the spot; without the
+//! Most are caught by the swarm within a few seeds. A directed scenario covers each unlikely case. Without the
 //! broken rule it must pass. A panic counts only if it has the message of the check that guards the rule.
 
 use std::cell::Cell;
@@ -275,7 +275,7 @@ fn a_forgotten_vote_is_noticed() {
     assert_noticed(vote_twice, Sabotage::ForgetVote, COMMITTED_TWICE);
 }
 
-/// A voter on which the leader's lease rests restarts again and again, while another Store, which does not hear the leader, asks for
+/// A voter on which the leader's lease rests restarts again and again, while another node, which does not hear the leader, asks for
 /// its vote.
 fn campaign_under_a_lease(seed: u64, sabotage: Sabotage) {
     let mut world = world(seed, sabotage);

@@ -1,4 +1,4 @@
-//! Directed scenarios in the simulated world. Each is a rule of Raft or a bug that somebody had, told in verbs.
+//! Directed scenarios in the simulated world. Each tests a rule of Raft or a known bug.
 
 use storage::proto::command::MemberAction;
 use tests::sim::{Client, Options, Outcome, World};
@@ -10,7 +10,7 @@ fn world() -> World {
     World::new(Options::new(1))
 }
 
-/// Any Store but this one.
+/// Any node but this one.
 fn other_than(store: u64) -> u64 {
     store % 3 + 1
 }
@@ -408,7 +408,7 @@ fn a_clock_that_jumps_changes_no_history() {
     world.assert_linearizable();
 }
 
-/// The answer to a read that a Store asked for before it crashed may arrive when it asks for another one.
+/// The answer to a read that a node asked for before it crashed may arrive when it asks for another one.
 #[test]
 fn an_answer_to_the_former_process_is_not_taken_for_one_to_the_new() {
     let mut world = world();

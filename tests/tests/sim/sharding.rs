@@ -25,7 +25,7 @@ const TOUR: [u64; 5] = [1, 2, 1, 3, 2];
 
 const TWO_OWNERS: &str = "a slot has two owners";
 
-/// Three Stores and three Regions. The Root has all slots.
+/// Three nodes and three Regions. The Root has all slots.
 fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld {
     let world = ShardedWorld::new(Options {
         durability,
@@ -38,7 +38,7 @@ fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld 
     world
 }
 
-/// For each step, a tour in which `fault` strikes every move behind that step. It is told the source and the target.
+/// For each step, runs a series of moves in which `fault` strikes right after that step. `fault` gets the source and the target.
 fn strike_every_step(durability: Durability, fault: impl Fn(&ShardedWorld, u64, u64)) {
     for (seed, step) in (0..).zip(MoveStep::ALL) {
         let world = world(seed, durability, Sabotage::None);

@@ -1,4 +1,4 @@
-//! Transactions that watch: whoever decides, and whatever it has been through, decides alike.
+//! Transactions with WATCH: every replica decides the same, whatever it has been through.
 
 use tests::sim::{Client, Options, Outcome, World};
 
@@ -14,8 +14,8 @@ fn ask(world: &mut World, store: u64, action: Client) -> (u64, Outcome) {
     (id, world.outcome(id).expect("it was answered"))
 }
 
-/// A client watches a register at a follower. Then this one hears of nothing, somebody changes the register, `between` happens, and
-/// the client's EXEC arrives: to the follower, all is as it was.
+/// A client watches a register at a follower. Then the follower hears nothing, another client changes the register, `between` runs, and
+/// the first client's EXEC arrives. To the follower, nothing has changed.
 pub(super) fn swap_behind(options: Options, between: impl FnOnce(&mut World, u64, u64)) {
     let mut world = World::new(options);
     let leader = world.elect();

@@ -1,4 +1,4 @@
-//! Slots move among three Regions in tiny pieces, while commands change their keys. A data set that never moves gets the same commands,
+//! Slots move among three Regions in tiny chunks, while commands change their keys. A data set that never moves gets the same commands,
 //! and must have the same replies and digests.
 //!
 //! `MOVE_SEEDS=100..900` runs other seeds.
@@ -30,7 +30,7 @@ const SEEDS: &str = "0..18";
 const MOVES: usize = 8;
 const REGIONS: usize = 3;
 
-/// Writers rest after this many steps of a move, so that tiny pieces catch up.
+/// Writers rest after this many steps of a move, so that tiny chunks catch up.
 const BUSY_STEPS: usize = 120;
 
 /// What the usual seeds must bring about, or the test shows little.
@@ -273,7 +273,7 @@ impl Trial {
                 outcome.took_effect || !is_chunk,
                 "the target refuses a piece"
             );
-            // A lost answer makes the step come twice.
+            // A lost answer makes the shard command arrive twice.
             mover.answer(Some(&outcome).filter(|_| self.load.below(30) > 0), 0);
             if steps == last_step {
                 mover.give_up("the test wants it");
@@ -323,7 +323,7 @@ impl Trial {
     }
 }
 
-/// What a key of a piece holds.
+/// What a key of a chunk holds.
 fn contents(key: &MovedKey) -> impl Iterator<Item = String> {
     let kind = Kind::ALL
         .into_iter()

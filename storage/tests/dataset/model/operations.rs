@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::DBS;
 use super::sequences::{self, ListStep, StreamStep};
 
-/// One entry of the log, or what a Store does on its own.
+/// One entry of the log, or what a node does on its own.
 #[derive(Clone, Debug)]
 pub(super) enum Op {
     Set {

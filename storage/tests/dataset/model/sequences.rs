@@ -10,7 +10,7 @@ use storage::types::{End, Kind, Limits};
 use super::{World, limits, name};
 use crate::dataset::content::{Content, Group, Item, Log};
 
-/// Of a list. Places are taken modulo its length.
+/// An operation on a list. Positions are taken modulo its length.
 #[derive(Clone, Debug)]
 pub(super) enum ListStep {
     Push { head: bool, lengths: Vec<usize> },
@@ -20,7 +20,7 @@ pub(super) enum ListStep {
     Remove { at: usize, count: usize },
 }
 
-/// Of a stream. Entries are named by their place modulo their number, groups and consumers by a letter.
+/// An operation on a stream. Entries are named by their position modulo their number, groups and consumers by a letter.
 #[derive(Clone, Debug)]
 pub(super) enum StreamStep {
     Add { lengths: Vec<usize> },
@@ -119,7 +119,7 @@ impl World {
         let end = if head { End::Head } else { End::Tail };
         let run = |txn: &mut Txn<'_>| {
             txn.set_limits(limits());
-            // As commands do that look at the ends only; the others bring the whole list into memory.
+            // Like the commands that need only the ends. The others load the whole list.
             if elements.len().is_multiple_of(2) {
                 txn.focus([KeyNeed {
                     key: &name(key),

@@ -48,7 +48,7 @@ impl Store {
         follow_root::next_step(&self.root(), status, |region| self.members(region))
     }
 
-    /// Carries out a membership action, if it is still right once this node has caught up. Unlike the server, it gives up a removal at once.
+    /// Carries out an action, if it is still right once this node has caught up. Unlike the server, it gives up a removal at once.
     async fn take(self: &Rc<Self>, status: &Status, step: MembershipAction) -> Option<()> {
         let region = status.region;
         if let (FIRST_REGION, MembershipAction::Remove(_)) = (region, step) {

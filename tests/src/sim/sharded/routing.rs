@@ -67,7 +67,7 @@ impl NodeView for Store {
         own.filter(|_| route.remote().is_none())
     }
 
-    /// The route to a Region. A local replica that is joining or leaving is not used.
+    /// The route to a Region. A local replica that is joining or leaving is used only if it leads.
     fn route(&self, region: RegionId) -> Option<SimRoute> {
         let root = self.root();
         let placement = root.map().placement(region);

@@ -201,7 +201,7 @@ impl Store {
                 .sleep(Duration::from_nanos(tick_ns + late_ns))
                 .await;
             self.follow_map()?;
-            // Do this later than the server does, so that many requests go to the wrong Region.
+            // Learn the owners later than the server does, so that many requests go to the wrong Region.
             if self.scene.any(0..6) == 0 {
                 self.learn_owners();
             }

@@ -40,7 +40,7 @@ pub(super) fn pipe(client: &mut Client, lines: &[impl AsRef<str>]) -> Vec<String
         .collect()
 }
 
-/// The same, with the start of each reply.
+/// Sends the commands, and checks the start of each reply.
 #[track_caller]
 fn expect(client: &mut Client, talk: &[(&str, &str)]) {
     let lines: Vec<_> = talk.iter().map(|(line, _)| line).collect();

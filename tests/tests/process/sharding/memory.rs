@@ -23,7 +23,7 @@ fn start(options: &[&str]) -> (TempDir, [Server; 1], Client) {
     (dir, [node], client)
 }
 
-/// Writes keys that begin with `prefix`. Answers how many are refused with OOM.
+/// Writes keys that begin with `prefix`. Returns how many are refused with OOM.
 fn write(client: &mut Client, prefix: &str, megabytes: usize) -> usize {
     let mut refused = 0;
     for batch in Vec::from_iter(0..megabytes * KEYS_PER_MB).chunks(16) {
@@ -48,7 +48,7 @@ fn count(client: &mut Client, prefix: &str) -> usize {
     client.lines(&["KEYS", &format!("{prefix}*")]).len()
 }
 
-/// Waits until the data in memory is within the limit. Answers its bytes.
+/// Waits until the data in memory is within the limit. Returns its bytes.
 fn bytes_within_limit(client: &mut Client) -> usize {
     until("the limit holds", || {
         let bytes: usize = client
@@ -59,7 +59,7 @@ fn bytes_within_limit(client: &mut Client) -> usize {
     })
 }
 
-/// The same for a cache, which uses most of its limit.
+/// Waits until a cache's data is within the limit. A cache uses most of its limit.
 fn until_within_limit(client: &mut Client) {
     let bytes = bytes_within_limit(client);
     assert!(bytes > LIMIT_MB * MB * 2 / 3, "only {bytes} bytes are used");

@@ -89,7 +89,7 @@ fn each_initial_member_restores_only_its_share() {
     assert_eq!(client.lines(&["KEYS", "key:*"]).len(), 1000);
 }
 
-/// A founder restores as node 1, and is then told that it is node 2.
+/// An initial member restores as node 1, and is then told that it is node 2.
 fn refuses_another_share(dir: &Path, options: &[&str]) {
     let ports = [(); 3].map(|()| free_port());
     let peers = format!(

@@ -1,4 +1,4 @@
-//! What operators are told about the copies of Regions.
+//! The health reports on the replicas of Regions.
 
 use serde_json::Value;
 use tests::process::until;

@@ -19,13 +19,13 @@ use super::say;
 
 const OPTIONS: [&str; 4] = ["--regions-per-node", "1", "--shard-replicas", "3"];
 
-/// A sharded cluster whose Regions have three seats.
+/// A sharded cluster whose Regions have three replicas.
 struct Placed {
     /// By id.
     nodes: BTreeMap<u64, Server>,
     options: Vec<String>,
     dir: tempfile::TempDir,
-    /// Keeps the directories of the founders.
+    /// Keeps the directories of the initial members.
     _initial_members: Cluster,
 }
 
@@ -160,7 +160,7 @@ fn status(client: &mut Client) -> String {
     say(client, "RAFT.SHARD STATUS")
 }
 
-/// The Regions that have seats.
+/// The placed Regions.
 fn regions(client: &mut Client) -> Vec<Region> {
     let numbers = |text: &str| -> Vec<u64> {
         text.split(|it: char| !it.is_ascii_digit())

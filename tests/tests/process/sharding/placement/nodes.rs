@@ -104,7 +104,7 @@ fn a_region_without_a_majority_keeps_no_client_from_the_others() {
         .add_options(&["--metrics-port", &port.to_string()]);
     cluster.restart(survivor);
     let client = &mut cluster.client(survivor);
-    // A description that waited for the election would outlast the test's patience.
+    // A description that waited for the election would outlast the test's timeout.
     assert_eq!(say(client, "CONFIG SET election-hold-ms 600000"), "OK");
     let mut serves_in_part = || {
         let info = say(client, "CLUSTER INFO");

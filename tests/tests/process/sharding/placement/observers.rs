@@ -133,7 +133,7 @@ fn an_observer_serves_its_regions_while_the_root_has_no_majority() {
     assert_eq!(say(&mut client, &format!("INCR {}", region.tag())), "1");
 }
 
-/// It would get the seats of the former node, and vote in their Regions without their logs.
+/// It would get the replicas of the former node, and vote in their Regions without their logs.
 #[test]
 fn an_empty_node_does_not_get_the_id_of_an_observer_that_a_new_leader_has_not_heard() {
     let mut cluster = start(&[]);
