@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 /// Pairs of an ingestion: enough for several blocks.
 const PAIRS: u32 = 400;
-/// How many bytes of a file are changed, one at a time, unless the environment's DAMAGE_EVERY says every how many.
+/// How many bytes of a file are changed, one at a time, unless the environment's DAMAGE_EVERY sets the distance between them.
 const CHANGES_PER_FILE: usize = 24;
 
 type Pairs = BTreeMap<Bytes, Bytes>;

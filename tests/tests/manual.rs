@@ -217,7 +217,7 @@ fn the_tables_of_commands_are_complete() {
     );
 }
 
-/// Fails with the names that only one of the two has, or that the page has twice; answers how many there are.
+/// Fails with the names that only one of the two has, or that the page has twice; returns how many there are.
 fn same(reported: impl IntoIterator<Item = String>, known: impl Iterator<Item = String>) -> usize {
     let mut known: BTreeSet<_> = known.collect();
     let count = known.len();

@@ -1,4 +1,4 @@
-//! COMMAND INFO tells of each command what Redis tells. `facts.txt` has a line for each: arity, group, flags, keys and categories.
+//! COMMAND INFO describes each command as Redis does. `facts.txt` has a line for each: arity, group, flags, keys and categories.
 
 use commands::docs;
 use commands::spec::{Command, Spec};

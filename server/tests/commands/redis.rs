@@ -247,7 +247,7 @@ fn same(args: &[&[u8]], ours: &str, theirs: &str) -> bool {
     elements(ours) == elements(theirs)
 }
 
-/// Runs a line of a script's output on Redis; answers how the reply differs.
+/// Runs a line of a script's output on Redis; returns how the reply differs.
 fn compare(redis: &mut Redis, line: &str) -> Option<String> {
     let Some((command, expected)) = line.split_once(" → ") else {
         let (word, number) = line.split_once(' ')?;

@@ -1,4 +1,4 @@
-//! What is counted of memory comes back to where it was, whatever was there and however it went.
+//! The memory accounting returns to its earlier value, whichever keys existed and however they were removed.
 
 use super::node::{Client, Node};
 use crate::common::until;
@@ -89,7 +89,7 @@ fn what_is_counted_comes_back_to_its_start() {
     }
 }
 
-/// A peak that was shown once is never less later, however short it was.
+/// A reported peak never decreases, however short it was.
 #[test]
 fn the_peak_does_not_fall() {
     let node = Node::start(&[]);

@@ -27,7 +27,7 @@ fn blocked(client: &mut Client) -> usize {
     number.expect("a number")
 }
 
-/// Sends a command from a connection of its own, and waits until it waits.
+/// Sends a command from a new connection, and waits until it blocks.
 fn wait(node: &Node, command: &'static str) -> thread::JoinHandle<String> {
     let mut watcher = node.connect();
     let before = blocked(&mut watcher);

@@ -252,7 +252,7 @@ fn without_a_majority_every_command_still_gets_one_answer_or_none() {
     }
 }
 
-/// Followers' clients go on through the loss of the leader; nothing is answered twice, and nothing not at all.
+/// Followers' clients go on through the loss of the leader; every request is answered exactly once.
 #[test]
 fn the_loss_of_the_leader_costs_no_reply() {
     let mut trio = Trio::start(10_000);

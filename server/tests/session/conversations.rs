@@ -87,7 +87,7 @@ const OPEN: &[(&str, &str)] = &[
          -ERR Client names cannot contain spaces, newlines or special characters.\r\n$3\r\na-b\r\n+OK\r\n$-1\r\n+OK\r\n\
          -ERR syntax error\r\n+OK\r\n",
     ),
-    // Who kills itself hears that it did; what follows is not run.
+    // A client that kills itself gets the reply. Later commands do not run.
     (
         "SET me 1\r\nCLIENT KILL TYPE normal SKIPME no\r\nSET me 2\r\n",
         "+OK\r\n:1\r\n",

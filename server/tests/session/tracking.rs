@@ -1,4 +1,4 @@
-//! Client-side caching on one node: who keeps copies hears of every change, and of nothing else.
+//! Client-side caching on one node: a tracking client hears of every change, and of nothing else.
 
 use super::node::{Client, Node, field, show};
 

@@ -1,4 +1,4 @@
-//! Forwarded requests: answers in any order, and never a wrong word about what was sent.
+//! Forwarded requests: answers in any order, and never a false report of whether a request was sent.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -331,7 +331,7 @@ async fn a_request_that_waits_for_its_turn_too_long_was_not_sent() {
     begin(large.as_mut()).await;
     let mut behind = pin!(one.forward(&two, b"behind"));
     begin(behind.as_mut()).await;
-    // There is no calling back half a frame: it may still arrive, and here it does.
+    // Half a frame cannot be recalled: it may still arrive, and here it does.
     assert_eq!(
         bounded("an outcome", large).await,
         Err(ForwardError::Unknown)

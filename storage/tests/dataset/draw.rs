@@ -42,7 +42,7 @@ fn look(key: &[u8], drawn: Drawn) -> KeyNeed<'_> {
     }
 }
 
-/// Takes members out as SPOP does; answers them, and how many were in memory meanwhile.
+/// Takes members out as SPOP does; returns them, and how many were in memory meanwhile.
 fn pop(txn: &mut Txn<'_>, count: usize) -> (Vec<Vec<u8>>, usize) {
     txn.focus([look(b"set", Drawn::Taken(count))]);
     let mut seed = txn.random();

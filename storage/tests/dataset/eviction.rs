@@ -41,7 +41,7 @@ fn filled(policy: EvictionPolicy) -> Bench {
     bench
 }
 
-/// Evicts until memory is within its limit, or nothing may go; answers which keys are left.
+/// Evicts until memory is within its limit, or nothing may go; returns which keys are left.
 fn evict(bench: &mut Bench) -> Vec<u64> {
     let mut chooser = Chooser::default();
     for random in 1.. {

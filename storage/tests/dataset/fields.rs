@@ -202,7 +202,7 @@ fn fields_of_a_large_hash_on_disk_are_read_without_the_others() {
     assert_eq!(bench.dataset.stats().resident, 1);
 }
 
-/// What changes a hash on disk leaves it there, and says of it what it would say of one in memory.
+/// A write to a hash on disk leaves it on disk, and gives the same result as for a hash in memory.
 #[test]
 fn a_large_hash_of_which_fields_expire_is_changed_on_disk_as_in_memory() {
     let mut on_disk = Bench::lsm();

@@ -1,4 +1,4 @@
-//! Large collections that come back into memory while commands change them: what is there then is what the commands made.
+//! Large collections that are loaded while commands change them: the loaded value has all the changes.
 
 use storage::dataset::{Admission, CollectionLoad, ElementNames, KeyNeed, Selection, Txn};
 use storage::ids::DbIndex;

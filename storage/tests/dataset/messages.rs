@@ -30,7 +30,7 @@ fn bench() -> Bench {
     bench
 }
 
-/// As XADD with IDMP. Answers the id, and whether the message is new.
+/// As XADD with IDMP. Returns the id, and whether the message is new.
 fn send(bench: &mut Bench, producer: &[u8], name: &[u8]) -> (StreamId, bool) {
     bench.entry(0, |txn| {
         let selection = Selection::Message {

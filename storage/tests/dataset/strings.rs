@@ -1,4 +1,4 @@
-//! Large strings against plain vectors of bytes, in memory and on disk, with other residents on each replica.
+//! Large strings against plain vectors of bytes, in memory and on disk, with different keys in memory on each replica.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use super::s3::{Site, VALUE, stop, wait_for};
 const OLD_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 const NEW_KEY: &str = "F0F1F2F3F4F5F6F7F8F9FAFBFCFDFEFF101112131415161718191A1B1C1D1E1F";
 
-/// Replaces the key file, and gives it to later servers and tasks. Answers its path.
+/// Replaces the key file, and gives it to later servers and tasks. Returns its path.
 fn set_keys(site: &mut Site, lines: &[&str]) -> String {
     let (file, unfinished) = (site.file("keys"), site.file("keys.new"));
     fs::write(&unfinished, lines.join("\n")).expect("written");

@@ -36,7 +36,7 @@ impl Files {
         Self { log, password, dir }
     }
 
-    /// Restarts a node with more options, and waits until its log has this text. Answers the log.
+    /// Restarts a node with more options, and waits until its log has this text. Returns the log.
     fn restart(&self, node: &mut Server, options: &[&str], text: &str) -> String {
         node.kill();
         std::fs::write(&self.log, "").expect("emptied");

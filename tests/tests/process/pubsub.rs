@@ -184,7 +184,7 @@ fn a_restarted_node_reports_nothing_of_its_downtime() {
     assert_eq!([heard(&mut calm), heard(&mut new)], ["new", "new"]);
 }
 
-/// What a message tells of has been written, wherever it is read.
+/// A write that a message announces is visible on every node.
 #[test]
 fn messages_come_in_order_and_behind_the_writes_before_them() {
     const COUNT: usize = 300;
@@ -281,7 +281,7 @@ fn who_may_have_missed_messages_is_disconnected() {
     assert_eq!(publisher.text(&["PUBLISH", "c", "before"]), "2");
     there.pause();
     wait_for_the_end(&mut near);
-    // Nobody waits for the lost node any more, and who subscribes anew stays.
+    // No node waits for the lost node any more, and a new subscriber stays connected.
     let mut near = subscriber(here, "c");
     assert_eq!(publisher.text(&["PUBLISH", "c", "missed"]), "1");
     assert_eq!(heard(&mut near), "missed");
@@ -300,7 +300,7 @@ fn who_may_have_missed_messages_is_disconnected() {
     wait_for_the_end(&mut near);
 }
 
-/// A node that is cut off may acknowledge messages, and means to tell of them later. If its process ends first, nobody does.
+/// A node that is cut off may acknowledge messages, and plans to report them later. If its process ends first, they go unreported.
 #[test]
 fn who_subscribes_while_a_node_is_silent_is_disconnected_when_its_process_ends() {
     let mut cluster = Cluster::start(&[]);
@@ -314,7 +314,7 @@ fn who_subscribes_while_a_node_is_silent_is_disconnected_when_its_process_ends()
     wait_for_the_end(&mut late);
 }
 
-/// The notice of the missed messages ends with the publisher's node, so the frozen one must notice by itself.
+/// The report of the missed messages ends with the publisher's node, so the frozen one must notice by itself.
 #[test]
 fn a_node_that_was_given_up_disconnects_its_subscribers_without_a_notice() {
     let mut cluster = Cluster::start(&[]);

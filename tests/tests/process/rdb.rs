@@ -382,7 +382,7 @@ fn bgsave_writes_beside_and_reports_when_it_is_done() {
     assert!(reply.contains("ERR syntax error"), "{reply}");
 }
 
-/// Sends SYNC, and answers the file and the connection behind it.
+/// Sends SYNC, and returns the file and the connection behind it.
 fn sync(server: &Server, version: Option<&str>) -> (Vec<u8>, BufReader<TcpStream>) {
     let mut client = server.client();
     if let Some(version) = version {

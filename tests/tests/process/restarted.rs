@@ -1,4 +1,4 @@
-//! A node that has restarted holds large collections otherwise than the others: on disk, or built in another order. Entries must not notice.
+//! A node that has restarted holds large collections differently from others: on disk, or built in another order. Entries must not notice.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -90,7 +90,7 @@ impl Site {
         server
     }
 
-    /// Runs `tinykv-server --backup`. Answers all that it prints, as an error if it fails.
+    /// Runs `tinykv-server --backup`. Returns all that it prints, as an error if it fails.
     pub(crate) fn task(&self, words: &[&str]) -> Result<String, String> {
         let output = Command::new(program())
             .arg("--backup")

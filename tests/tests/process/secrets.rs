@@ -1,4 +1,4 @@
-//! What is secret shows nowhere: not in the log, however much it tells, and in no answer that describes the server.
+//! Secrets appear nowhere: not in the log at any level, and in no reply that describes the server.
 
 use tests::process::{Cluster, until};
 

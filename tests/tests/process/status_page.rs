@@ -33,7 +33,7 @@ fn figures(port: u16) -> Value {
     })
 }
 
-/// Waits for a headline that begins with `text`, and answers the figures of that moment.
+/// Waits for a headline that begins with `text`, and returns the figures of that moment.
 pub(super) fn until_headline(port: u16, tone: &str, text: &str) -> Value {
     until(text, || {
         let figures = figures(port);

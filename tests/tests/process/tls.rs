@@ -33,7 +33,7 @@ impl TlsServer {
         }
     }
 
-    /// The reply to a command on a new connection; none if that is refused.
+    /// The reply to a command on a new connection; `None` if that is refused.
     fn ask(&self, config: &Arc<ClientConfig>, args: &[&str]) -> Option<Frame> {
         Client::connect_tls(self.tls_port, config)
             .and_then(|mut client| client.call(args))

@@ -215,7 +215,7 @@ fn an_older_leader_brings_a_new_store_up_to_date() {
     world.write(others[1], 1, 101);
 }
 
-/// Two go on without the third, which has executed what they have lost: it must not go on as if nothing were.
+/// Two go on without the third, which has executed entries that they have lost. The third must not go on as if nothing had happened.
 #[test]
 fn one_that_has_executed_what_the_others_lost_stops() {
     let mut world = world(3, Sabotage::None);

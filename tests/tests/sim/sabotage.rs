@@ -1,7 +1,7 @@
 //! The proof that the checkers notice a broken rule: builds that break one on purpose, each of which a named check must catch.
 //!
-//! Most are caught by the swarm within a few seeds. A directed scenario covers each unlikely case. Without the
-//! broken rule it must pass. A panic counts only if it has the message of the check that guards the rule.
+//! Most are caught by the swarm within a few seeds. For the unlikely ones there is a directed scenario, which must pass without the
+//! broken rule. A panic counts only if it has the message of the check that guards the rule.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -314,7 +314,7 @@ fn loyalty_that_is_forgotten_in_a_restart_is_noticed() {
     });
 }
 
-/// What was made for another Region, epoch or term must be refused, and leave nothing behind.
+/// A request for another Region, epoch or term must be refused, and have no effect.
 fn propose_the_outdated(sabotage: Sabotage) {
     let mut world = world(1, sabotage);
     let leader = world.elect();

@@ -7,7 +7,7 @@ use tests::sim::{Sabotage, swarm};
 /// Seeds of an ordinary test run.
 const SEEDS: u64 = 240;
 
-/// Acknowledged operations, transactions that found what they watched unchanged or changed, and scripts that found what they expected.
+/// Counts of acknowledged operations, of transactions that committed or aborted, and of scripts that found the expected value.
 type Counts = [u64; 4];
 
 fn run_seeds(seeds: std::ops::Range<u64>) -> Counts {

@@ -66,7 +66,7 @@ impl Primary {
         self.state.lock()
     }
 
-    /// Sends commands, separated by `;`, to the replicas at once. Answers the offset behind them.
+    /// Sends commands, separated by `;`, to the replicas at once. Returns the offset behind them.
     pub(super) fn write(&self, commands: &str) -> usize {
         for command in commands.split("; ") {
             self.state().append(command);

@@ -43,7 +43,7 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().expect("the time").as_millis() as u64
 }
 
-/// Waits until all writes so far are saved. Answers a `restore-time` that has them.
+/// Waits until all writes so far are saved. Returns a `restore-time` that has them.
 pub(super) fn until_saved(server: &Server) -> u64 {
     let mut client = server.client();
     let mut after = |seconds: u64| {
@@ -60,7 +60,7 @@ pub(super) fn until_saved(server: &Server) -> u64 {
     saved + 1
 }
 
-/// Runs `tinykv-server --backup`. Answers all that it prints, as an error if it fails.
+/// Runs `tinykv-server --backup`. Returns all that it prints, as an error if it fails.
 pub(super) fn task(url: &str, words: &[&str]) -> Result<String, String> {
     let output = Command::new(program())
         .arg("--backup")

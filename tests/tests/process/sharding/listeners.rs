@@ -25,7 +25,7 @@ fn start(options: &[&str]) -> Cluster {
     )
 }
 
-/// With `a` in Region 2 and `b` in Region 3. Also answers the node that leads neither, and another one.
+/// With `a` in Region 2 and `b` in Region 3. Also returns the node that leads neither, and another one.
 fn start_sharded(options: &[&str]) -> (Cluster, usize, Client) {
     let cluster = start(options);
     for order in [

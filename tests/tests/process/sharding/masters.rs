@@ -59,7 +59,7 @@ fn fill(cluster: &Cluster) -> BTreeSet<String> {
     keys
 }
 
-/// Adds the keys of one page, and answers the next cursor.
+/// Adds the keys of one page, and returns the next cursor.
 fn page(client: &mut Client, cursor: &str, found: &mut BTreeSet<String>) -> String {
     let reply = client
         .call(&["SCAN", cursor, "COUNT", "5"])

@@ -65,7 +65,7 @@ impl Placed {
         placed
     }
 
-    /// Starts another node, and waits until it has joined the Root. Answers its id.
+    /// Starts another node, and waits until it has joined the Root. Returns its id.
     fn join(&mut self, more: &[&str]) -> u64 {
         let (_, member) = self.nodes.first_key_value().expect("a node");
         let through = format!("127.0.0.1:{}", member.port());
@@ -116,7 +116,7 @@ impl Placed {
         drop(node);
     }
 
-    /// Waits until all nodes say that the cluster is at rest, with a Region for each node. Answers the Regions.
+    /// Waits until all nodes say that the cluster is at rest, with a Region for each node. Returns the Regions.
     fn until_balanced(&self) -> Vec<Region> {
         let mut clients: Vec<_> = self.nodes.values().map(Server::client).collect();
         until("the cluster is balanced", || {

@@ -9,7 +9,7 @@ use crate::process::backups::{files, wait_for};
 
 const LIBRARY: &str = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('get', keys[1]) end)";
 
-/// Sets a key of each Region to its own name, and answers the keys.
+/// Sets a key of each Region to its own name, and returns the keys.
 fn fill(client: &mut Client, regions: &[Region]) -> Vec<String> {
     assert_eq!(client.text(&["FUNCTION", "LOAD", LIBRARY]), "l");
     let keys: Vec<_> = regions.iter().map(Region::tag).collect();
@@ -35,7 +35,7 @@ fn until_copied(cluster: &Placed, regions: &[Region]) {
     }
 }
 
-/// Recovers a Region as soon as its nodes have noticed the loss. Answers the outlook and the reply.
+/// Recovers a Region as soon as its nodes have noticed the loss. Returns the outlook and the reply.
 fn recover(client: &mut Client, region: &Region) -> [String; 2] {
     let order = format!("RAFT.RECOVER REGION {}", region.id);
     let outlook = until("the Region has no leader", || {
