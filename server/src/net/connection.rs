@@ -45,8 +45,8 @@ pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
     let ended = connection.run().await;
     drop(client);
     match ended {
-        Ok(ClosedBy::ByClient | ClosedBy::Idle) => {}
-        Ok(ClosedBy::ByServer) => {
+        Ok(ClosedBy::Client | ClosedBy::Idle) => {}
+        Ok(ClosedBy::Server) => {
             connection.session.subscriptions.end();
             linger(connection.stream.into_inner()).await;
         }
@@ -56,10 +56,10 @@ pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
 
 /// Who ended a connection.
 enum ClosedBy {
-    ByClient,
+    Client,
     /// The server, with nothing left to send or to read.
     Idle,
-    ByServer,
+    Server,
 }
 
 struct ClientConnection<S> {
@@ -107,7 +107,7 @@ impl<S: Socket> ClientConnection<S> {
                 () = until_outdated(&self.shared, &self.session) => {
                     users::follow(&self.shared, &mut self.session, false);
                     if self.session.closing {
-                        return Ok(ClosedBy::ByServer);
+                        return Ok(ClosedBy::Server);
                     }
                     continue;
                 }
@@ -129,7 +129,7 @@ impl<S: Socket> ClientConnection<S> {
                     leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
                     self.flush().await?;
                     if self.session.closing {
-                        return Ok(ClosedBy::ByServer);
+                        return Ok(ClosedBy::Server);
                     }
                     continue;
                 }
@@ -139,7 +139,7 @@ impl<S: Socket> ClientConnection<S> {
                 }
             };
             if received == 0 {
-                return Ok(ClosedBy::ByClient);
+                return Ok(ClosedBy::Client);
             }
             note_received(&self.shared, &client, received);
             client.note_activity();
@@ -148,12 +148,12 @@ impl<S: Socket> ClientConnection<S> {
                 self.note_buffers()?;
                 self.run_requests(&client).await?;
                 if self.session.closing {
-                    return Ok(ClosedBy::ByServer);
+                    return Ok(ClosedBy::Server);
                 }
                 if let Err(error) = parsed {
                     self.write_protocol_error(&error);
                     self.flush().await?;
-                    return Ok(ClosedBy::ByServer);
+                    return Ok(ClosedBy::Server);
                 }
                 let ran = !self.pipeline.is_empty();
                 let more = self.pipeline.finish();
@@ -165,7 +165,7 @@ impl<S: Socket> ClientConnection<S> {
             }
             if client.is_finishing() && *self.shared.store.stop.borrow() == StopMode::Now {
                 // A client that never pauses would be cut off in the middle of a write.
-                return Ok(ClosedBy::ByServer);
+                return Ok(ClosedBy::Server);
             }
         }
     }

@@ -430,9 +430,9 @@ async fn accept_tcp(
         match listener.accept().await {
             Ok((stream, address)) => {
                 // A client that expects TLS cannot read the reason for a refusal.
-                let reported = !is_tls;
+                let sends_reason = !is_tls;
                 if let Some((stream, socket)) =
-                    admit(&shared, stream, Some(address.ip()), reported).await
+                    admit(&shared, stream, Some(address.ip()), sends_reason).await
                     && let Ok(accepted) = accepted_tcp(&shared, stream, socket, address, is_tls)
                 {
                     hand_over(&senders, &mut turn, accepted).await;
@@ -521,13 +521,13 @@ async fn hand_over(
     }
 }
 
-/// Admits a connection and counts it for `maxclients`, or refuses it. If `reported` is true, a refused client is sent the reason. `from` is
+/// Admits a connection and counts it for `maxclients`, or refuses it. If `sends_reason` is true, a refused client is sent the reason. `from` is
 /// `None` for the Unix socket.
 pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     shared: &Shared,
     mut stream: S,
     from: Option<IpAddr>,
-    reported: bool,
+    sends_reason: bool,
 ) -> Option<(S, OpenSocket)> {
     let stats = &shared.store.stats;
     stats.connections_received.fetch_add(1, Ordering::Relaxed);
@@ -551,7 +551,7 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     );
     let stats = &shared.store.stats;
     stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
-    if reported {
+    if sends_reason {
         // The client may be gone; it is refused either way.
         let _ = stream.write_all(text.as_bytes()).await;
     }

@@ -81,7 +81,7 @@ impl Limits {
     /// The limits of the entry with this header.
     pub fn of(header: &pb::RequestHeader) -> Self {
         let mut limits: Self = header.limits.map(Into::into).unwrap_or_default();
-        for (limit, reported) in [
+        for (limit, logged) in [
             (&mut limits.command_max_bytes, header.command_max_bytes),
             (&mut limits.load_max_bytes, header.load_max_bytes),
             (
@@ -89,8 +89,8 @@ impl Limits {
                 header.stream_load_max_bytes,
             ),
         ] {
-            if reported > 0 {
-                *limit = reported as usize;
+            if logged > 0 {
+                *limit = logged as usize;
             }
         }
         limits

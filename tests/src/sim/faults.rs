@@ -6,7 +6,7 @@ use storage::ids::StoreId;
 use storage::level::Level;
 
 use super::power::End;
-use super::world::{Happening, TICK_MS, World};
+use super::world::{SimEvent, TICK_MS, World};
 
 impl World {
     /// kill -9 and a power cut at once.
@@ -66,7 +66,7 @@ impl World {
     pub fn refuse(&mut self, store: u64, gone: u64) {
         tracing::info!(target: "sim", "{store} is told that {gone} is gone");
         let after_ns = self.rng.random_range(100_000..60_000_000);
-        self.schedule_own(StoreId(store), after_ns, Happening::Refused(StoreId(gone)));
+        self.schedule_own(StoreId(store), after_ns, SimEvent::Refused(StoreId(gone)));
     }
 
     /// Starts a node from the contents of its disk.
@@ -79,7 +79,7 @@ impl World {
             return;
         }
         self.settle(StoreId(store));
-        self.schedule_own(StoreId(store), TICK_MS * 1_000_000, Happening::Tick);
+        self.schedule_own(StoreId(store), TICK_MS * 1_000_000, SimEvent::Tick);
         self.schedule_sync(StoreId(store));
     }
 
@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Sets whether this node's disk is nearly full. A crash resets that.
-    pub fn lower_disk(&mut self, store: u64, low: bool) {
+    pub fn set_disk_low(&mut self, store: u64, low: bool) {
         let room = if low { DiskRoom::Low } else { DiskRoom::Enough };
         let running = self.node(store).running.as_mut().expect("it runs");
         running.peer.set_disk_room(room);
@@ -158,8 +158,8 @@ impl World {
     }
 
     /// From now on, every message between nodes takes a little more than `ms`.
-    pub fn lengthen_lines(&mut self, ms: u64) {
-        self.network.line_ns = ms * 1_000_000;
+    pub fn set_latency(&mut self, ms: u64) {
+        self.network.latency_ns = ms * 1_000_000;
     }
 
     /// Repairs every cut link. Held messages are lost.

@@ -26,7 +26,7 @@ use transport::ForwardError;
 use super::client::{Client, Outcome, decode, request};
 use super::route::{HOLD, Sender, SimRoute, reported};
 use super::sabotage::Sabotage;
-use super::world::{Happening, World, lookup_in};
+use super::world::{SimEvent, World, lookup_in};
 use super::{accounts, watching};
 
 /// A connection is given up after this silence.
@@ -253,7 +253,7 @@ impl World {
         self.wake_after(id, SILENCE, Wake::Answer(Err(silent.into())));
         // Only the leader's current process may receive it: a connection does not survive a restart.
         if let Some(after_ns) = self.first_delay_ns(asker, leader) {
-            self.schedule_own(leader, after_ns, Happening::Forwarded(Box::new(forwarded)));
+            self.schedule_own(leader, after_ns, SimEvent::Forwarded(Box::new(forwarded)));
         }
     }
 
@@ -262,7 +262,7 @@ impl World {
         self.schedule_own(
             store,
             delay.as_nanos() as u64,
-            Happening::Wake(id, attempt, wake),
+            SimEvent::Wake(id, attempt, wake),
         );
     }
 
@@ -369,7 +369,7 @@ impl World {
                 self.schedule_own(
                     asker,
                     after_ns,
-                    Happening::Wake(id, attempt, Wake::Answer(result)),
+                    SimEvent::Wake(id, attempt, Wake::Answer(result)),
                 );
             }
         }

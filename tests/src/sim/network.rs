@@ -8,7 +8,7 @@ use storage::ids::StoreId;
 
 /// How bad the network is.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// The number of messages in 1000 that are lost.
     pub lost_permille: u32,
     /// The number of messages in 1000 that arrive twice.
@@ -17,15 +17,15 @@ pub struct Weather {
     pub late_permille: u32,
 }
 
-impl Weather {
+impl NetworkFaults {
     /// No message is lost, and each arrives within two milliseconds.
-    pub const FAIR: Self = Self {
+    pub const RELIABLE: Self = Self {
         lost_permille: 0,
         repeated_permille: 0,
         late_permille: 0,
     };
     /// The bad network that swarms use.
-    pub const FOUL: Self = Self {
+    pub const LOSSY: Self = Self {
         lost_permille: 20,
         repeated_permille: 20,
         late_permille: 20,
@@ -35,9 +35,9 @@ impl Weather {
 /// Links between nodes.
 #[derive(Debug)]
 pub(super) struct Network {
-    pub(super) weather: Weather,
+    pub(super) faults: NetworkFaults,
     /// The minimum delay of a message, in nanoseconds.
-    pub(super) line_ns: u64,
+    pub(super) latency_ns: u64,
     /// One-way: messages from the first to the second are lost.
     cut: BTreeSet<(StoreId, StoreId)>,
     /// One-way: messages from the first to the second wait.
@@ -45,10 +45,10 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(weather: Weather) -> Self {
+    pub(super) fn new(faults: NetworkFaults) -> Self {
         Self {
-            weather,
-            line_ns: 50_000,
+            faults,
+            latency_ns: 50_000,
             cut: BTreeSet::new(),
             held: BTreeSet::new(),
         }
@@ -77,15 +77,15 @@ impl Network {
 
     /// The delay in nanoseconds of each delivery of a message. There are zero, one or two deliveries.
     pub(super) fn delays_ns(&self, from: StoreId, to: StoreId, rng: &mut ChaCha8Rng) -> Vec<u64> {
-        if self.is_cut(from, to) || rng.random_ratio(self.weather.lost_permille, 1000) {
+        if self.is_cut(from, to) || rng.random_ratio(self.faults.lost_permille, 1000) {
             return Vec::new();
         }
-        let copies = 1 + usize::from(rng.random_ratio(self.weather.repeated_permille, 1000));
+        let copies = 1 + usize::from(rng.random_ratio(self.faults.repeated_permille, 1000));
         (0..copies)
             .map(
-                |_| match rng.random_ratio(self.weather.late_permille, 1000) {
+                |_| match rng.random_ratio(self.faults.late_permille, 1000) {
                     true => rng.random_range(2_000_000..400_000_000),
-                    false => self.line_ns + rng.random_range(0..1_950_000),
+                    false => self.latency_ns + rng.random_range(0..1_950_000),
                 },
             )
             .collect()

@@ -197,7 +197,7 @@ pub(super) struct Node {
     /// Counts the boots of the node's machine.
     boots: u64,
     /// While the node is down: it may have lost its log's tail.
-    lacks_end: bool,
+    lost_tail: bool,
     seed: u64,
     /// The cluster's initial members. Empty for a node that joins.
     initial_members: Vec<StoreId>,
@@ -233,7 +233,7 @@ impl Node {
             fuse: Fuse::default(),
             durability,
             boots: 0,
-            lacks_end: false,
+            lost_tail: false,
             seed: rng.random(),
             initial_members,
             log_retention_bytes: retention,
@@ -388,7 +388,7 @@ impl Node {
 
     /// Stops at once.
     pub(super) fn end(&mut self, end: &End, rng: &mut ChaCha8Rng) {
-        self.lacks_end = self.may_lack_tail();
+        self.lost_tail = self.may_lack_tail();
         self.running = None;
         self.fuse.clear();
         self.paused_until_ns = 0;
@@ -403,14 +403,14 @@ impl Node {
             return;
         }
         self.boots += 1;
-        self.lacks_end |= self.durability == Durability::Buffered;
+        self.lost_tail |= self.durability == Durability::Buffered;
     }
 
     /// Whether the node may have lost its log's tail, or will lose it.
     pub(super) fn may_lack_tail(&self) -> bool {
         let running = self.running.as_ref();
-        let lacks_end = running.map_or(self.lacks_end, |running| running.peer.may_lack_tail());
-        lacks_end || self.durability == Durability::Buffered && self.fuse.is_set()
+        let lost_tail = running.map_or(self.lost_tail, |running| running.peer.may_lack_tail());
+        lost_tail || self.durability == Durability::Buffered && self.fuse.is_set()
     }
 
     /// Replaces a lost disk with an empty one.

@@ -6,7 +6,7 @@ use storage::ids::StoreId;
 use storage::proto::command::RaftMessage;
 
 use super::node::Node;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 /// Time between two syncs of a log whose entries are not synced one by one.
 const SYNC_MS: u64 = 1_000;
@@ -96,7 +96,7 @@ impl World {
     pub(super) fn schedule_sync(&mut self, store: StoreId) {
         if self.options.durability == Durability::Buffered {
             let after_ms = self.rng.random_range(SYNC_MS / 2..SYNC_MS);
-            self.schedule_own(store, after_ms * 1_000_000, Happening::Sync);
+            self.schedule_own(store, after_ms * 1_000_000, SimEvent::Sync);
         }
     }
 

@@ -7,7 +7,7 @@ use storage::proto::command::MemberAction;
 
 use super::accounts::ACCOUNTS;
 use super::client::{Client, Outcome};
-use super::network::Weather;
+use super::network::NetworkFaults;
 use super::sabotage::Sabotage;
 use super::world::{Options, World};
 
@@ -44,7 +44,7 @@ fn run_with(seed: u64, durability: Durability, sabotage: Sabotage) -> Summary {
     let options = Options {
         seed,
         stores,
-        weather: Weather::FOUL,
+        faults: NetworkFaults::LOSSY,
         log_retention_bytes,
         durability,
         sabotage,

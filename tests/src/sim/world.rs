@@ -17,7 +17,7 @@ use storage::snapshot::ReceivedSnapshot;
 
 use super::client::{Client, History, Outcome, key_name, request};
 use super::forward::{Answers, Forwarded, Respond, Routed, Wake};
-use super::network::{Network, Weather};
+use super::network::{Network, NetworkFaults};
 use super::node::{
     AppliedEntry, Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command,
 };
@@ -41,7 +41,7 @@ pub struct Options {
     /// The level that their version supports at first.
     pub executes: Level,
     /// The network.
-    pub weather: Weather,
+    pub faults: NetworkFaults,
     /// Bytes of log that are kept for followers that are behind.
     pub log_retention_bytes: u64,
     /// How logs are written.
@@ -57,7 +57,7 @@ impl Options {
             seed,
             stores: 3,
             executes: level::NEWEST,
-            weather: Weather::FAIR,
+            faults: NetworkFaults::RELIABLE,
             log_retention_bytes: 1 << 20,
             durability: Durability::Synced,
             sabotage: Sabotage::None,
@@ -66,7 +66,7 @@ impl Options {
 }
 
 /// An event in the simulation.
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     Tick,
     /// The store thread resumes a stalled tick, with the time that it read before the stall.
     StalledTick(Now),
@@ -88,7 +88,7 @@ struct Event {
     store: StoreId,
     /// The incarnation of the node that this event is for. A message is for any incarnation.
     incarnation: Option<u64>,
-    happening: Happening,
+    kind: SimEvent,
 }
 
 /// Several nodes, their network, clocks and disks.
@@ -151,7 +151,7 @@ impl World {
             order: BinaryHeap::new(),
             events: BTreeMap::new(),
             nodes,
-            network: Network::new(options.weather),
+            network: Network::new(options.faults),
             old: BTreeSet::new(),
             snapshot_ns: 1_000_000..30_000_000,
             transfers: BTreeMap::new(),
@@ -369,7 +369,7 @@ impl World {
     /// Repairs all faults and removes members that lost their disk. Waits until all members vote and have caught up, then compares digests.
     pub fn converge(&mut self) {
         self.heal();
-        self.network.weather = Weather::FAIR;
+        self.network.faults = NetworkFaults::RELIABLE;
         for store in self.stores() {
             self.node(store).fuse.clear();
             self.node(store).paused_until_ns = 0;
@@ -437,13 +437,13 @@ impl World {
         self.events.insert(self.sequence, event);
     }
 
-    pub(super) fn schedule_own(&mut self, store: StoreId, after_ns: u64, happening: Happening) {
+    pub(super) fn schedule_own(&mut self, store: StoreId, after_ns: u64, kind: SimEvent) {
         let incarnation = Some(self.nodes[&store].incarnation);
         self.schedule(
             Event {
                 store,
                 incarnation,
-                happening,
+                kind,
             },
             after_ns,
         );
@@ -469,7 +469,7 @@ impl World {
             .incarnation
             .is_some_and(|incarnation| incarnation != node.incarnation);
         if void || node.running.is_none() {
-            if let Happening::DeliverSnapshot(number) = event.happening {
+            if let SimEvent::DeliverSnapshot(number) = event.kind {
                 // The connection is refused, which the sender sees.
                 self.fail_snapshot(number);
             }
@@ -485,38 +485,33 @@ impl World {
         true
     }
 
-    fn happen(
-        &mut self,
-        Event {
-            store, happening, ..
-        }: Event,
-    ) {
-        match happening {
-            Happening::Tick => {
+    fn happen(&mut self, Event { store, kind, .. }: Event) {
+        match kind {
+            SimEvent::Tick => {
                 let now = self.nodes[&store].now(self.time_ns);
                 let stall_ns = std::mem::take(&mut self.node(store.get()).next_stall_ns);
                 if stall_ns > 0 {
                     self.node(store.get()).paused_until_ns = self.time_ns + stall_ns;
-                    return self.schedule_own(store, stall_ns, Happening::StalledTick(now));
+                    return self.schedule_own(store, stall_ns, SimEvent::StalledTick(now));
                 }
                 self.tick(store, now);
             }
-            Happening::StalledTick(now) => {
+            SimEvent::StalledTick(now) => {
                 self.read_time_ms(store);
                 self.tick(store, now);
             }
-            Happening::Refused(gone) => {
+            SimEvent::Refused(gone) => {
                 if let Some(running) = self.node(store.get()).running.as_mut() {
                     running.peer.report_gone(gone);
                 }
             }
-            Happening::Sync => self.sync_log(store),
-            Happening::Apply => self.apply_one(store),
-            Happening::Checkpoint => self.finish_checkpoint(store),
-            Happening::Forwarded(forwarded) => self.run_forwarded(store, *forwarded),
-            Happening::Wake(id, attempt, wake) => self.wake(id, attempt, wake),
-            Happening::Deliver(message) => self.deliver(store, *message, None),
-            Happening::DeliverSnapshot(number) => self.deliver_snapshot(number),
+            SimEvent::Sync => self.sync_log(store),
+            SimEvent::Apply => self.apply_one(store),
+            SimEvent::Checkpoint => self.finish_checkpoint(store),
+            SimEvent::Forwarded(forwarded) => self.run_forwarded(store, *forwarded),
+            SimEvent::Wake(id, attempt, wake) => self.wake(id, attempt, wake),
+            SimEvent::Deliver(message) => self.deliver(store, *message, None),
+            SimEvent::DeliverSnapshot(number) => self.deliver_snapshot(number),
         }
         self.settle(store);
     }
@@ -528,7 +523,7 @@ impl World {
             running.peer.tick(now);
         }
         let late_ns = self.rng.random_range(0..2_000_000);
-        self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, Happening::Tick);
+        self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, SimEvent::Tick);
     }
 
     pub(super) fn deliver(
@@ -595,7 +590,7 @@ impl World {
     fn start_checkpoint(&mut self, store: StoreId) {
         self.freeze(store);
         let after_ns = self.rng.random_range(0..50_000_000);
-        self.schedule_own(store, after_ns, Happening::Checkpoint);
+        self.schedule_own(store, after_ns, SimEvent::Checkpoint);
     }
 
     /// A new configuration is checkpointed as soon as no other checkpoint is under way, as the apply worker does.
@@ -614,7 +609,7 @@ impl World {
             .applies_from_ns
             .saturating_sub(self.time_ns);
         let after_ns = stalled_ns + self.rng.random_range(0..500_000);
-        self.schedule_own(store, after_ns, Happening::Apply);
+        self.schedule_own(store, after_ns, SimEvent::Apply);
     }
 
     fn freeze(&mut self, store: StoreId) {
@@ -729,7 +724,7 @@ impl World {
             let event = Event {
                 store: to,
                 incarnation: None,
-                happening: Happening::DeliverSnapshot(self.snapshots_sent),
+                kind: SimEvent::DeliverSnapshot(self.snapshots_sent),
             };
             self.schedule(event, after_ns);
         }
@@ -748,12 +743,12 @@ impl World {
             return;
         }
         for after_ns in self.network.delays_ns(from, to, &mut self.rng) {
-            let happening = Happening::Deliver(Box::new(message.clone()));
+            let kind = SimEvent::Deliver(Box::new(message.clone()));
             self.schedule(
                 Event {
                     store: to,
                     incarnation: None,
-                    happening,
+                    kind,
                 },
                 after_ns,
             );

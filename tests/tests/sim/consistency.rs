@@ -88,7 +88,7 @@ fn a_learner_that_has_lost_a_command_is_stopped() {
     world.write(leader, 3, 2);
     // Nobody is promoted while a disk is nearly full.
     for store in 1..=3 {
-        world.lower_disk(store, true);
+        world.set_disk_low(store, true);
     }
     world.forget(learner);
     world.heal();

@@ -19,7 +19,7 @@ fn no_seed_breaks_a_promise() {
         .map(|seed| swarm::run_placed(seed, Sabotage::None))
         .sum();
     assert!(
-        sum.acknowledged > SEEDS * 100 && sum.moved > SEEDS && sum.verdicts > 0,
+        sum.acknowledged > SEEDS * 100 && sum.moved > SEEDS && sum.remote_outcomes > 0,
         "little got through: {sum:?}"
     );
     let changes = [sum.replacements, sum.returns, sum.joined, sum.removed];

@@ -399,9 +399,9 @@ fn forward_late(sabotage: Sabotage) {
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.run_ms(100);
     // For longer than a connection may be silent: then the log is asked, and the request is sent again.
-    world.lengthen_lines(1_500);
+    world.set_latency(1_500);
     let id = world.ask(follower, 1, Client::Increment);
-    world.lengthen_lines(0);
+    world.set_latency(0);
     world.transfer(leader, other);
     world.run_until(LONG_MS, "the other one leads", |world| {
         world.leader() == Some(other)

@@ -58,7 +58,7 @@ fn a_follower_reads_however_long_the_round_trip_is() {
     let mut world = world();
     let leader = world.elect();
     world.write(leader, 1, 42);
-    world.lengthen_lines(40);
+    world.set_latency(40);
     assert_eq!(world.read(other_than(leader), 1), Some(Some(42)));
 }
 
@@ -543,8 +543,8 @@ fn a_leader_whose_disk_is_nearly_full_hands_over_to_one_with_room() {
     // One of the others has no room either.
     let low = other_than(leader);
     let roomy = other_than(low);
-    world.lower_disk(low, true);
-    world.lower_disk(leader, true);
+    world.set_disk_low(low, true);
+    world.set_disk_low(leader, true);
     world.run_until(LONG_MS, "the one with room leads", |world| {
         world.leader() == Some(roomy)
     });
@@ -585,7 +585,7 @@ fn a_leader_with_a_slow_disk_hands_over_to_one_with_a_fast_one() {
 #[test]
 fn on_a_long_line_heartbeats_are_so_frequent_that_the_lease_does_not_end() {
     let mut world = world();
-    world.lengthen_lines(50);
+    world.set_latency(50);
     let leader = world.elect();
     world.run_ms(2_000);
     for _ in 0..1_000 {

@@ -21,7 +21,7 @@ const ALL_SLOTS: RangeInclusive<u32> = 0..=16_383;
 const MOST_SLOTS: RangeInclusive<u32> = 4_000..=16_383;
 
 /// The Regions that these slots visit: there, back, on to a third, and between two that are not the Root.
-const TOUR: [u64; 5] = [1, 2, 1, 3, 2];
+const MOVE_PATH: [u64; 5] = [1, 2, 1, 3, 2];
 
 const TWO_OWNERS: &str = "a slot has two owners";
 
@@ -42,7 +42,7 @@ fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld 
 fn strike_every_step(durability: Durability, fault: impl Fn(&ShardedWorld, u64, u64)) {
     for (seed, step) in (0..).zip(MoveStep::ALL) {
         let world = world(seed, durability, Sabotage::None);
-        for (nth, leg) in (seed..).zip(TOUR.windows(2)) {
+        for (nth, leg) in (seed..).zip(MOVE_PATH.windows(2)) {
             world.start_load();
             world.pin(MOST_SLOTS, leg[1]);
             world.run_until_executed(step);

@@ -30,8 +30,8 @@ impl DbCount {
     /// The count that applies to the commands of this request.
     #[inline]
     pub fn of(request: &Request) -> Self {
-        let reported = u8::try_from(request.databases).ok();
-        reported.and_then(Self::new).unwrap_or_default()
+        let configured = u8::try_from(request.databases).ok();
+        configured.and_then(Self::new).unwrap_or_default()
     }
 
     /// The number.

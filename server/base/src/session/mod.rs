@@ -22,7 +22,7 @@ use storage::proto::command::Request;
 pub use clients::{Client, ClientAddress, ClientRegistry};
 pub use login::Login;
 pub use queue::{MultiQueue, QueuedCommand};
-pub use tracks::Tracks;
+pub use tracks::ClientTracking;
 pub use watch::{RemoteWatch, SessionWatch};
 pub use window::Window;
 
@@ -107,7 +107,7 @@ pub struct Session {
     /// Where its reads run, unless CLIENT TRACKING overrides that: see [`Self::reads`].
     pub reads: Reads,
     /// Its mode and flags of CLIENT TRACKING.
-    pub tracks: Tracks,
+    pub tracks: ClientTracking,
     /// Whether its commands are queued for EXEC.
     pub multi: Multi,
     /// The most commands with long replies that it may put into one log entry.
@@ -140,7 +140,7 @@ impl Session {
             login: Login::new(users, users.default_user(), None),
             reply: ReplyMode::On,
             reads: Reads::default(),
-            tracks: Tracks::default(),
+            tracks: ClientTracking::default(),
             multi: Multi::No,
             window: Window::default(),
             watch: None,
@@ -196,12 +196,12 @@ impl Session {
     /// Makes its subscription counts visible to other threads.
     pub fn note_subscriptions(&self) {
         self.client.subscribed.note(&self.subscriptions);
-        self.note_hears();
+        self.note_push_support();
     }
 
     /// Records in the client's mailbox what it can receive besides replies.
-    fn note_hears(&self) {
-        self.client.mailbox.note_hears(match self.protocol {
+    fn note_push_support(&self) {
+        self.client.mailbox.note_push_support(match self.protocol {
             Protocol::Resp3 => PushSupport::Pushes,
             Protocol::Resp2 if self.subscriptions.is_empty() => PushSupport::Nothing,
             Protocol::Resp2 => PushSupport::Messages,
@@ -228,7 +228,7 @@ impl Session {
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         self.client.set_protocol(protocol);
-        self.note_hears();
+        self.note_push_support();
     }
 }
 

@@ -6,7 +6,7 @@ use crate::notify::tracking::TrackingMode;
 
 /// A client's tracking mode and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tracks {
+pub struct ClientTracking {
     /// The keys for which it gets invalidations; `None` if it does not track.
     pub mode: Option<TrackingMode>,
     /// NOLOOP: no invalidations for its own writes.
@@ -15,7 +15,7 @@ pub struct Tracks {
     pub has_chosen: bool,
 }
 
-impl Tracks {
+impl ClientTracking {
     /// Whether the client caches the keys that its next command reads.
     #[inline]
     pub fn keeps_copies(self) -> bool {
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn a_choice_is_about_one_command() {
-        let tracks = |mode, has_chosen| Tracks {
+        let tracks = |mode, has_chosen| ClientTracking {
             mode,
             no_loop: false,
             has_chosen,
@@ -59,7 +59,7 @@ mod tests {
     fn requests_name_their_client_only_where_it_matters() {
         let marked = |mode, no_loop| {
             let mut request = Request::default();
-            let tracks = Tracks {
+            let tracks = ClientTracking {
                 mode,
                 no_loop,
                 has_chosen: false,

@@ -65,12 +65,12 @@ impl Scale {
             true => expire_at_ms.saturating_sub(ctx.view.now_ms()),
             false => ctx.skew.unix_ms(expire_at_ms),
         };
-        let reported = if self.seconds {
+        let given = if self.seconds {
             left_ms.div_ceil(1000)
         } else {
             left_ms
         };
-        reported as i64
+        given as i64
     }
 }
 

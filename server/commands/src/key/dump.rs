@@ -59,13 +59,13 @@ impl Options {
             } else if args.flag("ABSTTL") {
                 options.absolute = true;
             } else if options.frequency.is_none() && args.remaining() > 1 && args.flag("IDLETIME") {
-                let reported = u64::try_from(args.int()?);
-                let idle_seconds = reported
+                let given = u64::try_from(args.int()?);
+                let idle_seconds = given
                     .map_err(|_| CommandError::reply("ERR Invalid IDLETIME value, must be >= 0"))?;
                 options.idle_seconds = Some(idle_seconds);
             } else if options.idle_seconds.is_none() && args.remaining() > 1 && args.flag("FREQ") {
-                let reported = u8::try_from(args.int()?);
-                let frequency = reported.map_err(|_| {
+                let given = u8::try_from(args.int()?);
+                let frequency = given.map_err(|_| {
                     CommandError::reply("ERR Invalid FREQ value, must be >= 0 and <= 255")
                 })?;
                 options.frequency = Some(frequency);

@@ -331,8 +331,8 @@ fn claim_options<'a>(
         }
     }
     // An invalid time means now, as in Redis.
-    let reported = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
-    claim.delivered_ms = reported.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
+    let given = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
+    claim.delivered_ms = given.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
     Ok((claim, last_id))
 }
 

@@ -31,13 +31,13 @@ impl Unit {
             .map(|(_, unit)| unit)
     }
 
-    /// Takes the option's value. `reported` is the command's earlier expiry option, if any. Only the same option may follow it.
+    /// Takes the option's value. `earlier` is the command's earlier expiry option, if any. Only the same option may follow it.
     pub(crate) fn value<'a>(
         self,
         args: &mut Args<'a>,
-        reported: Option<(&'a [u8], Self)>,
+        earlier: Option<(&'a [u8], Self)>,
     ) -> CommandResult<&'a [u8]> {
-        if reported.is_some_and(|(_, unit)| unit != self) {
+        if earlier.is_some_and(|(_, unit)| unit != self) {
             return Err(CommandError::SYNTAX);
         }
         args.bytes()

@@ -128,9 +128,9 @@ impl<'a> Change<'a> {
                     let unit = Unit::take(args).ok_or(CommandError::SYNTAX)?;
                     Self::At(unit.value(args, None)?, unit)
                 }
-                (Self::At(value, reported), false) => {
+                (Self::At(value, earlier), false) => {
                     let unit = Unit::take(args).ok_or(CommandError::SYNTAX)?;
-                    Self::At(unit.value(args, Some((value, reported)))?, unit)
+                    Self::At(unit.value(args, Some((value, earlier)))?, unit)
                 }
                 (Self::At(..), true) | (Self::Persist, false) => return Err(CommandError::SYNTAX),
             };

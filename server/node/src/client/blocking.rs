@@ -332,22 +332,20 @@ impl WaitingConnection<'_> {
                 continue;
             };
             let batch = self.one(call);
-            let reported = self
+            let info = self
                 .shared
                 .regions
                 .run(&batch, self.session.reads())
                 .await?;
-            ids.push((id_at, last_id(&reported.replies)));
+            ids.push((id_at, last_id(&info.replies)));
         }
         Ok(ids)
     }
 }
 
 /// The last id in a reply of XINFO STREAM, or `0-0` if the reply has no id.
-fn last_id(reported: &[u8]) -> Vec<u8> {
-    let mut lines = reported
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::trim_ascii);
+fn last_id(info: &[u8]) -> Vec<u8> {
+    let mut lines = info.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     lines.find(|line| *line == b"last-generated-id");
     // Its length comes first.
     lines.nth(1).map_or_else(|| b"0-0".to_vec(), <[u8]>::to_vec)
@@ -359,8 +357,8 @@ mod tests {
 
     #[test]
     fn the_last_id_is_found() {
-        let reported = b"*4\r\n$6\r\nlength\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n5-1\r\n";
-        assert_eq!(last_id(reported), b"5-1");
+        let info = b"*4\r\n$6\r\nlength\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n5-1\r\n";
+        assert_eq!(last_id(info), b"5-1");
         assert_eq!(last_id(b"-ERR no such key\r\n"), b"0-0");
     }
 }

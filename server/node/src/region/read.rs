@@ -265,7 +265,7 @@ fn run_transaction(
     if asked.begins {
         let check =
             |key: &WatchedKey| dataset.watched(machine::database(key.db)?, &key.key, reader.now_ms);
-        let reported = Transaction {
+        let watch_state = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
             last_commit: dataset.shard().last_commit(),
             watched: asked
@@ -275,7 +275,7 @@ fn run_transaction(
                 .collect::<storage::Result<_>>()?,
             ..Transaction::default()
         };
-        return Ok(Ok(reported.encode_to_vec().into()));
+        return Ok(Ok(watch_state.encode_to_vec().into()));
     }
     let protocol = machine::protocol(request.protocol);
     let since = LogIndex(asked.unchanged_up_to);

@@ -70,7 +70,7 @@ impl WrittenPositions {
     /// How many voters besides the leader have these writes in their logs.
     pub(super) fn holding(&self, shared: &Shared, reports: &[Report]) -> u64 {
         self.least(shared, |target, index| {
-            let reported = followers(target, reports).filter(|it| it.commit_index >= index.get());
+            let confirming = followers(target, reports).filter(|it| it.commit_index >= index.get());
             let known = match target {
                 Target::Replica(region) => {
                     let status = region.status();
@@ -78,7 +78,7 @@ impl WrittenPositions {
                 }
                 Target::Remote(remote) => remote.placement().taken().count() as u64 / 2,
             };
-            known.max(reported.count() as u64)
+            known.max(confirming.count() as u64)
         })
     }
 
@@ -96,10 +96,10 @@ impl WrittenPositions {
             })
         });
         let others = self.least(shared, |target, index| {
-            let reported = followers(target, reports).filter(|it| has_synced(it, index));
+            let confirming = followers(target, reports).filter(|it| has_synced(it, index));
             let status = target.replica().map(|region| region.status());
             let known = status.map_or(0, |status| Replicas::of(&status).synced(index, &status));
-            known.max(reported.count() as u64)
+            known.max(confirming.count() as u64)
         });
         (local, others)
     }

@@ -19,9 +19,9 @@ use crate::store::queue::MpscQueue;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DriverThread {
     /// The store thread, or an I/O thread that would otherwise wait for the network.
-    FreeThread,
+    Free,
     /// An I/O thread that has more requests to parse.
-    BusyThread,
+    Busy,
     /// Either thread, driving several Regions. Their workers can execute in parallel, but a single driver cannot.
     Several,
 }
@@ -32,8 +32,8 @@ impl DriverThread {
     /// 1 took a fifth more CPU time.
     fn own_max_bytes(self) -> usize {
         match self {
-            Self::FreeThread => 64 << 10,
-            Self::BusyThread => 16 << 10,
+            Self::Free => 64 << 10,
+            Self::Busy => 16 << 10,
             Self::Several => 2_500,
         }
     }
@@ -84,7 +84,7 @@ impl Executor {
             machine,
             worker,
             progress,
-            drives: DriverThread::FreeThread,
+            drives: DriverThread::Free,
             has_others: false,
             in_flight: 0,
             applied: None,
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn a_busy_thread_executes_less() {
         let mut executor = executor();
-        executor.driven_by(DriverThread::BusyThread, false);
+        executor.driven_by(DriverThread::Busy, false);
         executor.execute(task(1, &[0; MAX_BYTES / 2], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
     }
@@ -263,7 +263,7 @@ mod tests {
         let mut executor = executor();
         let machine = executor.machine.clone();
         assert!(machine.may_be_cold(), "nothing is known yet");
-        executor.driven_by(DriverThread::FreeThread, true);
+        executor.driven_by(DriverThread::Free, true);
         executor.execute(task(1, b"value", false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
         executor.reported();

@@ -323,8 +323,8 @@ impl Peer {
         let skew = ClockSkew::new(header.now_ms, header.ahead_ms);
         if skew.is_some() {
             for request in &mut coalesced.requests {
-                if let Some(reported) = unix_time::in_region_time(&request.commands, skew) {
-                    request.commands = reported;
+                if let Some(converted) = unix_time::in_region_time(&request.commands, skew) {
+                    request.commands = converted;
                 }
             }
         }

@@ -60,8 +60,8 @@ impl DriverLock {
             return;
         };
         let thread = match may_wait {
-            true => DriverThread::FreeThread,
-            false => DriverThread::BusyThread,
+            true => DriverThread::Free,
+            false => DriverThread::Busy,
         };
         let (drives, gathered) = (drives(&drivers, thread), groups.len());
         for driver in drivers.iter_mut() {
@@ -219,7 +219,7 @@ impl StoreLoop {
         while self.timers.ticks.take_deferred(instant) {
             self.tick(drivers, now);
         }
-        let drives = drives(drivers, DriverThread::FreeThread);
+        let drives = drives(drivers, DriverThread::Free);
         drivers.retain_mut(|it| !it.has_input || it.dispatch(drives, self.takes_part(it), now));
         self.on_time(drivers, now);
         self.lock.settle(drivers, |driver| {

@@ -426,7 +426,7 @@ impl Large for HashTable {
     ) -> Result<Option<Self>> {
         let mut table = Self::gather(elements)?;
         table.absent = count_absent("hash", meta, table.fields.len())?;
-        let expiring = numbers_of_meta(meta).map_or(0, |reported| reported.expiring);
+        let expiring = numbers_of_meta(meta).map_or(0, |meta_numbers| meta_numbers.expiring);
         let absent = usize::try_from(expiring)
             .ok()
             .and_then(|expiring| expiring.checked_sub(table.expiries.fields));
@@ -479,9 +479,9 @@ impl Large for HashTable {
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {
         check_len("hash", meta.get(..8).unwrap_or(meta), self.fields.len())?;
-        let reported = numbers_of_meta(meta).map_or(0, |reported| reported.expiring);
+        let meta_numbers = numbers_of_meta(meta).map_or(0, |meta_numbers| meta_numbers.expiring);
         let expiring = self.expiring();
-        if reported == expiring as u64 {
+        if meta_numbers == expiring as u64 {
             return Ok(());
         }
         Err(Error::corrupt(
@@ -538,14 +538,14 @@ fn numbers_of_meta(meta: &[u8]) -> Option<ExpirySummary> {
 
 /// The earliest and the latest expiry of fields, from the key's own record; `None` if no field expires.
 pub(crate) fn expiry_bounds_of_meta(meta: &[u8]) -> Option<(u64, u64)> {
-    numbers_of_meta(meta).map(|reported| (reported.next, reported.latest))
+    numbers_of_meta(meta).map(|meta_numbers| (meta_numbers.next, meta_numbers.latest))
 }
 
 /// The earliest expiry of fields, and the latest one if all have one, from the key's own record.
 pub(crate) fn expiries_of_meta(meta: &[u8]) -> (Option<u64>, Option<u64>) {
-    let Some(reported) = numbers_of_meta(meta) else {
+    let Some(meta_numbers) = numbers_of_meta(meta) else {
         return (None, None);
     };
-    let last = (reported.expiring == reported.fields).then_some(reported.latest);
-    (Some(reported.next), last)
+    let last = (meta_numbers.expiring == meta_numbers.fields).then_some(meta_numbers.latest);
+    (Some(meta_numbers.next), last)
 }

@@ -211,8 +211,8 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
         let id = read_raw_id(&mut first).filter(|_| first.is_empty())?;
         log.push_node(id, string::read(input)?, anew)?;
     }
-    let reported = string::read_length(input)?;
-    let len = if anew { log.view().len() } else { reported };
+    let stored = string::read_length(input)?;
+    let len = if anew { log.view().len() } else { stored };
     let last_id = read_id(input)?;
     let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, len as u64);
     if kind != STREAM {
@@ -270,8 +270,8 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
         log.view().entries_up_to(last_id, level)
     } else {
         // Any other negative number is a count that has passed the greatest signed number, as in Redis.
-        let reported = string::read_length(input)?;
-        Some(reported as u64).filter(|_| reported != UNKNOWN)
+        let stored = string::read_length(input)?;
+        Some(stored as u64).filter(|_| stored != UNKNOWN)
     };
     // Deliveries that are not yet assigned to a consumer.
     let mut deliveries = BTreeMap::new();

@@ -106,7 +106,7 @@ pub struct Summary {
     /// New replicas on a node that had the Region before.
     pub returns: u64,
     /// Writes from a node without a replica, whose outcome the replicas reported.
-    pub verdicts: u64,
+    pub remote_outcomes: u64,
     /// Nodes that were added.
     pub joined: u64,
     /// Nodes that were removed.
@@ -129,7 +129,7 @@ impl std::iter::Sum for Summary {
             replicas: sum.replicas + run.replicas,
             replacements: sum.replacements + run.replacements,
             returns: sum.returns + run.returns,
-            verdicts: sum.verdicts + run.verdicts,
+            remote_outcomes: sum.remote_outcomes + run.remote_outcomes,
             joined: sum.joined + run.joined,
             removed: sum.removed + run.removed,
         })

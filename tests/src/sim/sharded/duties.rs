@@ -22,7 +22,7 @@ const PURGE_KEYS: u32 = 8;
 
 impl Store {
     /// Proposes a shard command to a Region, once.
-    pub(super) async fn step_once(
+    pub(super) async fn propose_shard_command_once(
         self: &Rc<Self>,
         region: RegionId,
         action: Action,
@@ -44,17 +44,23 @@ impl Store {
         action: Action,
         revision: u64,
     ) -> Option<ShardCommandResult> {
-        if self.scene.any(0..100) < self.scene.network.borrow().weather.repeated_permille.into() {
+        if self.scene.any(0..100) < self.scene.network.borrow().faults.repeated_permille.into() {
             let (action, most_ms) = (action.clone(), 1 << self.scene.any(2..12));
             self.spawn(async move |store| {
                 store.scene.rest_ms(0..most_ms).await;
-                store.step_once(region, action, revision).await
+                store
+                    .propose_shard_command_once(region, action, revision)
+                    .await
             });
         }
         // A shard command goes on even if its sender has timed out.
-        self.spawn(async move |store| store.step_once(region, action, revision).await)
-            .await
-            .ok()?
+        self.spawn(async move |store| {
+            store
+                .propose_shard_command_once(region, action, revision)
+                .await
+        })
+        .await
+        .ok()?
     }
 
     /// Sets a cluster setting to an arbitrary value. Returns `None` if there is no answer.

@@ -122,7 +122,7 @@ impl Store {
             if map.has(region) {
                 self.scene.check_deletion(region, self.id, replica_id);
             }
-            self.stir(region, |peer, _| peer.stop());
+            self.with_peer(region, |peer, _| peer.stop());
             machine.pending_requests().forget();
             self.replicas.borrow_mut().remove(&region);
             self.kept.borrow_mut().alive.remove(&region);

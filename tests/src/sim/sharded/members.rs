@@ -35,7 +35,7 @@ impl Store {
                 && may_hand_over()
                 && now_ns >= next_transfer_ns
             {
-                self.stir(region, |peer, now| peer.transfer_leader_to(to, now));
+                self.with_peer(region, |peer, now| peer.transfer_leader_to(to, now));
                 next_transfer_ns = now_ns + TRANSFER_PAUSE_NS;
             }
             if map.placement(region).is_some() {
@@ -78,7 +78,7 @@ impl Store {
                     .await;
             }
             MembershipAction::HandOver(to) => {
-                return self.stir(region, |peer, now| peer.transfer_leader_to(to, now));
+                return self.with_peer(region, |peer, now| peer.transfer_leader_to(to, now));
             }
             MembershipAction::Finish(store) | MembershipAction::GiveUp(store) => {
                 let over = Leaving {

@@ -79,7 +79,7 @@ impl ShardedWorld {
         self.crash(store);
         // Report the node as unreachable, as its broken links would. Otherwise an observer is missed only at its turn.
         for other in self.scene.running() {
-            other.stir(FIRST_REGION, |peer, _| {
+            other.with_peer(FIRST_REGION, |peer, _| {
                 peer.report_unreachable(StoreId(store))
             });
         }
@@ -145,7 +145,7 @@ impl ShardedWorld {
             loop {
                 let revision = store.root().map().revision;
                 match store
-                    .step_once(FIRST_REGION, action.clone(), revision)
+                    .propose_shard_command_once(FIRST_REGION, action.clone(), revision)
                     .await
                 {
                     Some(outcome) if outcome.took_effect => return,
@@ -158,7 +158,7 @@ impl ShardedWorld {
     /// Makes the node `to` the leader of a Region.
     pub fn hand_over(&self, region: u64, to: u64) {
         self.store(self.leader(region).expect("a leader"))
-            .stir(RegionId(region), |peer, now| {
+            .with_peer(RegionId(region), |peer, now| {
                 peer.transfer_leader_to(StoreId(to), now)
             });
         self.run_until("a transfer", || self.leader(region) == Some(to));

@@ -116,7 +116,7 @@ impl Store {
             self.other_replicas(region).into_iter().map(ask).collect();
         while let Some(outcome) = answers.next().await {
             if outcome != Outcome::Unknown {
-                self.scene.summary.borrow_mut().verdicts += 1;
+                self.scene.summary.borrow_mut().remote_outcomes += 1;
                 return outcome;
             }
         }

@@ -32,7 +32,7 @@ impl Scene {
     }
 
     /// Why the cluster is not at rest yet, or `None` if it is.
-    pub(super) fn unrest(&self) -> Option<&'static str> {
+    pub(super) fn pending_work(&self) -> Option<&'static str> {
         let (root, ids) = (self.running()[0].root(), self.ids());
         if root.is_sharded() && !root.map().is_balanced {
             return Some(BALANCER_HAS_WORK);
@@ -43,12 +43,12 @@ impl Scene {
         }
         let mut regions = holders.iter();
         regions
-            .find_map(|(region, stores)| unrest_of(*region, stores, &root, &ids))
-            .or_else(|| self.unrest_of_placement(&root, self.placing?))
+            .find_map(|(region, stores)| pending_work_of(*region, stores, &root, &ids))
+            .or_else(|| self.pending_placement(&root, self.placing?))
     }
 
     /// Why placement is not at rest yet. The map still counts as balanced until the Root's leader notices a change of the nodes.
-    fn unrest_of_placement(&self, root: &Shard, placing: Placing) -> Option<&'static str> {
+    fn pending_placement(&self, root: &Shard, placing: Placing) -> Option<&'static str> {
         let (map, ids) = (root.map(), self.ids());
         let nodes = ids.iter().map(|id| (*id, placing.node(*id))).collect();
         let regions = balancer::wanted_regions(root, ids.len(), 0);
@@ -151,7 +151,7 @@ impl Scene {
 }
 
 /// Why a Region that these `stores` have is not at rest yet. `all` are the nodes of the cluster.
-fn unrest_of(
+fn pending_work_of(
     region: RegionId,
     stores: &[Rc<Store>],
     root: &Shard,

@@ -18,7 +18,7 @@ use super::store::Store;
 use super::tasks::Tasks;
 use crate::sim::Options;
 use crate::sim::client::History;
-use crate::sim::network::{Network, Weather};
+use crate::sim::network::{Network, NetworkFaults};
 use crate::sim::node::Node;
 use crate::sim::power::End;
 
@@ -63,7 +63,7 @@ impl Scene {
             placing,
             replicas: placing.map_or(0, |it| it.replicas).into(),
             tasks: Tasks::default(),
-            network: Network::new(Weather::FAIR).into(),
+            network: Network::new(NetworkFaults::RELIABLE).into(),
             snapshots: tempfile::tempdir().expect("a temporary directory"),
             history: RefCell::default(),
             jobs: RefCell::default(),

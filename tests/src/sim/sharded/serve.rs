@@ -129,7 +129,7 @@ impl Store {
     fn propose_pops(&self, machine: &Machine, pops: Vec<Pop>) {
         for pop in pops {
             let proposal = Proposal::of_pop(pop, machine.waits());
-            self.stir(machine.shard().region(), |peer, now| {
+            self.with_peer(machine.shard().region(), |peer, now| {
                 peer.propose_raft_command(vec![proposal], now)
             });
         }
@@ -146,7 +146,7 @@ impl Store {
             request,
             Box::new(|result| drop(sender.send(result))),
         );
-        self.stir(region, |peer, now| {
+        self.with_peer(region, |peer, now| {
             peer.propose_raft_command(vec![proposal], now)
         })
         .ok_or(Error::RegionNotFound)?;
@@ -156,7 +156,7 @@ impl Store {
     /// Waits until this node's replica has every write that was acknowledged before the call.
     pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        self.stir(region, |peer, _| {
+        self.with_peer(region, |peer, _| {
             peer.read_index(Box::new(|result| drop(sender.send(result))))
         });
         receiver.await.unwrap_or(Err(Error::RegionNotFound))

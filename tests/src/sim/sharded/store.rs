@@ -50,7 +50,7 @@ pub(super) struct Store {
     /// The revision of the Root's map from which this node last learnt the owners.
     learnt: Cell<u64>,
     /// The Peers that have had an input since their last Ready.
-    stirred: RefCell<BTreeSet<RegionId>>,
+    with_input: RefCell<BTreeSet<RegionId>>,
     notifier: Notify,
     clock: Clock,
     node: Rc<RefCell<Node>>,
@@ -73,7 +73,7 @@ impl Store {
             changed: Notify::new(),
             kept: RefCell::default(),
             learnt: Cell::default(),
-            stirred: RefCell::default(),
+            with_input: RefCell::default(),
             notifier: Notify::new(),
             clock,
             node,
@@ -136,12 +136,12 @@ impl Store {
     }
 
     /// Gives a Peer an input. Its Ready is handled soon.
-    pub(super) fn stir<T>(
+    pub(super) fn with_peer<T>(
         &self,
         region: RegionId,
         input: impl FnOnce(&mut Peer, Now) -> T,
     ) -> Option<T> {
-        self.stirred.borrow_mut().insert(region);
+        self.with_input.borrow_mut().insert(region);
         self.notifier.notify_one();
         let (peer, now) = (&mut self.replica(region)?.peer, self.now());
         Some(self.scene.meter.charge(self.id, || input(peer, now)))
@@ -206,7 +206,7 @@ impl Store {
                 self.learn_owners();
             }
             for region in self.regions() {
-                self.stir(region, Peer::tick);
+                self.with_peer(region, Peer::tick);
                 self.propose_expired(region);
                 // A new member waits for a snapshot that lists it.
                 let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
@@ -219,7 +219,7 @@ impl Store {
 
     fn propose_expired(&self, region: RegionId) {
         if let Some(machine) = self.machine(region).filter(|_| self.leads(region)) {
-            self.stir(region, |peer, now| {
+            self.with_peer(region, |peer, now| {
                 let dataset = machine.dataset().read();
                 let now_ms = peer.logical_time().at(now).max(dataset.now_ms());
                 let mut keys = dataset.expired(now_ms, EXPIRED_KEYS);
@@ -262,9 +262,9 @@ impl Store {
             self.notifier.notified().await;
             // Inputs for other Regions arrive meanwhile, and share the disk write.
             self.scene.rest_ms(0..1).await;
-            let stirred = self.stirred.borrow().clone();
+            let with_input = self.with_input.borrow().clone();
             self.handle_readies()?;
-            for region in stirred.into_iter().filter(|region| self.leads(*region)) {
+            for region in with_input.into_iter().filter(|region| self.leads(*region)) {
                 let term = self.inspect(region, |it| it.peer.term()).expect("it leads");
                 if self.announced.borrow_mut().insert(region, term) != Some(term) {
                     self.announce(region);
@@ -275,14 +275,14 @@ impl Store {
     }
 
     fn handle_readies(self: &Rc<Self>) -> storage::Result<()> {
-        let (stirred, mut replicas, disk_ns) = (
-            self.stirred.take(),
+        let (with_input, mut replicas, disk_ns) = (
+            self.with_input.take(),
             self.replicas.borrow_mut(),
             self.node().disk_ns,
         );
         let each = replicas
             .iter_mut()
-            .filter(|(region, _)| stirred.contains(region));
+            .filter(|(region, _)| with_input.contains(region));
         let mut each: Vec<_> = each
             .map(|(region, it)| {
                 (
@@ -338,7 +338,7 @@ impl Store {
             let message = Box::new(message.clone());
             to.spawn(async move |to| {
                 to.scene.tasks.sleep(delay).await;
-                to.stir(region, |peer, now| peer.step(*message, None, now));
+                to.with_peer(region, |peer, now| peer.step(*message, None, now));
             });
         }
     }
@@ -354,7 +354,7 @@ impl Store {
         let sent = self.call(to, async move |to| {
             to.scene.summary.borrow_mut().snapshots += 1;
             let path = to.scene.snapshots.path().join(to.id.to_string());
-            to.stir(region, |peer, now| {
+            to.with_peer(region, |peer, now| {
                 peer.step(
                     message,
                     Some(snapshots::receive(&path, region, source)),
@@ -363,7 +363,7 @@ impl Store {
             })
         });
         let ok = matches!(sent.await, Ok(Some(_)));
-        self.stir(region, |peer, _| peer.report_snapshot(to, ok));
+        self.with_peer(region, |peer, _| peer.report_snapshot(to, ok));
     }
 
     /// Applies a Region's tasks until none is left.
@@ -371,7 +371,7 @@ impl Store {
         loop {
             // Now and then followers are far ahead of their leader.
             let is_late =
-                self.scene.any(0..1_000) < self.scene.network.borrow().weather.late_permille.into();
+                self.scene.any(0..1_000) < self.scene.network.borrow().faults.late_permille.into();
             self.scene
                 .tasks
                 .sleep(Duration::from_micros(
@@ -390,7 +390,7 @@ impl Store {
                 let applied = applied.expect("apply")?;
                 self.scene.check_slots(&machine, applied.index);
                 self.scene.check_leases(region, self.id, applied.index);
-                self.stir(region, |peer, now| peer.on_applied(applied, now));
+                self.with_peer(region, |peer, now| peer.on_applied(applied, now));
             }
             if self.scene.any(0..15) == 0 {
                 self.checkpoint(region);

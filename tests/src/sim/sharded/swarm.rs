@@ -10,7 +10,7 @@ use storage::proto::shard::{Empty, Leaving, Owner};
 
 use super::store::Store;
 use super::{MoveStep, Placing, ShardedWorld, Summary};
-use crate::sim::network::Weather;
+use crate::sim::network::NetworkFaults;
 use crate::sim::power::End;
 use crate::sim::{Options, Sabotage};
 
@@ -71,7 +71,7 @@ pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
 fn options(seed: u64, stores: u64, sabotage: Sabotage) -> Options {
     Options {
         stores,
-        weather: Weather::FOUL,
+        faults: NetworkFaults::LOSSY,
         log_retention_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 200 },
         durability: if seed.is_multiple_of(2) {
             Durability::Synced
@@ -163,7 +163,11 @@ impl Swarm {
             }
             _ => return,
         };
-        store.spawn(async |store| store.step_once(FIRST_REGION, action, 0).await);
+        store.spawn(async |store| {
+            store
+                .propose_shard_command_once(FIRST_REGION, action, 0)
+                .await
+        });
     }
 
     /// Now and then a node stays away, joins or is removed, or the number of replicas changes.
@@ -200,7 +204,11 @@ impl Swarm {
                     store: id.get(),
                     is_over: false,
                 });
-                asked.spawn(async |store| store.step_once(FIRST_REGION, leaving, 0).await);
+                asked.spawn(async |store| {
+                    store
+                        .propose_shard_command_once(FIRST_REGION, leaving, 0)
+                        .await
+                });
             }
             roll @ 14..20 if roll < 16 || scene.replicas.get() == 0 => {
                 // With fewer copies, one power cut may lose what was not synced.
@@ -249,7 +257,7 @@ impl Swarm {
             (13..25, Some(store)) => {
                 let regions = store.regions();
                 let region = regions[scene.any(0..regions.len() as u64) as usize];
-                store.stir(region, |peer, now| peer.transfer_leader_to(other, now));
+                store.with_peer(region, |peer, now| peer.transfer_leader_to(other, now));
             }
             (25..40, _) => {
                 tracing::info!(target: "sim", "the network is whole");

@@ -13,7 +13,7 @@ use super::checks::{FIXED_DB, MoveStep, Summary, fixed_keys};
 use super::clients::{REGISTERS, request_of};
 use super::scene::Scene;
 use super::store::Store;
-use crate::sim::network::{Network, Weather};
+use crate::sim::network::{Network, NetworkFaults};
 use crate::sim::power::End;
 use crate::sim::{Client, Options, Outcome};
 
@@ -41,7 +41,7 @@ impl ShardedWorld {
         world.restart_all();
         world.until_level_of_sharding();
         world.write_fixed_keys();
-        world.scene.network.borrow_mut().weather = world.scene.options.weather;
+        world.scene.network.borrow_mut().faults = world.scene.options.faults;
         world
     }
 
@@ -131,7 +131,10 @@ impl ShardedWorld {
     pub fn order(&self, action: Action) -> bool {
         self.complete(async move |store| {
             loop {
-                match store.step_once(FIRST_REGION, action.clone(), 0).await {
+                match store
+                    .propose_shard_command_once(FIRST_REGION, action.clone(), 0)
+                    .await
+                {
                     Some(outcome) => return outcome.took_effect,
                     None => store.scene.rest_ms(5..15).await,
                 }
@@ -249,7 +252,7 @@ impl ShardedWorld {
     /// Repairs all faults and stops the clients. Waits until no work is left, and checks slots and replicas.
     pub fn come_to_rest(&self) {
         let scene = &self.scene;
-        *scene.network.borrow_mut() = Network::new(Weather::FAIR);
+        *scene.network.borrow_mut() = Network::new(NetworkFaults::RELIABLE);
         for id in scene.ids() {
             scene.node(id).borrow().fuse.clear();
         }
@@ -262,7 +265,7 @@ impl ShardedWorld {
 
     pub(super) fn until_rest(&self) {
         let (scene, mut waited_ms) = (&self.scene, 0);
-        while let Some(why) = scene.unrest() {
+        while let Some(why) = scene.pending_work() {
             assert!(
                 waited_ms < TIMEOUT_MS,
                 "the cluster does not come to rest: {why}\n{}",

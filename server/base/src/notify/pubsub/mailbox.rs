@@ -141,7 +141,7 @@ impl SubscriberMailbox {
     }
 
     /// Notes what the client can be sent.
-    pub fn note_hears(&self, hears: PushSupport) {
+    pub fn note_push_support(&self, hears: PushSupport) {
         self.hears.store(hears as u8, Ordering::Relaxed);
     }
 

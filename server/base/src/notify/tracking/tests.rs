@@ -12,7 +12,7 @@ struct Heard(Arc<SubscriberMailbox>, Subscriptions);
 impl Heard {
     fn new(client: u64) -> Self {
         let mailbox = Arc::new(SubscriberMailbox::new(client));
-        mailbox.note_hears(PushSupport::Pushes);
+        mailbox.note_push_support(PushSupport::Pushes);
         mailbox.open();
         Self(Arc::clone(&mailbox), Subscriptions::new(mailbox))
     }
@@ -138,7 +138,7 @@ fn beyond_the_limit_copies_are_forgotten_until_it_holds() {
 fn another_client_is_told_in_its_place_until_it_is_gone() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
-    other.0.note_hears(PushSupport::Messages);
+    other.0.note_push_support(PushSupport::Messages);
     let redirect = Redirect {
         client: 2,
         mailbox: Arc::clone(&other.0),

@@ -104,7 +104,7 @@ pub struct Forwarded<R> {
     needs_level: bool,
     has_successor: bool,
     /// The log has reported that it cannot tell the outcome.
-    is_pending_void: bool,
+    log_cannot_tell: bool,
     blocked: Option<BlockedRequest>,
     /// `Some` once the link has broken.
     unanswered: Option<Unanswered>,
@@ -162,7 +162,7 @@ impl<R: Route> Forwarded<R> {
             reads_only,
             needs_level: request.needs_level > 0,
             has_successor: false,
-            is_pending_void: false,
+            log_cannot_tell: false,
             blocked: request.waiting.map(|_| BlockedRequest::default()),
             unanswered: None,
         })
@@ -190,14 +190,14 @@ impl<R: Route> Forwarded<R> {
         let blocked = self.blocked.as_ref();
         let is_dismissed = !has_link && blocked.is_some_and(|it| it.is_dismissed);
         let asks = self.pending.is_some()
-            && !self.is_pending_void
+            && !self.log_cannot_tell
             && match blocked {
                 // The replicas can only tell once nothing more can be appended.
                 Some(_) => !is_remote || self.has_successor || is_dismissed,
                 // The leader's answer is preferred, because it has the times for the statistics.
                 None => self.has_successor || !has_link,
             };
-        let leaves = |it: &&BlockedRequest| it.is_released || self.is_pending_void || !has_link;
+        let leaves = |it: &&BlockedRequest| it.is_released || self.log_cannot_tell || !has_link;
         let deadline_ns = self.unanswered.as_ref().and_then(|it| it.deadline_ns);
         Listen {
             answer: has_link,
@@ -210,7 +210,7 @@ impl<R: Route> Forwarded<R> {
             }),
             barrier: is_dismissed && !is_remote,
             release: has_link && blocked.is_some_and(|it| !it.is_released),
-            renewal: has_link && is_remote && blocked.is_some() && !self.is_pending_void,
+            renewal: has_link && is_remote && blocked.is_some() && !self.log_cannot_tell,
             dismissal: blocked
                 .filter(|it| leaves(it) && !it.is_dismissed)
                 .map(|it| it.dismiss_delay),
@@ -232,7 +232,7 @@ impl<R: Route> Forwarded<R> {
             (ForwardEvent::Outcome(Outcome::Unknown) | ForwardEvent::Renewal, _)
                 if self.unanswered.is_none() =>
             {
-                self.is_pending_void = true;
+                self.log_cannot_tell = true;
             }
             (ForwardEvent::Outcome(outcome), _) => return Break(answer_of(outcome)),
             // The client was dismissed before the barrier, so the replica has seen every entry for it.
@@ -252,7 +252,7 @@ impl<R: Route> Forwarded<R> {
     fn answered(&self, mut response: RaftCmdResponse) -> RouteResult {
         match (&self.blocked, &mut response.times) {
             // It was dismissed only to be sent again.
-            (Some(it), _) if response.still_waits && self.is_pending_void && !it.is_released => {
+            (Some(it), _) if response.still_waits && self.log_cannot_tell && !it.is_released => {
                 return Err(AGAIN);
             }
             // The leader has measured from the request's arrival.
@@ -265,10 +265,10 @@ impl<R: Route> Forwarded<R> {
     fn failed(&mut self, failure: Failure, node: &impl NodeView) -> ControlFlow<RouteResult> {
         let is_bound_write = self.pending.is_some() && !self.reads_only;
         // The replicas of a remote Region may know more by now.
-        let can_ask = !self.is_pending_void || self.sent.route.remote().is_some();
+        let can_ask = !self.log_cannot_tell || self.sent.route.remote().is_some();
         match failure {
             Failure::Unknown if is_bound_write && can_ask => {
-                self.is_pending_void = false;
+                self.log_cannot_tell = false;
                 // A dismissal counts only if it was sent after the link had broken.
                 self.blocked = self.blocked.take().map(|_| BlockedRequest::default());
                 self.unanswered = Some(Unanswered {

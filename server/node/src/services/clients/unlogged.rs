@@ -61,15 +61,15 @@ async fn hold_all_back(
     let mut leaders = shared.regions.root().subscribe_leader();
     let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(try_notify));
     let _ = tokio::time::timeout(TIMEOUT, found).await;
-    let mut reported = shared.store.others();
-    reported.retain(|store| try_notify(store));
+    let mut notified = shared.store.others();
+    notified.retain(|store| try_notify(store));
     pause::begin(&shared.store, mode, length, unnotified, ANY_VERSION);
     let mut words = vec![length.as_millis().to_string(), mode.name().to_owned()];
     words.extend(unnotified.iter().map(StoreId::to_string));
     let mut args: Vec<&[u8]> = vec![b"client", HOLD_BACK];
     args.extend(words.iter().map(String::as_bytes));
     let hold_back = command(shared, CLIENTS, &args);
-    let sent = hold_back.call_each(&shared.store, &reported, Some(SETTLE_LIMIT + TIMEOUT));
+    let sent = hold_back.call_each(&shared.store, &notified, Some(SETTLE_LIMIT + TIMEOUT));
     let (answers, leads_here) = tokio::join!(sent, leads(shared));
     leads_here || answers.iter().any(|(_, answer)| *answer == Ok(Some(1)))
 }

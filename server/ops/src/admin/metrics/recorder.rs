@@ -122,11 +122,11 @@ impl metrics::Recorder for MetricsRecorder {
 
 /// One histogram.
 #[derive(Default)]
-struct Durations(Mutex<CounterSeries>);
+struct Durations(Mutex<HistogramCounts>);
 
 /// The values of one histogram. Each bucket includes the lower ones.
 #[derive(Clone, Copy, Default)]
-struct CounterSeries {
+struct HistogramCounts {
     up_to_bound: [u64; BOUNDS_SECONDS.len()],
     all: u64,
     sum_seconds: f64,

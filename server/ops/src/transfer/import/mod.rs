@@ -235,12 +235,12 @@ async fn replayed(
         skip_unreadable,
         now_ms: shared.store.time.unix_now_ms(),
     };
-    let reported = Arc::clone(&progress);
+    let shared_progress = Arc::clone(&progress);
     std::thread::Builder::new()
         .name("replay".to_owned())
         .spawn(move || {
             // Nobody waits any more when the server stops.
-            let _ = done.send(replay::run(&files, &circumstances, &reported));
+            let _ = done.send(replay::run(&files, &circumstances, &shared_progress));
         })?;
     loop {
         if let Ok(ended) = timeout(PROGRESS_INTERVAL, &mut wait).await {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::notify::tracking::{Redirect, TrackingMode, TrackingOptions};
 use base::session::ids::may_be_of;
-use base::session::{Session, Tracks};
+use base::session::{ClientTracking, Session};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use resp::Writer;
@@ -27,7 +27,7 @@ pub(super) fn tracking(
     if verb.eq_ignore_ascii_case(b"off") {
         tracking.end(session.client.id);
         session.client.note_prefixes(0);
-        session.tracks = Tracks::default();
+        session.tracks = ClientTracking::default();
     } else if verb.eq_ignore_ascii_case(b"on") {
         let mode = options.mode(session.tracks.mode)?;
         let known = tracking.options(session.client.id);
@@ -46,7 +46,7 @@ pub(super) fn tracking(
         session.client.note_prefixes(bytes);
         session.client.mailbox.open();
         tracking.begin(session.client.id, requested);
-        session.tracks = Tracks {
+        session.tracks = ClientTracking {
             mode: Some(mode),
             no_loop: options.no_loop,
             has_chosen: false,
