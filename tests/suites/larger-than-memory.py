@@ -4,7 +4,7 @@
 usage: larger-than-memory.py PORT PID DATA_MB MAXMEMORY_MB SECONDS
 
 It fails if:
-- the server's resident memory is ever seen above 1.25 times `maxmemory` plus ALLOWED_MB,
+- the server's resident memory is ever seen above 1.25 times `maxmemory` plus ALLOWED_MB, plus the reply to a whole collection,
 - a probe waits longer than MAX_STALL_MS, or the p99 of GET is above MAX_P99_MS,
 - a reply is wrong.
 The client shares the machine with the server, so the limits for latency are well above the aims, which are only printed.
@@ -26,6 +26,8 @@ AIMED_P99_MS, MAX_P99_MS = 10, 50
 # Collections up to MAX_WHOLE_MB are also read whole. The collection and the reply are then both in memory, so the bound is checked
 # only if the collection is at most `maxmemory` / WHOLE_PARTS.
 MAX_WHOLE_MB, WHOLE_PARTS = 32, 8
+# What a reply has for each element besides the value: a field or an id, and the protocol's lengths.
+REPLY_OVERHEAD_BYTES = 40
 VALUE_BYTES = 700
 BATCH_BYTES = 1 << 18
 # The length of an element of a collection.
@@ -261,10 +263,10 @@ def main():
     client = Client(port)
     client.run("SET", "probe", "1")
     strings, small, large, kinds = commands_of(data_mb)
-    bound_mb = maxmemory_mb * RSS_TIMES_MAXMEMORY + ALLOWED_MB
     failures = []
 
-    def phase(name, action, bounded=True):
+    def phase(name, action, bounded=True, reply_mb=0):
+        bound_mb = maxmemory_mb * RSS_TIMES_MAXMEMORY + ALLOWED_MB + reply_mb
         watching = Watch(port, pid)
         started = time.monotonic()
         result = action()
@@ -284,7 +286,8 @@ def main():
     failures += phase("collections, point by point", lambda: check_collections(client, small, large))
     if (whole := large * ELEMENT_BYTES) <= MAX_WHOLE_MB << 20:
         bounded = whole * WHOLE_PARTS <= maxmemory_mb << 20
-        failures += phase("collections as a whole", lambda: check_wholes(client, large), bounded)
+        reply_mb = large * (ELEMENT_BYTES + REPLY_OVERHEAD_BYTES) / (1 << 20)
+        failures += phase("collections as a whole", lambda: check_wholes(client, large), bounded, reply_mb)
     latencies = phase("GET, zipfian", lambda: read(client, strings, seconds))
     p50, p99 = (latencies[int(len(latencies) * part)] for part in (0.5, 0.99))
     print(f"{len(latencies)} GETs: p50 {p50:.3f} ms, p99 {p99:.3f} ms (aimed at: {AIMED_P99_MS}), at most {latencies[-1]:.1f} ms")
