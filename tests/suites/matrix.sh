@@ -5,16 +5,21 @@
 #   tests/suites/matrix.sh [SCENES [SEED]]
 #
 # Each group of workloads runs SCENES scenes: 4 by default, 24 at most. The queues also meet every kind of event.
+# The scenes run one at a time and without --busy, so a needless disconnection or an aborted transaction fails. That needs an idle machine.
 . "$(dirname "$0")/lib.sh"
 
 begin_tests
 
-# With --busy, because other suites run beside this one.
-MATRIX=(trials torture matrix --busy --patience 60 --seed "${2:-1}")
-"${MATRIX[@]}" --forge '*/handover/third' || fail "with forged histories, see above"
-if short_form "the random sample of events: it runs a handover, a kill and a stop"; then
+MATRIX=(trials torture matrix --patience 60 --seed "${2:-1}")
+PLACED=(--sharded --placed --nodes 5)
+# Ten cases at once keep the machine busy.
+"${MATRIX[@]}" --busy --forge '*/handover/third' || fail "with forged histories, see above"
+MATRIX+=(--jobs 1)
+if short_form "the random sample of events: it runs a handover, kills and stops"; then
     "${MATRIX[@]}" {queues,pubsub,events,tracking,watch}/kill/leader queues/stop/client || fail "see above"
+    "${MATRIX[@]}" "${PLACED[@]}" {queues,pubsub,events,tracking}/{kill/leader,stop/third} watch/kill/third || fail "in a placed cluster, see above"
 else
     "${MATRIX[@]}" --sample "${1:-4}" || fail "in the sample, see above"
     "${MATRIX[@]}" --sample 8 queues || fail "with queues alone, see above"
+    "${MATRIX[@]}" "${PLACED[@]}" --sample "${1:-4}" || fail "in the sample of a placed cluster, see above"
 fi
