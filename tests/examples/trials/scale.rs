@@ -1,15 +1,15 @@
-//! Runs large placed clusters in the simulated world, and prints what an idle Store costs: `trials scale 9 100 1000`.
+//! Runs large placed clusters in the simulated world, and prints what an idle node costs: `trials scale 9 100 1000`.
 
 use clap::Args;
 use tests::sim::sharded::{Cost, Layout, ShardedWorld};
 
-/// The seconds that are measured, for all Stores together. A small cluster is measured for longer.
+/// The seconds that are measured, for all nodes together. A small cluster is measured for longer.
 const STORE_SECONDS: u64 = 300;
 
 /// This time has a whole number of heartbeats.
 const LEAST_SECONDS: u64 = 3;
 
-/// Simulates large placed clusters, and measures idle Stores.
+/// Simulates large placed clusters, and measures idle nodes.
 #[derive(Args)]
 pub(crate) struct Options {
     /// The sizes of the clusters.
@@ -30,7 +30,7 @@ pub(crate) fn run(options: &Options) {
         let costs = world.measure_idle(STORE_SECONDS.div_ceil(stores).max(LEAST_SECONDS) as u32);
         print("the Root's leader", costs.root_leader);
         print("another Store", costs.other);
-        // Store 1 leads the Root.
+        // Node 1 leads the Root.
         world.lose(stores);
         println!("  at {:.1?}: Store {stores} is replaced", world.age());
         world.come_to_rest();

@@ -19,10 +19,10 @@ pub(crate) struct Options {
     /// Runs only this seed, and prints every step.
     #[arg(long, value_name = "SEED")]
     trace: Option<u64>,
-    /// Runs sharded clusters of 1 to 9 Stores.
+    /// Runs sharded clusters of 1 to 9 nodes.
     #[arg(long)]
     sharded: bool,
-    /// Runs placed clusters of 3 to 9 Stores, which come and go.
+    /// Runs placed clusters of 3 to 9 nodes, which come and go.
     #[arg(long)]
     placed: bool,
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use machine::{Call, framing};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
@@ -102,32 +102,34 @@ impl Regions {
         }
     }
 
-    /// Puts a request without data commands into a Region's log.
-    pub(super) async fn send_internal(
+    /// Puts a request without data commands into a Region's log. Boxed, so that the crates above do not compile it again.
+    pub(super) fn send_internal(
         &self,
         region: RegionId,
         mut request: Request,
-    ) -> RouteResult {
+    ) -> BoxFuture<'_, RouteResult> {
         if region != FIRST_REGION {
             request.region = region.get();
         }
         let (batch, to) = (CommandBatch::admin(request), Destination::Region(region));
         let mut sender = Sender::new(Cow::Owned(batch), Purpose::Internal, to, self);
-        let mut event = Event::Ready;
-        loop {
-            event = match sender.handle(event, self) {
-                Action::Prepare => Event::Ready,
-                Action::RunHere => {
-                    let proposed = replica_of(&sender).propose(sender.batch().request.clone());
-                    Event::Answer(proposed.await.map_err(Failure::from))
-                }
-                Action::Forward(attempt, request) => {
-                    Event::Answer(self.forward(attempt, request, Transport::forward).await)
-                }
-                Action::Done(answer) => return answer,
-                wait => self.delay(wait, &sender).await,
-            };
-        }
+        Box::pin(async move {
+            let mut event = Event::Ready;
+            loop {
+                event = match sender.handle(event, self) {
+                    Action::Prepare => Event::Ready,
+                    Action::RunHere => {
+                        let proposed = replica_of(&sender).propose(sender.batch().request.clone());
+                        Event::Answer(proposed.await.map_err(Failure::from))
+                    }
+                    Action::Forward(attempt, request) => {
+                        Event::Answer(self.forward(attempt, request, Transport::forward).await)
+                    }
+                    Action::Done(answer) => return answer,
+                    wait => self.delay(wait, &sender).await,
+                };
+            }
+        })
     }
 
     /// Repeats a question until the Root's leader answers it, for `election-hold-ms` at most.

@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use machine::{RequestKind, framing};
 use resp::Writer;
 use storage::ids::{FIRST_REGION, StoreId};
@@ -102,20 +102,25 @@ impl Regions {
 
     /// Runs a batch of a client's commands, on whichever nodes lead their Regions.
     pub async fn run(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
-        if !self.is_sharded() {
-            // Nearly all writes need only this attempt, so the rest is boxed: a small future stays in the cache.
-            if self.root.can_write_at_once(batch)
-                && let Some(answer) = self.if_final(self.root.write_at_once(batch.clone()).await)
-            {
-                return answer;
-            }
-            match Box::pin(self.send(batch, Destination::Region(FIRST_REGION), reads)).await {
-                // The leader knows that the cluster is sharded.
-                Err(Failure::Elsewhere) => {}
-                answer => return answer,
-            }
+        if !self.is_sharded()
+            && self.root.can_write_at_once(batch)
+            && let Some(answer) = self.if_final(self.root.write_at_once(batch.clone()).await)
+        {
+            return answer;
         }
-        Box::pin(self.run_sharded(batch, reads)).await
+        self.run_routed(batch, reads).await
+    }
+
+    /// Boxed, so that the future of a plain write stays in the cache, and the crates above do not compile routing again.
+    fn run_routed<'r>(
+        &'r self,
+        batch: &'r CommandBatch,
+        reads: Reads,
+    ) -> LocalBoxFuture<'r, RouteResult> {
+        match self.is_sharded() {
+            true => Box::pin(self.run_sharded(batch, reads)),
+            false => Box::pin(self.run_unsharded(batch, reads)),
+        }
     }
 
     /// The result of a write that its Region took at once. `None` if the write had no effect, and another attempt may succeed.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use machine::{Call, Reach};
 use smallvec::SmallVec;
-use storage::ids::{RegionId, Slot};
+use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
 
@@ -136,6 +136,18 @@ impl Regions {
         match self.is_sharded() {
             true => routed_command::slot_of_only(batch).map(Destination::Slot),
             false => Ok(Destination::Unsharded),
+        }
+    }
+
+    /// Runs a batch in a cluster that is not sharded, as far as this node knows.
+    pub(super) async fn run_unsharded(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+        match self
+            .send(batch, Destination::Region(FIRST_REGION), reads)
+            .await
+        {
+            // The leader knows that the cluster is sharded.
+            Err(Failure::Elsewhere) => Box::pin(self.run_sharded(batch, reads)).await,
+            answer => answer,
         }
     }
 

@@ -123,7 +123,7 @@ impl Tellers {
         }
     }
 
-    /// Waits until so many commands more are acknowledged.
+    /// Waits until this many further commands are acknowledged.
     pub(crate) fn wait_for(&self, more: u64) {
         let goal = self.reported.load(Ordering::Relaxed) + more;
         until("clients are acknowledged", || {

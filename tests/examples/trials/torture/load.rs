@@ -93,7 +93,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Starts so many, each at one of the addresses, which it changes when it is refused or cut off.
+    /// Starts the clients, each at one of the addresses, which it changes when it is refused or cut off.
     pub(crate) fn start(
         count: u64,
         addresses: &[SocketAddr],

@@ -72,7 +72,7 @@ pub(crate) struct Nodes {
 const MOST_GUESTS: usize = 2;
 
 impl Nodes {
-    /// Starts a cluster of so many nodes in the network.
+    /// Starts a cluster of this many nodes in the network.
     pub(crate) fn start(
         count: usize,
         dir: &Path,

@@ -70,7 +70,7 @@ fn wait_until_all_say(nodes: &[SocketAddr], state: &str, regions: usize) {
             &format!("{node} says {state}, with {regions} Regions"),
             || {
                 let info = ask(node, "INFO raft")?;
-                // With seats, the Root has no slots.
+                // In a placed cluster, the Root has no slots.
                 let regions = regions + usize::from(info.contains("raft_shard_replicas:3"));
                 let fields = [
                     format!("raft_sharding:{state}"),
@@ -85,7 +85,7 @@ fn wait_until_all_say(nodes: &[SocketAddr], state: &str, regions: usize) {
     }
 }
 
-/// The Regions that have seats, with the ids of their nodes, as one node tells.
+/// The placed Regions, with the ids of their nodes, as one node reports them.
 pub(crate) fn placements(node: SocketAddr) -> Vec<(String, Vec<u64>)> {
     let status = until("the status", || ask(node, "RAFT.SHARD STATUS"));
     let placement = |line: &str| {
@@ -117,7 +117,7 @@ pub(crate) fn wait_for_equal_replicas(nodes: &[SocketAddr], is_placed: bool) {
             &[region],
         )
     };
-    // The seats may still change, because a node that was away gets its share again.
+    // The replicas may still change, because a node that was away gets its share again.
     until("the replicas of each Region are equal", || {
         placements(nodes[0]).iter().all(is_equal).then_some(())
     });

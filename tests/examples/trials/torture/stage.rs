@@ -241,7 +241,7 @@ impl Stage {
         Duration::from_secs(self.setting.terms.patience)
     }
 
-    /// Looks until all is well. When patience ends, the last complaint is the error.
+    /// Polls until all is well. After the timeout, the last complaint is the error.
     pub(crate) fn wait<T>(
         &self,
         mut check: impl FnMut() -> Result<T, String>,

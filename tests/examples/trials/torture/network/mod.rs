@@ -21,7 +21,7 @@ pub(crate) struct Rule {
     pub(crate) cut: bool,
     /// Everything arrives so much later.
     pub(crate) delay: Duration,
-    /// Of a thousand pieces so many are lost: chunks of a stream, which breaks, or packets, which are sent again.
+    /// The losses per thousand: chunks of a stream, which breaks, or packets, which are sent again.
     pub(crate) lost_permille: u32,
 }
 
