@@ -426,7 +426,7 @@ impl Large for HashTable {
     ) -> Result<Option<Self>> {
         let mut table = Self::gather(elements)?;
         table.absent = count_absent("hash", meta, table.fields.len())?;
-        let expiring = numbers_of_meta(meta).map_or(0, |meta_numbers| meta_numbers.expiring);
+        let expiring = numbers_of_meta(meta).map_or(0, |it| it.expiring);
         let absent = usize::try_from(expiring)
             .ok()
             .and_then(|expiring| expiring.checked_sub(table.expiries.fields));
@@ -479,14 +479,14 @@ impl Large for HashTable {
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {
         check_len("hash", meta.get(..8).unwrap_or(meta), self.fields.len())?;
-        let meta_numbers = numbers_of_meta(meta).map_or(0, |meta_numbers| meta_numbers.expiring);
+        let recorded = numbers_of_meta(meta).map_or(0, |it| it.expiring);
         let expiring = self.expiring();
-        if meta_numbers == expiring as u64 {
+        if recorded == expiring as u64 {
             return Ok(());
         }
         Err(Error::corrupt(
             "hash",
-            format!("{expiring} fields expire where its record says {reported}"),
+            format!("{expiring} fields expire where its record says {recorded}"),
         ))
     }
 
@@ -538,7 +538,7 @@ fn numbers_of_meta(meta: &[u8]) -> Option<ExpirySummary> {
 
 /// The earliest and the latest expiry of fields, from the key's own record; `None` if no field expires.
 pub(crate) fn expiry_bounds_of_meta(meta: &[u8]) -> Option<(u64, u64)> {
-    numbers_of_meta(meta).map(|meta_numbers| (meta_numbers.next, meta_numbers.latest))
+    numbers_of_meta(meta).map(|it| (it.next, it.latest))
 }
 
 /// The earliest expiry of fields, and the latest one if all have one, from the key's own record.

@@ -125,7 +125,8 @@ impl Store {
                     flush.answer_shard_command(outcome.ok_or(failure::AGAIN));
                 }
                 flush::FlushAction::Parts(parts) => {
-                    let run = parts.iter().cloned().map(async |mut part| {
+                    let run = parts.iter().map(async |part| {
+                        let mut part = part.clone();
                         if is_careless {
                             (part.request.slots, part.request.names_all_slots) =
                                 (Vec::new(), false);
