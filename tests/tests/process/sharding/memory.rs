@@ -164,6 +164,8 @@ fn a_full_node_refuses_writes_in_all_regions_until_any_has_room() {
     until("it is a cache", || {
         (client.info("raft", "raft_is_cache") == "1").then_some(())
     });
+    // INFO reports the Root. A change of the catalog is acknowledged when the other Regions have all of it.
+    assert_eq!(say(&mut client, "SCRIPT FLUSH"), "OK");
     assert_eq!(write(&mut client, "{b}", 4), 0);
     assert!(write(&mut client, "{a}", 9) > 0);
     assert!(say(&mut client, "SET b 1").starts_with("OOM"));
