@@ -132,6 +132,12 @@ fn no_seed_breaks_a_promise() {
     );
 }
 
+/// In this run a late snapshot arrives just after a newer one, before the Peer's next Ready.
+#[test]
+fn a_second_snapshot_does_not_replace_the_file_of_an_accepted_one() {
+    assert!(swarm::run(328, Sabotage::None).snapshots >= 2);
+}
+
 #[test]
 fn a_seed_repeats_its_run() {
     assert_eq!(swarm::run(3, Sabotage::None), swarm::run(3, Sabotage::None));

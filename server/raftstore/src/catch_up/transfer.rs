@@ -47,7 +47,7 @@ struct OutgoingSnapshot {
     wanted_ns: Option<u64>,
 }
 
-/// A completely received snapshot of an earlier term.
+/// A completely received snapshot that Raft has not seen: it is of an earlier term, or came while another one was to be installed.
 struct HeldSnapshot {
     message: Message,
     file: ReceivedSnapshot,
@@ -240,7 +240,8 @@ impl Peer {
             held.file.discard();
         }
         self.transfers.arriving = None;
-        if message.term >= self.raw.raft.term {
+        // The file of a snapshot that Raft has accepted must stay until the next Ready installs it.
+        if message.term >= self.raw.raft.term && !self.installs() {
             self.raw.mut_store().receive(file);
             return Some(message);
         }

@@ -457,9 +457,7 @@ impl Peer {
             match self.accept_snapshot(inner, file) {
                 Some(accepted) => inner = accepted,
                 None => {
-                    return StepResult::Ignored(
-                        "a snapshot of an earlier term, until the leader lists it",
-                    );
+                    return StepResult::Ignored("a snapshot that waits until the leader lists it");
                 }
             }
         }
