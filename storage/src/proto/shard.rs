@@ -293,7 +293,7 @@ pub mod placed_replica {
         }
     }
 }
-/// A shard command: a log entry that changes the sharding state. A stale one does nothing. The reply is a StepOutcome.
+/// A shard command: a log entry that changes the sharding state. A stale one does nothing. The reply is a ShardCommandResult.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardCommand {
     #[prost(uint64, tag = "30")]

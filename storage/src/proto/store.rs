@@ -45,7 +45,7 @@ pub struct RegionEpoch {
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
-/// `replica_id` is the replica id. It distinguishes a node's successive Peers of one Region: see tinykv.shard.Seat. 0 unless the Region is placed.
+/// `replica_id` distinguishes a node's successive Peers of one Region: see tinykv.shard.PlacedReplica. 0 unless the Region is placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Peer {
     #[prost(uint64, tag = "1")]
