@@ -76,6 +76,10 @@ pub enum Sabotage {
     SkipDismissal,
     /// A flush does not stop moves, and each Region flushes the slots that it happens to have.
     FlushWhileSlotsMove,
+    /// A key gets half of the time to live that its client has asked for.
+    HalveTimeToLive,
+    /// No leader deletes expired keys.
+    KeepExpiredKeys,
     /// A Peer accepts messages that are meant for a former Peer on its node.
     IgnoreReplicaIds,
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use rand::Rng;
-use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::{ReceivedSnapshot, SnapshotReceiver, SnapshotSource};
 
@@ -44,6 +44,24 @@ impl World {
     /// The senders of the snapshots that are under way.
     pub fn snapshot_senders(&self) -> Vec<u64> {
         self.transfers.values().map(|it| it.from.get()).collect()
+    }
+
+    /// The log indexes of the snapshots that are under way, the oldest first.
+    pub fn snapshot_indexes(&self) -> Vec<LogIndex> {
+        let transfers = self.transfers.values();
+        transfers.map(|it| it.source.index()).collect()
+    }
+
+    /// Tells a sender that its snapshot has failed, although the snapshot stays under way.
+    pub fn misreport_snapshot(&mut self, from: u64, to: u64) {
+        self.report_snapshot(StoreId(from), StoreId(to), false);
+    }
+
+    /// Delivers all snapshots that are under way, the newest first. No receiver handles a Ready in between.
+    pub fn deliver_snapshots_at_once(&mut self) {
+        while let Some((&number, _)) = self.transfers.last_key_value() {
+            self.deliver_snapshot(number);
+        }
     }
 
     /// Starts a transfer. Returns the receiver and the duration.

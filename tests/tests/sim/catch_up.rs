@@ -178,6 +178,29 @@ fn a_former_leader_stops_when_the_next_one_sends_its_own() {
 }
 
 #[test]
+fn a_late_snapshot_does_not_replace_the_file_of_an_accepted_one() {
+    let Joining {
+        mut world,
+        sender,
+        new,
+        ..
+    } = Joining::begin(9, 600_000);
+    let term = world.term(sender);
+    world.write(sender, 4, 1);
+    world.checkpoint(sender);
+    world.misreport_snapshot(sender, new);
+    world.run_until(5_000, "a second snapshot is sent", |it| {
+        it.snapshots_sent() == 2
+    });
+    // Raft would not see a snapshot of an earlier term, and one of the same index has the same file.
+    let indexes = world.snapshot_indexes();
+    assert!(indexes[0] < indexes[1] && world.term(sender) == term);
+    world.deliver_snapshots_at_once();
+    world.run_until(5_000, "it votes", |it| it.voters(new).contains(&new));
+    assert_eq!((world.peek(new, 4), world.snapshots_sent()), (Some(1), 2));
+}
+
+#[test]
 fn the_snapshot_of_a_removed_store_is_stopped() {
     let Joining {
         mut world,

@@ -132,12 +132,6 @@ fn no_seed_breaks_a_promise() {
     );
 }
 
-/// In this run a late snapshot arrives just after a newer one, before the Peer's next Ready.
-#[test]
-fn a_second_snapshot_does_not_replace_the_file_of_an_accepted_one() {
-    assert!(swarm::run(328, Sabotage::None).snapshots >= 2);
-}
-
 #[test]
 fn a_seed_repeats_its_run() {
     assert_eq!(swarm::run(3, Sabotage::None), swarm::run(3, Sabotage::None));
@@ -170,6 +164,16 @@ fn a_blocked_client_that_stays_in_a_queue_is_noticed() {
         Sabotage::SkipDismissal,
         "a job was popped for a client that did not get it",
     );
+}
+
+#[test]
+fn a_key_that_expires_early_is_noticed() {
+    assert_swarm_notices(Sabotage::HalveTimeToLive, "a lock has expired early");
+}
+
+#[test]
+fn expired_keys_that_stay_are_noticed() {
+    assert_swarm_notices(Sabotage::KeepExpiredKeys, "a lock has not expired");
 }
 
 /// A flush right after a shard command of a move. Nearly all counters are in the slots that move.

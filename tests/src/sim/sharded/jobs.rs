@@ -20,8 +20,8 @@ use storage::dataset::slot_of;
 use super::clients::{outcome_of, request_of};
 use super::serve::read;
 use super::store::Store;
-use crate::sim::Client;
 use crate::sim::client::key_name;
+use crate::sim::{Client, Sabotage};
 
 const QUEUES_DB: u32 = 2;
 const LOCKS_DB: u32 = 3;
@@ -117,7 +117,11 @@ impl Store {
 
     pub(super) async fn take_lock(self: &Rc<Self>) {
         let (lock, asked_ns) = (self.scene.any(0..LOCKS), self.scene.tasks.time_ns());
-        let line = format!("SET lock:{lock} 1 NX PX {LOCK_TTL_MS}");
+        let ttl_ms = match self.breaks(Sabotage::HalveTimeToLive) {
+            true => LOCK_TTL_MS / 2,
+            false => LOCK_TTL_MS,
+        };
+        let line = format!("SET lock:{lock} 1 NX PX {ttl_ms}");
         if !matches!(
             self.ask(request_of(LOCKS_DB, &[line]), 1).await[0],
             Frame::Simple(_)

@@ -180,7 +180,7 @@ fn pending_work_of(
     let reasons = [
         (
             !there.eq(listed.iter().copied()),
-            "other Stores have a Region than the map lists",
+            "other nodes have a Region than the map lists",
         ),
         (
             !members
@@ -193,7 +193,7 @@ fn pending_work_of(
         ),
         (
             placement.is_some_and(|it| !it.is_settled() || it.leader != leader.id.get()),
-            "a seat or the lead is yet to be handed over",
+            "a replica or the leadership is yet to be handed over",
         ),
         (
             stores

@@ -228,7 +228,7 @@ impl Store {
                     let swept = dataset.expired_on_disk(Default::default(), now_ms, usize::MAX);
                     keys.extend(swept.expect("the engine works").expired);
                 }
-                if !keys.is_empty() {
+                if !keys.is_empty() && !self.breaks(Sabotage::KeepExpiredKeys) {
                     peer.propose_work(Upkeep::DeleteExpired(keys), now);
                 }
             });
