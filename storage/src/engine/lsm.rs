@@ -27,6 +27,7 @@
 //!   the write returns [`Error::Full`] and does not touch fjall. Work goes on when there is room again.
 
 mod archive;
+mod background;
 mod compact;
 mod creation;
 mod failure;

@@ -14,12 +14,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
+use super::background::Background;
 use super::keeper::FileKeeper;
 use super::obsolete::ObsoleteFilter;
 use super::space::DiskSpace;
@@ -137,9 +137,8 @@ fn number_of_manifest(keyspace: &Path) -> Option<u64> {
 /// The thread that compacts.
 pub(super) struct Compactor {
     pub(super) state: Arc<CompactionState>,
-    requests: Option<Sender<CompactionRequest>>,
     stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    thread: Background<Sender<CompactionRequest>>,
 }
 
 impl Compactor {
@@ -149,17 +148,14 @@ impl Compactor {
         let state = Arc::clone(&worker.state);
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
-        let thread = std::thread::Builder::new()
-            .name("compact".to_owned())
-            .spawn(move || {
-                reclaim::stop_this_thread_by(stopped);
-                worker.run(&received);
-            })?;
+        let thread = Background::spawn("compact", requests, move || {
+            reclaim::stop_this_thread_by(stopped);
+            worker.run(&received);
+        })?;
         let compactor = Self {
             state,
-            requests: Some(requests),
             stop,
-            thread: Some(thread),
+            thread,
         };
         // Does the work that the previous process left undone.
         compactor.request(CompactionRequest::Level);
@@ -177,21 +173,14 @@ impl Compactor {
     }
 
     fn request(&self, request: CompactionRequest) {
-        if let Some(requests) = &self.requests {
-            // The thread ends only when this Compactor is dropped.
-            let _ = requests.send(request);
-        }
+        // The thread ends only when this Compactor is dropped.
+        let _ = self.thread.sender.send(request);
     }
 }
 
 impl Drop for Compactor {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.requests = None;
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread was reported when it happened.
-            let _ = thread.join();
-        }
     }
 }
 

@@ -14,9 +14,9 @@ use std::io;
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use super::background::Background;
 use crate::Result;
 
 /// How often the thread checks for new and deleted files while files change. A table is almost never replaced within this time.
@@ -33,42 +33,21 @@ const MIN_BYTES: u64 = 16 << 10;
 const MAX_DEPTH: usize = 3;
 
 /// The thread that keeps files open.
-pub(super) struct FileKeeper {
-    /// The thread ends when this channel is closed.
-    wake: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
+pub(super) struct FileKeeper(Background<SyncSender<()>>);
 
 impl FileKeeper {
     /// Watches the files under `dir`. Files beyond `max_files` are freed by the thread that deletes them.
     pub(super) fn start(dir: &Path, max_files: usize) -> Result<Self> {
         let (wake, woken) = sync_channel(1);
         let files = Files::new(dir, max_files);
-        let thread = std::thread::Builder::new()
-            .name("free".to_owned())
-            .spawn(move || files.run(&woken))?;
-        Ok(Self {
-            wake: Some(wake),
-            thread: Some(thread),
-        })
+        let thread = Background::spawn("free", wake, move || files.run(&woken))?;
+        Ok(Self(thread))
     }
 
     /// Notifies the thread that tables are being created or replaced.
     pub(super) fn wake(&self) {
-        if let Some(wake) = &self.wake {
-            // If the channel is full, the thread is about to check anyway.
-            let _ = wake.try_send(());
-        }
-    }
-}
-
-impl Drop for FileKeeper {
-    fn drop(&mut self) {
-        self.wake = None;
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread was reported when it happened.
-            let _ = thread.join();
-        }
+        // If the channel is full, the thread is about to check anyway.
+        let _ = self.0.sender.try_send(());
     }
 }
 

@@ -14,13 +14,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable, UserKey};
 
 use parking_lot::RwLock;
 
+use super::background::Background;
 use super::keeper::FileKeeper;
 use super::presync::Presync;
 use super::space::DiskSpace;
@@ -77,41 +77,21 @@ impl TrimBatch {
 }
 
 /// The thread that trims.
-pub(super) struct Trimmer {
-    ranges: Option<Sender<Forgotten>>,
-    thread: Option<JoinHandle<()>>,
-}
+pub(super) struct Trimmer(Background<Sender<Forgotten>>);
 
 impl Trimmer {
     /// Starts the thread.
     pub(super) fn start(worker: TrimWorker) -> Result<Self> {
         let (ranges, received) = channel();
-        let thread = std::thread::Builder::new()
-            .name("trim".to_owned())
-            // An error has poisoned the database: the store thread's next write meets it too, and stops.
-            .spawn(move || drop(worker.run(&received)))?;
-        Ok(Self {
-            ranges: Some(ranges),
-            thread: Some(thread),
-        })
+        // An error has poisoned the database: the store thread's next write meets it too, and stops.
+        let thread = Background::spawn("trim", ranges, move || drop(worker.run(&received)))?;
+        Ok(Self(thread))
     }
 
     /// Asks the thread to delete the engine's pairs in a range.
     pub(super) fn trim(&self, range: Forgotten) {
-        if let Some(ranges) = &self.ranges {
-            // An error means that the thread has ended after a failed write, which the next write will meet too.
-            let _ = ranges.send(range);
-        }
-    }
-}
-
-impl Drop for Trimmer {
-    fn drop(&mut self) {
-        self.ranges = None;
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread was reported when it happened.
-            let _ = thread.join();
-        }
+        // An error means that the thread has ended after a failed write, which the next write will meet too.
+        let _ = self.0.sender.send(range);
     }
 }
 

@@ -21,11 +21,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::background::Background;
 use super::journal::newest_journal;
 use crate::Result;
 
@@ -51,8 +51,7 @@ const FILE_SYSTEMS: [u64; 2] = [0xef53, 0x5846_5342];
 /// The thread that fills, and the lock that keeps it apart from the writes.
 pub(super) struct Zeros {
     shared: Arc<ZerosState>,
-    wake: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
+    thread: Background<SyncSender<()>>,
 }
 
 #[derive(Default)]
@@ -80,14 +79,8 @@ impl Zeros {
             shared: Arc::clone(&shared),
             journal: None,
         };
-        let thread = std::thread::Builder::new()
-            .name("zeros".to_owned())
-            .spawn(move || filler.run(&woken))?;
-        Ok(Some(Self {
-            shared,
-            wake: Some(wake),
-            thread: Some(thread),
-        }))
+        let thread = Background::spawn("zeros", wake, move || filler.run(&woken))?;
+        Ok(Some(Self { shared, thread }))
     }
 
     /// Hold this while writing about `bytes` into the journal.
@@ -100,22 +93,11 @@ impl Zeros {
         if usual <= SMALL_BYTES
             && !self.shared.is_full.load(Ordering::Relaxed)
             && before - bytes < AHEAD_BYTES
-            && let Some(wake) = &self.wake
         {
             // If the channel is full, the thread is about to check anyway. If it is closed, the thread has given up.
-            let _ = wake.try_send(());
+            let _ = self.thread.sender.try_send(());
         }
         self.shared.journal.lock()
-    }
-}
-
-impl Drop for Zeros {
-    fn drop(&mut self) {
-        self.wake = None;
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread was reported when it happened.
-            let _ = thread.join();
-        }
     }
 }
 
