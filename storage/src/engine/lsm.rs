@@ -5,8 +5,7 @@
 //! - **Commit.** A batch is encoded into the journal under one lock, flushed, `fdatasync`ed when asked, and only then
 //!   becomes visible. The lock is held across the fsync.
 //! - **Journal files** are 64 MB sparse files, so most syncs also allocate blocks. They rotate only when a memtable is
-//!   flushed and the journal has passed 64 MB: disk use of the journal is 64 to 128 MB plus a memtable, whatever
-//!   `journal_bytes` says below that.
+//!   flushed and the journal has passed 64 MB: disk use of the journal is 64 to 128 MB plus a memtable.
 //! - **Ingestion** writes tables (each fsynced, and its folder), then under the journal lock flushes the memtable and
 //!   registers all tables in a new manifest, which is fsynced and renamed into place. So it is durable when it returns,
 //!   all or nothing, and takes earlier unsynced writes along. Tables of an ingestion that did not finish are removed
@@ -50,6 +49,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fjall::compaction::Leveled;
+use fjall::compaction::filter::Factory;
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, PartitioningPolicy};
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch,
@@ -83,6 +83,8 @@ const L0_TABLES: u8 = 8;
 
 /// [`keeper`] gets the limit on open tables divided by this.
 const KEPT_PART: usize = 3;
+/// Old journals above this make their memtables flush. fjall takes no smaller value.
+const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
 /// How an [`LsmEngine`] uses memory, disk and threads. Start from [`LsmOptions::kv`] or [`LsmOptions::raft`].
 #[derive(Clone)]
@@ -93,8 +95,6 @@ pub struct LsmOptions {
     pub shared_cache: Option<SharedCache>,
     /// A memtable that has grown to this is flushed to a table; while it is, a second one fills.
     pub memtable_bytes: u64,
-    /// Old journals above this make their memtables flush. At least 64 MiB.
-    pub journal_bytes: u64,
     /// The reserve from which room is claimed before writing. Without one, writes fail when the disk is full.
     pub reserve: Option<Arc<Reserve>>,
     /// Whether the engine is written by ingestions: batches are few, and become tables at once. Failed compactions are then retried.
@@ -135,7 +135,6 @@ impl LsmOptions {
             cache_bytes: 16 * 1024 * 1024,
             shared_cache: None,
             memtable_bytes: 8 * 1024 * 1024,
-            journal_bytes: 64 * 1024 * 1024,
             reserve: None,
             ingests: true,
             open_tables: 1408,
@@ -157,19 +156,13 @@ impl LsmOptions {
     pub fn raft() -> Self {
         Self {
             cache_bytes: 2 * 1024 * 1024,
-            shared_cache: None,
             memtable_bytes: 256 * 1024 * 1024,
-            journal_bytes: 64 * 1024 * 1024,
-            reserve: None,
             ingests: false,
-            open_tables: 1408,
             block_bytes: 32 * 1024,
             filters: false,
             compress: false,
-            unsynced_tail: false,
             zeros_ahead: true,
-            obsolete: None,
-            stopwatch: None,
+            ..Self::kv()
         }
     }
 
@@ -547,17 +540,17 @@ fn open_database(
     options: &LsmOptions,
     obsolete: &Arc<Obsolete>,
 ) -> fjall::Result<Database> {
-    let obsolete = Arc::clone(obsolete);
+    let factory: Arc<dyn Factory> = obsolete.clone();
     let mut config = Database::builder(dir)
         .cache_size(options.cache_bytes)
         .manual_journal_persist(true)
         // The journal lives for seconds and is on the path of every acknowledgement: not worth compressing.
         .journal_compression(CompressionType::None)
-        .max_journaling_size(options.journal_bytes.max(64 * 1024 * 1024))
+        .max_journaling_size(JOURNAL_BYTES)
         .max_cached_files(Some(options.open_tables - options.open_tables / KEPT_PART))
         // More than one would not flush and compact at the same time.
         .worker_threads_unchecked(usize::from(!options.ingests))
-        .with_compaction_filter_factories(Arc::new(move |_| Some(Obsolete::factory(&obsolete))))
+        .with_compaction_filter_factories(Arc::new(move |_| Some(Arc::clone(&factory))))
         .into_config();
     if let Some(SharedCache(shared)) = &options.shared_cache {
         config.cache = Arc::clone(shared.get_or_init(|| Arc::clone(&config.cache)));

@@ -176,9 +176,7 @@ impl Reserve {
     /// How much the reserve may grow. Up to the minimum size it has priority over ordinary writes; beyond, it leaves them as much as it
     /// takes.
     fn growth_bytes(&self, free: u64) -> u64 {
-        let flushing = self.flushing_bytes.load(Ordering::Relaxed);
-        let needed = (self.margin_bytes() + flushing).saturating_add(self.owed_bytes());
-        let spare = free.saturating_sub(needed);
+        let spare = self.spare_bytes(free);
         let held = self.held_bytes();
         let first = self.least_bytes.saturating_sub(held);
         if first > 0 {
@@ -256,6 +254,12 @@ impl Reserve {
         self.least_bytes / MARGIN_PARTS
     }
 
+    /// The part of `free` that is left after the margin, a flush and the next checkpoints.
+    fn spare_bytes(&self, free: u64) -> u64 {
+        let flushing = self.flushing_bytes.load(Ordering::Relaxed);
+        free.saturating_sub((self.margin_bytes() + flushing).saturating_add(self.owed_bytes()))
+    }
+
     fn is_whole(&self) -> bool {
         self.held_bytes() >= self.least_bytes
     }
@@ -268,13 +272,8 @@ impl Reserve {
 
     /// The bytes that ordinary writes may take, as of the last check; 0 while the reserve is below its minimum size.
     pub fn headroom_bytes(&self) -> u64 {
-        let flushing = self.flushing_bytes.load(Ordering::Relaxed);
-        let needed = (self.margin_bytes() + flushing).saturating_add(self.owed_bytes());
         match self.is_whole() {
-            true => self
-                .free_bytes
-                .load(Ordering::Relaxed)
-                .saturating_sub(needed),
+            true => self.spare_bytes(self.free_bytes.load(Ordering::Relaxed)),
             false => 0,
         }
     }

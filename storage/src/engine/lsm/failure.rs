@@ -1,35 +1,26 @@
 //! The first failure of an engine. Later operations are refused.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use parking_lot::Mutex;
+use std::sync::OnceLock;
 
 use crate::{Error, Result};
 
 /// Shared by everything that writes into one engine.
 #[derive(Default)]
 pub(super) struct EngineFailure {
-    failed: AtomicBool,
-    reason: Mutex<String>,
+    reason: OnceLock<String>,
 }
 
 impl EngineFailure {
     pub(super) fn check(&self) -> Result<()> {
-        if self.failed.load(Ordering::Acquire) {
-            return Err(Error::Engine(format!(
-                "writes are refused after: {}",
-                self.reason.lock()
-            )));
+        match self.reason.get() {
+            Some(reason) => Err(Error::Engine(format!("writes are refused after: {reason}"))),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Records the error as the reason, unless there is an earlier one.
     pub(super) fn record(&self, error: Error) -> Error {
-        let mut reason = self.reason.lock();
-        if !self.failed.swap(true, Ordering::AcqRel) {
-            *reason = error.to_string();
-        }
+        self.reason.get_or_init(|| error.to_string());
         error
     }
 }

@@ -79,38 +79,27 @@ impl Obsolete {
             .unwrap_or_else(PoisonError::into_inner)
             .len()
     }
-
-    pub(super) fn factory(self: &Arc<Self>) -> Arc<dyn Factory> {
-        Arc::new(FilterFactory {
-            obsolete: Arc::clone(self),
-        })
-    }
 }
 
-struct FilterFactory {
-    obsolete: Arc<Obsolete>,
-}
-
-impl Factory for FilterFactory {
+impl Factory for Obsolete {
     fn name(&self) -> &str {
         "obsolete"
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         let forgotten = self
-            .obsolete
             .forgotten
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         Box::new(ObsoleteRanges {
-            filter: self.obsolete.filter.clone(),
+            filter: self.filter.clone(),
             forgotten: forgotten.clone(),
-            writeback: self.obsolete.tables.get().cloned().map(Writeback::new),
+            writeback: self.tables.get().cloned().map(Writeback::new),
             stop: reclaim::stop_of_this_thread(),
-            space: self.obsolete.space.clone(),
+            space: self.space.clone(),
             unclaimed_bytes: CHECK_BYTES,
             #[cfg(test)]
-            fails: self.obsolete.fails.load(Ordering::Relaxed),
+            fails: self.fails.load(Ordering::Relaxed),
         })
     }
 }

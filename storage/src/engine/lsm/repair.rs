@@ -17,7 +17,6 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
-use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::creation::{LOCK, VERSION};
@@ -210,19 +209,14 @@ impl JournalTail {
     /// Whether the tail contains a complete batch that may follow `seqno`. A batch at the tail's start counts with any number: it is
     /// complete, so its number must be damaged.
     fn has_whole_batch(&self, seqno: Option<u64>) -> bool {
-        let found = self.bytes.iter().enumerate().try_for_each(|(at, tag)| {
+        let mut starts = (0..self.bytes.len()).filter(|&at| self.bytes.get(at) == Some(&START));
+        starts.any(|at| {
             let here = self.bytes.get(at..).unwrap_or_default();
-            if *tag != START {
-                return ControlFlow::Continue(());
-            }
             match Batches::new(here).next() {
-                Ok(JournalContent::Whole { seqno: next }) if at == 0 || follows(seqno, next) => {
-                    ControlFlow::Break(())
-                }
-                _ => ControlFlow::Continue(()),
+                Ok(JournalContent::Whole { seqno: next }) => at == 0 || follows(seqno, next),
+                _ => false,
             }
-        });
-        found.is_break()
+        })
     }
 
     /// Whether the tail may be a single, partly written batch.
