@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
-use crate::{Error, Result};
+use crate::{Error, Result, random};
 
 type KeyValueMap = BTreeMap<Bytes, Bytes>;
 type Ops = Vec<(Bytes, Option<Bytes>)>;
@@ -65,8 +65,8 @@ impl MemoryEngine {
         let mut inner = self.inner.lock();
         inner.faults.dead = Some("the power failed".to_owned());
         let mut map = inner.durable.clone();
-        let survivors = seed.map_or(0, |seed| {
-            (mix(seed) % (inner.unsynced.len() as u64 + 1)) as usize
+        let survivors = seed.map_or(0, |mut seed| {
+            (random::next(&mut seed) % (inner.unsynced.len() as u64 + 1)) as usize
         });
         for ops in inner.unsynced.iter().take(survivors) {
             apply(&mut map, ops.clone());
@@ -184,11 +184,11 @@ impl Reader for MemoryEngine {
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        Box::new(MapScan::new(self.read(), start, end))
+        scan(self.read(), start, end)
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        Box::new(MapScanBack::new(self.read(), start, end))
+        scan_back(self.read(), start, end)
     }
 }
 
@@ -266,80 +266,43 @@ impl Reader for MemoryView {
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        Box::new(MapScan::new(Arc::clone(&self.map), start, end))
+        scan(Arc::clone(&self.map), start, end)
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        Box::new(MapScanBack::new(Arc::clone(&self.map), start, end))
+        scan_back(Arc::clone(&self.map), start, end)
     }
 }
 
 /// Walks a shared map by looking up each key's successor, so that it borrows nothing.
-struct MapScan {
-    map: Arc<KeyValueMap>,
-    next: Bound<Bytes>,
-    end: Bytes,
-}
-
-impl MapScan {
-    fn new(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Self {
-        Self {
-            map,
-            next: Bound::Included(Bytes::copy_from_slice(start)),
-            end: Bytes::copy_from_slice(end),
-        }
-    }
-}
-
-impl Iterator for MapScan {
-    type Item = Result<(Bytes, Bytes)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (key, value) = self
-            .map
-            .range((self.next.clone(), Bound::Unbounded))
-            .next()?;
-        if !self.end.is_empty() && *key >= self.end {
+fn scan(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Scan<'static> {
+    let mut next = Bound::Included(Bytes::copy_from_slice(start));
+    let end = Bytes::copy_from_slice(end);
+    Box::new(std::iter::from_fn(move || {
+        let (key, value) = map.range((next.clone(), Bound::Unbounded)).next()?;
+        if !end.is_empty() && *key >= end {
             return None;
         }
-        self.next = Bound::Excluded(key.clone());
+        next = Bound::Excluded(key.clone());
         Some(Ok((key.clone(), value.clone())))
-    }
+    }))
 }
 
-/// Like [`MapScan`], but descending.
-struct MapScanBack {
-    map: Arc<KeyValueMap>,
-    start: Bytes,
-    next: Bound<Bytes>,
-}
-
-impl MapScanBack {
-    fn new(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Self {
-        let next = match end {
-            [] => Bound::Unbounded,
-            end => Bound::Excluded(Bytes::copy_from_slice(end)),
-        };
-        Self {
-            map,
-            start: Bytes::copy_from_slice(start),
-            next,
-        }
-    }
-}
-
-impl Iterator for MapScanBack {
-    type Item = Result<(Bytes, Bytes)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let range = (Bound::Unbounded, self.next.clone());
-        let (key, value) = self.map.range(range).next_back()?;
-        if *key < self.start {
+/// Like [`scan`], but descending.
+fn scan_back(map: Arc<KeyValueMap>, start: &[u8], end: &[u8]) -> Scan<'static> {
+    let start = Bytes::copy_from_slice(start);
+    let mut next = match end {
+        [] => Bound::Unbounded,
+        end => Bound::Excluded(Bytes::copy_from_slice(end)),
+    };
+    Box::new(std::iter::from_fn(move || {
+        let (key, value) = map.range((Bound::Unbounded, next.clone())).next_back()?;
+        if *key < start {
             return None;
         }
-        self.next = Bound::Excluded(key.clone());
+        next = Bound::Excluded(key.clone());
         Some(Ok((key.clone(), value.clone())))
-    }
+    }))
 }
 
 fn apply(map: &mut KeyValueMap, ops: Ops) {
@@ -349,14 +312,6 @@ fn apply(map: &mut KeyValueMap, ops: Ops) {
             None => map.remove(&key),
         };
     }
-}
-
-/// SplitMix64's finalizer: spreads neighbouring seeds.
-fn mix(seed: u64) -> u64 {
-    let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 #[cfg(test)]
