@@ -303,12 +303,9 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
             Self::Table(table, _) => {
-                let Ok(from) = u32::try_from(cursor) else {
-                    return (0, Vec::new());
-                };
-                let (next, members) = table.members.scan(from, count, cursors);
+                let (next, members) = table.members.scan_cursor(cursor, count, cursors);
                 let items = members.into_iter().map(|member| Item::Bytes(&member.0));
-                (next.map_or(0, u64::from), items.collect())
+                (next, items.collect())
             }
         }
     }

@@ -147,7 +147,7 @@ impl<'a, T> Probable<'a, T> {
     }
 }
 
-impl<T> Segment<T> {
+impl<T: Keyed> Segment<T> {
     /// All entries, in no particular order.
     pub fn iter(&self) -> std::slice::Iter<'_, T> {
         self.entries.iter()
@@ -159,10 +159,7 @@ impl<T> Segment<T> {
     }
 
     /// All entries with their hashes, ordered by hash and then by key.
-    fn sorted(&self) -> Vec<(u32, &T)>
-    where
-        T: Keyed,
-    {
+    fn sorted(&self) -> Vec<(u32, &T)> {
         let mut entries: Vec<(u32, &T)> = self.hashed().collect();
         entries.sort_unstable_by(by_hash);
         entries
@@ -190,10 +187,7 @@ impl<T> Segment<T> {
     }
 
     #[inline]
-    fn place(&self, hash: u32, key: &[u8]) -> Option<usize>
-    where
-        T: Keyed,
-    {
+    fn place(&self, hash: u32, key: &[u8]) -> Option<usize> {
         let mut from = 0;
         loop {
             let place = self.next_place(hash, from)?;
@@ -275,7 +269,7 @@ impl<T> Default for Table<T> {
     }
 }
 
-impl<T> Table<T> {
+impl<T: Keyed> Table<T> {
     /// True without entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -315,20 +309,14 @@ impl<T> Table<T> {
 
     /// The entry of this key.
     #[inline]
-    pub fn find(&self, hash: u32, key: &[u8]) -> Option<&T>
-    where
-        T: Keyed,
-    {
+    pub fn find(&self, hash: u32, key: &[u8]) -> Option<&T> {
         let segment = self.segment(hash)?;
         segment.entries.get(segment.place(hash, key)?)
     }
 
     /// The entry of this key, to be changed; its key must stay.
     #[inline]
-    pub fn find_mut(&mut self, hash: u32, key: &[u8]) -> Option<&mut T>
-    where
-        T: Keyed,
-    {
+    pub fn find_mut(&mut self, hash: u32, key: &[u8]) -> Option<&mut T> {
         let segment = self.segment_mut(hash)?;
         let place = segment.place(hash, key)?;
         segment.entries.get_mut(place)
@@ -346,10 +334,7 @@ impl<T> Table<T> {
 
     /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived.
     #[inline]
-    pub fn prefetch(&self, step: LookupStage, hash: u32)
-    where
-        T: Keyed,
-    {
+    pub fn prefetch(&self, step: LookupStage, hash: u32) {
         match (step, self) {
             (LookupStage::Directory, Self::Many(directory)) => prefetch::object(&**directory),
             (LookupStage::Prefix, Self::Many(directory)) => directory.prefetch_prefix(hash),
@@ -392,10 +377,8 @@ impl<T> Table<T> {
     #[inline]
     pub fn insert(&mut self, hash: u32, entry: T) -> isize {
         let mut change = 0;
-        if self
-            .segment(hash)
-            .is_some_and(|segment| segment.entries.len() >= SEGMENT_MAX_ENTRIES)
-        {
+        let is_full = |segment: &Segment<T>| segment.entries.len() >= SEGMENT_MAX_ENTRIES;
+        if self.segment(hash).is_some_and(is_full) {
             change += self.split(hash);
         }
         self.count(1);
@@ -425,10 +408,7 @@ impl<T> Table<T> {
     }
 
     /// Takes an entry out. Also returns the change in the segments' bytes.
-    pub fn remove(&mut self, hash: u32, key: &[u8]) -> Option<(T, isize)>
-    where
-        T: Keyed,
-    {
+    pub fn remove(&mut self, hash: u32, key: &[u8]) -> Option<(T, isize)> {
         let segment = self.segment_mut(hash)?;
         let (_, entry) = segment.swap_remove(segment.place(hash, key)?);
         let change = segment.shrink();
@@ -465,10 +445,7 @@ impl<T> Table<T> {
     }
 
     /// All entries.
-    pub fn iter_in(&self, order: TableOrder) -> Box<dyn Iterator<Item = &T> + '_>
-    where
-        T: Keyed,
-    {
+    pub fn iter_in(&self, order: TableOrder) -> Box<dyn Iterator<Item = &T> + '_> {
         match order {
             TableOrder::Any => Box::new(self.iter()),
             TableOrder::Common => {
@@ -480,19 +457,12 @@ impl<T> Table<T> {
 
     /// The segments that hold the hashes from `hash` on, in ascending order of hashes.
     pub fn segments_from(&self, hash: u32) -> impl Iterator<Item = &Segment<T>> {
-        let (one, many) = match self {
-            Self::One(segment) => (Some(segment), None),
-            Self::Many(directory) => (None, Some(directory.segments_from(hash))),
-        };
-        one.into_iter().chain(many.into_iter().flatten())
+        self.segments_between(hash, u32::MAX)
     }
 
     /// About `count` entries from hash `from` on, ordered by hash and then by key. Entries with the same hash are never split between
     /// calls. Also returns the hash to continue from, or `None` at the end.
-    pub fn scan(&self, from: u32, count: usize, cursors: Cursors) -> (Option<u32>, Vec<&T>)
-    where
-        T: Keyed,
-    {
+    pub fn scan(&self, from: u32, count: usize, cursors: Cursors) -> (Option<u32>, Vec<&T>) {
         let (mut found, mut last) = (Vec::new(), None);
         for segment in self.segments_from(from) {
             let mut entries: Vec<(u32, &T)> =
@@ -514,7 +484,21 @@ impl<T> Table<T> {
         (None, found)
     }
 
-    /// The segments that hold the hashes from `first` to `last`, and perhaps others.
+    /// [`Self::scan`] with a client's cursor, which is 0 at the start and at the end.
+    pub(super) fn scan_cursor(
+        &self,
+        cursor: u64,
+        count: usize,
+        cursors: Cursors,
+    ) -> (u64, Vec<&T>) {
+        let Ok(from) = u32::try_from(cursor) else {
+            return (0, Vec::new());
+        };
+        let (next, entries) = self.scan(from, count, cursors);
+        (next.map_or(0, u64::from), entries)
+    }
+
+    /// The segments that hold the hashes from `first` to `last`, in ascending order of hashes.
     fn segments_between(&self, first: u32, last: u32) -> impl Iterator<Item = &Segment<T>> {
         let (one, many) = match self {
             Self::One(segment) => (Some(segment), None),
@@ -530,7 +514,7 @@ impl<T> Table<T> {
     }
 }
 
-impl<T> SegmentDirectory<T> {
+impl<T: Keyed> SegmentDirectory<T> {
     #[inline]
     fn prefix(hash: u32, depth: u32) -> usize {
         // In 64 bits, because `depth` may be 0.
@@ -554,21 +538,6 @@ impl<T> SegmentDirectory<T> {
     fn segment_mut(&mut self, hash: u32) -> Option<&mut Segment<T>> {
         let segment = *self.by_prefix.get(Self::prefix(hash, self.depth))?;
         self.segments.get_mut(segment as usize)
-    }
-
-    fn segments_from(&self, hash: u32) -> impl Iterator<Item = &Segment<T>> {
-        let mut at = Self::prefix(hash, self.depth);
-        std::iter::from_fn(move || {
-            let number = *self.by_prefix.get(at)?;
-            // The prefixes of one segment are adjacent.
-            at += self
-                .by_prefix
-                .get(at..)?
-                .iter()
-                .take_while(|&&other| other == number)
-                .count();
-            self.segments.get(number as usize)
-        })
     }
 
     fn segments_between(&self, first: u32, last: u32) -> impl Iterator<Item = &Segment<T>> {

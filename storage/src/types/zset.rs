@@ -357,12 +357,9 @@ impl<'a> SortedSetRef<'a> {
         match self {
             Self::Listpack(_) => (0, self.iter().collect()),
             Self::Tree(tree) => {
-                let Ok(from) = u32::try_from(cursor) else {
-                    return (0, Vec::new());
-                };
-                let (next, members) = tree.members.scan(from, count, cursors);
+                let (next, members) = tree.members.scan_cursor(cursor, count, cursors);
                 let pairs = members.into_iter().map(pair);
-                (next.map_or(0, u64::from), pairs.collect())
+                (next, pairs.collect())
             }
         }
     }

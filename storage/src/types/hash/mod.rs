@@ -387,14 +387,11 @@ impl<'a> HashRef<'a> {
         let Source::Table(table) = self.source else {
             return (0, self.iter().collect());
         };
-        let Ok(from) = u32::try_from(cursor) else {
-            return (0, Vec::new());
-        };
-        let (next, fields) = table.fields.scan(from, count, cursors);
+        let (next, fields) = table.fields.scan_cursor(cursor, count, cursors);
         let fields = fields.into_iter().map(Field::parts);
         let there = fields.filter(|(_, _, expire_at_ms)| !is_over(*expire_at_ms, self.now_ms));
         let items = there.map(|(field, value, _)| (Item::Bytes(field), Item::Bytes(value)));
-        (next.map_or(0, u64::from), items.collect())
+        (next, items.collect())
     }
 
     /// The earliest expiry of a field, whether it has passed or not.

@@ -68,7 +68,7 @@ pub(crate) fn drawn_from(len: usize, drawn: u64) -> HashRange {
     window(drawn, windows(len))
 }
 
-impl<T> Table<T> {
+impl<T: Keyed> Table<T> {
     /// An entry drawn with equal chances from all; `None` for an empty table. The same numbers give the same entry on every replica,
     /// however its table came to be.
     ///
@@ -83,10 +83,7 @@ impl<T> Table<T> {
         absent: usize,
         complete: &[HashRange],
         random: &mut dyn FnMut() -> u64,
-    ) -> Result<Option<(u32, &T)>, HashRange>
-    where
-        T: Keyed,
-    {
+    ) -> Result<Option<(u32, &T)>, HashRange> {
         let len = self.len() + absent;
         if len == 0 {
             return Ok(None);
@@ -135,10 +132,7 @@ impl<T> Table<T> {
         absent: usize,
         complete: &[HashRange],
         seeds: &[u64],
-    ) -> SmallVec<[(u32, &T); USUAL_SEEDS]>
-    where
-        T: Keyed,
-    {
+    ) -> SmallVec<[(u32, &T); USUAL_SEEDS]> {
         let windows = windows(self.len() + absent);
         let first_two = |&(mut seed): &u64| [random::next(&mut seed), random::next(&mut seed)];
         let hashes: SmallVec<[u32; 4 * USUAL_SEEDS]> = seeds

@@ -1,6 +1,6 @@
 //! Undoes splits while a table shrinks. Otherwise a draw or a scan in a table that once was large would visit all its empty segments.
 
-use super::{SEGMENT_MAX_ENTRIES, Segment, SegmentDirectory, Table};
+use super::{Keyed, SEGMENT_MAX_ENTRIES, Segment, SegmentDirectory, Table};
 
 /// A segment with more entries does not try to merge with its buddy.
 const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
@@ -8,7 +8,7 @@ const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
 /// The most entries of a merged segment. The room that is left keeps it from splitting again at once.
 const MERGED_MAX_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4 * 3;
 
-impl<T> Table<T> {
+impl<T: Keyed> Table<T> {
     /// Call it after removing an entry with this hash. Returns the change in the segments' bytes.
     #[inline]
     pub fn merge_around(&mut self, hash: u32) -> isize {
@@ -22,7 +22,7 @@ impl<T> Table<T> {
     }
 }
 
-impl<T> SegmentDirectory<T> {
+impl<T: Keyed> SegmentDirectory<T> {
     /// Moves a sparse segment into its *buddy*, whose prefix differs in the last bit. `None` if it stays.
     fn merge(&mut self, hash: u32) -> Option<isize> {
         let len = self.segment(hash)?.entries.len();
@@ -67,7 +67,7 @@ impl<T> SegmentDirectory<T> {
     }
 }
 
-impl<T> Segment<T> {
+impl<T: Keyed> Segment<T> {
     /// Takes over the entries of `other`. Returns the change in the bytes of both.
     fn absorb(&mut self, mut other: Self) -> isize {
         let before = self.allocated_bytes() + other.allocated_bytes();
