@@ -307,17 +307,10 @@ impl<'a> ListRef<'a> {
     /// The elements from `index` on backwards.
     pub fn iter_back_from(self, index: usize) -> ListBackIter<'a> {
         match self {
-            Self::Listpack(listpack) => {
-                let mut entries = listpack.iter();
-                let len = listpack.len();
-                for _ in index.saturating_add(1)..len {
-                    entries.next_back();
-                }
-                ListBackIter {
-                    entries,
-                    nodes: std::collections::vec_deque::Iter::default(),
-                }
-            }
+            Self::Listpack(listpack) => ListBackIter {
+                entries: listpack.iter_through(index),
+                nodes: std::collections::vec_deque::Iter::default(),
+            },
             Self::Quicklist(quicklist) => quicklist.iter_back_from(index),
         }
     }

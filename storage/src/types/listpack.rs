@@ -198,6 +198,15 @@ impl<'a> ListpackRef<'a> {
         iter
     }
 
+    /// The entries up to and including the `nth`.
+    pub fn iter_through(self, nth: usize) -> Iter<'a> {
+        let mut iter = self.iter();
+        for _ in nth.saturating_add(1)..self.len() {
+            iter.next_back();
+        }
+        iter
+    }
+
     /// The `nth` entry.
     pub fn get(self, nth: usize) -> Option<Item<'a>> {
         self.iter_at(nth).next()
@@ -328,6 +337,14 @@ impl Listpack {
     #[inline]
     pub fn push_back(&mut self, element: &[u8]) {
         self.insert(self.end(), element);
+    }
+
+    /// Adds items at the end. Each is stored as [`Self::push_back`] stores its bytes.
+    pub fn push_all<'a>(&mut self, items: impl Iterator<Item = Item<'a>>) {
+        let mut buffer = itoa::Buffer::new();
+        for item in items {
+            self.push_back(item.bytes(&mut buffer));
+        }
     }
 
     /// Adds an element at the start.

@@ -258,10 +258,7 @@ impl QuickList {
     /// All elements in one listpack.
     pub(super) fn to_listpack(&self) -> Listpack {
         let mut flat = Listpack::new();
-        let mut buffer = itoa::Buffer::new();
-        for item in self.nodes.iter().flat_map(Node::entries) {
-            flat.push_back(item.bytes(&mut buffer));
-        }
+        flat.push_all(self.nodes.iter().flat_map(Node::entries));
         flat
     }
 
@@ -283,13 +280,7 @@ impl QuickList {
     pub(super) fn iter_back_from(&self, index: usize) -> ListBackIter<'_> {
         let (at, within) = self.find(index.min(self.len.saturating_sub(1)));
         let entries = match self.nodes.get(at) {
-            Some(node) => {
-                let mut entries = node.entries();
-                for _ in within + 1..node.len() {
-                    entries.next_back();
-                }
-                entries
-            }
+            Some(node) => node.listpack.as_ref().iter_through(within),
             None => ListpackRef::new(&[]).iter(),
         };
         ListBackIter {
@@ -308,12 +299,8 @@ impl QuickList {
             None => index <= self.len / 2,
             Some(absent) => {
                 let head = self.nodes.partition_point(|node| node.id < absent.before);
-                index
-                    < self
-                        .counts
-                        .range(..head)
-                        .map(|&count| usize::from(count))
-                        .sum()
+                let counts = self.counts.range(..head);
+                index < counts.map(|&count| usize::from(count)).sum()
             }
         };
         if from_head {
@@ -332,6 +319,13 @@ impl QuickList {
         }
     }
 
+    /// Whether there is a node at `at`, with room for `element`.
+    fn has_room(&self, at: usize, element: &[u8]) -> bool {
+        self.nodes
+            .get(at)
+            .is_some_and(|node| node.has_room(element))
+    }
+
     pub(super) fn push(&mut self, end: End, element: &[u8], edit: &mut Edit<'_>) {
         let absent = self.absent.and_then(|absent| match end {
             End::Head => absent.first,
@@ -341,26 +335,17 @@ impl QuickList {
             absent.is_none(),
             "a part to which elements are added has the node at that end"
         );
-        let at = match end {
+        let mut at = match end {
             End::Head => 0,
             End::Tail => self.nodes.len().saturating_sub(1),
         };
-        if self
-            .nodes
-            .get(at)
-            .is_none_or(|node| !node.has_room(element))
-        {
-            let at = match end {
-                End::Head => 0,
-                End::Tail => self.nodes.len(),
-            };
-            self.seal(at.saturating_sub(usize::from(end == End::Tail)));
+        if !self.has_room(at, element) {
+            self.seal(at);
+            if end == End::Tail {
+                at = self.nodes.len();
+            }
             self.add_node(at, Listpack::new(), edit);
         }
-        let at = match end {
-            End::Head => 0,
-            End::Tail => self.nodes.len() - 1,
-        };
         self.change(at, edit, |listpack| match end {
             End::Head => listpack.push_front(element),
             End::Tail => listpack.push_back(element),
@@ -391,12 +376,7 @@ impl QuickList {
             return self.push(End::Tail, element, edit);
         }
         let (mut at, mut within) = self.find(index);
-        if within == 0
-            && self
-                .nodes
-                .get(at - 1)
-                .is_some_and(|node| node.has_room(element))
-        {
+        if within == 0 && self.has_room(at - 1, element) {
             at -= 1;
             within = self.nodes.get(at).map_or(0, Node::len);
         } else if self
@@ -410,18 +390,10 @@ impl QuickList {
                 within = 0;
             }
             // Between two nodes now: the one before, the one after, or a new one.
-            if self
-                .nodes
-                .get(at - 1)
-                .is_some_and(|node| node.has_room(element))
-            {
+            if self.has_room(at - 1, element) {
                 at -= 1;
                 within = self.nodes.get(at).map_or(0, Node::len);
-            } else if self
-                .nodes
-                .get(at)
-                .is_none_or(|node| !node.has_room(element))
-            {
+            } else if !self.has_room(at, element) {
                 self.add_node(at, Listpack::new(), edit);
             }
         }
@@ -497,11 +469,21 @@ impl QuickList {
         removed
     }
 
-    /// Changes a node, and has its record put.
+    /// Changes a node. Its record is put later: see [`Self::unwritten`].
     fn change(&mut self, at: usize, edit: &mut Edit<'_>, change: impl FnOnce(&mut Listpack)) {
-        let Some(node) = self.nodes.get_mut(at) else {
+        let Some(id) = self.change_in_memory(at, change) else {
             return;
         };
+        edit.changed();
+        if self.unwritten != Some(id) {
+            self.write_unwritten(edit);
+            self.unwritten = Some(id);
+        }
+    }
+
+    /// Changes a node, and updates the counters. Returns the node's id.
+    fn change_in_memory(&mut self, at: usize, change: impl FnOnce(&mut Listpack)) -> Option<u64> {
+        let node = self.nodes.get_mut(at)?;
         let (bytes, entry_bytes, len) = (node.listpack.capacity(), node.entry_bytes(), node.len());
         change(&mut node.listpack);
         self.bytes = self.bytes + node.listpack.capacity() - bytes;
@@ -510,12 +492,7 @@ impl QuickList {
         if let Some(count) = self.counts.get_mut(at) {
             *count = node.len() as u16;
         }
-        edit.changed();
-        let id = node.id;
-        if self.unwritten != Some(id) {
-            self.write_unwritten(edit);
-            self.unwritten = Some(id);
-        }
+        Some(node.id)
     }
 
     /// The node with this id. It is nearly always at an end or next to one, so those are checked first. A search through a long list would
@@ -571,12 +548,10 @@ impl QuickList {
         let Some(node) = self.nodes.get(at) else {
             return;
         };
-        let mut entries = node.listpack.as_ref().iter_at(within);
+        let entries = node.listpack.as_ref().iter_at(within);
         let offset = entries.offset();
-        let (mut upper, mut buffer) = (Listpack::new(), itoa::Buffer::new());
-        for item in &mut entries {
-            upper.push_back(item.bytes(&mut buffer));
-        }
+        let mut upper = Listpack::new();
+        upper.push_all(entries);
         self.change(at, edit, |listpack| {
             listpack.remove(offset, usize::MAX);
             listpack.shrink_to_fit();
@@ -600,10 +575,8 @@ impl QuickList {
             }) else {
                 continue;
             };
-            let (mut joined, mut buffer) = (a.listpack.clone(), itoa::Buffer::new());
-            for item in b.entries() {
-                joined.push_back(item.bytes(&mut buffer));
-            }
+            let mut joined = a.listpack.clone();
+            joined.push_all(b.entries());
             self.remove_node(left + 1, edit);
             self.change(left, edit, |listpack| *listpack = joined);
         }
@@ -695,16 +668,7 @@ impl QuickList {
             };
             self.account_for(id, self.nodes.len(), Listpack::new());
         }
-        if let Some(node) = self.nodes.back_mut() {
-            let (bytes, entry_bytes) = (node.listpack.capacity(), node.entry_bytes());
-            node.listpack.push_back(element);
-            self.len += 1;
-            if let Some(count) = self.counts.back_mut() {
-                *count += 1;
-            }
-            self.bytes = self.bytes + node.listpack.capacity() - bytes;
-            self.entry_bytes = self.entry_bytes + node.entry_bytes() - entry_bytes;
-        }
+        self.change_in_memory(self.nodes.len() - 1, |listpack| listpack.push_back(element));
     }
 
     /// Panics unless counters and order are right.

@@ -171,29 +171,18 @@ impl Set {
     fn widen(&mut self, member: &[u8], edit: &mut Edit<'_>) {
         let limits = edit.limits();
         let len = self.as_ref().len();
-        let longest = self.longest();
+        let longest = self.as_ref().iter().map(Item::len).max().unwrap_or(0);
         if len < limits.set_max_listpack_entries
             && member.len() <= limits.set_max_listpack_value
             && longest <= limits.set_max_listpack_value
         {
-            self.become_listpack();
+            let mut listpack = Listpack::new();
+            listpack.push_all(self.as_ref().iter());
+            *self = Self::Listpack(listpack);
             edit.changed();
         } else {
             self.enlarge(edit);
         }
-    }
-
-    fn longest(&self) -> usize {
-        self.as_ref().iter().map(Item::len).max().unwrap_or(0)
-    }
-
-    fn become_listpack(&mut self) {
-        let mut listpack = Listpack::new();
-        let mut buffer = itoa::Buffer::new();
-        for member in self.as_ref().iter() {
-            listpack.push_back(member.bytes(&mut buffer));
-        }
-        *self = Self::Listpack(listpack);
     }
 
     /// Becomes large.
