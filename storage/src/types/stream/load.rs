@@ -417,7 +417,13 @@ impl Large for StreamLog {
     }
 
     fn write_unwritten(&mut self, edit: &mut Edit<'_>) {
-        self.write_unwritten_node(edit);
+        let Some(first) = self.unwritten.take() else {
+            return;
+        };
+        if let Some(node) = self.nodes.get(&first) {
+            put_node(node, edit);
+        }
+        self.forget_deleted(first, edit);
     }
 
     fn digest(&self) -> u64 {

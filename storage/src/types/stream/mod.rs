@@ -32,7 +32,7 @@ use super::codec::Dialect;
 use super::edit::Edit;
 use super::kind::Encoding;
 use super::table::TableOrder;
-use super::{Collection, DigestFn, Layout, Parts, ValueDigest};
+use super::{Collection, DigestFn, Large, Layout, Parts, ValueDigest};
 use crate::level::{Level, NEWER_PAYLOADS};
 use node::{DeletionMark, Node};
 
@@ -282,20 +282,10 @@ impl StreamLog {
             self.bytes = self.bytes + node.capacity() - before;
             edit.changed();
             if self.unwritten != Some(first) {
-                self.write_unwritten_node(edit);
+                self.write_unwritten(edit);
                 self.unwritten = Some(first);
             }
         }
-    }
-
-    fn write_unwritten_node(&mut self, edit: &mut Edit<'_>) {
-        let Some(first) = self.unwritten.take() else {
-            return;
-        };
-        if let Some(node) = self.nodes.get(&first) {
-            load::put_node(node, edit);
-        }
-        self.forget_deleted(first, edit);
     }
 
     /// Whether deleting an entry of this node rewrites the node.
@@ -404,17 +394,24 @@ impl<'a> StreamRef<'a> {
         self.0.nodes.values().next_back().map(Node::last)
     }
 
-    /// The entries with these ids, in order.
-    pub fn entries(self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = Entry<'a>> {
-        let (start, end) = ids.into_inner();
+    /// The nodes that may hold ids from `start` to `end`.
+    fn nodes_between(
+        self,
+        start: StreamId,
+        end: StreamId,
+    ) -> impl DoubleEndedIterator<Item = &'a Node> {
         let from = self.0.nodes.range(..=start).next_back();
         let from = from.map_or(StreamId::MIN, |(&first, _)| first);
         // A range that ends before it begins has no nodes.
         let nodes = (start <= end).then(|| self.0.nodes.range(from..=end));
-        nodes
-            .into_iter()
-            .flatten()
-            .flat_map(|(_, node)| node.entries())
+        nodes.into_iter().flatten().map(|(_, node)| node)
+    }
+
+    /// The entries with these ids, in order.
+    pub fn entries(self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = Entry<'a>> {
+        let (start, end) = ids.into_inner();
+        self.nodes_between(start, end)
+            .flat_map(Node::entries)
             .skip_while(move |entry| entry.id < start)
             .take_while(move |entry| entry.id <= end)
     }
@@ -422,14 +419,9 @@ impl<'a> StreamRef<'a> {
     /// The entries with these ids, in opposite order.
     pub fn entries_back(self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = Entry<'a>> {
         let (start, end) = ids.into_inner();
-        let from = self.0.nodes.range(..=start).next_back();
-        let from = from.map_or(StreamId::MIN, |(&first, _)| first);
-        let nodes = (start <= end).then(|| self.0.nodes.range(from..=end));
-        nodes
-            .into_iter()
-            .flatten()
+        self.nodes_between(start, end)
             .rev()
-            .flat_map(|(_, node)| {
+            .flat_map(|node| {
                 let entries: Vec<Entry<'a>> = node.entries().collect();
                 entries.into_iter().rev()
             })

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::idmp::Idmp;
-use super::{Consumer, Group, IdmpWindow, Pending, StreamId, StreamLog, StreamRef};
+use super::{Consumer, Group, IdmpWindow, Pending, StreamId, StreamLog, StreamRef, load};
 use crate::level::{Level, NEWEST, REDIS_8};
 use crate::types::codec::{COMMON, Dialect, string};
 
@@ -56,11 +56,10 @@ pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>, dialect: Dialect) 
     let newer = stream.newer_type().filter(|_| dialect == Dialect::Redis);
     let (kind, version) = newer.unwrap_or((STREAM_2, COMMON));
     out.push(kind);
-    let nodes = stream.raw_nodes();
-    string::write_length(out, nodes.len());
-    for (first, listpack) in nodes {
-        string::write(out, &raw_id(first));
-        string::write(out, listpack.bytes());
+    string::write_length(out, stream.nodes());
+    for (first, node) in &stream.0.nodes {
+        string::write(out, &first.to_bytes());
+        string::write(out, node.listpack().bytes());
     }
     string::write_length(out, stream.len());
     write_id(out, stream.last_id());
@@ -118,7 +117,7 @@ fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
     );
     string::write_length(out, group.pending.len());
     for (&id, pending) in &group.pending {
-        out.extend_from_slice(&raw_id(id));
+        out.extend_from_slice(&id.to_bytes());
         out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
         string::write_length(out, pending.count as usize);
     }
@@ -150,7 +149,7 @@ fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
 fn write_raw_ids<'a>(out: &mut Vec<u8>, ids: impl ExactSizeIterator<Item = &'a StreamId>) {
     string::write_length(out, ids.len());
     for &id in ids {
-        out.extend_from_slice(&raw_id(id));
+        out.extend_from_slice(&id.to_bytes());
     }
 }
 
@@ -160,27 +159,11 @@ fn write_id(out: &mut Vec<u8>, id: StreamId) {
     string::write_length(out, id.seq as usize);
 }
 
-fn raw_id(id: StreamId) -> [u8; 16] {
-    (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
-}
-
-fn read_raw_id(input: &mut &[u8]) -> Option<StreamId> {
-    let number = u128::from_be_bytes(*input.split_off(..16)?.first_chunk()?);
-    Some(StreamId {
-        ms: (number >> 64) as u64,
-        seq: number as u64,
-    })
-}
-
 fn read_id(input: &mut &[u8]) -> Option<StreamId> {
     Some(StreamId {
         ms: string::read_length(input)? as u64,
         seq: string::read_length(input)? as u64,
     })
-}
-
-fn read_ms(input: &mut &[u8]) -> Option<u64> {
-    Some(u64::from_le_bytes(*input.split_off(..8)?.first_chunk()?))
 }
 
 /// Whether a type is that of a stream.
@@ -208,7 +191,7 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
     for _ in 0..string::read_length(input)? {
         let first = string::read(input)?;
         let mut first = first.as_slice();
-        let id = read_raw_id(&mut first).filter(|_| first.is_empty())?;
+        let id = load::id(&mut first).filter(|_| first.is_empty())?;
         log.push_node(id, string::read(input)?, anew)?;
     }
     let stored = string::read_length(input)?;
@@ -276,8 +259,8 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
     // Deliveries that are not yet assigned to a consumer.
     let mut deliveries = BTreeMap::new();
     for _ in 0..string::read_length(input)? {
-        let id = read_raw_id(input)?;
-        let delivery = (read_ms(input)?, string::read_length(input)? as u64);
+        let id = load::id(input)?;
+        let delivery = (load::number(input)?, string::read_length(input)? as u64);
         if deliveries.insert(id, delivery).is_some() {
             return None;
         }
@@ -285,11 +268,11 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
     let mut group = Group::new(last_id, entries_read);
     for _ in 0..string::read_length(input)? {
         let name: Arc<[u8]> = string::read(input)?.into();
-        let seen_ms = read_ms(input)?;
+        let seen_ms = load::number(input)?;
         let consumer = Consumer {
             seen_ms,
             active_ms: Some(match kind {
-                STREAM_3.. => read_ms(input)?,
+                STREAM_3.. => load::number(input)?,
                 _ => seen_ms,
             })
             .filter(|&active_ms| active_ms <= i64::MAX as u64),
@@ -308,7 +291,7 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
         assign(&mut group, &Arc::default(), &mut deliveries, input)?;
     } else if kind >= STREAM_5 {
         for _ in 0..string::read_length(input)? {
-            let id = read_raw_id(input)?;
+            let id = load::id(input)?;
             let mut pending = Pending::released(deliveries.remove(&id)?.1);
             pending.turn = group.last_turn(id, &pending);
             group.insert(id, pending);
@@ -325,7 +308,7 @@ fn assign(
     input: &mut &[u8],
 ) -> Option<()> {
     for _ in 0..string::read_length(input)? {
-        let id = read_raw_id(input)?;
+        let id = load::id(input)?;
         let (delivered_ms, count) = deliveries.remove(&id)?;
         group.consumers.entry(Arc::clone(name)).or_default();
         group.insert(id, Pending::of(Arc::clone(name), delivered_ms, count));

@@ -3,20 +3,9 @@
 use super::group::Group;
 use super::id::StreamId;
 use super::node::Node;
-use super::{NAMED_BYTES, PENDING_BYTES, Stream, StreamLog, StreamRef};
+use super::{NAMED_BYTES, PENDING_BYTES, Stream, StreamLog};
 use crate::types::Large;
 use crate::types::edit::Edit;
-use crate::types::listpack::ListpackRef;
-
-impl<'a> StreamRef<'a> {
-    /// The nodes in Redis's own layout with their first ids, in order.
-    pub(crate) fn raw_nodes(
-        self,
-    ) -> impl ExactSizeIterator<Item = (StreamId, ListpackRef<'a>)> + use<'a> {
-        let nodes = self.0.nodes.iter();
-        nodes.map(|(&first, node)| (first, node.listpack()))
-    }
-}
 
 impl StreamLog {
     /// Adds a node after the others. `None` if the bytes are not a valid node, or its ids are not greater than the earlier ones. Its counts
