@@ -367,9 +367,8 @@ impl SetTable {
         if was_there {
             edit.delete(hash, member);
             if edit.limits().tables_merge {
-                self.bytes = self
-                    .bytes
-                    .wrapping_add_signed(self.members.merge_around(hash));
+                let change = self.members.merge_around(hash);
+                self.bytes = self.bytes.wrapping_add_signed(change);
             }
         }
         was_there

@@ -57,6 +57,11 @@ pub(super) fn triple(
     Triples(triples.iter_from(at)).next()
 }
 
+/// The expiry of the field at byte offset `at`.
+pub(super) fn expiry_at(triples: ListpackRef<'_>, at: usize) -> Option<u64> {
+    triple(triples, at)?.2
+}
+
 /// Sets a value; unless `keeps`, the field does not expire any more. True if the field is new at `now_ms`.
 pub(super) fn set(
     triples: &mut Listpack,
@@ -70,7 +75,7 @@ pub(super) fn set(
         insert(triples, field, value, None);
         return true;
     };
-    let expire_at_ms = triple(triples.as_ref(), at).and_then(|(_, _, expire_at_ms)| expire_at_ms);
+    let expire_at_ms = expiry_at(triples.as_ref(), at);
     let over = is_over(expire_at_ms, now_ms);
     if expire_at_ms.is_none() || (keeps && !over) {
         let mut entries = triples.as_ref().iter_from(at);

@@ -131,27 +131,19 @@ impl Hash {
 
     /// Removes `field`. True if it was there.
     pub fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
-        match self {
-            Self::Listpack(listpack) => match listpack.as_ref().find(field, 2) {
-                Some(at) => {
-                    listpack.remove(at, 2);
-                    edit.changed();
-                    true
-                }
-                None => false,
-            },
-            Self::ListpackEx(listpack) => match listpack.as_ref().find(field, flat::STEP) {
-                Some(at) => {
-                    let found = flat::triple(listpack.as_ref(), at);
-                    let expire_at_ms = found.and_then(|(_, _, expire_at_ms)| expire_at_ms);
-                    listpack.remove(at, flat::STEP);
-                    edit.changed();
-                    !is_over(expire_at_ms, edit.expiry_ms())
-                }
-                None => false,
-            },
-            Self::Table(table) => table.remove(field, edit),
-        }
+        let (listpack, step) = match self {
+            Self::Listpack(listpack) => (listpack, 2),
+            Self::ListpackEx(listpack) => (listpack, flat::STEP),
+            Self::Table(table) => return table.remove(field, edit),
+        };
+        let Some(at) = listpack.as_ref().find(field, step) else {
+            return false;
+        };
+        let has_expired =
+            step == flat::STEP && is_over(flat::expiry_at(listpack.as_ref(), at), edit.expiry_ms());
+        listpack.remove(at, step);
+        edit.changed();
+        !has_expired
     }
 
     /// Announces that fields are about to get an expiry. As in Redis, a flat hash then switches to the encoding with expiries, even if no

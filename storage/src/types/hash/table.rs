@@ -266,13 +266,10 @@ impl HashTable {
         edit: &mut Edit<'_>,
     ) -> bool {
         let hash = edit.hash(field);
-        let Some(value) = self
-            .fields
-            .find(hash, field)
-            .map(|found| found.parts().1.to_vec())
-        else {
+        let Some(found) = self.fields.find(hash, field) else {
             return false;
         };
+        let value = found.parts().1.to_vec();
         self.put(hash, field, &value, expire_at_ms, edit);
         true
     }
@@ -287,9 +284,8 @@ impl HashTable {
         edit.delete(hash, field);
         edit.expire(hash, field, expire_at_ms, None);
         if edit.limits().tables_merge {
-            self.bytes = self
-                .bytes
-                .wrapping_add_signed(self.fields.merge_around(hash));
+            let change = self.fields.merge_around(hash);
+            self.bytes = self.bytes.wrapping_add_signed(change);
         }
         !is_over(expire_at_ms, edit.expiry_ms())
     }

@@ -59,6 +59,10 @@ pub(crate) fn len_of_meta(meta: &[u8]) -> Result<usize> {
     len.ok_or_else(|| Error::corrupt("large string", format!("{meta:02x?}")))
 }
 
+fn allocated_bytes(chunk: &StringChunk) -> usize {
+    SHARED_BYTES + chunk.capacity()
+}
+
 /// The capacity for a chunk of this size, with room to grow.
 fn room_for(bytes: usize) -> usize {
     bytes.next_power_of_two().min(CHUNK_BYTES)
@@ -137,9 +141,7 @@ impl ChunkedString {
             return;
         };
         let end = from + bytes.len();
-        let before = place
-            .as_ref()
-            .map_or(0, |chunk| SHARED_BYTES + chunk.capacity());
+        let before = place.as_ref().map_or(0, allocated_bytes);
         let chunk = place.get_or_insert_default();
         if Arc::get_mut(chunk).is_none() {
             let mut own = Vec::with_capacity(room_for(end.max(chunk.len())));
@@ -157,7 +159,7 @@ impl ChunkedString {
                 room.copy_from_slice(bytes);
             }
         }
-        self.bytes = self.bytes + SHARED_BYTES + chunk.capacity() - before;
+        self.bytes = self.bytes + allocated_bytes(chunk) - before;
     }
 
     /// The bytes of a chunk, perhaps without its trailing zeros; `None` if it is all zeros. A part must have loaded it.
@@ -184,33 +186,6 @@ impl ChunkedString {
             let zeros = ZEROS.get(..to - from - own.len()).unwrap_or_default();
             [own, zeros].into_iter().filter(|slice| !slice.is_empty())
         })
-    }
-
-    /// Applies a chunk's record; `None` means that it is gone.
-    fn take_in(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
-        let (number, rest) = split_key(key)?;
-        let is_sound = rest.is_empty() && record.is_none_or(|bytes| bytes.len() <= CHUNK_BYTES);
-        if !is_sound {
-            return Err(Error::corrupt(
-                "piece of a string",
-                format!("key {key:02x?}"),
-            ));
-        }
-        let number = number as usize;
-        if self.chunks.len() <= number {
-            self.chunks.resize(number + 1, None);
-        }
-        if let Some(place) = self.chunks.get_mut(number) {
-            let size = |chunk: &Option<StringChunk>| {
-                chunk
-                    .as_ref()
-                    .map_or(0, |chunk| SHARED_BYTES + chunk.capacity())
-            };
-            self.bytes -= size(place);
-            *place = record.map(|bytes| Arc::new(bytes.to_vec()));
-            self.bytes += size(place);
-        }
-        Ok(())
     }
 }
 
@@ -244,7 +219,7 @@ impl Large for ChunkedString {
             .reserve_exact(len_of_meta(meta)?.div_ceil(CHUNK_BYTES));
         for element in elements {
             let (key, bytes) = element?;
-            string.take_in(&key, Some(&bytes))?;
+            string.set_record(&key, Some(&bytes))?;
         }
         string.finish(meta)?;
         Ok(string)
@@ -267,7 +242,24 @@ impl Large for ChunkedString {
     }
 
     fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
-        self.take_in(key, record)
+        let (number, rest) = split_key(key)?;
+        let is_sound = rest.is_empty() && record.is_none_or(|bytes| bytes.len() <= CHUNK_BYTES);
+        if !is_sound {
+            return Err(Error::corrupt(
+                "piece of a string",
+                format!("key {key:02x?}"),
+            ));
+        }
+        let number = number as usize;
+        if self.chunks.len() <= number {
+            self.chunks.resize(number + 1, None);
+        }
+        if let Some(place) = self.chunks.get_mut(number) {
+            self.bytes -= place.as_ref().map_or(0, allocated_bytes);
+            *place = record.map(|bytes| Arc::new(bytes.to_vec()));
+            self.bytes += place.as_ref().map_or(0, allocated_bytes);
+        }
+        Ok(())
     }
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {

@@ -56,6 +56,14 @@ impl ZSetTree {
         self.bytes = self.bytes.wrapping_add_signed(change);
     }
 
+    /// Adds a new member to the table and the tree, without putting its record.
+    fn insert(&mut self, hash: u32, member: &[u8], score: f64) {
+        let member: Arc<[u8]> = member.into();
+        let entry = Ranked { score, member };
+        self.ranking.insert(entry.clone());
+        self.add(hash, entry);
+    }
+
     fn gather(elements: &mut Elements<'_>) -> Result<Self> {
         let mut tree = Self::default();
         let mut entries = Vec::new();
@@ -85,10 +93,7 @@ impl ZSetTree {
                 return Change::None;
             };
             edit.put_score(hash, member, score, None);
-            let member: Arc<[u8]> = member.into();
-            let entry = Ranked { score, member };
-            self.ranking.insert(entry.clone());
-            self.add(hash, entry);
+            self.insert(hash, member, score);
             return Change::Added;
         };
         let old = entry.score;
@@ -122,9 +127,8 @@ impl ZSetTree {
         let score = self.drop_member(hash, member)?;
         edit.delete_score(hash, member, score);
         if edit.limits().tables_merge {
-            self.bytes = self
-                .bytes
-                .wrapping_add_signed(self.members.merge_around(hash));
+            let change = self.members.merge_around(hash);
+            self.bytes = self.bytes.wrapping_add_signed(change);
         }
         Some(score)
     }
@@ -173,30 +177,22 @@ impl ZSetTree {
         order: TableOrder,
         random: &mut dyn FnMut() -> u64,
     ) -> Result<Option<&Ranked>, HashRange> {
-        match &self.absent {
-            None if order == TableOrder::Common => {
-                let drawn = self.members.draw(0, &[], random)?;
-                Ok(drawn.map(|(_, member)| member))
-            }
+        let drawn = match &self.absent {
+            Some(absent) => self.members.draw(absent.count, &absent.complete, random)?,
+            None if order == TableOrder::Common => self.members.draw(0, &[], random)?,
             None => {
                 let rank = random().checked_rem(self.ranking.len() as u64);
-                Ok(rank.and_then(|rank| self.ranking.get(rank as usize)))
+                return Ok(rank.and_then(|rank| self.ranking.get(rank as usize)));
             }
-            Some(absent) => {
-                let drawn = self.members.draw(absent.count, &absent.complete, random)?;
-                Ok(drawn.map(|(_, member)| member))
-            }
-        }
+        };
+        Ok(drawn.map(|(_, member)| member))
     }
 
     /// The first and the last score.
     fn bounds(&self) -> Option<(f64, f64)> {
-        let first = self.ranking.get(0).map(|entry| entry.score);
-        let last = self.ranking.len().checked_sub(1);
-        let last = last
-            .and_then(|last| self.ranking.get(last))
-            .map(|entry| entry.score);
-        let here = first.zip(last);
+        let score_at = |rank| self.ranking.get(rank).map(|entry| entry.score);
+        let last = self.ranking.len().checked_sub(1).and_then(score_at);
+        let here = score_at(0).zip(last);
         let absent = self
             .absent
             .as_ref()
@@ -290,11 +286,7 @@ impl Large for ZSetTree {
             self.ranking.remove(score, member);
         }
         if let Some(record) = record {
-            let score = score_of(record)?;
-            let member: Arc<[u8]> = member.into();
-            let entry = Ranked { score, member };
-            self.ranking.insert(entry.clone());
-            self.add(hash, entry);
+            self.insert(hash, member, score_of(record)?);
         }
         Ok(())
     }
