@@ -7,8 +7,6 @@
 pub mod file;
 mod value;
 
-use std::fmt;
-
 use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::dataset::Object;
@@ -34,27 +32,18 @@ const FOOTER_BYTES: usize = 10;
 const CHECKSUM_BYTES: usize = 8;
 
 /// Why a payload is refused. The texts are Redis's replies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// The version is not supported, the checksum does not match, or the bytes are not a payload at all.
+    #[error("ERR DUMP payload version or checksum are wrong")]
     VersionOrChecksum,
     /// Version and checksum are right, but the value does not decode.
+    #[error("ERR Bad data format")]
     Format,
     /// It holds something other than libraries of functions.
+    #[error("ERR given type is not a function")]
     NoFunction,
 }
-
-impl fmt::Display for PayloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::VersionOrChecksum => "ERR DUMP payload version or checksum are wrong",
-            Self::Format => "ERR Bad data format",
-            Self::NoFunction => "ERR given type is not a function",
-        })
-    }
-}
-
-impl std::error::Error for PayloadError {}
 
 /// The payload of DUMP.
 pub fn dump(object: &Object<'_>) -> Vec<u8> {

@@ -31,6 +31,7 @@ enum ElementPart {
 
 /// A value's layout: the size of its prefix, and the parts of each element after the element count. A value without parts is one string.
 fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
+    use ElementPart::{Double, Length, ScoreText, String, Time};
     Some(match kind {
         codec::STRING
         | codec::HASH_ZIPMAP
@@ -41,24 +42,14 @@ fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
         | codec::HASH_LISTPACK
         | codec::ZSET_LISTPACK
         | codec::SET_LISTPACK => (0, None),
-        codec::LIST | codec::SET | codec::LIST_QUICKLIST => (0, Some(&[ElementPart::String])),
-        codec::HASH => (0, Some(&[ElementPart::String, ElementPart::String])),
-        codec::ZSET => (0, Some(&[ElementPart::String, ElementPart::ScoreText])),
-        codec::ZSET_2 => (0, Some(&[ElementPart::String, ElementPart::Double])),
-        codec::LIST_QUICKLIST_2 => (0, Some(&[ElementPart::Length, ElementPart::String])),
-        codec::HASH_METADATA => (
-            8,
-            Some(&[
-                ElementPart::Length,
-                ElementPart::String,
-                ElementPart::String,
-            ]),
-        ),
+        codec::LIST | codec::SET | codec::LIST_QUICKLIST => (0, Some(&[String])),
+        codec::HASH => (0, Some(&[String, String])),
+        codec::ZSET => (0, Some(&[String, ScoreText])),
+        codec::ZSET_2 => (0, Some(&[String, Double])),
+        codec::LIST_QUICKLIST_2 => (0, Some(&[Length, String])),
+        codec::HASH_METADATA => (8, Some(&[Length, String, String])),
         codec::HASH_LISTPACK_EX => (8, None),
-        VALKEY_HASH => (
-            0,
-            Some(&[ElementPart::String, ElementPart::String, ElementPart::Time]),
-        ),
+        VALKEY_HASH => (0, Some(&[String, String, Time])),
         _ => return None,
     })
 }

@@ -7,7 +7,9 @@ use super::{FileError, layout};
 use crate::dataset::{Object, slot_of};
 use crate::ids::SLOT_COUNT;
 use crate::level::NEWEST;
-use crate::rdb::{CRC64, Dialect, FUTURE_VERSION_MAX, PayloadError, VERSION_MAX, Value, is_future};
+use crate::rdb::{
+    Dialect, FUTURE_VERSION_MAX, PayloadError, VERSION_MAX, Value, finish, is_future,
+};
 use crate::types::codec::{self, VALKEY_VERSION, module, string};
 use crate::types::stream::rdb as stream;
 use crate::types::{Kind, ModuleType, read_valkey_hash};
@@ -152,8 +154,7 @@ impl FileKey {
     /// The value as RESTORE takes it.
     pub fn payload(&self) -> Vec<u8> {
         let mut payload = self.encoded.clone();
-        payload.extend_from_slice(&self.version.min(VERSION_MAX).to_le_bytes());
-        payload.extend_from_slice(&CRC64.checksum(&payload).to_le_bytes());
+        finish(&mut payload, self.version.min(VERSION_MAX));
         payload
     }
 
@@ -425,15 +426,11 @@ impl<R: BufRead> FileReader<R> {
     }
 
     fn with_value(&mut self, key: FileKey, (encoded, remainder): layout::Encoded) -> FileKey {
-        self.sliced = remainder.map(|remainder| {
-            (
-                FileKey {
-                    is_first: false,
-                    ..key.clone()
-                },
-                remainder,
-            )
-        });
+        let next_key = || FileKey {
+            is_first: false,
+            ..key.clone()
+        };
+        self.sliced = remainder.map(|remainder| (next_key(), remainder));
         FileKey {
             encoded,
             is_last: self.sliced.is_none(),

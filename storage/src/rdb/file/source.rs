@@ -1,6 +1,6 @@
 //! Reads the bytes of a file, and counts and checksums them on the way.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read};
 
 use crc::{Digest, Table};
 
@@ -97,15 +97,7 @@ impl<R: BufRead> FileSource<R> {
 
     /// Takes the next byte, if the file goes on. It is added to neither the position nor the checksum.
     pub(super) fn next_trailing_byte(&mut self) -> io::Result<Option<u8>> {
-        let mut byte = [0];
-        loop {
-            match self.input.read(&mut byte) {
-                Ok(0) => return Ok(None),
-                Ok(_) => return Ok(byte.first().copied()),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
+        self.input.by_ref().bytes().next().transpose()
     }
 
     pub(super) fn byte(&mut self) -> Result<u8, FileError> {
@@ -114,17 +106,24 @@ impl<R: BufRead> FileSource<R> {
 
     /// Appends an encoded length to `out`, and returns its value.
     pub(super) fn length(&mut self, out: &mut Vec<u8>) -> Result<u64, FileError> {
-        let start = out.len();
-        self.bytes(1, out)?;
-        let first = out.get(start).copied().unwrap_or_default();
-        let Some(more) = string::length_bytes(first) else {
-            return Err(self.format("a length was expected"));
-        };
+        let first = self.byte()?;
+        out.push(first);
+        self.rest_of_length(first, out, "a length was expected")
+    }
+
+    /// Completes the length that begins with `first`, the last byte of `out`, and returns its value. `error` is for an invalid one.
+    fn rest_of_length(
+        &mut self,
+        first: u8,
+        out: &mut Vec<u8>,
+        error: &str,
+    ) -> Result<u64, FileError> {
+        let start = out.len() - 1;
+        let more = string::length_bytes(first).ok_or_else(|| self.format(error))?;
         self.bytes(more, out)?;
         let mut encoded = out.get(start..).unwrap_or_default();
-        string::read_length(&mut encoded)
-            .map(|length| length as u64)
-            .ok_or_else(|| self.format("a length was expected"))
+        let length = string::read_length(&mut encoded).ok_or_else(|| self.format(error))?;
+        Ok(length as u64)
     }
 
     /// Appends `count` encoded lengths to `out`.
@@ -158,15 +157,8 @@ impl<R: BufRead> FileSource<R> {
             self.inflated += length.saturating_sub(compressed);
             return Ok(());
         }
-        let start = out.len() - 1;
-        let Some(more) = string::length_bytes(first) else {
-            return Err(self.format("a string was expected"));
-        };
-        self.bytes(more, out)?;
-        let mut encoded = out.get(start..).unwrap_or_default();
-        let length = string::read_length(&mut encoded);
-        let length = length.ok_or_else(|| self.format("a string was expected"))?;
-        self.bytes(length as u64, out)
+        let length = self.rest_of_length(first, out, "a string was expected")?;
+        self.bytes(length, out)
     }
 
     /// Reads and decodes a string.
