@@ -1,12 +1,10 @@
 //! Protocol errors, which end a connection.
 
-use std::fmt;
-
 /// A request that cannot be understood. The connection is closed after its text has been sent as an error reply.
 ///
 /// Displays as Redis sends it after `-ERR `, for instance `Protocol error: invalid bulk length`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
+#[error("Protocol error: {0}")]
 pub struct ProtocolError(pub(crate) Violation);
 
 impl ProtocolError {
@@ -17,38 +15,28 @@ impl ProtocolError {
 }
 
 /// What was wrong with the bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Violation {
+    #[error("invalid multibulk length")]
     MultibulkLength,
+    #[error("unauthenticated multibulk length")]
     UnauthenticatedMultibulkLength,
+    #[error("too big mbulk count string")]
     MultibulkCountTooBig,
+    #[error("expected '$', got '{}'", char::from(*.0))]
     ExpectedDollar(u8),
+    #[error("invalid bulk length")]
     BulkLength,
+    #[error("unauthenticated bulk length")]
     UnauthenticatedBulkLength,
+    #[error("too big bulk count string")]
     BulkCountTooBig,
+    #[error("too big inline request")]
     InlineTooBig,
+    #[error("unbalanced quotes in request")]
     UnbalancedQuotes,
+    #[error("query buffer limit exceeded")]
     QueryBufferLimit,
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Protocol error: ")?;
-        f.write_str(match self {
-            Violation::MultibulkLength => "invalid multibulk length",
-            Violation::UnauthenticatedMultibulkLength => "unauthenticated multibulk length",
-            Violation::MultibulkCountTooBig => "too big mbulk count string",
-            Violation::ExpectedDollar(byte) => {
-                return write!(f, "expected '$', got '{}'", char::from(*byte));
-            }
-            Violation::BulkLength => "invalid bulk length",
-            Violation::UnauthenticatedBulkLength => "unauthenticated bulk length",
-            Violation::BulkCountTooBig => "too big bulk count string",
-            Violation::InlineTooBig => "too big inline request",
-            Violation::UnbalancedQuotes => "unbalanced quotes in request",
-            Violation::QueryBufferLimit => "query buffer limit exceeded",
-        })
-    }
 }
 
 impl From<Violation> for ProtocolError {

@@ -3,8 +3,8 @@
 use crate::error::Violation;
 use crate::request::{Span, Spans};
 
-/// Splits a line without quotes into spans of the buffer; `base` is the line's place in it.
-pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Spans) {
+/// Splits a line without quotes into spans. The line must be at the start of the buffer.
+pub(crate) fn split_plain(line: &[u8], spans: &mut Spans) {
     let mut start = None;
     for (at, &byte) in line.iter().enumerate() {
         match start {
@@ -12,7 +12,7 @@ pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Spans) {
             None if !is_space(byte) => start = Some(at),
             Some(from) if ends_argument(byte) => {
                 spans.push(Span {
-                    start: base + from,
+                    start: from,
                     len: at - from,
                 });
                 start = None;
@@ -22,7 +22,7 @@ pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Spans) {
     }
     if let Some(from) = start {
         spans.push(Span {
-            start: base + from,
+            start: from,
             len: line.len() - from,
         });
     }

@@ -369,7 +369,7 @@ impl RequestParser {
             request.in_scratch = true;
             inline::split_quoted(line, &mut request.scratch, &mut request.spans)?;
         } else {
-            inline::split_plain(line, 0, &mut request.spans);
+            inline::split_plain(line, &mut request.spans);
         }
         Ok(Some(end + 1))
     }

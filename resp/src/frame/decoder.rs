@@ -1,6 +1,6 @@
 //! Decodes bytes into [`Frame`]s, and resumes where it stopped.
 //!
-//! Scalars are decoded by `redis-protocol`, RESP3's decoder first and RESP2's for `$-1` and `*-1`. Aggregates are gathered here, on a stack
+//! Scalars are decoded by `redis-protocol`, except for verbatim text and RESP2's `$-1` and `*-1`. Aggregates are gathered here, on a stack
 //! of our own: `redis-protocol` would recurse as deep as the peer says, start again from the first byte whenever one is missing, forget the
 //! order of maps, and refuse a null of RESP2 within an array.
 
@@ -152,7 +152,15 @@ impl FrameDecoder {
         let after = line_end + 2;
         let aggregate = match kind {
             b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => return self.take_scalar(after),
-            b'$' | b'*' if line == b"-1" => return self.take_null(after, kind),
+            b'$' | b'*' if line == b"-1" => {
+                self.consume(after);
+                let null = if kind == b'$' {
+                    Frame::Null
+                } else {
+                    Frame::NullArray
+                };
+                return Ok(Some(Item::Scalar(null)));
+            }
             b'$' | b'!' | b'=' => {
                 let len = parse_len(line)?;
                 if len > MAX_BULK_LEN {
@@ -205,19 +213,6 @@ impl FrameDecoder {
             return Err(FrameError::Malformed);
         }
         decode_scalar(&bytes).map(|frame| Some(Item::Scalar(frame)))
-    }
-
-    fn take_null(&mut self, end: usize, kind: u8) -> Result<Option<Item>, FrameError> {
-        let bytes = self.consume(end);
-        let null = match redis_protocol::resp2::decode::decode_range(&bytes) {
-            Ok(Some((redis_protocol::resp2::types::RangeFrame::Null, _))) if kind == b'$' => {
-                Frame::Null
-            }
-            Ok(Some((redis_protocol::resp2::types::RangeFrame::Null, _))) => Frame::NullArray,
-            Ok(_) => return Err(FrameError::Malformed),
-            Err(error) => return Err(FrameError::Scalar(error.details().to_owned())),
-        };
-        Ok(Some(Item::Scalar(null)))
     }
 
     fn consume(&mut self, len: usize) -> Bytes {
