@@ -48,7 +48,7 @@ id!(
     Slot, u16
 );
 id!(
-    /// A logical database as SELECT names it, 0 to 15.
+    /// A logical database: 0 to 15 for SELECT, higher for staging.
     DbIndex, u8
 );
 

@@ -8,7 +8,7 @@
 //! | `00 02` region:u64 `03` name | a system record of the Region (counters, database mapping) | kv | yes |
 //! | `00 03` region:u64 `01` | RaftLocalState | raft | no |
 //! | `00 03` region:u64 `02` index:u64 | one log entry | raft | no |
-//! | `00 04` | FoundingState | raft | no |
+//! | `00 04` | BootstrapState | raft | no |
 //! | `00 05` region:u64 | life cycle stage and replica id: see [`crate::peer_storage::life`] | raft | no |
 //! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to [`crate::dataset`] | kv | yes |
 //!
@@ -46,7 +46,7 @@ pub fn store_ident() -> Bytes {
     Bytes::from_static(STORE_IDENT)
 }
 
-/// FoundingState, in the raft engine.
+/// BootstrapState, in the raft engine.
 pub fn bootstrap_state() -> Bytes {
     Bytes::from_static(BOOTSTRAP_STATE)
 }

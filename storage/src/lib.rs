@@ -19,7 +19,7 @@
 //! | `prefetch` | memory that will be read soon |
 //! | [`random`] | numbers that follow from a seed |
 //! | [`sum`] | byte counts that are summed over the Regions of a node |
-//! | [`rdb`] | Redis's payload format of DUMP and RESTORE |
+//! | [`rdb`] | DUMP payloads and RDB files |
 //! | [`types`] | the data types behind keys, in memory: flat when small, structures of their own when large |
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 #![cfg_attr(

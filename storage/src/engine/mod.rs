@@ -27,7 +27,7 @@ pub const MAX_VALUE_BYTES: usize = u32::MAX as usize - (1 << 20);
 pub enum DeadPart {
     /// The rewrite then writes no more than it frees.
     Half = 2,
-    /// For a rare occasion: nodes are added so that the others hold less.
+    /// After moves, which are rare and are meant to free space.
     Tenth = 10,
 }
 
@@ -144,8 +144,8 @@ pub trait Engine: Reader + 'static {
     /// [`crate::Error::Full`] when the disk has no room for an ingestion of this size.
     fn check_room(&self, bytes: u64) -> Result<()>;
     /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without a write. Not
-    /// remembered over a restart. A later call with the same `start` replaces the earlier one. The remaining pairs leave memory, if they
-    /// are large. An empty range cancels an earlier one.
+    /// remembered over a restart. A later call with the same `start` replaces the earlier one. The engine may then flush the other
+    /// pairs from memory. An empty range cancels an earlier one.
     fn forget(&self, start: &[u8], end: &[u8]);
     /// Frees the space of deleted and obsolete pairs in the background, if they make up at least this part of the data on disk. Returns at
     /// once, and does not affect reads.

@@ -20,9 +20,9 @@ const SAFE_BYTES: usize = 8192;
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The first element is there.
+    /// At the first element.
     Head,
-    /// The last element is there.
+    /// At the last element.
     Tail,
 }
 
@@ -218,7 +218,7 @@ impl List {
     /// of elements is enough.
     pub(crate) fn bytes_to_stay_large(len: usize, limits: &Limits) -> usize {
         let bounds = Bounds::of(limits).divided(SHRUNK);
-        // Twice as many, because some of them are in nodes that are known.
+        // Only half of the elements count, because some are in loaded nodes.
         if bounds.allow(len / 2 * MIN_ENTRY_BYTES, len) {
             bounds.bytes + 1
         } else {

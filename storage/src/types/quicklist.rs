@@ -563,7 +563,7 @@ impl QuickList {
         }
     }
 
-    /// Joins the nodes before, at and after a position, where two fit into one.
+    /// Joins the node at `at` with each neighbour, if both are small.
     fn merge(&mut self, at: usize, edit: &mut Edit<'_>) {
         for left in [at, at.saturating_sub(1)] {
             let pair = self.nodes.get(left).zip(self.nodes.get(left + 1));

@@ -57,8 +57,8 @@ impl Obsolete {
         let _ = self.tables.set(tables);
     }
 
-    /// Records a forgotten range, and returns the start of its newly forgotten part. Returns `None` for the first range with this `start`,
-    /// because that range is as old as the directory.
+    /// Records a forgotten range, and returns the start of its newly forgotten part. `None` if it cancels a range, or is the first with this
+    /// `start`: that one may be as old as the directory.
     pub(super) fn forget(&self, start: &[u8], end: &[u8]) -> Option<Vec<u8>> {
         let mut forgotten = self
             .forgotten
@@ -72,7 +72,7 @@ impl Obsolete {
         Some(before)
     }
 
-    /// How many ranges are noted.
+    /// The number of forgotten ranges.
     pub(super) fn ranges(&self) -> usize {
         self.forgotten
             .read()

@@ -16,7 +16,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) struct Writeback {
     /// Where tables are, a file each, named by their numbers.
     tables: PathBuf,
-    /// Tables from this number on are new, and not known to be whole.
+    /// Tables from this number on may still be growing.
     first: u64,
     /// For each of these tables, the offset up to which writeback has been started.
     begun: BTreeMap<u64, u64>,

@@ -17,7 +17,7 @@ pub struct Size {
     pub bytes: usize,
 }
 
-/// Measures a payload of DUMP or FUNCTION DUMP. Strings are not counted in one of more than `most_bytes`.
+/// Measures a payload of DUMP or FUNCTION DUMP. Above `most_bytes`, its strings are not counted.
 pub fn size(payload: &[u8], most_bytes: usize) -> Size {
     let bytes = payload.len() + walk(payload).inflated() as usize;
     let counted = (bytes <= most_bytes).then(|| count(payload)).flatten();

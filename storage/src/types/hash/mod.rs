@@ -139,6 +139,7 @@ impl Hash {
         let Some(at) = listpack.as_ref().find(field, step) else {
             return false;
         };
+        // Only triples have an expiry.
         let has_expired =
             step == flat::STEP && is_over(flat::expiry_at(listpack.as_ref(), at), edit.expiry_ms());
         listpack.remove(at, step);

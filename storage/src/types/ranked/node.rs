@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use super::{Ranked, order};
 use crate::types::room::clone_with_room;
 
-/// Entries of a leaf at most: taking its first moves all others. Small in tests, so that few entries make deep trees.
+/// The most entries of a leaf: removing the first moves all others. Small in tests, so that few entries make deep trees.
 const LEAF_MAX_ENTRIES: usize = if cfg!(test) { 8 } else { 128 };
-/// Children of an inner node at most.
+/// The most children of an inner node.
 const MAX_CHILDREN: usize = if cfg!(test) { 5 } else { 64 };
 /// A node with less than its maximum width divided by this is merged with a neighbour.
 const MERGE_BELOW: usize = 4;

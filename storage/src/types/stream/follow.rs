@@ -34,7 +34,7 @@ impl StreamLog {
         let id = StreamId::from_bytes(*rest.first_chunk()?);
         let (&first, node) = self.nodes.range(..=id).next_back()?;
         if record.is_some() {
-            // An entry that is already marked was reported before.
+            // The entry may be marked as deleted already.
             return match node.mark_of(id) {
                 Some(_) => self.load_record(&mut GroupNames::new(), DELETED, rest, &[]),
                 None => Some(()),

@@ -104,7 +104,7 @@ impl IdmpHead {
     }
 }
 
-/// The numbers of a message's producer and of the message. A producer's own place is 0 and its number.
+/// The numbers of a message's producer and of the message.
 pub(crate) type MessageNumbers = (u64, u64);
 
 /// The key of an index record, after its kind.

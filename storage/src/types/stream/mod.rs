@@ -269,7 +269,7 @@ impl StreamLog {
         StreamRef(self, 0)
     }
 
-    /// Changes a node, and has its record put.
+    /// Changes a node. Its record is put later.
     fn change_node(
         &mut self,
         first: StreamId,

@@ -13,8 +13,8 @@
 //! TinyKV writes 19, which every server from 7.0 on reads. It lacks the time when consumers were active, so readers use the time when they
 //! were seen, as Redis does. Only a stream that needs 26 or 27 is written so, and never for Valkey.
 //!
-//! Where released entries have no place, they go to a consumer with an empty name, and producers are dropped. That is so in type 19, and
-//! for a payload that is read below [`REDIS_8`].
+//! In type 19, and in a payload that is read below [`REDIS_8`], released entries go to a consumer with an empty name, and producers are
+//! dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

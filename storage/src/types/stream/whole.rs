@@ -1,4 +1,4 @@
-//! Whole streams, node by node and group by group, for formats that hold them so.
+//! Builds a stream from an RDB value, node by node and group by group.
 
 use super::group::Group;
 use super::id::StreamId;
