@@ -389,14 +389,6 @@ impl Listpack {
         self.count(-(removed as isize));
     }
 
-    /// Removes every entry.
-    pub fn clear(&mut self) {
-        self.bytes.truncate(HEADER_BYTES);
-        self.bytes.push(END);
-        self.write_size();
-        self.write_len(0);
-    }
-
     fn end(&self) -> usize {
         self.bytes.len().saturating_sub(1)
     }
