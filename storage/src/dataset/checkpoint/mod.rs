@@ -33,7 +33,7 @@ pub(super) struct Frozen {
 
 impl Frozen {
     pub(super) fn pending(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Option<LastWrite> {
-        self.sets.get(usize::from(db.0))?.pending(key)
+        self.set(db)?.records.pending(key)
     }
 
     /// The changes of one database.
@@ -43,14 +43,14 @@ impl Frozen {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let sets = self.sets.iter();
-        sets.map(|set| set.size_bytes() + set.copies.memory_bytes())
+        sets.map(|set| set.size_bytes + set.copies.memory_bytes())
             .sum()
     }
 
     /// An estimate of the bytes that the checkpoint writes.
     fn disk_bytes(&self) -> usize {
         let sets = self.sets.iter();
-        sets.map(|set| set.size_bytes() + set.copies.disk_bytes())
+        sets.map(|set| set.size_bytes + set.copies.disk_bytes())
             .sum()
     }
 }
@@ -87,8 +87,8 @@ impl Checkpoint {
             order.extend(set.records().map(|record| (record, set)));
         }
         order.sort_unstable_by(|(a, a_set), (b, b_set)| {
-            a.order()
-                .cmp(&b.order())
+            a.order
+                .cmp(&b.order)
                 .then_with(|| a_set.key(*a).cmp(b_set.key(*b)))
         });
         let data = order.chunks(WARM_KEYS).flat_map(|next| {

@@ -5,22 +5,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::merge::{Merge, Overrides, directed};
+use super::merge::{Merge, directed};
 use super::run::RunBuilder;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
-use crate::dataset::checkpoint::write_set::{FrozenSet, KeyRange, WriteSet};
-use crate::dataset::format::record::{ElementPlace, ElementsPrefix, PhysicalDb, RecordKey};
+use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopies, PendingCopy};
+use crate::dataset::checkpoint::write_set::ChunkedRecords;
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey};
 use crate::engine::Reader;
 
 /// Records that are newer than those below them.
 #[derive(Clone, Copy)]
-enum RecordLayer<'d> {
-    /// A layer without relevant changes.
-    Nothing,
-    Newest(&'d WriteSet),
-    Frozen(&'d FrozenSet),
+struct RecordLayer<'d> {
+    records: &'d ChunkedRecords,
+    copies: &'d PendingCopies,
 }
 
 /// The order in which a collection's records are searched.
@@ -32,62 +30,11 @@ pub(crate) enum RecordOrder {
     Score,
 }
 
-impl<'d> RecordLayer<'d> {
-    /// The key's record in this layer. `Some(None)` means deleted.
-    fn get(self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
-        match self {
-            Self::Nothing => None,
-            Self::Newest(set) => set.get(key),
-            Self::Frozen(set) => set.get(key),
-        }
-    }
-
-    fn range(
-        self,
-        collection: &ElementsPrefix,
-        by: RecordOrder,
-        range: KeyRange<'_>,
-        backwards: bool,
-    ) -> Option<Overrides<'d>> {
-        match (self, by) {
-            (Self::Nothing, _) => None,
-            (Self::Newest(set), RecordOrder::Key) => {
-                Some(directed(set.range(collection, range)?, backwards))
-            }
-            (Self::Newest(set), RecordOrder::Score) => {
-                Some(directed(set.by_score(collection, range)?, backwards))
-            }
-            (Self::Frozen(set), RecordOrder::Key) => {
-                Some(directed(set.range(collection, range)?, backwards))
-            }
-            (Self::Frozen(set), RecordOrder::Score) => {
-                Some(directed(set.by_score(collection, range)?, backwards))
-            }
-        }
-    }
-
-    fn pending_copy(self, place: ElementPlace) -> Option<&'d PendingCopy> {
-        match self {
-            Self::Nothing => None,
-            Self::Newest(set) => set.copies.get(place),
-            Self::Frozen(set) => set.copies.get(place),
-        }
-    }
-
-    fn export(self, place: ElementPlace, run: &mut RunBuilder) {
-        match self {
-            Self::Nothing => {}
-            Self::Newest(set) => set.export(place, run),
-            Self::Frozen(set) => set.export(place, run),
-        }
-    }
-}
-
 /// The places that may hold a database's records, newest first.
 #[derive(Clone, Copy)]
 pub(crate) struct Layers<'d> {
-    newest: RecordLayer<'d>,
-    frozen: RecordLayer<'d>,
+    newest: Option<RecordLayer<'d>>,
+    frozen: Option<RecordLayer<'d>>,
     disk: &'d dyn Reader,
 }
 
@@ -95,9 +42,11 @@ impl Dataset {
     /// All layers of a database.
     pub(crate) fn layers(&self, db: PhysicalDb) -> Layers<'_> {
         let frozen = self.frozen.as_ref().and_then(|frozen| frozen.set(db));
+        let newest = &self.database(db).write_set;
+        let layer = |records, copies| RecordLayer { records, copies };
         Layers {
-            newest: RecordLayer::Newest(&self.database(db).write_set),
-            frozen: frozen.map_or(RecordLayer::Nothing, RecordLayer::Frozen),
+            newest: Some(layer(&newest.records, &newest.copies)),
+            frozen: frozen.map(|set| layer(&set.records, &set.copies)),
             disk: match &self.early_reads {
                 Some(early) => early,
                 None => self.engine.as_ref(),
@@ -121,8 +70,9 @@ impl Dataset {
     pub(crate) fn snapshot_elements(&self, place: ElementPlace) -> Arc<CopySnapshot> {
         let layers = self.layers(place.db);
         let mut changes = RunBuilder::default();
-        layers.frozen.export(place, &mut changes);
-        layers.newest.export(place, &mut changes);
+        for layer in [layers.frozen, layers.newest].into_iter().flatten() {
+            layer.records.export(place, &mut changes);
+        }
         match layers.pending_copy(place) {
             Some(copy) => copy.snapshot(changes),
             None => CopySnapshot::new(place, changes, self.disk_view()),
@@ -134,8 +84,8 @@ impl<'d> Layers<'d> {
     /// Layers that consist of `disk` alone, which must have the newest records.
     pub(crate) fn only(disk: &'d dyn Reader) -> Self {
         Self {
-            newest: RecordLayer::Nothing,
-            frozen: RecordLayer::Nothing,
+            newest: None,
+            frozen: None,
             disk,
         }
     }
@@ -160,13 +110,14 @@ impl<'d> Layers<'d> {
 
     /// The copy that made this collection, if no checkpoint has written it yet.
     pub(crate) fn pending_copy(&self, place: ElementPlace) -> Option<&'d PendingCopy> {
-        let newest = self.newest.pending_copy(place);
-        newest.or_else(|| self.frozen.pending_copy(place))
+        let newest = self.newest.and_then(|layer| layer.copies.get(place));
+        newest.or_else(|| self.frozen?.copies.get(place))
     }
 
     /// The unsaved record of this key. `Some(None)` means an unsaved deletion.
     pub(crate) fn waiting(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
-        self.newest.get(key).or_else(|| self.frozen.get(key))
+        let newest = self.newest.and_then(|layer| layer.records.get(key));
+        newest.or_else(|| self.frozen?.records.get(key))
     }
 
     /// The newest record with this key.
@@ -190,8 +141,13 @@ impl<'d> Layers<'d> {
             return Merge::new([None, None], Box::new(std::iter::empty()), backwards);
         }
         let collection = place.prefix();
-        let waiting =
-            [self.newest, self.frozen].map(|layer| layer.range(&collection, by, range, backwards));
+        let waiting = [self.newest, self.frozen].map(|layer| {
+            let records = layer?.records;
+            Some(match by {
+                RecordOrder::Key => directed(records.range(&collection, range)?, backwards),
+                RecordOrder::Score => directed(records.by_score(&collection, range)?, backwards),
+            })
+        });
         let disk = match backwards {
             true => self.disk.scan_back(start, end),
             false => self.disk.scan(start, end),

@@ -184,7 +184,7 @@ impl Dataset {
     /// Whether the key has changed since the last durable checkpoint. For a key that is not in memory, this means that it was deleted, or
     /// that a part of it was changed.
     pub(super) fn is_pending(&self, db: PhysicalDb, key: &RecordKey<'_>) -> bool {
-        self.database(db).write_set.pending(key).is_some()
+        self.database(db).write_set.records.pending(key).is_some()
             || self
                 .frozen
                 .as_ref()
@@ -588,7 +588,7 @@ impl Dataset {
                 entry.key(),
             );
             let is_clean = || {
-                write_set.pending(&key).is_none()
+                write_set.records.pending(&key).is_none()
                     && frozen
                         .as_ref()
                         .is_none_or(|frozen| frozen.pending(db, &key).is_none())

@@ -44,13 +44,6 @@ impl RecordChunk {
         }
     }
 
-    pub(super) fn into_bytes(self) -> Bytes {
-        match self {
-            Self::Own(bytes) => bytes.into(),
-            Self::Shared(bytes) => bytes,
-        }
-    }
-
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             Self::Own(bytes) => bytes.capacity(),

@@ -13,46 +13,36 @@ use crate::dataset::format::record::ElementPlace;
 const SHARED_FROM_ONE_IN: usize = 4;
 
 impl WriteSet {
-    /// Lets the next [`Self::export`] of this collection share the arena, if that pays.
+    /// Lets the next [`ChunkedRecords::export`] of this collection share the arena, if that pays.
     pub(crate) fn prepare_export(&mut self, collection: ElementPlace) {
         if self.records.has_much_of(collection) {
             self.records.chunks.iter_mut().for_each(RecordChunk::share);
         }
     }
-
-    /// Adds the changed records of a collection to `run`, with their order records.
-    pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        self.records.export(collection, RecordChunk::shared, run);
-    }
 }
 
-impl<C: AsRef<[u8]>> ChunkedRecords<C> {
+impl ChunkedRecords {
     fn has_much_of(&self, collection: ElementPlace) -> bool {
         let (places, _) = self.collections.places(&collection.prefix());
         places.len() * SHARED_FROM_ONE_IN > self.index.len()
     }
 
-    pub(super) fn export(
-        &self,
-        collection: ElementPlace,
-        share: impl Fn(&C) -> Option<Bytes>,
-        run: &mut RunBuilder,
-    ) {
+    /// Adds the changed records of a collection to `run`, with their order records.
+    pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
         let lists = [collection, collection.expiries()]
             .map(|place| self.collections.places(&place.prefix()));
         let chunks: Option<Vec<Bytes>> = match self.has_much_of(collection) {
-            true => self.chunks.iter().map(share).collect(),
+            true => self.chunks.iter().map(RecordChunk::shared).collect(),
             false => None,
         };
         let Some(chunks) = chunks else {
             return self.copy(lists, run);
         };
         let held_bytes = chunks.iter().map(Bytes::len).sum();
-        let arena = ChunkedRecords {
-            chunks,
+        let arena = Self {
+            chunks: chunks.into_iter().map(RecordChunk::Shared).collect(),
             shared: self.shared.clone(),
-            index: Default::default(),
-            collections: Default::default(),
+            ..Self::default()
         };
         let lists = lists.map(|(places, has_scores)| (places.to_vec(), has_scores));
         run.push_later(held_bytes, move |run| arena.copy(lists, run));

@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{
-    ChunkedRecords, KeyRange, LARGE, LENGTHS_BYTES, LastWrite, RecordPlace, SHARED, SharedValue,
-    TOMBSTONE,
+    ChunkedRecords, LARGE, LENGTHS_BYTES, RecordChunk, RecordPlace, SHARED, SharedValue, TOMBSTONE,
 };
 use crate::dataset::checkpoint::copies::PendingCopies;
 use crate::dataset::cold::run::{Run, RunBuilder};
 use crate::dataset::format::record::order::ScoreChange;
-use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey, sort_prefix};
+use crate::dataset::format::record::{ElementsPrefix, sort_prefix};
 
 /// A database's part of a checkpoint.
 pub(crate) struct FrozenSet {
-    pub(super) records: ChunkedRecords<Bytes>,
+    /// All its chunks are shared.
+    pub(crate) records: ChunkedRecords,
     pub(super) large: BTreeMap<RecordPlace, SharedValue>,
-    pub(super) size_bytes: usize,
+    pub(crate) size_bytes: usize,
     pub(crate) copies: PendingCopies,
     /// Deleted collections. Their records are not written: the cleanup would only have to delete them again.
     pub(super) dead: BTreeSet<ElementsPrefix>,
@@ -26,47 +26,12 @@ pub(crate) struct FrozenSet {
 /// The place of a frozen record, and a prefix of its engine key that decides nearly all comparisons.
 #[derive(Clone, Copy)]
 pub(crate) struct FrozenRecord {
-    order: u128,
+    /// Slot, database, kind; then hash and start of the key, or incarnation and hash of the element.
+    pub(crate) order: u128,
     place: RecordPlace,
 }
 
-impl FrozenRecord {
-    /// Slot, database, kind; then hash and start of the key, or incarnation and hash of the element.
-    pub(crate) fn order(self) -> u128 {
-        self.order
-    }
-}
-
 impl FrozenSet {
-    /// The last record of a key. `None` if this set did not write the key, `Some(None)` if it deleted the key.
-    pub(crate) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
-        self.records.get(key)
-    }
-
-    /// The changed records of a collection's elements, like [`super::WriteSet::range`].
-    pub(crate) fn range<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.range(collection, range)
-    }
-
-    /// The changes to a sorted set's score order, like [`super::WriteSet::by_score`].
-    pub(crate) fn by_score<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.by_score(collection, range)
-    }
-
-    /// Adds the changed records of a collection to `run`, like [`super::WriteSet::export`].
-    pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        self.records
-            .export(collection, |chunk| Some(chunk.clone()), run);
-    }
-
     /// The records of all sorted sets' members, in no particular order.
     pub(crate) fn score_changes(&self) -> impl Iterator<Item = ScoreChange<'_>> {
         let sorted_sets = self
@@ -78,16 +43,8 @@ impl FrozenSet {
         places.filter_map(|place| self.records.score_change_at(place))
     }
 
-    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
-        self.records.pending(key)
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.records.index.len()
-    }
-
-    pub(crate) fn size_bytes(&self) -> usize {
-        self.size_bytes
     }
 
     /// The records to be written, in no particular order.
@@ -120,10 +77,10 @@ impl FrozenSet {
     /// The engine key and value of one of [`Self::records`]. A value of `None` deletes the key.
     pub(crate) fn record(&self, record: FrozenRecord) -> (Bytes, Option<Bytes>) {
         let place = record.place;
-        let (Some(lengths), Some(chunk)) = (
-            self.records.lengths(place),
-            self.records.chunks.get(place.chunk as usize),
-        ) else {
+        let chunk = self.records.chunks.get(place.chunk as usize);
+        let (Some(lengths), Some(RecordChunk::Shared(chunk))) =
+            (self.records.lengths(place), chunk)
+        else {
             return (Bytes::new(), None);
         };
         let start = place.offset as usize + LENGTHS_BYTES;

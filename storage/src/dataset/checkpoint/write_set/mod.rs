@@ -64,10 +64,11 @@ struct RecordPlace {
     offset: u32,
 }
 
-/// Records in chunks, found by engine key. `C` holds a chunk's bytes.
-struct ChunkedRecords<C> {
+/// The records of a write set or a frozen set, found by engine key.
+#[derive(Default)]
+pub(crate) struct ChunkedRecords {
     index: Index,
-    chunks: Vec<C>,
+    chunks: Vec<RecordChunk>,
     /// Where the records of elements are, by collection.
     collections: Collections,
     /// Values that are shared with their writer instead of copied.
@@ -83,7 +84,7 @@ struct Lengths {
     value: u32,
 }
 
-impl<C: AsRef<[u8]>> ChunkedRecords<C> {
+impl ChunkedRecords {
     fn lengths(&self, place: RecordPlace) -> Option<Lengths> {
         let chunk = self.chunks.get(place.chunk as usize)?.as_ref();
         let bytes = chunk
@@ -128,7 +129,8 @@ impl<C: AsRef<[u8]>> ChunkedRecords<C> {
         }
     }
 
-    fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
+    /// The last write of a key. `None` if this set did not write the key.
+    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
         let lengths = self.lengths(self.find(key)?)?;
         Some(if lengths.value == TOMBSTONE {
             LastWrite::Delete
@@ -136,9 +138,7 @@ impl<C: AsRef<[u8]>> ChunkedRecords<C> {
             LastWrite::Put
         })
     }
-}
 
-impl<C: AsRef<[u8]>> ChunkedRecords<C> {
     /// A record's value in two parts. `None` if it is deleted, or only marked and therefore in memory.
     fn value_parts(&self, place: RecordPlace) -> Option<[&[u8]; 2]> {
         let lengths = self.lengths(place)?;
@@ -158,16 +158,17 @@ impl<C: AsRef<[u8]>> ChunkedRecords<C> {
         Some(self.value_parts(place)?.concat().into())
     }
 
-    fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
+    /// The last record of a key. `None` if this set did not write the key, `Some(None)` if it deleted the key.
+    pub(crate) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         Some(self.value(self.find(key)?))
     }
 
-    /// The changed records of a collection between two engine keys, in order.
-    fn range<'r>(
+    /// The changed records of a collection between two engine keys, in order. `None` if the collection has not changed.
+    pub(crate) fn range<'r>(
         &'r self,
         collection: &ElementsPrefix,
         range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'r, C>> {
+    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'r>> {
         let order = self
             .collections
             .in_order(collection, |place| self.key(place))?;
@@ -176,11 +177,11 @@ impl<C: AsRef<[u8]>> ChunkedRecords<C> {
     }
 
     /// How the next checkpoint changes the order of a sorted set's members between two engine keys.
-    fn by_score<'r>(
+    pub(crate) fn by_score<'r>(
         &'r self,
         collection: &ElementsPrefix,
         range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'r, C>> {
+    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'r>> {
         let order = self
             .collections
             .by_score(collection, |place| self.rank_records(place))?;
@@ -222,8 +223,9 @@ struct LargeMark {
 }
 
 /// Records since the last freeze.
+#[derive(Default)]
 pub(crate) struct WriteSet {
-    records: ChunkedRecords<RecordChunk>,
+    pub(crate) records: ChunkedRecords,
     large: BTreeMap<RecordPlace, LargeMark>,
     arena_bytes: usize,
     large_bytes: usize,
@@ -234,27 +236,6 @@ pub(crate) struct WriteSet {
     /// What the records of members with scores will take on disk in the order of scores, at most.
     ranks_bytes: usize,
     pub(crate) copies: PendingCopies,
-}
-
-impl Default for WriteSet {
-    fn default() -> Self {
-        let records = ChunkedRecords {
-            index: Index::default(),
-            chunks: Vec::new(),
-            collections: Collections::default(),
-            shared: BTreeMap::new(),
-        };
-        Self {
-            records,
-            large: BTreeMap::new(),
-            arena_bytes: 0,
-            large_bytes: 0,
-            followed: Vec::new(),
-            departures: None,
-            ranks_bytes: 0,
-            copies: PendingCopies::default(),
-        }
-    }
 }
 
 impl WriteSet {
@@ -333,34 +314,6 @@ impl WriteSet {
         let hashes: SmallVec<[u32; prefetch::WARM_KEYS]> = hashes.collect();
         hashes.iter().for_each(|&hash| self.prefetch_place(hash));
         hashes.iter().for_each(|&hash| self.prefetch_record(hash));
-    }
-
-    /// The last write of a key. `None` if the key was not written since the last freeze.
-    pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<LastWrite> {
-        self.records.pending(key)
-    }
-
-    /// The last record of a key. `None` if the key was not written since the last freeze, `Some(None)` if it was deleted.
-    pub(crate) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
-        self.records.get(key)
-    }
-
-    /// The changed records of a collection's elements between two engine keys, in order. `None` if the collection has not changed.
-    pub(crate) fn range<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.range(collection, range)
-    }
-
-    /// Like [`Self::range`], for the records that a checkpoint writes to keep a sorted set's members in score order.
-    pub(crate) fn by_score<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.by_score(collection, range)
     }
 
     /// Frees the sorted indexes of a collection's changed records. Once the collection is in memory, no reader needs them.
@@ -622,7 +575,7 @@ impl WriteSet {
 
     /// Makes the set immutable. `value_of` returns a large value's head and bytes by its key. `dead` lists the deleted collections.
     pub(crate) fn freeze(
-        self,
+        mut self,
         dead: &[ElementPlace],
         mut value_of: impl FnMut(&[u8]) -> Option<SharedValue>,
     ) -> FrozenSet {
@@ -630,19 +583,9 @@ impl WriteSet {
         let large = large
             .filter_map(|(place, mark)| Some((place, value_of(&mark.key)?)))
             .collect();
-        let chunks = self
-            .records
-            .chunks
-            .into_iter()
-            .map(RecordChunk::into_bytes)
-            .collect();
+        self.records.chunks.iter_mut().for_each(RecordChunk::share);
         FrozenSet {
-            records: ChunkedRecords {
-                index: self.records.index,
-                chunks,
-                collections: self.records.collections,
-                shared: self.records.shared,
-            },
+            records: self.records,
             large,
             size_bytes: self.arena_bytes + self.large_bytes + self.ranks_bytes,
             copies: self.copies,

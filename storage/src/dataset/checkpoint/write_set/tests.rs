@@ -48,7 +48,7 @@ fn the_last_write_of_a_key_counts() {
                     expected.insert(key.clone(), Some([&b"head"[..], &payload].concat()));
                 }
             });
-            let pending = with_key(&key, |record_key| set.pending(record_key));
+            let pending = with_key(&key, |record_key| set.records.pending(record_key));
             assert_eq!(
                 pending,
                 Some(if action == 0 {
@@ -61,7 +61,7 @@ fn the_last_write_of_a_key_counts() {
     }
     assert_eq!(set.len(), 3000);
     assert_eq!(
-        with_key(b"absent", |record_key| set.pending(record_key)),
+        with_key(b"absent", |record_key| set.records.pending(record_key)),
         None
     );
     let marked = expected
@@ -78,7 +78,7 @@ fn the_last_write_of_a_key_counts() {
     });
     assert_eq!(contents(&frozen), expected);
     assert_eq!(
-        with_key(b"key1", |record_key| frozen.pending(record_key)),
+        with_key(b"key1", |record_key| frozen.records.pending(record_key)),
         Some(if expected[&b"key1"[..]].is_none() {
             LastWrite::Delete
         } else {
@@ -131,9 +131,10 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
         let key = RecordKey::element(&hasher, PLACE, number.wrapping_mul(0x9e37_79b9), b"m");
         set.put(&key, &[value]);
     };
-    let elements =
-        |set: &WriteSet| -> RecordList { set.range(&PLACE.prefix(), ALL).unwrap().collect() };
-    assert!(set.range(&PLACE.prefix(), ALL).is_none());
+    let elements = |set: &WriteSet| -> RecordList {
+        set.records.range(&PLACE.prefix(), ALL).unwrap().collect()
+    };
+    assert!(set.records.range(&PLACE.prefix(), ALL).is_none());
     (0..100).for_each(|number| write(&mut set, number, b"1"));
     assert_eq!(elements(&set).len(), 100);
     (100..200).for_each(|number| write(&mut set, number, b"1"));
@@ -167,7 +168,7 @@ fn the_order_of_scores_is_what_a_checkpoint_writes() {
     let hasher = KeyHasher::new(&[2; 16]);
     let mut sets = [WriteSet::default(), WriteSet::default()];
     let by_score = |set: &WriteSet| -> RecordList {
-        let found = set.by_score(&PLACE.prefix(), ALL);
+        let found = set.records.by_score(&PLACE.prefix(), ALL);
         found.into_iter().flatten().collect()
     };
     let scores = [0.0, -0.0, 1.5, -7.0, f64::INFINITY];
