@@ -31,16 +31,8 @@ pub(crate) struct CopySnapshot {
 }
 
 impl CopySnapshot {
-    /// A snapshot made of `changes` on top of a view of the disk.
-    pub(crate) fn new(
-        place: ElementPlace,
-        changes: RunBuilder,
-        disk: Arc<dyn Reader>,
-    ) -> Arc<Self> {
-        Arc::new(Self::above(place, changes, disk))
-    }
-
-    fn above(place: ElementPlace, changes: RunBuilder, below: Arc<dyn Reader>) -> Self {
+    /// A snapshot made of `changes` on top of `below`: a view of the disk, or a pending copy.
+    pub(crate) fn new(place: ElementPlace, changes: RunBuilder, below: Arc<dyn Reader>) -> Self {
         Self {
             place,
             memory_bytes: changes.memory_bytes(),
@@ -70,20 +62,14 @@ impl Reader for CopySnapshot {
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         let changes = Some(directed(self.changes.range(start, end), false));
-        Box::new(Merge::new(
-            [changes, None],
-            self.below.scan(start, end),
-            false,
-        ))
+        let below = self.below.scan(start, end);
+        Box::new(Merge::new([changes, None], below, false))
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         let changes = Some(directed(self.changes.range(start, end), true));
-        Box::new(Merge::new(
-            [changes, None],
-            self.below.scan_back(start, end),
-            true,
-        ))
+        let below = self.below.scan_back(start, end);
+        Box::new(Merge::new([changes, None], below, true))
     }
 }
 
@@ -107,7 +93,7 @@ impl PendingCopy {
         if changes.is_empty() {
             return Arc::clone(&self.source);
         }
-        let mut snapshot = CopySnapshot::above(self.place, changes, Arc::new(self.clone()));
+        let mut snapshot = CopySnapshot::new(self.place, changes, Arc::new(self.clone()));
         snapshot.depth = self.source.depth + 1;
         snapshot.memory_bytes += self.source.memory_bytes;
         Arc::new(snapshot)

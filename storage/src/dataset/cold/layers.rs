@@ -75,7 +75,7 @@ impl Dataset {
         }
         match layers.pending_copy(place) {
             Some(copy) => copy.snapshot(changes),
-            None => CopySnapshot::new(place, changes, self.disk_view()),
+            None => Arc::new(CopySnapshot::new(place, changes, self.disk_view())),
         }
     }
 }

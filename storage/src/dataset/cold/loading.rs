@@ -258,7 +258,7 @@ impl Dataset {
         self.loads.begun += 1;
         let (db, number) = (place.db, self.loads.begun);
         let followed = Followed::new(number, place.prefix());
-        self.database_mut(db).write_set.follow([followed]);
+        self.database_mut(db).write_set.follow(followed);
         let subject = Subject {
             id: LoadId { db, number },
             key: key.into(),

@@ -246,9 +246,9 @@ impl WriteSet {
         set
     }
 
-    /// Starts to track the changes of these collections.
-    pub(crate) fn follow(&mut self, followed: impl IntoIterator<Item = Followed>) {
-        self.followed.extend(followed);
+    /// Starts to track the changes of a collection.
+    pub(crate) fn follow(&mut self, followed: Followed) {
+        self.followed.push(followed);
     }
 
     /// The changes tracked for the load with this number.
@@ -392,14 +392,16 @@ impl WriteSet {
         place
     }
 
+    #[inline]
+    fn chunk_mut(&mut self, place: RecordPlace) -> Option<&mut Vec<u8>> {
+        let chunk = self.records.chunks.get_mut(place.chunk as usize);
+        chunk.map(RecordChunk::writable)
+    }
+
     /// Writes `bytes` into a record, at offset `at` after its lengths.
     fn write_room(&mut self, place: RecordPlace, at: usize, bytes: &[u8]) {
         let at = place.offset as usize + LENGTHS_BYTES + at;
-        let chunk = self
-            .records
-            .chunks
-            .get_mut(place.chunk as usize)
-            .map(RecordChunk::writable);
+        let chunk = self.chunk_mut(place);
         if let Some(room) = chunk.and_then(|chunk| chunk.get_mut(at..at + bytes.len())) {
             room.copy_from_slice(bytes);
         }
@@ -409,23 +411,16 @@ impl WriteSet {
     #[inline]
     pub(crate) fn put(&mut self, key: &RecordKey<'_>, parts: &[&[u8]]) {
         let length = parts.iter().map(|part| part.len()).sum();
-        let (place, was) = self.place(key, length);
-        self.unmark(place, was);
+        let place = self.place(key, length);
         self.write_value(place, length as u32, parts, key.len());
     }
 
     /// Marks the value of `key` as too large to copy now. The freeze takes it from memory.
     pub(crate) fn put_large(&mut self, key: &RecordKey<'_>, full_key: &[u8], bytes: usize) {
-        let (place, was) = self.place(key, 0);
-        self.unmark(place, was);
+        let place = self.place(key, 0);
         self.write_value(place, LARGE, &[], key.len());
-        self.large.insert(
-            place,
-            LargeMark {
-                key: full_key.into(),
-                bytes,
-            },
-        );
+        let key = full_key.into();
+        self.large.insert(place, LargeMark { key, bytes });
         self.large_bytes += bytes;
     }
 
@@ -436,8 +431,7 @@ impl WriteSet {
         head: SmallVec<[u8; 32]>,
         bytes: Arc<Vec<u8>>,
     ) {
-        let (place, was) = self.place(key, 0);
-        self.unmark(place, was);
+        let place = self.place(key, 0);
         self.write_value(place, SHARED, &[], key.len());
         self.large_bytes += bytes.len();
         let value = SharedValue { head, bytes };
@@ -446,8 +440,7 @@ impl WriteSet {
 
     /// The record is to be deleted.
     pub(crate) fn delete(&mut self, key: &RecordKey<'_>) {
-        let (place, was) = self.place(key, 0);
-        self.unmark(place, was);
+        let place = self.place(key, 0);
         self.write_value(place, TOMBSTONE, &[], key.len());
     }
 
@@ -465,30 +458,28 @@ impl WriteSet {
         }
     }
 
-    /// A place for the key with room for `length` bytes of value, and the present value's length (0 if new).
+    /// A place for the key with room for `length` bytes of value. Releases the key's old value.
     #[inline]
-    fn place(&mut self, key: &RecordKey<'_>, length: usize) -> (RecordPlace, u32) {
+    fn place(&mut self, key: &RecordKey<'_>, length: usize) -> RecordPlace {
         self.note_change(key);
         let hash = key.position.hash;
         let Some(old) = self.records.find(key) else {
             let place = self.append(key, length + SPARE_BYTES);
             self.records.index.insert(hash, place);
             self.note_element(key, place, false);
-            return (place, 0);
+            return place;
         };
-        let was = self
-            .records
-            .lengths(old)
-            .map_or((0, 0), |lengths| (lengths.room, lengths.value));
-        if was.0 >= length {
-            return (old, was.1);
+        let lengths = self.records.lengths(old);
+        let (room, was) = lengths.map_or((0, 0), |lengths| (lengths.room, lengths.value));
+        self.unmark(old, was);
+        if room >= length {
+            return old;
         }
-        self.unmark(old, was.1);
         // A value that has grown is likely to grow again. With doubling, all abandoned copies together are no larger than the last one.
         let place = self.append(key, (2 * length).min(length.max(LARGE_BYTES)) + SPARE_BYTES);
         self.records.index.replace(hash, old, place);
         self.note_element(key, place, false);
-        (place, 0)
+        place
     }
 
     /// Indexes an element's record by its collection too.
@@ -518,14 +509,9 @@ impl WriteSet {
             .map(RecordChunk::writable)
             .is_none_or(|last| last.capacity() - last.len() < total)
         {
-            let size = FIRST_CHUNK_BYTES
-                .checked_shl(chunks.len() as u32)
-                .unwrap_or(0);
-            let size = if size == 0 {
-                LAST_CHUNK_BYTES
-            } else {
-                size.min(LAST_CHUNK_BYTES)
-            };
+            let doubled =
+                FIRST_CHUNK_BYTES.saturating_mul(2usize.saturating_pow(chunks.len() as u32));
+            let size = doubled.min(LAST_CHUNK_BYTES);
             chunks.push(RecordChunk::Own(Vec::with_capacity(size.max(total))));
         }
         let number = chunks.len() - 1;
@@ -552,12 +538,7 @@ impl WriteSet {
     /// Writes a record's value into the room that [`Self::place`] made.
     #[inline]
     fn write_value(&mut self, place: RecordPlace, marker: u32, parts: &[&[u8]], key_bytes: usize) {
-        let Some(chunk) = self
-            .records
-            .chunks
-            .get_mut(place.chunk as usize)
-            .map(RecordChunk::writable)
-        else {
+        let Some(chunk) = self.chunk_mut(place) else {
             return;
         };
         let start = place.offset as usize;
