@@ -468,11 +468,7 @@ impl<'a> Txn<'a> {
     pub fn preload(&mut self, key: &[u8]) -> Result<()> {
         self.unfocus();
         let (db, at) = (self.physical, self.position(key));
-        let database = self.dataset.database(db);
-        if database.is_complete(at.slot) || database.find(at, key).is_some() {
-            return Ok(());
-        }
-        match self.dataset.read_cold(db, &self.record_key(db, at, key))? {
+        match self.dataset.read_if_cold(db, at, key)? {
             Some(stored)
                 if !stored.encoding.is_flat()
                     && !is_expired(stored.expire_at_ms, self.expiry_ms)
@@ -541,7 +537,7 @@ impl<'a> Txn<'a> {
     /// whose fields have all expired.
     #[cold]
     fn load(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
-        let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
+        let Some(stored) = self.dataset.read_cold(db, at, key)? else {
             return Ok(false);
         };
         if is_expired(stored.expire_at_ms, self.expiry_ms) {

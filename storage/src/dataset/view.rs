@@ -11,7 +11,7 @@ use super::cold::footprint;
 use super::cold::part::{Focus, KeyNeed};
 use super::cold::walk::{self, Range, WalkedKey};
 use super::format::position::Position;
-use super::format::record::{PhysicalDb, RecordKey, Stored};
+use super::format::record::{PhysicalDb, Stored};
 use super::memory::collection::LargeValue;
 use super::memory::evict::EvictionPolicy;
 use super::object::{Object, is_expired};
@@ -145,9 +145,7 @@ impl<'a> View<'a> {
         let mut focus = Vec::new();
         for need in needs {
             let at = self.dataset.hasher.position(need.key);
-            let database = self.dataset.database(self.physical);
-            if self.dataset.may_be_cold(self.physical, at) && database.find(at, need.key).is_none()
-            {
+            if self.dataset.is_cold_at(self.physical, at, need.key) {
                 focus.push(Focus::to_read(need, seed).within(self.dataset.read_load_max_bytes()));
             }
         }
@@ -438,8 +436,7 @@ impl<'a> View<'a> {
         if let Some(fetched) = fetched.filter(|_| self.as_of_fetch) {
             return Ok(show(fetched));
         }
-        let record_key = RecordKey::new(&self.dataset.hasher, self.physical, at, key);
-        let Some(stored) = self.dataset.read_cold(self.physical, &record_key)? else {
+        let Some(stored) = self.dataset.read_cold(self.physical, at, key)? else {
             return Ok(None);
         };
         let (_, last) = stored.field_expiries_ms();

@@ -6,7 +6,7 @@ use super::part::{ELEMENT_BYTES, Effort, Focus, LongSelection, walked};
 use super::snapshot::CollectionSnapshot;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored};
+use crate::dataset::format::record::{PhysicalDb, Stored};
 use crate::dataset::object::{ReadValue, is_expired};
 use crate::ids::DbIndex;
 use crate::types::Kind;
@@ -109,11 +109,7 @@ impl Dataset {
         let Some(selection) = unread.selection.clone() else {
             return Ok(None);
         };
-        if !self.is_cold_at(db, at, key) {
-            return Ok(None);
-        }
-        let record_key = RecordKey::new(&self.hasher, db, at, key);
-        let Some(stored) = self.read_cold(db, &record_key)? else {
+        let Some(stored) = self.read_if_cold(db, at, key)? else {
             return Ok(None);
         };
         if is_expired(stored.expire_at_ms, self.now_ms()) || !self.has_many(&stored)? {

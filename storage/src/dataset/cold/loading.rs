@@ -221,10 +221,7 @@ impl Dataset {
     /// The slot and the record of a key that is only on disk, and has not expired.
     fn only_on_disk(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(u16, Stored)>> {
         let at = self.hasher.position(key);
-        if !self.is_cold_at(db, at, key) {
-            return Ok(None);
-        }
-        let stored = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))?;
+        let stored = self.read_if_cold(db, at, key)?;
         let stored = stored.filter(|stored| !is_expired(stored.expire_at_ms, self.now_ms()));
         Ok(stored.map(|stored| (at.slot, stored)))
     }
@@ -317,7 +314,7 @@ impl Dataset {
             if self.database(db).find(at, &key).is_some() {
                 continue;
             }
-            let stored = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))?;
+            let stored = self.read_cold(db, at, &key)?;
             let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) else {
                 continue;
             };
@@ -368,7 +365,7 @@ impl Dataset {
         self.end_load(id);
         let key = &subject.key;
         let at = self.hasher.position(key);
-        let now = self.read_cold(id.db, &RecordKey::new(&self.hasher, id.db, at, key))?;
+        let now = self.read_cold(id.db, at, key)?;
         let is_cold = self.database(id.db).find(at, key).is_none();
         let Some(now) = now.filter(|now| is_cold && !now.encoding.is_flat()) else {
             return Ok(Admission::Left);

@@ -144,14 +144,35 @@ pub(super) struct Hand {
 
 impl Dataset {
     /// Whether a key may exist, and is not in memory.
+    #[inline]
     pub(super) fn is_cold_at(&self, db: PhysicalDb, at: Position, key: &[u8]) -> bool {
         self.may_be_cold(db, at) && self.database(db).find(at, key).is_none()
     }
 
+    /// The record of a key that is only on disk. `None` if the key is in memory, or does not exist.
+    #[inline]
+    pub(super) fn read_if_cold(
+        &self,
+        db: PhysicalDb,
+        at: Position,
+        key: &[u8],
+    ) -> Result<Option<Stored>> {
+        match self.is_cold_at(db, at, key) {
+            true => self.read_cold(db, at, key),
+            false => Ok(None),
+        }
+    }
+
     /// The record of a key that is not in memory. The caller knows that the slot is not complete.
     #[cold]
-    pub(super) fn read_cold(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Result<Option<Stored>> {
-        self.read_record(self.layers(db), db, key)
+    pub(super) fn read_cold(
+        &self,
+        db: PhysicalDb,
+        at: Position,
+        key: &[u8],
+    ) -> Result<Option<Stored>> {
+        let record_key = RecordKey::new(&self.hasher, db, at, key);
+        self.read_record(self.layers(db), db, &record_key)
     }
 
     /// Like [`Self::read_cold`], through `layers`. Finds nothing in a slot of another Region: a collection there may lack elements.
@@ -283,10 +304,7 @@ impl Dataset {
         {
             seen += 1;
             let at = self.hasher.position(&key);
-            if !self.is_cold_at(db, at, &key) {
-                continue;
-            }
-            if let Some(stored) = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))? {
+            if let Some(stored) = self.read_if_cold(db, at, &key)? {
                 self.admit_now_or_later(db, at, &key, &stored)?;
             }
         }

@@ -140,11 +140,7 @@ impl Dataset {
     ) -> Result<Option<ExpiredKey>> {
         let (db, name) = (self.physical(key.db), &*key.key);
         let at = self.hasher.position(name);
-        if !self.is_cold_at(db, at, name) {
-            return Ok(None);
-        }
-        let record_key = RecordKey::new(&self.hasher, db, at, name);
-        let stored = self.read_cold(db, &record_key)?.filter(|stored| {
+        let stored = self.read_if_cold(db, at, name)?.filter(|stored| {
             !stored.encoding.is_flat() && !is_expired(stored.expire_at_ms, now_ms)
         });
         let next = stored.and_then(|stored| stored.field_expiries_ms().0);

@@ -274,7 +274,7 @@ impl Export {
         chunk: &mut Exported,
     ) -> Result<()> {
         let record_key = RecordKey::new(&dataset.hasher, db, dataset.hasher.position(key), key);
-        let (head, place) = read(dataset, db, key, &record_key)?;
+        let (head, place) = read(dataset, db, record_key.position, key)?;
         if record_key.is_cut() && head.payload.is_some() {
             self.long_keys
                 .entry((db, record_key.position))
@@ -364,10 +364,10 @@ fn send_changes(
 fn read(
     dataset: &Dataset,
     db: PhysicalDb,
+    at: Position,
     key: &[u8],
-    record_key: &RecordKey<'_>,
 ) -> Result<(MovedKey, Option<ElementPlace>)> {
-    let (at, name) = (record_key.position, named(dataset, db, key));
+    let name = named(dataset, db, key);
     let mut meta = Vec::new();
     let (object, place) = if let Some(entry) = dataset.database(db).find(at, key) {
         let collected = entry
@@ -375,7 +375,7 @@ fn read(
             .inspect(|(_, object)| object.meta(&mut meta));
         (Object::memory(entry, 0), collected.map(|(place, _)| place))
     } else if dataset.may_be_cold(db, at)
-        && let Some(stored) = dataset.read_cold(db, record_key)?
+        && let Some(stored) = dataset.read_cold(db, at, key)?
     {
         let elements = (!stored.encoding.is_flat())
             .then(|| stored.elements(db, at.slot))

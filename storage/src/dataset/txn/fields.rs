@@ -34,7 +34,7 @@ impl Txn<'_> {
             }
             let stored = self
                 .dataset
-                .read_cold(db, &self.record_key(db, at, key))?
+                .read_cold(db, at, key)?
                 .filter(|stored| !is_expired(stored.expire_at_ms, self.now_ms));
             // If the key itself has expired, this function leaves it alone, whether it is in memory or not.
             let Some(stored) = stored else {

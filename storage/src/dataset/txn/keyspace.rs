@@ -55,7 +55,7 @@ impl Txn<'_> {
             }
             let stored = self
                 .dataset
-                .read_cold(db, &self.record_key(db, at, key))?
+                .read_cold(db, at, key)?
                 .filter(|stored| goes(stored.expire_at_ms, now_ms));
             let Some(stored) = stored else {
                 return Ok(false);

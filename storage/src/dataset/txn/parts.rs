@@ -70,7 +70,7 @@ impl Txn<'_> {
         let db = self.physical;
         if self.dataset.is_slow_to_copy(db, at, key)
             && let Some(focus) = self.focus.iter().find(|focus| *focus.key == *key)
-            && let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))?
+            && let Some(stored) = self.dataset.read_cold(db, at, key)?
         {
             let part = self
                 .dataset
@@ -100,10 +100,7 @@ impl Txn<'_> {
         let Some(nth) = self.focus.iter().position(|focus| focus.covers(key)) else {
             return Ok(None);
         };
-        if !self.dataset.may_be_cold(db, at) || self.dataset.database(db).find(at, key).is_some() {
-            return Ok(None);
-        }
-        let Some(mut stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
+        let Some(mut stored) = self.dataset.read_if_cold(db, at, key)? else {
             return Ok(None);
         };
         let (next, last) = stored.field_expiries_ms();
@@ -123,7 +120,7 @@ impl Txn<'_> {
                 return Ok(None);
             }
             self.remove_fields_of_part(at, key, stored, EXPIRED_FIELDS_PER_WRITE)?;
-            match self.dataset.read_cold(db, &self.record_key(db, at, key))? {
+            match self.dataset.read_cold(db, at, key)? {
                 Some(rest) => stored = rest,
                 None => return Ok(None),
             }
@@ -293,12 +290,7 @@ impl Txn<'_> {
     #[inline]
     pub(super) fn cold_collection(&mut self, at: Position, key: &[u8]) -> Result<Option<Stored>> {
         let db = self.physical;
-        let database = self.dataset.database(db);
-        if database.is_complete(at.slot) || database.find(at, key).is_some() {
-            return Ok(None);
-        }
-        let record_key = self.record_key(db, at, key);
-        let Some(stored) = self.dataset.read_cold(db, &record_key)? else {
+        let Some(stored) = self.dataset.read_if_cold(db, at, key)? else {
             return Ok(None);
         };
         let (next, last) = stored.field_expiries_ms();
@@ -312,6 +304,6 @@ impl Txn<'_> {
             return Ok(Some(stored));
         }
         self.remove_fields_of_part(at, key, stored, EXPIRED_FIELDS_PER_WRITE)?;
-        self.dataset.read_cold(db, &record_key)
+        self.dataset.read_cold(db, at, key)
     }
 }

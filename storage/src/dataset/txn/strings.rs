@@ -125,7 +125,7 @@ impl Txn<'_> {
         expiry: Expiry,
     ) -> Result<(Option<u64>, Flat<'v>)> {
         let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
-        let stored = self.dataset.read_cold(db, &self.record_key(db, at, key))?;
+        let stored = self.dataset.read_cold(db, at, key)?;
         if stored.is_none() {
             self.note_new(db, key);
         }

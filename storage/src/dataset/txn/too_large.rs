@@ -55,7 +55,7 @@ impl Txn<'_> {
         }
         self.write_back_now();
         let (db, at, now_ms) = (self.physical, self.position(key), self.expiry_ms);
-        let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
+        let Some(stored) = self.dataset.read_cold(db, at, key)? else {
             return Ok(0);
         };
         let (_, last_field) = stored.field_expiries_ms();

@@ -10,7 +10,7 @@ use super::large_slots::LargeSlots;
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{PhysicalDb, RecordKey};
+use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::collection::LargeValue;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
@@ -65,10 +65,7 @@ impl Dataset {
 
     /// Loads a cold `key` if that is quick. Returns false if the key stays on disk.
     fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
-        if !self.is_cold_at(db, at, key) {
-            return Ok(true);
-        }
-        match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))? {
+        match self.read_if_cold(db, at, key)? {
             Some(stored) if self.takes_long(db, at.slot, &stored)? => Ok(false),
             Some(stored) => self.admit(db, at, key, &stored).map(|()| true),
             None => Ok(true),

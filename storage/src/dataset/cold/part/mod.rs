@@ -304,6 +304,7 @@ impl Dataset {
     }
 
     /// Whether a key at this position may be only on disk.
+    #[inline]
     pub(crate) fn may_be_cold(&self, db: PhysicalDb, at: Position) -> bool {
         !self.database(db).is_complete(at.slot)
     }
