@@ -481,7 +481,8 @@ impl<'a> View<'a> {
         focus: Option<&Focus>,
     ) -> Result<Option<LargeValue>> {
         let (dataset, db) = (self.dataset, self.physical);
-        if let Some(object) = dataset.read_for_command(db, at.slot, stored)? {
+        let long_from = dataset.preload_from_elements;
+        if let Some(object) = dataset.read_if_short(db, at.slot, stored, long_from)? {
             return Ok(Some(object));
         }
         if !self.loads {

@@ -43,25 +43,6 @@ pub struct Fetched {
 impl Fetch {
     /// Reads the part, and returns it with the bytes of its elements. `None` if the whole collection must be loaded instead.
     pub fn read(self) -> Result<Option<(Fetched, u64)>> {
-        let Some((object, bytes)) = self.part()? else {
-            return Ok(None);
-        };
-        let CollectionSnapshot {
-            key, stored, place, ..
-        } = self.collection;
-        let fetched = Fetched {
-            db: place.db,
-            key,
-            selection: self.selection,
-            found: ReadValue {
-                stored,
-                object: Some(object),
-            },
-        };
-        Ok(Some((fetched, bytes)))
-    }
-
-    fn part(&self) -> Result<Option<(crate::dataset::memory::collection::LargeValue, u64)>> {
         let stored = &self.collection.stored;
         let (meta, reader) = (stored.meta()?, self.collection.reader());
         let found = match &self.selection {
@@ -83,8 +64,19 @@ impl Fetch {
             // The reader changes nothing, so the scores of the other members do not matter.
             found.missing.scores.get_or_insert_default();
         }
-        let part = found.load(stored.kind, meta)?;
-        Ok(part.map(|part| (part, bytes)))
+        let Some(part) = found.load(stored.kind, meta)? else {
+            return Ok(None);
+        };
+        let fetched = Fetched {
+            db: self.collection.place.db,
+            key: self.collection.key,
+            selection: self.selection,
+            found: ReadValue {
+                stored: self.collection.stored,
+                object: Some(part),
+            },
+        };
+        Ok(Some((fetched, bytes)))
     }
 }
 

@@ -160,25 +160,21 @@ fn read_records(
 }
 
 impl Loaded {
-    /// Applies `changes` to the collection, while the loader still owns it alone.
-    pub fn catch_up(&mut self, changes: &ChangedElements) -> Result<()> {
-        take_in(&mut self.object, changes)
-    }
-}
-
-/// Applies the changes in the order that [`crate::types::Large::set_record`] requires.
-fn take_in(object: &mut LargeValue, ChangedElements(changes): &ChangedElements) -> Result<()> {
-    let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
-    for (key, _) in gone {
-        object.set_record(&key.slice(ELEMENTS_PREFIX_BYTES..), None)?;
-    }
-    for (key, value) in changes {
-        if let Some(value) = value {
-            let (key, value) = record::decode_element(key, value)?;
-            object.set_record(&key, Some(&value))?;
+    /// Applies the changes to the collection, in the order that [`crate::types::Large::set_record`] requires.
+    pub fn catch_up(&mut self, ChangedElements(changes): &ChangedElements) -> Result<()> {
+        let object = &mut self.object;
+        let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
+        for (key, _) in gone {
+            object.set_record(&key.slice(ELEMENTS_PREFIX_BYTES..), None)?;
         }
+        for (key, value) in changes {
+            if let Some(value) = value {
+                let (key, value) = record::decode_element(key, value)?;
+                object.set_record(&key, Some(&value))?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 impl Dataset {
@@ -329,12 +325,8 @@ impl Dataset {
     }
 
     /// Takes a loaded collection into memory, or returns the changes since its load began.
-    pub fn admit_loaded(&mut self, loaded: Loaded) -> Result<Admission> {
-        let Loaded {
-            subject,
-            mut object,
-        } = loaded;
-        let (id, place) = (subject.id, subject.place);
+    pub fn admit_loaded(&mut self, mut loaded: Loaded) -> Result<Admission> {
+        let (id, place) = (loaded.subject.id, loaded.subject.place);
         // The data set in which the load began may have been replaced.
         let followed = self.database_mut(id.db).write_set.followed(id.number);
         let Some(followed) = followed.filter(|followed| !followed.is_lost()) else {
@@ -359,11 +351,10 @@ impl Dataset {
             changes.0.push((Bytes::from(key.into_vec()), newest));
         }
         if is_behind {
-            let loaded = Box::new(Loaded { subject, object });
-            return Ok(Admission::Behind(loaded, changes));
+            return Ok(Admission::Behind(Box::new(loaded), changes));
         }
         self.end_load(id);
-        let key = &subject.key;
+        let key = &loaded.subject.key;
         let at = self.hasher.position(key);
         let now = self.read_cold(id.db, at, key)?;
         let is_cold = self.database(id.db).find(at, key).is_none();
@@ -373,11 +364,12 @@ impl Dataset {
         let (own, meta) = now.elements(id.db, at.slot)?;
         // Changes that came in several batches may contradict each other. The load is then discarded.
         let is_whole =
-            own == place && take_in(&mut object, &changes).is_ok() && object.finish(meta).is_ok();
+            own == place && loaded.catch_up(&changes).is_ok() && loaded.object.finish(meta).is_ok();
         if !is_whole {
             return Ok(Admission::Left);
         }
-        self.admit_large((at, key), place, object, now.expire_at_ms);
+        let Loaded { subject, object } = loaded;
+        self.admit_large((at, &subject.key), place, object, now.expire_at_ms);
         Ok(Admission::Admitted)
     }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::early_reads::EarlyReads;
-use super::layers::Layers;
 use super::part::{Focus, KeyNeed, Selection};
 use crate::Result;
 use crate::dataset::Dataset;
@@ -96,31 +95,20 @@ impl Dataset {
         };
         let layers = self.layers(db).above(early);
         let stored = self.read_record(layers, db, &RecordKey::new(&self.hasher, db, at, key))?;
-        match stored.filter(|stored| !stored.encoding.is_flat()) {
-            Some(stored) => self.read_part_early(layers, (db, at), &stored, need(), limits),
-            None => Ok(()),
-        }
-    }
-
-    fn read_part_early(
-        &self,
-        layers: Layers<'_>,
-        (db, at): (PhysicalDb, Position),
-        stored: &Stored,
-        need: Option<KeyNeed<'_>>,
-        limits: &Limits,
-    ) -> Result<()> {
+        let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) else {
+            return Ok(());
+        };
         // Only the entry knows the seed of a draw.
-        let need = need.filter(|need| !matches!(need.selection, Selection::Draw(_)));
+        let need = need().filter(|need| !matches!(need.selection, Selection::Draw(_)));
         // Each item of a filter needs up to a thousand blocks, and the entry may refuse them.
         let is_too_much = |need: &KeyNeed<'_>| {
             stored.kind == Kind::Bloom
                 && matches!(&need.selection, Selection::Elements(items) if items.len() > MOST_EARLY_ITEMS)
         };
         if let Some(need) = need.filter(|need| !is_too_much(need)) {
-            let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, stored);
+            let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, &stored);
             let focus = Focus::to_change(need, limits, 0);
-            self.read_part(reader, stored, &focus, self.now_ms())?;
+            self.read_part(reader, &stored, &focus, self.now_ms())?;
         }
         Ok(())
     }

@@ -33,6 +33,7 @@ use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys, random};
 use layers::Layers;
 use loading::LOADED_PARTS;
+use part::LOADED_MAX_ELEMENTS;
 
 /// Keys that may be noted between two calls of [`Dataset::promote`]; further ones stay on disk.
 const WANTED_MAX: usize = 4096;
@@ -323,7 +324,7 @@ impl Dataset {
             return self.admit(db, at, key, stored);
         }
         let (place, _) = stored.elements(db, at.slot)?;
-        match self.read_for_upkeep(db, at.slot, stored)? {
+        match self.read_if_short(db, at.slot, stored, LOADED_MAX_ELEMENTS + 1)? {
             Some(object) => self.admit_large((at, key), place, object, stored.expire_at_ms),
             None => self.load_later(db, key),
         }

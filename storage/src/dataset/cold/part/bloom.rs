@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::reader::{ElementReader, PartElements};
 use super::selection::{Focus, Selection};
 use crate::Result;
-use crate::dataset::format::record::{self, RecordKey};
 use crate::types::bloom::{BLOCK_BYTES, CHUNK_BYTES, Header, ZEROS, block_numbers, header_of_meta};
 use crate::types::split_key;
 
@@ -77,13 +76,10 @@ impl ElementReader<'_> {
         let number = (at / BLOCK_BYTES) as u32;
         let block = match known.entry(number) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => {
-                let key = RecordKey::element(self.hasher, self.place, number, &[]);
-                unknown.insert(match self.layers.get(&key)? {
-                    Some(value) => record::decode_element(&key.to_vec().into(), &value)?.1,
-                    None => Bytes::from_static(&ZEROS),
-                })
-            }
+            Entry::Vacant(unknown) => unknown.insert(match self.get(number, &[])? {
+                Some((_, block)) => block,
+                None => Bytes::from_static(&ZEROS),
+            }),
         };
         Ok(block.get(at % BLOCK_BYTES).copied().unwrap_or(0))
     }

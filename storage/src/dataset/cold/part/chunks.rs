@@ -3,7 +3,6 @@
 use super::reader::{ElementReader, PartElements};
 use super::selection::Selection;
 use crate::Result;
-use crate::dataset::format::record::{self, RecordKey};
 use crate::types::table::HashRange;
 use crate::types::{len_of_meta, numbers};
 
@@ -42,11 +41,7 @@ impl ElementReader<'_> {
             last: looked_at.end as u32 - 1,
         };
         for number in hashes.first..=hashes.last {
-            let key = RecordKey::element(self.hasher, self.place, number, &[]);
-            if let Some(value) = self.layers.get(&key)? {
-                let chunk = record::decode_element(&key.to_vec().into(), &value)?;
-                found.records.extend([chunk]);
-            }
+            found.records.extend(self.get(number, &[])?);
         }
         found.missing.complete.push(hashes);
         Ok(Some(found))

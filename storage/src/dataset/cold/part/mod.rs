@@ -32,9 +32,7 @@ use super::layers::Layers;
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{
-    self, ElementPlace, PhysicalDb, RecordKey, Stored, elements_of,
-};
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::table::HashRange;
 use crate::types::{Draw, Drawn, Kind, split_key};
@@ -80,11 +78,7 @@ impl ElementReader<'_> {
         let members: BTreeSet<&[u8]> = members.iter().map(AsRef::as_ref).collect();
         for member in members {
             let hash = self.hasher.hash(member);
-            let key = RecordKey::element(self.hasher, self.place, hash, member);
-            if let Some(value) = self.layers.get(&key)? {
-                let element = record::decode_element(&key.to_vec().into(), &value)?;
-                found.records.extend([element]);
-            }
+            found.records.extend(self.get(hash, member)?);
         }
         Ok(found)
     }

@@ -9,7 +9,7 @@ use super::search::Searched;
 use crate::Result;
 use crate::dataset::cold::layers::RecordOrder;
 use crate::dataset::format::record::order::{self, RankPlace, before_score, place_of};
-use crate::dataset::format::record::{self, LONG_KEY_BYTES, RecordKey, elements_of};
+use crate::dataset::format::record::{LONG_KEY_BYTES, RecordKey, elements_of};
 use crate::types::{MissingScores, score_bounds_of_meta};
 
 /// This many members are counted from one end before the other end is tried.
@@ -86,10 +86,6 @@ impl PartElements {
 }
 
 impl<'d> ElementReader<'d> {
-    fn member_key<'m>(&self, member: &'m [u8]) -> RecordKey<'m> {
-        RecordKey::element(self.hasher, self.place, self.hasher.hash(member), member)
-    }
-
     /// The members in `from..to` with their scores, in ascending order or `backwards`.
     fn ranked(
         &self,
@@ -286,11 +282,9 @@ impl<'d> ElementReader<'d> {
         let mut named = PartElements::default();
         let mut around = None;
         for member in &searched.members {
-            let Some(record) = self.layers.get(&self.member_key(member))? else {
+            let Some((key, score)) = self.get(self.hasher.hash(member), member)? else {
                 continue;
             };
-            let (key, score) =
-                record::decode_element(&self.member_key(member).to_vec().into(), &record)?;
             around = score.first_chunk().map(|score| f64::from_le_bytes(*score));
             named.records.insert(key, score);
         }
@@ -329,7 +323,8 @@ impl<'d> ElementReader<'d> {
         len: usize,
         most_steps: usize,
     ) -> Result<Option<PartElements>> {
-        let Some(record) = self.layers.get(&self.member_key(member))? else {
+        let key = RecordKey::element(self.hasher, self.place, self.hasher.hash(member), member);
+        let Some(record) = self.layers.get(&key)? else {
             return Ok(Some(PartElements::default()));
         };
         let score = record.split_last_chunk();

@@ -87,6 +87,11 @@ impl<'d> ElementReader<'d> {
     /// The element with this key, if it exists.
     pub(crate) fn find(&self, key: &[u8]) -> Result<Option<(Bytes, Bytes)>> {
         let (hash, rest) = crate::types::split_key(key)?;
+        self.get(hash, rest)
+    }
+
+    /// The element whose key is `hash` followed by `rest`, if it exists.
+    pub(super) fn get(&self, hash: u32, rest: &[u8]) -> Result<Option<(Bytes, Bytes)>> {
         let record = RecordKey::element(self.hasher, self.place, hash, rest);
         let value = self.layers.get(&record)?;
         let element = value.map(|value| record::decode_element(&record.to_vec().into(), &value));

@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 
-use super::LOADED_MAX_ELEMENTS;
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
@@ -29,26 +28,19 @@ impl Dataset {
         Ok(!stored.encoding.is_flat() && elements_of(stored.meta()?) >= self.preload_from_elements)
     }
 
-    /// Reads a large collection for a command. `None` if that [takes long](Self::takes_long).
-    pub(crate) fn read_for_command(
+    /// Reads a large collection. `None` if that takes at least as long as reading `elements` small elements.
+    pub(crate) fn read_if_short(
         &self,
         db: PhysicalDb,
         slot: u16,
         stored: &Stored,
+        elements: u64,
     ) -> Result<Option<LargeValue>> {
-        let records = self.short_records(db, slot, stored, self.preload_from_elements)?;
-        records.map(|it| value_of(stored, it)).transpose()
-    }
-
-    /// Reads a large collection that no client waits for. `None` if it is left to the loader.
-    pub(crate) fn read_for_upkeep(
-        &self,
-        db: PhysicalDb,
-        slot: u16,
-        stored: &Stored,
-    ) -> Result<Option<LargeValue>> {
-        let records = self.short_records(db, slot, stored, LOADED_MAX_ELEMENTS + 1)?;
-        records.map(|it| value_of(stored, it)).transpose()
+        let Some(records) = self.short_records(db, slot, stored, elements)? else {
+            return Ok(None);
+        };
+        let mut records = records.into_iter().map(Ok);
+        LargeValue::load(stored.kind, stored.meta()?, &mut records).map(Some)
     }
 
     /// All records of a large collection. `None` if reading them takes at least as long as reading `elements` small elements.
@@ -79,12 +71,4 @@ impl Dataset {
         }
         Ok(Some(records))
     }
-}
-
-fn value_of(stored: &Stored, records: CollectionRecords) -> Result<LargeValue> {
-    LargeValue::load(
-        stored.kind,
-        stored.meta()?,
-        &mut records.into_iter().map(Ok),
-    )
 }
