@@ -3,8 +3,6 @@
 //! A full comparison takes long, so each check covers some slots: their keys, types, expiries and flat values. It skips the elements of
 //! large collections. A difference there shows in the replies to writes, which have a running digest ([`Dataset::note_reply`]).
 
-use std::ops::ControlFlow;
-
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Dataset;
@@ -51,12 +49,9 @@ impl Dataset {
                     continue;
                 }
                 let range = Range::of_names(physical, Position { slot, hash: 0 }, u32::MAX);
-                let _ = walk::walk_slot(self, range, |_, group| {
-                    keys += group.len();
-                    for found in group.iter() {
-                        digest = digest.wrapping_add(walk::outline(db, found, &mut bytes));
-                    }
-                    ControlFlow::Continue(())
+                walk::for_each(self, range, |found| {
+                    keys += 1;
+                    digest = digest.wrapping_add(walk::outline(db, &found, &mut bytes));
                 })?;
             }
         }

@@ -639,11 +639,8 @@ impl<'a> View<'a> {
 
     fn range(&self, from: Position, last_hash: u32) -> Range {
         Range {
-            db: self.physical,
-            from,
-            last_hash,
             now_ms: self.now_ms,
-            elements: false,
+            ..Range::of_names(self.physical, from, last_hash)
         }
     }
 
@@ -679,18 +676,10 @@ impl<'a> View<'a> {
             let (first, last) = (first as u32, (first + width - 1) as u32);
             let (choice, chance) = (random::next(state), random::next(state));
             let mut keys: Vec<Option<Vec<u8>>> = Vec::new();
-            let _ = walk::walk_slot(
-                self.dataset,
-                self.range(Position { slot, hash: first }, last),
-                |_, group| {
-                    keys.extend(
-                        group
-                            .drain(..)
-                            .map(|found| self.finds(&found).then(|| found.key.into_owned())),
-                    );
-                    ControlFlow::Continue(())
-                },
-            )?;
+            let range = self.range(Position { slot, hash: first }, last);
+            walk::for_each(self.dataset, range, |found| {
+                keys.push(self.finds(&found).then(|| found.key.into_owned()));
+            })?;
             let found = keys.len() as u64;
             let accepted =
                 bits == 0 || chance % WINDOW_MAX_KEYS < found || attempt + 1 == WINDOW_TRIES;

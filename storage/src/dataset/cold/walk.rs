@@ -73,11 +73,8 @@ pub(crate) fn walk_slot<'a>(
             .as_ref()
             .and_then(|cold| cold.next.as_ref())
             .map(|(hash, _)| *hash);
-        let Some(hash) = [memory.peek().map(|entry| entry.hash()), cold_hash]
-            .into_iter()
-            .flatten()
-            .min()
-        else {
+        let memory_hash = memory.peek().map(|entry| entry.hash());
+        let Some(hash) = memory_hash.into_iter().chain(cold_hash).min() else {
             return Ok(ControlFlow::Continue(()));
         };
         group.clear();
@@ -100,6 +97,19 @@ pub(crate) fn walk_slot<'a>(
             return Ok(ControlFlow::Break(()));
         }
     }
+}
+
+/// Like [`walk_slot`], but gives `visit` one key at a time, and walks the whole range.
+pub(crate) fn for_each<'a>(
+    dataset: &'a Dataset,
+    range: Range,
+    mut visit: impl FnMut(WalkedKey<'a>),
+) -> Result<()> {
+    let _ = walk_slot(dataset, range, |_, group| {
+        group.drain(..).for_each(&mut visit);
+        ControlFlow::Continue(())
+    })?;
+    Ok(())
 }
 
 /// The entries of a slot in order of hashes, sorted segment by segment.
@@ -199,13 +209,8 @@ impl<'a> SlotOnDisk<'a> {
                 None => {}
             }
             let key = Cow::Owned(key);
-            self.next = Some((
-                position.hash,
-                WalkedKey {
-                    key,
-                    object: self.object(position, stored)?,
-                },
-            ));
+            let object = self.object(position, stored)?;
+            self.next = Some((position.hash, WalkedKey { key, object }));
             break;
         }
         Ok(())
@@ -219,19 +224,10 @@ pub(crate) fn digest(dataset: &Dataset) -> Result<u64> {
     let mut bytes = Vec::new();
     for (db, &physical) in (0..).map(DbIndex).zip(&dataset.mapping) {
         for slot in dataset.owned_slots(physical, 0) {
-            let from = Position { slot, hash: 0 };
-            let range = Range {
-                db: physical,
-                from,
-                last_hash: u32::MAX,
-                now_ms: 0,
-                elements: true,
-            };
-            let _ = walk_slot(dataset, range, |_, group| {
-                for found in group.iter() {
-                    digest = digest.wrapping_add(digest_of(db, found, &mut bytes));
-                }
-                ControlFlow::Continue(())
+            let mut range = Range::of_names(physical, Position { slot, hash: 0 }, u32::MAX);
+            range.elements = true;
+            for_each(dataset, range, |found| {
+                digest = digest.wrapping_add(digest_of(db, &found, &mut bytes));
             })?;
         }
     }
@@ -260,12 +256,8 @@ fn begin_digest(db: DbIndex, found: &WalkedKey<'_>, bytes: &mut Vec<u8>) {
     let object = &found.object;
     bytes.clear();
     bytes.extend_from_slice(&[db.get(), object.kind().code(), object.encoding().code()]);
-    record::put_varint(
-        bytes,
-        object
-            .expire_at_ms()
-            .map_or(0, |at_ms| at_ms.saturating_add(1)),
-    );
+    let expiry = object.expire_at_ms();
+    record::put_varint(bytes, expiry.map_or(0, |at_ms| at_ms.saturating_add(1)));
     record::put_varint(bytes, found.key.len() as u64);
     bytes.extend_from_slice(&found.key);
 }

@@ -218,28 +218,23 @@ impl Export {
         chunk: &mut Exported,
     ) -> Result<()> {
         let most_keys = self.visited_keys + KEYS_PER_LOCK as u64;
-        let _ = walk::walk_slot(
-            dataset,
-            Range::of_names(db, from, u32::MAX),
-            |hash, group| {
-                if chunk.is_full() || self.visited_keys >= most_keys {
-                    self.unvisited.push_front((db, Position { hash, ..from }));
-                    return ControlFlow::Break(());
+        let range = Range::of_names(db, from, u32::MAX);
+        let _ = walk::walk_slot(dataset, range, |hash, group| {
+            if chunk.is_full() || self.visited_keys >= most_keys {
+                self.unvisited.push_front((db, Position { hash, ..from }));
+                return ControlFlow::Break(());
+            }
+            for found in group.drain(..) {
+                self.visited_keys += 1;
+                if found.object.encoding().is_flat() && found.key.len() < LONG_KEY_BYTES {
+                    let name = named(dataset, db, &found.key);
+                    chunk.push(moved(name, &found.object, found.object.payload()));
+                } else {
+                    self.due.push_back((db, found.key.into_owned()));
                 }
-                for found in group.drain(..) {
-                    self.visited_keys += 1;
-                    match found.object.encoding().is_flat() && found.key.len() < LONG_KEY_BYTES {
-                        true => chunk.push(moved(
-                            named(dataset, db, &found.key),
-                            &found.object,
-                            found.object.payload(),
-                        )),
-                        false => self.due.push_back((db, found.key.into_owned())),
-                    }
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+            }
+            ControlFlow::Continue(())
+        })?;
         Ok(())
     }
 
@@ -253,14 +248,10 @@ impl Export {
             return Ok(());
         }
         let mut keys = self.long_keys.remove(&(db, position)).unwrap_or_default();
-        let _ = walk::walk_slot(
-            dataset,
-            Range::of_names(db, position, position.hash),
-            |_, group| {
-                keys.extend(group.drain(..).map(|found| found.key.into_owned()));
-                ControlFlow::Continue(())
-            },
-        )?;
+        let range = Range::of_names(db, position, position.hash);
+        walk::for_each(dataset, range, |found| {
+            keys.insert(found.key.into_owned());
+        })?;
         self.due.extend(keys.into_iter().map(|key| (db, key)));
         Ok(())
     }
@@ -387,18 +378,11 @@ fn read(
     } else {
         return Ok((name, None));
     };
-    Ok((
-        moved(
-            name,
-            &object,
-            if place.is_some() {
-                &meta
-            } else {
-                object.payload()
-            },
-        ),
-        place,
-    ))
+    let payload = match place {
+        Some(_) => &meta[..],
+        None => object.payload(),
+    };
+    Ok((moved(name, &object, payload), place))
 }
 
 /// A key with only its name. Without a payload, it means that the key is deleted.

@@ -49,15 +49,13 @@ impl Txn<'_> {
             .ok_or_else(|| malformed("no such encoding"))?;
         let expire_at_ms = moved.expire_at_ms;
         if encoding.is_flat() {
-            let (parts, record_key) = (
-                Flat {
-                    value: payload,
-                    kind,
-                    encoding,
-                    expire_at_ms,
-                },
-                self.record_key(db, to.at, key),
-            );
+            let parts = Flat {
+                value: payload,
+                kind,
+                encoding,
+                expire_at_ms,
+            };
+            let record_key = self.record_key(db, to.at, key);
             let database = self.dataset.database_mut(db);
             database.create_flat(to.at, key, parts, self.now_ms);
             database.write_flat(&record_key, key, parts, self.index);
@@ -67,16 +65,14 @@ impl Txn<'_> {
         for element in &moved.elements {
             self.put_element(place, kind, element)?;
         }
-        self.write_cold(
-            to,
-            &Outline {
-                kind,
-                encoding,
-                expire_at_ms,
-                place,
-                meta: payload.to_vec(),
-            },
-        );
+        let outline = Outline {
+            kind,
+            encoding,
+            expire_at_ms,
+            place,
+            meta: payload.to_vec(),
+        };
+        self.write_cold(to, &outline);
         Ok(())
     }
 
@@ -105,12 +101,10 @@ impl Txn<'_> {
         kind: Kind,
         element: &MovedElement,
     ) -> Result<()> {
-        let prefix = if element.is_expiry {
-            place.expiries()
-        } else {
-            place
-        }
-        .prefix();
+        let prefix = match element.is_expiry {
+            true => place.expiries().prefix(),
+            false => place.prefix(),
+        };
         let engine_key = [&prefix[..], &element.key].concat();
         let key = RecordKey::of_element(&engine_key)
             .ok_or_else(|| malformed("an element without a hash"))?;
@@ -140,32 +134,20 @@ impl Txn<'_> {
     pub(super) fn purge(&mut self, most: usize) -> Result<bool> {
         let mut keys = Vec::new();
         for (db, slot) in self.dataset.leftover_slots() {
-            let (start, purged) = (
-                DiskPosition {
-                    slot,
-                    db: db.0,
-                    hash: 0,
-                },
-                self.dataset.moving.purged,
-            );
+            let start = DiskPosition::of(db, Position { slot, hash: 0 });
+            let purged = self.dataset.moving.purged;
             // Resume after the last purge. Otherwise each purge of a large slot would read the records of all earlier ones.
             let from = if purged.is_with(start) { purged } else { start };
-            let flow = walk::walk_slot(
-                self.dataset,
-                Range::of_names(db, from.position(), u32::MAX),
-                |hash, group| {
-                    keys.extend(
-                        group
-                            .drain(..)
-                            .map(|found| (db, Position { slot, hash }, found.key.into_owned())),
-                    );
-                    if keys.len() < most {
-                        ControlFlow::Continue(())
-                    } else {
-                        ControlFlow::Break(())
-                    }
-                },
-            )?;
+            let range = Range::of_names(db, from.position(), u32::MAX);
+            let flow = walk::walk_slot(self.dataset, range, |hash, group| {
+                let at = Position { slot, hash };
+                keys.extend(group.drain(..).map(|it| (db, at, it.key.into_owned())));
+                if keys.len() < most {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            })?;
             if flow.is_break() {
                 break;
             }
