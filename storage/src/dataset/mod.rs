@@ -283,11 +283,7 @@ impl Dataset {
             counters: stats::DatasetCounters::default(),
         };
         system::load(&mut dataset)?;
-        let flushed_at = dataset
-            .databases
-            .each_ref()
-            .map(|database| database.flushed_at);
-        dataset.obsolete.set(&flushed_at);
+        dataset.obsolete.set(&dataset.flush_indexes());
         Ok(dataset)
     }
 
@@ -436,6 +432,17 @@ impl Dataset {
             reason = "a DbIndex out of range is a caller's mistake that must not pass"
         )]
         self.mapping[usize::from(db.get())]
+    }
+
+    /// The logical database that a physical one is now.
+    fn logical(&self, db: record::PhysicalDb) -> Option<DbIndex> {
+        let logical = self.mapping.iter().position(|&physical| physical == db)?;
+        Some(DbIndex(logical as u8))
+    }
+
+    /// The index of each physical database's last flush.
+    fn flush_indexes(&self) -> [LogIndex; ALL_DB_COUNT as usize] {
+        self.databases.each_ref().map(|it| it.flushed_at)
     }
 
     #[inline]

@@ -136,10 +136,7 @@ impl<'a> Txn<'a> {
     pub(super) fn new(dataset: &'a mut Dataset, seed: u64) -> Self {
         let db = DbIndex(0);
         let physical = dataset.physical(db);
-        let (index, now_ms) = (
-            LogIndex(dataset.applied.applied_index),
-            dataset.applied.now_ms,
-        );
+        let (index, now_ms) = (LogIndex(dataset.applied.applied_index), dataset.now_ms());
         let mut txn = Self {
             dataset,
             db,
@@ -276,13 +273,8 @@ impl<'a> Txn<'a> {
 
     /// Like [`Self::warm`], but also prefetches the members and fields that the commands look for in large collections.
     pub fn warm_commands<'k>(&mut self, commands: impl IntoIterator<Item = Ahead<'k>>) {
-        let Self {
-            dataset,
-            physical,
-            recent,
-            ..
-        } = self;
-        let database = dataset.database(*physical);
+        let (dataset, recent) = (&*self.dataset, &mut self.recent);
+        let database = dataset.database(self.physical);
         recent.forget();
         database.warm(&dataset.hasher, commands, true, |key, at| {
             recent.announce(key, at);
@@ -421,20 +413,14 @@ impl<'a> Txn<'a> {
 
     /// The value of `key`, brought into memory; counts as a use of it.
     pub fn lookup(&mut self, key: &[u8]) -> Result<Option<Object<'_>>> {
-        if !self.focus.is_empty() {
-            let at = self.position(key);
-            if let Some(part) = self.part(at, key)? {
-                return Ok(Some(self.part_object(key, part)));
-            }
+        if let Some(part) = self.focused_part(key)? {
+            return Ok(Some(self.part_object(key, part)));
         }
         let found = self.peek_at(key)?;
         let random = self.now_ms.wrapping_mul(self.index.get()).wrapping_add(1);
-        let object = found.map(|at| self.object(at, key));
-        let object = object.flatten();
-        if let Some(object) = object
-            .as_ref()
-            .filter(|_| self.touches && self.expiry_ms == self.now_ms)
-        {
+        let object = found.and_then(|at| self.object(at, key));
+        let touches = self.touches && self.expiry_ms == self.now_ms;
+        if touches && let Some(object) = &object {
             object.touch(random::next(&mut { random }));
         }
         Ok(object)
@@ -442,11 +428,8 @@ impl<'a> Txn<'a> {
 
     /// The value of `key`, brought into memory, without counting as a use of it.
     pub fn peek(&mut self, key: &[u8]) -> Result<Option<Object<'_>>> {
-        if !self.focus.is_empty() {
-            let at = self.position(key);
-            if let Some(part) = self.part(at, key)? {
-                return Ok(Some(self.part_object(key, part)));
-            }
+        if let Some(part) = self.focused_part(key)? {
+            return Ok(Some(self.part_object(key, part)));
         }
         let found = self.peek_at(key)?;
         Ok(found.and_then(|at| self.object(at, key)))
@@ -454,12 +437,9 @@ impl<'a> Txn<'a> {
 
     /// Whether `key` exists. Does not count as a use.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool> {
-        if !self.focus.is_empty() {
-            let at = self.position(key);
-            if let Some(part) = self.part(at, key)? {
-                self.part_object(key, part);
-                return Ok(true);
-            }
+        if let Some(part) = self.focused_part(key)? {
+            self.part_object(key, part);
+            return Ok(true);
         }
         Ok(self.peek_at(key)?.is_some())
     }
@@ -480,6 +460,16 @@ impl<'a> Txn<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Like [`Self::part`], but costs nothing without a focus.
+    #[inline]
+    fn focused_part(&mut self, key: &[u8]) -> Result<Option<parts::Part>> {
+        if self.focus.is_empty() {
+            return Ok(None);
+        }
+        let at = self.position(key);
+        self.part(at, key)
     }
 
     fn peek_at(&mut self, key: &[u8]) -> Result<Option<Position>> {
@@ -523,12 +513,13 @@ impl<'a> Txn<'a> {
         };
         let (expire_at_ms, fields) = (entry.expire_at_ms(), entry.next_field_expiry_ms());
         if is_expired(expire_at_ms, self.expiry_ms) {
-            self.erase(db, at, key)?;
+            self.erase(db, at, key);
             self.note_expired(db, key);
             return Ok(false);
         }
         if is_expired(fields, self.expiry_ms) {
-            return self.bring_fields(db, at, key);
+            let removed = self.remove_fields(db, at, key, fields::EXPIRED_FIELDS_PER_WRITE)?;
+            return Ok(removed.is_some());
         }
         Ok(true)
     }
@@ -555,10 +546,9 @@ impl<'a> Txn<'a> {
     }
 
     /// Deletes a key that is in memory.
-    fn erase(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<()> {
+    fn erase(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
         let record_key = self.record_key(db, at, key);
         self.dataset.database_mut(db).erase(&record_key, key);
-        Ok(())
     }
 
     /// Takes the keys touched since the last call, like [`Dataset::take_touches`].
@@ -620,9 +610,7 @@ impl<'a> Txn<'a> {
         if db == self.physical {
             return self.db;
         }
-        let mapping = &self.dataset.mapping;
-        let logical = mapping.iter().position(|&physical| physical == db);
-        DbIndex(logical.unwrap_or_default() as u8)
+        self.dataset.logical(db).unwrap_or(DbIndex(0))
     }
 
     /// Notes a change that matters only to speculative executions and blocked clients.

@@ -189,15 +189,11 @@ impl Dataset {
         // This comes after the freeze of the write sets, because it takes the list of dead collections.
         system.extend(system::records(self));
         system.sort_unstable();
-        let flushed_at = self
-            .databases
-            .each_ref()
-            .map(|database| database.flushed_at);
         let frozen = Arc::new(Frozen {
             index,
             system,
             sets,
-            flushed_at,
+            flushed_at: self.flush_indexes(),
         });
         self.frozen = Some(Arc::clone(&frozen));
         Some(Checkpoint { frozen })

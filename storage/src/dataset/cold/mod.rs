@@ -27,7 +27,7 @@ use super::format::record::{
 };
 use super::memory::access::Access;
 use super::memory::collection::LargeValue;
-use super::memory::database::{Database, SlotTable};
+use super::memory::database::SlotTable;
 use super::memory::entry::{BoxedValue, Entry, Flat};
 use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys, random};
@@ -270,13 +270,8 @@ impl Dataset {
     ) {
         self.note_size(at.slot, &object);
         let value = BoxedValue::Elements { place, object };
-        let entry = Entry::large(
-            at.hash,
-            key,
-            value,
-            expire_at_ms,
-            Access::new(self.now_ms()),
-        );
+        let access = Access::new(self.now_ms());
+        let entry = Entry::large(at.hash, key, value, expire_at_ms, access);
         let database = self.database_mut(place.db);
         database.write_set.forget_orders(&place.prefix());
         database.insert(at, entry);
@@ -392,8 +387,7 @@ impl Dataset {
             return Err(Error::corrupt("record key", format!("database {}", db.0)));
         }
         let stored = Stored::decode(value)?;
-        let long_key = stored.long_key.clone();
-        let key = long_key.as_deref().unwrap_or(rest);
+        let key = stored.long_key.as_deref().unwrap_or(rest);
         if stored.index < self.database(db).flushed_at || self.database(db).find(at, key).is_some()
         {
             return Ok(());
@@ -508,10 +502,9 @@ impl Dataset {
         let mut dropped = 0;
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
             let slots: Vec<u16> = self.used_slots(db, 0).collect();
-            dropped += slots
-                .into_iter()
-                .map(|slot| self.drop_from(db, slot, |_| true))
-                .sum::<usize>();
+            for slot in slots {
+                dropped += self.drop_from(db, slot, |_| true);
+            }
         }
         self.counters.dropped += dropped as u64;
         dropped
@@ -585,27 +578,14 @@ impl Dataset {
         slot: u16,
         mut goes: impl FnMut(&Entry) -> bool,
     ) -> usize {
-        let Self {
-            databases,
-            hasher,
-            frozen,
-            applied,
-            ..
-        } = self;
-        let Some(database) = databases.get_mut(usize::from(db.0)) else {
+        let (frozen, index) = (&self.frozen, LogIndex(self.applied.applied_index));
+        let Some(database) = self.databases.get_mut(usize::from(db.0)) else {
             return 0;
         };
         let mut unsaved = Vec::new();
-        let dropped = Database::drop_entries(database, slot, |write_set, entry| {
-            let key = RecordKey::new(
-                hasher,
-                db,
-                Position {
-                    slot,
-                    hash: entry.hash(),
-                },
-                entry.key(),
-            );
+        let dropped = database.drop_entries(slot, |write_set, entry| {
+            let hash = entry.hash();
+            let key = RecordKey::new(&self.hasher, db, Position { slot, hash }, entry.key());
             let is_clean = || {
                 write_set.records.pending(&key).is_none()
                     && frozen
@@ -620,7 +600,7 @@ impl Dataset {
             }
             let has_parts = entry.collected().is_some();
             if has_parts {
-                unsaved.push((key.to_vec(), LogIndex(applied.applied_index)));
+                unsaved.push((key.to_vec(), index));
             }
             has_parts
         });

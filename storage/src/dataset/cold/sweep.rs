@@ -8,7 +8,7 @@ use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
 use crate::dataset::object::is_expired;
-use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT};
+use crate::ids::{ALL_DB_COUNT, SLOT_COUNT};
 use crate::proto::command::ExpiredKey;
 use crate::{Error, Result, keys};
 
@@ -107,24 +107,23 @@ impl Dataset {
             return Ok(());
         };
         let key = stored.long_key.as_deref().unwrap_or(rest);
-        let logical = self.mapping.iter().position(|&physical| physical == db);
         let is_cold = self.owns(at.slot)
             && stored.index >= self.database(db).flushed_at
             && self.database(db).find(at, key).is_none()
             && !self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key));
-        let Some(logical) = logical.filter(|_| is_cold) else {
+        let Some(logical) = self.logical(db).filter(|_| is_cold) else {
             return Ok(());
         };
         let whole = own.or(last.filter(over));
         if whole.is_none() && !stored.encoding.is_flat() {
             swept.partly.push(UnreadKey {
-                db: DbIndex(logical as u8),
+                db: logical,
                 key: key.into(),
                 selection: None,
             });
         }
         swept.expired.push(ExpiredKey {
-            db: logical as u32,
+            db: logical.get().into(),
             key: Bytes::copy_from_slice(key),
             expire_at_ms: whole.unwrap_or(expire_at_ms),
             fields: own.is_none(),

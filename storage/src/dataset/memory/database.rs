@@ -140,13 +140,8 @@ impl Database {
         );
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         for entry in &dropped {
-            self.forget(
-                Position {
-                    slot,
-                    hash: entry.hash(),
-                },
-                entry,
-            );
+            let hash = entry.hash();
+            self.forget(Position { slot, hash }, entry);
         }
         let count = dropped.len();
         dropped.into_iter().for_each(|entry| self.discard(entry));
@@ -168,11 +163,16 @@ impl Database {
         let Some(entry) = self.take(at, key) else {
             return;
         };
-        self.counts.subtract(at.slot);
-        self.count_expiring(entry.expire_at_ms(), None);
-        self.write_set.delete(record_key);
+        self.delete_key(record_key, entry.expire_at_ms());
         self.mark_for_cleanup(&entry);
         self.discard(entry);
+    }
+
+    /// Takes a key with this expiry out of the counts, and deletes its record. The caller disposes of its value.
+    pub(crate) fn delete_key(&mut self, record_key: &RecordKey<'_>, expire_at_ms: Option<u64>) {
+        self.counts.subtract(record_key.position.slot);
+        self.count_expiring(expire_at_ms, None);
+        self.write_set.delete(record_key);
     }
 
     /// Marks the element records of an entry for cleanup.
@@ -352,6 +352,7 @@ fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
 }
 
 /// The contents of a flushed database, or removed large objects. Dropping it takes time in proportion to its size.
+#[derive(Default)]
 pub struct Garbage {
     objects: u64,
     _slots: Vec<SlotTable>,
@@ -371,11 +372,8 @@ impl Garbage {
     pub(crate) fn of(entries: Vec<Entry>) -> Self {
         Self {
             objects: entries.len() as u64,
-            _slots: Vec::new(),
-            _expiry: ExpiryIndex::default(),
-            _field_expiry: ExpiryIndex::default(),
-            _write_set: WriteSet::default(),
             _entries: entries,
+            ..Self::default()
         }
     }
 }

@@ -83,10 +83,9 @@ pub(crate) struct Flat<'a> {
 impl Entry {
     /// A new entry of a flat value.
     pub(crate) fn flat(hash: u32, key: &[u8], parts: Flat<'_>, access: Access) -> Self {
-        let expire_bytes = if parts.expire_at_ms.is_some() {
-            EXPIRE_BYTES
-        } else {
-            0
+        let (flags, expire_bytes) = match parts.expire_at_ms {
+            Some(_) => (EXPIRES, EXPIRE_BYTES),
+            None => (0, 0),
         };
         let length = expire_bytes + key.len() + parts.value.len();
         if length > PACKED_MAX_BYTES {
@@ -101,11 +100,7 @@ impl Entry {
         packed.access = access;
         packed.hash = hash;
         packed.key_len = key.len() as u16;
-        packed.flags = if parts.expire_at_ms.is_some() {
-            EXPIRES
-        } else {
-            0
-        };
+        packed.flags = flags;
         if let Some(room) = packed.data.get_mut(expire_bytes..expire_bytes + key.len()) {
             room.copy_from_slice(key);
         }

@@ -447,15 +447,11 @@ impl Dataset {
             if freed >= bytes {
                 break;
             }
-            let logical = self.mapping.iter().position(|&physical| physical == db);
-            if let Some(logical) = logical {
+            if let Some(db) = self.logical(db) {
                 let bytes = entry.allocated_bytes() as u64;
                 freed += bytes;
-                victims.push(Victim {
-                    db: DbIndex(logical as u8),
-                    key: entry.key().into(),
-                    bytes,
-                });
+                let key = entry.key().into();
+                victims.push(Victim { db, key, bytes });
             }
         }
         victims

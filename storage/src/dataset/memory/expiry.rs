@@ -62,14 +62,9 @@ impl ExpiryIndex {
     /// Up to `count` positions in order of expiry, wrapping around. They start at a time that `random` picks between the first and the last
     /// expiry.
     pub(crate) fn sample(&self, random: u64, count: usize) -> impl Iterator<Item = Position> {
-        let first = self
-            .positions
-            .first_key_value()
-            .map_or(0, |((at_ms, _), _)| *at_ms);
-        let last = self
-            .positions
-            .last_key_value()
-            .map_or(0, |((at_ms, _), _)| *at_ms);
+        let mut times = self.positions.keys().map(|(at_ms, _)| *at_ms);
+        let first = times.next().unwrap_or(0);
+        let last = times.next_back().unwrap_or(first);
         let from = first + random % (last - first + 1);
         let start = (from, Position { slot: 0, hash: 0 });
         let behind = self.positions.range(start..);
@@ -88,7 +83,7 @@ impl ExpiryIndex {
         let average = self.sum_ms.checked_div(u128::from(self.keys)).unwrap_or(0);
         u64::try_from(average)
             .unwrap_or(u64::MAX)
-            .saturating_sub(if self.keys == 0 { 0 } else { now_ms })
+            .saturating_sub(now_ms)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

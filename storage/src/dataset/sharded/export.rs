@@ -387,9 +387,8 @@ fn read(
 
 /// A key with only its name. Without a payload, it means that the key is deleted.
 fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
-    let logical = dataset.mapping.iter().position(|physical| *physical == db);
     MovedKey {
-        db: logical.unwrap_or_default() as u32,
+        db: dataset.logical(db).map_or(0, |db| db.get().into()),
         key: Bytes::copy_from_slice(key),
         ..MovedKey::default()
     }

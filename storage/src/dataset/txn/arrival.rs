@@ -162,12 +162,11 @@ impl Txn<'_> {
 
     fn erase_unseen(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<()> {
         if self.dataset.database(db).find(at, key).is_some() {
-            return self.erase(db, at, key);
+            self.erase(db, at, key);
+        } else if let Some(stored) = self.unseen_record(db, at, key)? {
+            self.erase_cold(db, at, key, &stored)?;
         }
-        match self.unseen_record(db, at, key)? {
-            Some(stored) => self.erase_cold(db, at, key, &stored),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// The record of a key that is not in memory.

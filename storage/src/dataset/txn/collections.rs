@@ -142,7 +142,7 @@ impl Txn<'_> {
         });
         let (result, changed, vacant) = edited.flatten().ok_or_else(|| wrong_type(key))?;
         if vacant {
-            self.erase(db, at, key)?;
+            self.erase(db, at, key);
             self.note_change(db, at, key, Happened::Deleted);
         } else if changed {
             self.write_back_later(db, at, key);

@@ -122,20 +122,9 @@ impl Txn<'_> {
         Ok(removed)
     }
 
-    /// Removes expired fields of a hash in memory that a write accesses. Returns whether the hash still exists.
-    #[cold]
-    pub(super) fn bring_fields(
-        &mut self,
-        db: PhysicalDb,
-        at: Position,
-        key: &[u8],
-    ) -> Result<bool> {
-        let removed = self.remove_fields(db, at, key, EXPIRED_FIELDS_PER_WRITE)?;
-        Ok(removed.is_some())
-    }
-
     /// Removes up to `limit` expired fields of a hash in memory. Returns how many, or `None` if the whole hash was deleted.
-    fn remove_fields(
+    #[cold]
+    pub(super) fn remove_fields(
         &mut self,
         db: PhysicalDb,
         at: Position,
@@ -153,7 +142,7 @@ impl Txn<'_> {
             self.name_fields(self.logical(db), all);
             // The whole hash is deleted at once, however many fields it has.
             self.dataset.counters.expired_fields += fields as u64;
-            self.erase(db, at, key)?;
+            self.erase(db, at, key);
             self.note(db, "del", key);
             self.note_removal(db, key, None);
             return Ok(None);

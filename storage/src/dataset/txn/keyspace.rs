@@ -29,7 +29,7 @@ impl Txn<'_> {
         }
         let there = self.bring(self.physical, at, key)?;
         if there {
-            self.erase(self.physical, at, key)?;
+            self.erase(self.physical, at, key);
         }
         Ok(there)
     }
@@ -48,7 +48,7 @@ impl Txn<'_> {
             if !goes(entry.expire_at_ms(), now_ms) {
                 return Ok(false);
             }
-            self.erase(db, at, key)?;
+            self.erase(db, at, key);
         } else {
             if database.is_complete(at.slot) {
                 return Ok(false);

@@ -276,9 +276,7 @@ impl Txn<'_> {
             Some(stored.elements(db, at.slot)?.0)
         };
         let database = self.dataset.database_mut(db);
-        database.counts.subtract(at.slot);
-        database.count_expiring(stored.expire_at_ms, None);
-        database.write_set.delete(&record_key);
+        database.delete_key(&record_key, stored.expire_at_ms);
         if let Some(place) = dead {
             database.mark_elements_for_cleanup(place);
         }

@@ -5,7 +5,6 @@
 use smallvec::SmallVec;
 
 use super::Txn;
-use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::collection::ElementRecords;
@@ -95,20 +94,10 @@ impl Txn<'_> {
         };
         let (now_ms, index) = (self.now_ms, self.index);
         let record_key = self.record_key(db, at, &key);
-        let Self {
-            dataset,
-            incarnations,
-            limits,
-            ..
-        } = self;
-        let Dataset {
-            hasher,
-            databases,
-            large_slots,
-            preload_from_elements,
-            ..
-        } = &mut **dataset;
-        let Some(database) = databases.get_mut(usize::from(db.0)) else {
+        let (dataset, limits) = (&mut *self.dataset, &self.limits);
+        let (hasher, large_slots) = (&dataset.hasher, &dataset.large_slots);
+        let large_from = dataset.preload_from_elements;
+        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
             return;
         };
         let there = database.edit(at, &key, |entry, write_set, dead| {
@@ -119,13 +108,13 @@ impl Txn<'_> {
                 write_set,
                 dead,
                 hasher,
-                incarnations,
+                incarnations: &mut self.incarnations,
                 db,
                 slot: at.slot,
                 place: Some(place),
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            if !large_slots.has(at.slot) && object.work(usize::MAX) >= *preload_from_elements {
+            if !large_slots.has(at.slot) && object.work(usize::MAX) >= large_from {
                 large_slots.add(at.slot);
             }
         });

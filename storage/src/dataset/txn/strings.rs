@@ -32,12 +32,8 @@ impl Txn<'_> {
 
     /// Sets `key` to a number.
     pub fn set_int(&mut self, key: &[u8], value: i64, expiry: Expiry) -> Result<()> {
-        self.store(
-            key,
-            itoa::Buffer::new().format(value).as_bytes(),
-            Encoding::Int,
-            expiry,
-        )
+        let mut digits = itoa::Buffer::new();
+        self.store(key, digits.format(value).as_bytes(), Encoding::Int, expiry)
     }
 
     #[inline]
@@ -56,14 +52,15 @@ impl Txn<'_> {
         let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
         let record_key = self.record_key(db, at, key);
         let database = self.dataset.database_mut(db);
+        let flat = |expire_at_ms| Flat {
+            value,
+            kind: Kind::String,
+            encoding,
+            expire_at_ms,
+        };
         let replaced = database.update(at, key, |entry| {
             let old = entry.expire_at_ms();
-            let parts = Flat {
-                value,
-                kind: Kind::String,
-                encoding,
-                expire_at_ms: expiry.after(old, expiry_ms),
-            };
+            let parts = flat(expiry.after(old, expiry_ms));
             let mut gone = None;
             if entry.collected().is_some() {
                 let fresh = Entry::flat(at.hash, key, parts, entry.access().clone());
@@ -83,27 +80,12 @@ impl Txn<'_> {
                 (old, parts)
             }
             None if database.is_complete(at.slot) => {
-                let parts = Flat {
-                    value,
-                    kind: Kind::String,
-                    encoding,
-                    expire_at_ms: expiry.after(None, expiry_ms),
-                };
+                let parts = flat(expiry.after(None, expiry_ms));
                 database.create_flat(at, key, parts, now_ms);
                 self.note_new(db, key);
                 (None, parts)
             }
-            None => self.store_cold(
-                at,
-                key,
-                Flat {
-                    value,
-                    kind: Kind::String,
-                    encoding,
-                    expire_at_ms: None,
-                },
-                expiry,
-            )?,
+            None => self.store_cold(at, key, flat(None), expiry)?,
         };
         self.dataset
             .database_mut(db)

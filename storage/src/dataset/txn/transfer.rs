@@ -218,9 +218,7 @@ impl Txn<'_> {
     fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
         let record_key = self.record_key(self.physical, at, key);
         let database = self.dataset.database_mut(self.physical);
-        database.counts.subtract(at.slot);
-        database.count_expiring(expire_at_ms, None);
-        database.write_set.delete(&record_key);
+        database.delete_key(&record_key, expire_at_ms);
         self.note_change(self.physical, at, key, Happened::Deleted);
     }
 
@@ -256,7 +254,10 @@ impl Txn<'_> {
         }
         let object = object.duplicate();
         let place = self.write_elements(&object, place, to);
-        self.create_collection(to, place, object, expire_at_ms);
+        let value = BoxedValue::Elements { place, object };
+        let access = Access::new(self.now_ms);
+        let entry = Entry::large(to.at.hash, to.key, value, expire_at_ms, access);
+        self.create(to, entry);
     }
 
     /// Makes a copy that is not in memory.
@@ -306,12 +307,8 @@ impl Txn<'_> {
             slot: place.slot,
             place: Some(place),
         };
-        put(&mut Edit::new(
-            &self.limits,
-            &hasher,
-            self.now_ms,
-            &mut records,
-        ));
+        let mut edit = Edit::new(&self.limits, &hasher, self.now_ms, &mut records);
+        put(&mut edit);
     }
 
     fn write_later(
@@ -336,21 +333,6 @@ impl Txn<'_> {
             db: to.db,
             incarnation: self.incarnations.next(),
         }
-    }
-
-    fn create_collection(
-        &mut self,
-        to: TransferDestination<'_>,
-        place: ElementPlace,
-        object: LargeValue,
-        expire_at_ms: Option<u64>,
-    ) {
-        let value = BoxedValue::Elements { place, object };
-        let access = Access::new(self.now_ms);
-        self.create(
-            to,
-            Entry::large(to.at.hash, to.key, value, expire_at_ms, access),
-        );
     }
 
     /// Creates a key in memory, and writes its record.
