@@ -28,7 +28,7 @@ use crate::dataset::checkpoint::uploads;
 use crate::dataset::memory::database::Database;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
-use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex, RegionId};
+use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex};
 use crate::proto::shard::ShardState;
 use crate::proto::store::{ClusterSettings, Pause, Primary};
 use crate::shard::Shard;
@@ -52,63 +52,47 @@ const RECENT: &[u8] = b"w";
 /// The system records that the next checkpoint writes, as key and value. A value of `None` deletes the record.
 pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     let region = dataset.region;
-    let mut records = vec![(
-        keys::system_record(region, STATE),
-        Some(encode_state(dataset)),
-    )];
+    let mut records = Vec::new();
+    let mut put = |name: &[u8], value: Option<Bytes>| {
+        records.push((keys::system_record(region, name), value))
+    };
+    put(STATE, Some(encode_state(dataset)));
     if dataset.level() >= level::TRANSACTIONS {
-        let recent = Bytes::from(dataset.recent.encode());
-        records.push((keys::system_record(region, RECENT), Some(recent)));
+        put(RECENT, Some(dataset.recent.encode().into()));
     }
     if dataset.level() >= level::PINS {
-        let pins = dataset.pins.encode().map(Bytes::from);
-        records.push((keys::system_record(region, PINS), pins));
+        put(PINS, dataset.pins.encode().map(Bytes::from));
     }
     if dataset.level() >= level::UPLOADS {
-        records.push((
-            keys::system_record(region, UPLOADS),
-            uploads::encode(&dataset.uploads),
-        ));
+        put(UPLOADS, uploads::encode(&dataset.uploads));
     }
     if dataset.level() >= level::REPLICATION {
-        let primary = dataset
-            .primary
-            .as_ref()
-            .map(|primary| primary.encode_to_vec().into());
-        records.push((keys::system_record(region, PRIMARY), primary));
+        let primary = dataset.primary.as_ref();
+        put(PRIMARY, primary.map(|it| it.encode_to_vec().into()));
     }
     if let Some(shard) = dataset.shard.record() {
-        records.push((keys::system_record(region, SHARD), Some(shard)));
+        put(SHARD, Some(shard));
     }
     if dataset.pause.version > 0 {
-        let pause = dataset.pause.encode_to_vec();
-        records.push((keys::system_record(region, PAUSE), Some(pause.into())));
+        put(PAUSE, Some(dataset.pause.encode_to_vec().into()));
     }
     if dataset.settings.version > 0 {
-        let settings = dataset.settings.encode_to_vec();
-        records.push((keys::system_record(region, SETTINGS), Some(settings.into())));
+        put(SETTINGS, Some(dataset.settings.encode_to_vec().into()));
     }
     if std::mem::take(&mut dataset.has_new_users) {
-        records.push((
-            keys::system_record(region, USERS),
-            Some(dataset.users.encode()),
-        ));
+        put(USERS, Some(dataset.users.encode()));
     }
     for (name, value) in dataset.programs.take_changed() {
-        records.push((keys::system_record(region, &name), value));
+        put(&name, value);
     }
     for (number, database) in (0..).zip(&mut dataset.databases) {
         let dead = std::mem::take(&mut database.dead);
         for place in &dead {
-            let name = cleanup::name(*place);
-            records.push((keys::system_record(region, &name), Some(Bytes::new())));
+            put(&cleanup::name(*place), Some(Bytes::new()));
         }
         dataset.cleaning.note(dead);
         for (chunk, counts) in database.counts.take_changed() {
-            records.push((
-                keys::system_record(region, &[COUNTS, number, chunk]),
-                counts.map(Bytes::from),
-            ));
+            put(&[COUNTS, number, chunk], counts.map(Bytes::from));
         }
     }
     records
@@ -145,7 +129,7 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     let (start, end) = keys::system_records(region);
     for record in engine.scan(&start, &end) {
         let (key, value) = record?;
-        match name(region, &key) {
+        match key.strip_prefix(&*start) {
             Some(STATE) => decode_state(dataset, &value)?,
             Some(USERS) => {
                 dataset.users = StoredUsers::decode(&value)
@@ -209,10 +193,6 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     Ok(())
 }
 
-fn name(region: RegionId, key: &[u8]) -> Option<&[u8]> {
-    key.strip_prefix(&*keys::system_record(region, b""))
-}
-
 fn decode_state(dataset: &mut Dataset, value: &[u8]) -> Result<()> {
     let corrupt = || Error::corrupt("data set state", format!("{value:02x?}"));
     let (&format, mut input) = value.split_first().ok_or_else(corrupt)?;
@@ -229,12 +209,8 @@ fn decode_state(dataset: &mut Dataset, value: &[u8]) -> Result<()> {
         .zip(dataset.databases.chunks_mut(HALF))
     {
         for physical in mapping {
-            let (&number, rest) = input
-                .split_first()
-                .filter(|(number, _)| **number < ALL_DB_COUNT)
-                .ok_or_else(corrupt)?;
-            *physical = PhysicalDb(number);
-            input = rest;
+            let number = input.split_off_first().filter(|it| **it < ALL_DB_COUNT);
+            *physical = PhysicalDb(*number.ok_or_else(corrupt)?);
         }
         for database in databases {
             database.flushed_at = LogIndex(take_varint(&mut input).ok_or_else(corrupt)?);

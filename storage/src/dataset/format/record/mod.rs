@@ -263,7 +263,7 @@ pub(crate) fn decode_element(key: &Bytes, value: &Bytes) -> Result<(Bytes, Bytes
             return Some((hash_and_rest, value.slice_ref(input)));
         }
         let length = usize::try_from(take_varint(&mut input)?).ok()?;
-        let member = take(&mut input, length)?;
+        let member = input.split_off(..length)?;
         let hash = hash_and_rest.get(..4)?;
         Some(([hash, member].concat().into(), value.slice_ref(input)))
     };
@@ -368,11 +368,7 @@ impl RecordHeader<'_> {
     pub(crate) fn encode(&self) -> SmallVec<[u8; 32]> {
         let long = self.key.len() >= LONG_KEY_BYTES;
         let mut flags = self.kind.code() | self.encoding.code() << ENCODING_SHIFT;
-        flags |= if self.expire_at_ms.is_some() {
-            EXPIRES
-        } else {
-            0
-        };
+        flags |= self.expire_at_ms.map_or(0, |_| EXPIRES);
         flags |= if long { LONG_KEY } else { 0 };
         let mut out = SmallVec::new();
         out.push(FORMAT);
@@ -423,10 +419,9 @@ impl Stored {
     }
 
     fn decode_parts(input: &mut &[u8], value: &Bytes) -> Option<Self> {
-        let [format, flags] = *take(input, 2)?.first_chunk::<2>()?;
-        if format != FORMAT {
+        let &[FORMAT, flags] = input.split_off(..2)? else {
             return None;
-        }
+        };
         let index = LogIndex(take_varint(input)?);
         let expire_at_ms = if flags & EXPIRES == 0 {
             None
@@ -437,7 +432,7 @@ impl Stored {
             None
         } else {
             let length = usize::try_from(take_varint(input)?).ok()?;
-            Some(value.slice_ref(take(input, length)?))
+            Some(value.slice_ref(input.split_off(..length)?))
         };
         let kind = Kind::from_code(flags & KIND_MASK)?;
         Some(Self {
@@ -466,18 +461,10 @@ pub(crate) fn sort_prefix(key: &[u8]) -> u128 {
 
 /// The write index of a record's value, without decoding the rest.
 pub(crate) fn write_index(value: &[u8]) -> Option<LogIndex> {
-    let mut input = value;
-    let head = take(&mut input, 2)?;
-    if head.first() != Some(&FORMAT) {
+    let (&[FORMAT, _], mut rest) = value.split_first_chunk::<2>()? else {
         return None;
-    }
-    take_varint(&mut input).map(LogIndex)
-}
-
-fn take<'a>(input: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = input.split_at_checked(length)?;
-    *input = rest;
-    Some(taken)
+    };
+    take_varint(&mut rest).map(LogIndex)
 }
 
 /// Appends `value` in groups of seven bits, the lowest first.
@@ -494,8 +481,7 @@ pub(crate) fn put_varint(out: &mut impl Extend<u8>, mut value: u64) {
 pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
     let mut value = 0u64;
     for shift in (0..64).step_by(7) {
-        let (&byte, rest) = input.split_first()?;
-        *input = rest;
+        let byte = *input.split_off_first()?;
         let bits = u64::from(byte & 0x7f);
         if bits << shift >> shift != bits {
             return None;

@@ -58,9 +58,7 @@ pub(crate) fn decode(key: &Bytes, value: &Bytes) -> Result<(f64, Bytes)> {
             key.slice_ref(member)
         } else {
             let bytes = usize::try_from(record::take_varint(&mut rest)?).ok()?;
-            let (member, sign) = rest.split_at_checked(bytes)?;
-            rest = sign;
-            value.slice_ref(member)
+            value.slice_ref(rest.split_off(..bytes)?)
         };
         let score = score_of(u64::from_be_bytes(*score));
         Some((if rest.is_empty() { score } else { -score }, member))
