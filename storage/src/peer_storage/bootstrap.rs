@@ -6,13 +6,11 @@ use raft::eraftpb::HardState;
 
 use super::marks::Marks;
 use super::open::local_state;
-use super::{PeerStorage, encode_local_state};
+use super::{PeerStorage, encode_local_state, read_optional};
 use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::raft::ConfState;
-use crate::proto::store::{
-    BootstrapState, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
-};
+use crate::proto::store::{BootstrapState, RaftApplyState, Region, RegionLocalState, StoreIdent};
 use crate::{Error, Result, keys};
 
 /// The format of a node's directories. Formats 1 and 2 predate the first release. Format 1 did not order fields by expiry time, and format
@@ -48,17 +46,16 @@ impl PeerStorage {
             same_ident(&started, &ident)?;
         }
         let bootstrap = BootstrapState::first(&ident, region);
-        Self::write_first(engines, &ident, region, &bootstrap)
+        Self::write_first(engines, first_states(engines, region)?, &ident, &bootstrap)
     }
 
-    /// Writes the first records, overwriting any that exist.
+    /// Writes a batch to each engine, together with the node's identity and bootstrap state. Overwrites any that exist.
     pub(super) fn write_first(
         engines: &Engines,
+        (mut raft, mut kv): (WriteBatch, WriteBatch),
         ident: &StoreIdent,
-        region: &Region,
         bootstrap: &BootstrapState,
     ) -> Result<()> {
-        let (mut raft, mut kv) = first_states(engines, region)?;
         raft.put(keys::store_ident(), ident.encode_to_vec());
         raft.put(keys::bootstrap_state(), bootstrap.encode_to_vec());
         engines.raft.write(raft, Durability::Synced)?;
@@ -138,11 +135,7 @@ pub(super) fn first_states(engines: &Engines, region: &Region) -> Result<(WriteB
         conf_state: Some(conf_state),
         ..restored
     };
-    let state = RegionLocalState {
-        state: PeerState::Normal.into(),
-        region: Some(region.clone()),
-        snapshot: None,
-    };
+    let state = RegionLocalState::normal(region.clone());
     let mut kv = WriteBatch::new();
     kv.put(keys::region_state(id), state.encode_to_vec());
     kv.put(keys::apply_state(id), apply_state.encode_to_vec());
@@ -150,11 +143,10 @@ pub(super) fn first_states(engines: &Engines, region: &Region) -> Result<(WriteB
 }
 
 fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>> {
-    let Some(value) = engine.get(&keys::store_ident())? else {
+    let Some(ident) = read_optional::<StoreIdent>(engine, &keys::store_ident(), "StoreIdent")?
+    else {
         return Ok(None);
     };
-    let ident = StoreIdent::decode(value)
-        .map_err(|error| Error::corrupt("StoreIdent", error.to_string()))?;
     if ident.format > STORE_FORMAT {
         return Err(Error::Format {
             what: "the data directory",
@@ -199,9 +191,8 @@ fn same_ident(found: &StoreIdent, expected: &StoreIdent) -> Result<()> {
 
 /// The Region as it is persisted; [`Error::Corrupt`] if it is missing.
 pub fn region(engines: &Engines, id: RegionId) -> Result<Region> {
-    let value = engines.kv.get(&keys::region_state(id))?;
-    let state = value.map(RegionLocalState::decode).transpose();
-    let state = state.map_err(|error| Error::corrupt("RegionLocalState", error.to_string()))?;
+    let key = keys::region_state(id);
+    let state: Option<RegionLocalState> = read_optional(&*engines.kv, &key, "RegionLocalState")?;
     state
         .and_then(|state| state.region)
         .ok_or_else(|| Error::corrupt("RegionLocalState", format!("Region {id} is missing")))
@@ -209,11 +200,7 @@ pub fn region(engines: &Engines, id: RegionId) -> Result<Region> {
 
 /// The apply state of data that a restore has put into the kv engine, if any. Only for a node that has not taken part in a cluster.
 pub fn restored(engines: &Engines, id: RegionId) -> Result<Option<RaftApplyState>> {
-    let state = engines
-        .kv
-        .get(&keys::apply_state(id))?
-        .map(RaftApplyState::decode)
-        .transpose();
-    let state = state.map_err(|error| Error::corrupt("RaftApplyState", error.to_string()))?;
+    let key = keys::apply_state(id);
+    let state: Option<RaftApplyState> = read_optional(&*engines.kv, &key, "RaftApplyState")?;
     Ok(state.filter(|state| state.applied_index > FIRST_INDEX.get()))
 }

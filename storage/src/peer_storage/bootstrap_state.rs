@@ -2,11 +2,11 @@
 
 use prost::Message;
 
-use super::PeerStorage;
+use super::{PeerStorage, read_optional};
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::ids::FIRST_REGION;
 use crate::proto::store::{BootstrapState, Region, StoreBirth, StoreIdent};
-use crate::{Error, Result, keys};
+use crate::{Result, keys};
 
 impl BootstrapState {
     /// The state of a new node. One of several initial members must be admitted first. A node that is alone is admitted at once, and so is
@@ -63,7 +63,5 @@ pub(super) fn read(engines: &Engines, region: &Region) -> Result<BootstrapState>
 }
 
 pub(super) fn persisted(engines: &Engines) -> Result<Option<BootstrapState>> {
-    let value = engines.raft.get(&keys::bootstrap_state())?;
-    let state = value.map(BootstrapState::decode).transpose();
-    state.map_err(|error| Error::corrupt("FoundingState", error.to_string()))
+    read_optional(&*engines.raft, &keys::bootstrap_state(), "FoundingState")
 }

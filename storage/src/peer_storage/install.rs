@@ -170,11 +170,7 @@ impl Installation<'_> {
     }
 
     fn mark_normal(&self) -> Result<()> {
-        self.put_region_state(RegionLocalState {
-            state: PeerState::Normal.into(),
-            region: Some(self.file.region()),
-            snapshot: None,
-        })
+        self.put_region_state(RegionLocalState::normal(self.file.region()))
     }
 
     fn put_region_state(&self, state: RegionLocalState) -> Result<()> {

@@ -51,12 +51,12 @@ use parking_lot::Mutex;
 use prost::Message;
 use raft::eraftpb::{ConfState, HardState};
 
-use crate::engine::{Durability, Engines};
+use crate::engine::{Durability, Engine, Engines};
 use crate::ids::{LogIndex, RegionId, Term};
-use crate::keys;
-use crate::proto::store::{BootstrapState, RaftLocalState, Region};
+use crate::proto::store::{BootstrapState, PeerState, RaftLocalState, Region, RegionLocalState};
 use crate::snapshot::ReceivedSnapshot;
 use crate::sum::SumShare;
+use crate::{Error, Result, keys};
 use cache::LogCache;
 use invariants::Positions;
 use marks::{Boot, Marks};
@@ -269,6 +269,36 @@ impl PeerStorage {
             panic!("Region {}: {violation}", self.region_id);
         }
     }
+}
+
+impl RegionLocalState {
+    /// The state of a Region that installs no snapshot.
+    pub(crate) fn normal(region: Region) -> Self {
+        Self {
+            state: PeerState::Normal.into(),
+            region: Some(region),
+            snapshot: None,
+        }
+    }
+}
+
+/// The message stored at `key`, if there is one. `what` names it in an error.
+fn read_optional<M: Message + Default>(
+    engine: &dyn Engine,
+    key: &[u8],
+    what: &'static str,
+) -> Result<Option<M>> {
+    let message = engine.get(key)?.map(M::decode).transpose();
+    message.map_err(|error| Error::corrupt(what, error.to_string()))
+}
+
+/// Like [`read_optional`], for a message that must exist.
+fn read_required<M: Message + Default>(
+    engine: &dyn Engine,
+    key: &[u8],
+    what: &'static str,
+) -> Result<M> {
+    read_optional(engine, key, what)?.ok_or_else(|| Error::corrupt(what, "it is missing"))
 }
 
 /// Encodes a RaftLocalState.

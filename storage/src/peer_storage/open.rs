@@ -1,16 +1,16 @@
 //! `open`: reads and checks the state that an earlier process left, and finishes interrupted work.
 
 use parking_lot::Mutex;
-use prost::Message;
 use raft::eraftpb::{ConfState, HardState};
 use raft::util::entry_approximate_size;
 
 use super::cache::LogCache;
 use super::install::{Installation, raised};
 use super::marks::Marks;
+use super::read::stored_entries;
 use super::sizes::LogSizes;
-use super::{PeerStorage, PeerStorageOptions, encode_local_state, entry, forget_log};
-use crate::engine::{Durability, Engine, Engines, WriteBatch};
+use super::{PeerStorage, PeerStorageOptions, encode_local_state, forget_log, read_required};
+use crate::engine::{Durability, Engines, WriteBatch};
 use crate::error::ADVICE;
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, RaftApplyState, RaftLocalState, Region, RegionLocalState};
@@ -86,15 +86,9 @@ impl PeerStorage {
     fn read_tail(&mut self) -> Result<()> {
         let mut next = self.checkpoint_index.max(self.truncated_index).next();
         let mut term = Term(0);
-        let start = keys::log_entry(self.region_id, next);
-        let end = keys::log_entry(self.region_id, self.last_index.next());
         let engines = self.engines.clone();
-        for pair in engines.raft.scan(&start, &end) {
-            let (key, value) = pair?;
-            if keys::parse_log_entry(self.region_id, &key) != Some(next) {
-                break;
-            }
-            let entry = entry::decode(next, value)?;
+        for entry in stored_entries(&*engines.raft, self.region_id, next, self.last_index.next()) {
+            let entry = entry?;
             if Term(entry.term) < term {
                 return Err(Error::corrupt(
                     "log",
@@ -131,11 +125,8 @@ fn finish_installation(
     region_id: RegionId,
     options: &PeerStorageOptions,
 ) -> Result<Region> {
-    let state: RegionLocalState = read(
-        engines.kv.as_ref(),
-        &keys::region_state(region_id),
-        "RegionLocalState",
-    )?;
+    let key = keys::region_state(region_id);
+    let state: RegionLocalState = read_required(&*engines.kv, &key, "RegionLocalState")?;
     let region = state
         .region
         .clone()
@@ -212,25 +203,12 @@ fn restart_log(
     local_state(engines, region_id)
 }
 
-fn apply_state(engines: &Engines, region_id: RegionId) -> Result<RaftApplyState> {
-    read(
-        engines.kv.as_ref(),
-        &keys::apply_state(region_id),
-        "RaftApplyState",
-    )
+pub(super) fn apply_state(engines: &Engines, region_id: RegionId) -> Result<RaftApplyState> {
+    let key = keys::apply_state(region_id);
+    read_required(&*engines.kv, &key, "RaftApplyState")
 }
 
 pub(super) fn local_state(engines: &Engines, region_id: RegionId) -> Result<RaftLocalState> {
-    read(
-        engines.raft.as_ref(),
-        &keys::raft_state(region_id),
-        "RaftLocalState",
-    )
-}
-
-fn read<M: Message + Default>(engine: &dyn Engine, key: &[u8], what: &'static str) -> Result<M> {
-    let value = engine
-        .get(key)?
-        .ok_or_else(|| Error::corrupt(what, "it is missing"))?;
-    M::decode(value).map_err(|error| Error::corrupt(what, error.to_string()))
+    let key = keys::raft_state(region_id);
+    read_required(&*engines.raft, &key, "RaftLocalState")
 }

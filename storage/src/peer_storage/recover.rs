@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use prost::Message;
 use raft::eraftpb::EntryType;
 
-use super::{PeerStorage, PeerStorageOptions, entry};
+use super::open::apply_state;
+use super::read::stored_entries;
+use super::{PeerStorage, PeerStorageOptions, entry, read_required};
 use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, StoreId};
 use crate::proto::raft::ConfState;
 use crate::proto::store::{
-    BootstrapState, Peer, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
+    BootstrapState, Peer, RaftApplyState, Region, RegionLocalState, StoreIdent,
 };
 use crate::{Error, Result, keys};
 
@@ -24,19 +26,13 @@ pub fn recover(
     options: PeerStorageOptions,
     cluster_id: &[u8; 16],
 ) -> Result<()> {
-    let ident = engines.kv.get(&keys::store_ident())?;
-    let ident = ident.ok_or_else(|| Error::corrupt("StoreIdent", "it is missing"))?;
     let ident = StoreIdent {
         cluster_id: cluster_id.to_vec().into(),
-        ..decode(ident, "StoreIdent")?
+        ..read_required(&*engines.kv, &keys::store_ident(), "StoreIdent")?
     };
-    let (mut raft, mut kv) = left_alone(engines, region_id, options, StoreId(ident.store_id))?;
-    raft.put(keys::store_ident(), ident.encode_to_vec());
+    let batches = left_alone(engines, region_id, options, StoreId(ident.store_id))?;
     let bootstrap = BootstrapState::first(&ident, &Region::default());
-    raft.put(keys::bootstrap_state(), bootstrap.encode_to_vec());
-    engines.raft.write(raft, Durability::Synced)?;
-    kv.put(keys::store_ident(), ident.encode_to_vec());
-    engines.kv.write(kv, Durability::Synced)
+    PeerStorage::write_first(engines, batches, &ident, &bootstrap)
 }
 
 /// Like [`recover`], for a Region other than the Root. Such a Region has no cluster id.
@@ -66,18 +62,14 @@ fn left_alone(
         ));
     }
     let mut raft = WriteBatch::new();
-    let start = keys::log_entry(region_id, storage.checkpoint_index().next());
-    let end = keys::log_entry(region_id, storage.last_index().next());
-    for pair in engines.raft.scan(&start, &end) {
-        let (key, value) = pair?;
-        let Some(index) = keys::parse_log_entry(region_id, &key) else {
-            continue;
-        };
-        let mut found = entry::decode(index, value)?;
+    let (start, end) = (storage.checkpoint_index(), storage.last_index());
+    for found in stored_entries(&*engines.raft, region_id, start.next(), end.next()) {
+        let mut found = found?;
         if found.get_entry_type() != EntryType::EntryNormal {
             found.set_entry_type(EntryType::EntryNormal);
             found.data.clear();
             found.context.clear();
+            let key = keys::log_entry(region_id, LogIndex(found.index));
             raft.put(key, entry::encode(&found)?);
         }
     }
@@ -96,22 +88,14 @@ fn left_alone(
     }];
     region.stores.retain(|other| other.store_id == store);
     region.observers.clear();
-    let mut epoch = region.epoch.unwrap_or_default();
-    epoch.conf_ver += 1;
-    region.epoch = Some(epoch);
-    let state = RegionLocalState {
-        state: PeerState::Normal.into(),
-        region: Some(region),
-        snapshot: None,
-    };
-    let applied = engines.kv.get(&keys::apply_state(region_id))?;
-    let applied = applied.ok_or_else(|| Error::corrupt("RaftApplyState", "it is missing"))?;
+    region.epoch.get_or_insert_default().conf_ver += 1;
+    let state = RegionLocalState::normal(region);
     let applied = RaftApplyState {
         conf_state: Some(ConfState {
             voters: vec![store],
             ..ConfState::default()
         }),
-        ..decode(applied, "RaftApplyState")?
+        ..apply_state(engines, region_id)?
     };
     let mut kv = WriteBatch::new();
     kv.put(keys::region_state(region_id), state.encode_to_vec());
@@ -151,8 +135,4 @@ pub fn rename(kv: &dyn Engine, region: RegionId, recovered: RegionId) -> Result<
     batch.delete(keys::region_state(region));
     let records: BTreeMap<_, _> = batch.into_ops().into_iter().collect();
     kv.ingest(&mut records.into_iter())
-}
-
-fn decode<M: Message + Default>(bytes: bytes::Bytes, what: &'static str) -> Result<M> {
-    M::decode(bytes).map_err(|error| Error::corrupt(what, error.to_string()))
 }

@@ -3,7 +3,7 @@
 use prost::Message;
 use raft::eraftpb::EntryType;
 
-use super::bootstrap::{STORE_FORMAT, region};
+use super::bootstrap::{STORE_FORMAT, first_states, region};
 use super::{PeerStorage, bootstrap_state, entry};
 use crate::engine::Engines;
 use crate::ids::{LogIndex, RegionId, SLOT_COUNT};
@@ -94,5 +94,5 @@ pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Res
         births: std::iter::once(own).chain(others).collect(),
         ..BootstrapState::default()
     };
-    PeerStorage::write_first(engines, &ident, region, &bootstrap)
+    PeerStorage::write_first(engines, first_states(engines, region)?, &ident, &bootstrap)
 }

@@ -17,7 +17,7 @@ use super::format::system;
 use crate::engine::Engine;
 use crate::ids::{ALL_DB_COUNT, LogIndex};
 use crate::prefetch::WARM_KEYS;
-use crate::proto::store::{PeerState, RegionLocalState};
+use crate::proto::store::RegionLocalState;
 use crate::{Result, keys};
 use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
 
@@ -167,15 +167,8 @@ impl Dataset {
             Some(Bytes::from(self.applied.encode_to_vec())),
         )];
         if let Some(region) = self.configured.take() {
-            let state = RegionLocalState {
-                state: PeerState::Normal.into(),
-                region: Some(region),
-                snapshot: None,
-            };
-            system.push((
-                keys::region_state(self.region),
-                Some(Bytes::from(state.encode_to_vec())),
-            ));
+            let state = RegionLocalState::normal(region).encode_to_vec();
+            system.push((keys::region_state(self.region), Some(state.into())));
         }
         let hasher = &self.hasher;
         let freeze = |database: &mut super::memory::database::Database| {
