@@ -47,16 +47,11 @@ impl LogCache {
             return 0;
         };
         let mut stale = 0;
-        while self
-            .entries
-            .back()
-            .is_some_and(|entry| entry.index >= first.index)
+        while let Some(last) = self.entries.back()
+            && last.index >= first.index
         {
-            stale += self
-                .entries
-                .pop_back()
-                .as_ref()
-                .map_or(0, entry_approximate_size);
+            stale += entry_approximate_size(last);
+            self.entries.pop_back();
         }
         self.bytes -= stale;
         if self

@@ -58,16 +58,13 @@ impl PeerStorage {
         );
         // The old records are deleted only after the new ones are written.
         self.engines.kv.check_room(file.size_bytes()?)?;
-        let hard_state = ready
-            .hs()
-            .cloned()
-            .unwrap_or_else(|| self.hard_state.clone());
+        let hard_state = ready.hs().unwrap_or(&self.hard_state);
         let installation = Installation {
             engines: &self.engines,
             region_id: self.region_id,
             old_region: &self.region,
             file: &file,
-            hard_state: &raised(&hard_state, &file),
+            hard_state: &raised(hard_state, &file),
             stored_last_index: self.stored_last_index,
             marks: self.marks,
         };
@@ -148,25 +145,24 @@ impl Installation<'_> {
     }
 
     fn replace_records(&self) -> Result<()> {
-        let new = crate::snapshot::ranges(&self.file.region())?;
-        let old = crate::snapshot::ranges(self.old_region)?;
+        let [_, new] = crate::snapshot::ranges(&self.file.region())?;
+        let [system, old] = crate::snapshot::ranges(self.old_region)?;
         let view = self.engines.kv.view();
-        let [system, data] = union(old, new);
+        // The smallest range that covers both: a Region's slots before and after always overlap.
+        let data = (old.0.min(new.0), old.1.max(new.1));
         let old_records: Scan<'_> = Box::new(
             view.scan(&system.0, &system.1)
                 .chain(view.scan(&data.0, &data.1)),
         );
         let mut replacement = SnapshotMerge {
-            head: Some((
-                keys::apply_state(self.region_id),
-                self.file.apply_state().encode_to_vec().into(),
-            )),
             old: old_records.peekable(),
             new: self.file.records()?,
             next: None,
         };
-        let mut records = std::iter::from_fn(|| replacement.step().transpose());
-        self.engines.kv.try_ingest(&mut records)
+        let applied = Bytes::from(self.file.apply_state().encode_to_vec());
+        let head = std::iter::once(Ok((keys::apply_state(self.region_id), Some(applied))));
+        let records = std::iter::from_fn(|| replacement.step().transpose());
+        self.engines.kv.try_ingest(&mut head.chain(records))
     }
 
     fn mark_normal(&self) -> Result<()> {
@@ -180,16 +176,8 @@ impl Installation<'_> {
     }
 }
 
-type Ranges = [(Bytes, Bytes); 2];
-
-/// The smallest ranges that cover both; a Region's slots before and after always overlap.
-fn union([system, old]: Ranges, [_, new]: Ranges) -> Ranges {
-    [system, (old.0.min(new.0), old.1.max(new.1))]
-}
-
 /// Merges the old keys and the new records, both ascending: a new record replaces, an old key without one is deleted.
 struct SnapshotMerge<'a> {
-    head: Option<(Bytes, Bytes)>,
     old: Peekable<Scan<'a>>,
     new: SnapshotRecords,
     /// The record read ahead; `Some(None)` at the end.
@@ -198,9 +186,6 @@ struct SnapshotMerge<'a> {
 
 impl SnapshotMerge<'_> {
     fn step(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>> {
-        if let Some((key, value)) = self.head.take() {
-            return Ok(Some((key, Some(value))));
-        }
         let new = match self.next.take() {
             Some(new) => new,
             None => self.new.next_record()?,

@@ -41,16 +41,17 @@ impl PeerStorage {
         if low >= high {
             return Ok(entries);
         }
-        let mut budget = ReadBudget {
-            left: max_bytes,
-            first: true,
+        let mut bytes = 0;
+        let mut fits = |entry: &Entry| {
+            bytes += entry_approximate_size(entry) as u64;
+            bytes <= max_bytes
         };
         let cached = self.cache.first_index().unwrap_or(high).clamp(low, high);
         if low < cached {
             let mut next = low;
             for entry in stored_entries(&*self.engines.raft, self.region_id, low, cached) {
                 let entry = entry?;
-                if !budget.take(&entry) {
+                if !fits(&entry) && !entries.is_empty() {
                     return Ok(entries);
                 }
                 entries.push(entry);
@@ -65,7 +66,7 @@ impl PeerStorage {
             .from(cached)
             .take_while(|entry| entry.index < high.get())
         {
-            if !budget.take(entry) {
+            if !fits(entry) && !entries.is_empty() {
                 break;
             }
             entries.push(entry.clone());
@@ -93,24 +94,6 @@ impl PeerStorage {
             .get(&keys::log_entry(self.region_id, index))?
             .ok_or_else(|| Error::corrupt("log", format!("entry {index} is missing")))?;
         entry::term(index, value).map(Some)
-    }
-}
-
-/// Bytes that may still be returned; the first entry always may.
-struct ReadBudget {
-    left: u64,
-    first: bool,
-}
-
-impl ReadBudget {
-    fn take(&mut self, entry: &Entry) -> bool {
-        let bytes = entry_approximate_size(entry) as u64;
-        if !self.first && bytes > self.left {
-            return false;
-        }
-        self.first = false;
-        self.left = self.left.saturating_sub(bytes);
-        true
     }
 }
 

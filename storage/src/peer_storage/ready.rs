@@ -85,10 +85,7 @@ impl PeerStorage {
         ready: &Ready,
         write: &mut LogWrite,
     ) -> Result<Option<Staged>> {
-        let mut hard_state = ready
-            .hs()
-            .cloned()
-            .unwrap_or_else(|| self.hard_state.clone());
+        let mut hard_state = ready.hs().unwrap_or(&self.hard_state).clone();
         // `set_applied` may already have raised the commit index further.
         hard_state.commit = hard_state.commit.max(self.hard_state.commit);
         let elected =

@@ -114,13 +114,7 @@ impl PeerStorage {
     }
 
     pub(super) fn drop_old_snapshot(&mut self) {
-        let slot = self.snapshots.get_mut();
-        if slot
-            .source
-            .as_ref()
-            .is_some_and(|source| source.index() < self.truncated_index)
-        {
-            slot.source = None;
-        }
+        let source = &mut self.snapshots.get_mut().source;
+        source.take_if(|source| source.index() < self.truncated_index);
     }
 }
