@@ -18,11 +18,13 @@ impl Map {
 
     /// Whether a Region exists, and takes part in no move.
     pub fn is_free(&self, region: RegionId) -> bool {
-        self.has(region)
-            && !self
-                .moves
-                .iter()
-                .any(|plan| [plan.source, plan.target].contains(&region.get()))
+        self.has(region) && self.move_of(region).is_none()
+    }
+
+    /// The listed move in which a Region takes part.
+    pub(super) fn move_of(&self, region: RegionId) -> Option<&Move> {
+        let takes_part = |plan: &&Move| [plan.source, plan.target].contains(&region.get());
+        self.moves.iter().find(takes_part)
     }
 
     /// Whether a Region exists.

@@ -31,6 +31,11 @@ impl Shard {
         self.open()?.plan.as_ref()
     }
 
+    /// The open move, if it has this id.
+    fn plan_of(&self, id: u64) -> Option<&Move> {
+        self.plan().filter(|plan| plan.id == id)
+    }
+
     /// Begins a move at its source. Takes effect only once, so that only one node ever sends chunks of a move.
     pub fn begin(&mut self, plan: &Move) -> bool {
         plan.source == self.region.get() && self.owned.has_all(&plan.slots) && self.enter(plan)
@@ -64,7 +69,7 @@ impl Shard {
 
     /// The source refuses requests for the slots from here on.
     pub fn hold(&mut self, id: u64) -> bool {
-        let is_open = self.plan().is_some_and(|plan| plan.id == id);
+        let is_open = self.plan_of(id).is_some();
         if let Some(open) = self.state.open.as_mut().filter(|_| is_open) {
             open.is_held = true;
             self.derive_slots();
@@ -74,11 +79,7 @@ impl Shard {
 
     /// The source gives the slots away, if it still holds them.
     pub fn commit(&mut self, id: u64) -> bool {
-        let Some(plan) = self
-            .plan()
-            .filter(|plan| plan.id == id && self.is_held())
-            .cloned()
-        else {
+        let Some(plan) = self.plan_of(id).filter(|_| self.is_held()).cloned() else {
             return false;
         };
         self.owners.commit(&plan);
@@ -89,7 +90,7 @@ impl Shard {
 
     pub(crate) fn abort(&mut self, id: u64) -> bool {
         self.state.last_move = self.state.last_move.max(id);
-        let is_open = self.plan().is_some_and(|plan| plan.id == id);
+        let is_open = self.plan_of(id).is_some();
         if is_open {
             self.state.open = None;
             self.derive_slots();

@@ -5,6 +5,15 @@ use crate::ids::{FIRST_REGION, RegionId, Slot};
 use crate::proto::shard::{Move, Owner, SlotRange};
 
 impl Owner {
+    pub(super) fn of(SlotRange { first, last }: SlotRange, region: u64, version: u64) -> Self {
+        Self {
+            first,
+            last,
+            region,
+            version,
+        }
+    }
+
     /// Its slots.
     pub fn range(&self) -> SlotRange {
         SlotRange {
@@ -21,13 +30,7 @@ pub struct Owners(Vec<Owner>);
 /// At first the Root has all slots.
 impl Default for Owners {
     fn default() -> Self {
-        let SlotRange { first, last } = SlotRange::ALL;
-        Self(vec![Owner {
-            first,
-            last,
-            region: FIRST_REGION.get(),
-            version: 0,
-        }])
+        Self(vec![Owner::of(SlotRange::ALL, FIRST_REGION.get(), 0)])
     }
 }
 
@@ -81,13 +84,8 @@ impl Owners {
 
     /// Notes a move that is committed.
     pub(super) fn commit(&mut self, plan: &Move) {
-        for &SlotRange { first, last } in &plan.slots {
-            self.learn(&[Owner {
-                first,
-                last,
-                region: plan.target,
-                version: plan.id,
-            }]);
+        for &range in &plan.slots {
+            self.learn(&[Owner::of(range, plan.target, plan.id)]);
         }
     }
 

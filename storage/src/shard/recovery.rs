@@ -11,8 +11,7 @@ use crate::proto::store::{Peer, Region, RegionEpoch};
 impl Shard {
     /// The listed move in which a Region takes part.
     pub fn move_of(&self, region: RegionId) -> Option<&Move> {
-        let takes_part = |plan: &&Move| [plan.source, plan.target].contains(&region.get());
-        self.map.moves.iter().find(takes_part)
+        self.map.move_of(region)
     }
 
     /// Replaces lost Regions. Takes effect only if `recovery` has the decision of the listed move, and names replicas that still exist.

@@ -38,14 +38,8 @@ impl Shard {
             ..source.clone()
         });
         for master in &source.masters {
-            for range in &master.slots {
-                let pin = Owner {
-                    first: range.first,
-                    last: range.last,
-                    region: master.region,
-                    version: 0,
-                };
-                overwrite(&mut map.pins, pin);
+            for &range in &master.slots {
+                overwrite(&mut map.pins, Owner::of(range, master.region, 0));
             }
         }
         map.heavy.clear();

@@ -79,13 +79,10 @@ pub fn find_inconsistent_region(shards: Vec<Shard>) -> Option<RegionId> {
     } = of(&mut shards, FIRST_REGION).clone();
     for plan in &map.moves {
         let source = of(&mut shards, RegionId(plan.source));
-        let (has_begun, is_committed) = (
-            source.state.last_move >= plan.id,
-            source.last_commit() == plan.id,
-        );
+        let (has_begun, is_committed) = (source.has_begun(plan), source.last_commit() == plan.id);
         source.abort(plan.id);
         let target = of(&mut shards, RegionId(plan.target));
-        if !has_begun && target.state.last_move >= plan.id {
+        if !has_begun && target.has_begun(plan) {
             // The source would begin again, and the target would mistake the new chunks for chunks that it already has.
             return Some(target.region);
         }
