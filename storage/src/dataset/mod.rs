@@ -29,7 +29,7 @@
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
-//! | `unlocked` | commands without the lock: `read_snapshot` (read snapshots), `speculation` (speculative writes), `speculative_results` (their results) |
+//! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
@@ -116,7 +116,7 @@ pub struct DatasetOptions {
     pub eviction: EvictionPolicy,
     /// A large collection with fewer elements is read whole under the lock. Reading more would keep other clients waiting too long.
     pub preload_from_elements: u64,
-    /// A command with more [work](Object::work) runs on an [`ReadSnapshot`].
+    /// A command with more [work](Object::work) runs on a [`ReadSnapshot`].
     pub longest_work: u64,
     /// Seeds the hash of keys. The same on all replicas, for the life of the Region.
     pub hash_seed: [u8; 16],
@@ -125,7 +125,7 @@ pub struct DatasetOptions {
 /// A Region's data: its keys in memory, its write set, and the way to its records on disk.
 pub struct Dataset {
     region: RegionId,
-    /// The source of disk reads: the engine itself, or a view of it.
+    /// Serves disk reads: the engine itself, or a view of it.
     engine: Arc<dyn Reader>,
     /// The engine. `None` in a data set returned by [`Self::durable`].
     source: Option<Arc<dyn Engine>>,
@@ -414,7 +414,7 @@ impl Dataset {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Takes the values that flushes removed from memory. The caller drops them on another thread, where that delays no client.
+    /// Takes flushed databases and removed large values. The caller drops them on another thread, where that delays no client.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         let mut garbage = std::mem::take(&mut self.garbage);
         for database in &mut self.databases {

@@ -252,7 +252,7 @@ macro_rules! readers {
     ($($name:ident = $code:literal, $word:literal, $type:ty, $ref:ty, $read:ident $(, $edit:ident)?;)*) => {
         impl Object<'_> {
             $(
-                #[doc = concat!("The ", $word, ", as of the time of the lookup. `None` of any other type.")]
+                #[doc = concat!("The ", $word, ", as of the time of the lookup. `None` for any other type.")]
                 #[inline]
                 pub fn $read(&self) -> Option<$ref> {
                     self.collection::<$type>()

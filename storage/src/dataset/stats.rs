@@ -156,7 +156,7 @@ impl Dataset {
             + counters.misses.load(Ordering::Relaxed)
     }
 
-    /// Sets hits, misses, expired keys, loads and drops back to 0 (CONFIG RESETSTAT).
+    /// Resets all counters except `changes` (CONFIG RESETSTAT).
     pub fn reset_stats(&mut self) {
         self.programs.evicted = 0;
         self.counters = DatasetCounters {

@@ -347,7 +347,7 @@ impl<'a> Txn<'a> {
         self.dataset.count_catalog_change(true);
     }
 
-    /// Keeps a library of functions, in place of another of this name.
+    /// Stores a library of functions, replacing any of this name.
     pub fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
         self.dataset.count_catalog_change(false);
         self.dataset.programs.set_library(name, source)
@@ -573,7 +573,7 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Notes a change by expiry of a key in any database.
+    /// Notes an event that an expiry caused, in any database.
     fn note(&mut self, db: PhysicalDb, kind: &'static str, key: &[u8]) {
         self.dataset.counters.changes += 1;
         self.dataset.note_changed(|| Changed::Expired(key.into()));

@@ -16,7 +16,7 @@ impl PeerStorage {
     /// Appending the same entries again, after their batch was refused, puts the same operations into the new batch.
     ///
     /// # Panics
-    /// When `entries` have a gap, leave one behind the log, or overwrite what is committed: raft never does.
+    /// When `entries` have a gap, leave one after the log, or overwrite what is applied: raft never does.
     pub fn append(&mut self, entries: &[Entry], batch: &mut WriteBatch) -> Result<()> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Ok(());

@@ -1,6 +1,6 @@
 //! Entries of many megabytes. The log keeps them in the buffer in which they were received or encoded.
 //!
-//! A log value starts with a head ([`super::entry`]), so an entry's data is normally copied behind one. Copying 150 MB causes a noticeable
+//! A log value starts with a head ([`super::entry`]), so an entry's data is normally copied after it. Copying 150 MB causes a noticeable
 //! delay. So the creator of such an entry leaves room for the head before the data, and hands over the whole buffer before Raft gets the
 //! entry.
 

@@ -5,7 +5,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | [`bootstrap`] | the first records of a new node; which node owns a directory |
-//! | `bootstrap` | an initial member's durable record of the other initial members |
+//! | `bootstrap_state` | the durable record of the initial members |
 //! | [`life`] | creates and deletes the Regions other than the Root |
 //! | [`vacant`] | whether a node holds anything yet, and bootstrapping it again |
 //! | [`open`] | reads and checks everything at start, finishes an interrupted installation |
@@ -93,7 +93,7 @@ pub struct PeerStorage {
     region: Region,
     bootstrap: BootstrapState,
     conf_state: ConfState,
-    /// The entry that changed the configuration last, if it was handed over since the start.
+    /// The index of the last configuration change since the start, or 0.
     configured_index: LogIndex,
     hard_state: HardState,
     marks: Marks,
@@ -105,7 +105,7 @@ pub struct PeerStorage {
     applied_index: LogIndex,
     last_index: LogIndex,
     last_term: Term,
-    /// The greatest index that the engine may hold; above `last_index` between an append and its commit.
+    /// The greatest index that the engine may hold; above `last_index` until a stale tail is deleted.
     stored_last_index: LogIndex,
     cache: LogCache,
     /// This log's share of the limits for all logs of the node.
@@ -161,7 +161,7 @@ impl PeerStorage {
         &self.hard_state
     }
 
-    /// The oldest index whose entry is there.
+    /// The index of the oldest entry.
     pub fn first_index(&self) -> LogIndex {
         self.truncated_index.next()
     }

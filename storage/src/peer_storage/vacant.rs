@@ -73,8 +73,8 @@ fn has_records(engines: &Engines) -> Result<bool> {
     Ok(engines.kv.scan(&start, &end).next().transpose()?.is_some())
 }
 
-/// Bootstraps an initial member that has never taken part again, for another cluster or with another id. It keeps the recorded births of
-/// the other initial members, because they may rely on that. Safe to repeat after a crash.
+/// Bootstraps an initial member again, for another cluster or with another id. It must never have taken part. It keeps the recorded births
+/// of the other initial members, who may rely on that. Safe to repeat after a crash.
 pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Result<()> {
     let ident = StoreIdent {
         format: STORE_FORMAT,

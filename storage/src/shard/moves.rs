@@ -67,7 +67,7 @@ impl Shard {
         }
     }
 
-    /// The source refuses requests for the slots from here on.
+    /// Holds the slots: neither end serves them until the decision.
     pub fn hold(&mut self, id: u64) -> bool {
         let is_open = self.plan_of(id).is_some();
         if let Some(open) = self.state.open.as_mut().filter(|_| is_open) {
@@ -77,7 +77,7 @@ impl Shard {
         is_open
     }
 
-    /// The source gives the slots away, if it still holds them.
+    /// Gives the slots to the target, if they are still held.
     pub fn commit(&mut self, id: u64) -> bool {
         let Some(plan) = self.plan_of(id).filter(|_| self.is_held()).cloned() else {
             return false;

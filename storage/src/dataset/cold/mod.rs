@@ -136,7 +136,7 @@ impl DiskPosition {
     }
 }
 
-/// The clock hand: where dropping continues. It moves over the slots of one database after another.
+/// Where sampling for drops resumes. It moves over the slots of one database after another.
 #[derive(Default)]
 pub(super) struct Hand {
     db: u8,
@@ -412,7 +412,7 @@ impl Dataset {
         Ok(())
     }
 
-    /// The first place from `from` on whose slot has keys that are not in memory.
+    /// The first position at or after `from` in a slot that has cold keys.
     pub(super) fn next_incomplete(&self, from: DiskPosition) -> Option<DiskPosition> {
         let incomplete = |slot: u16, db: u8| !self.database(PhysicalDb(db)).is_complete(slot);
         let with_cold_keys: Vec<u8> = (0..ALL_DB_COUNT)

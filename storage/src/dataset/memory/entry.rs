@@ -49,9 +49,9 @@ pub(crate) struct BoxedEntry {
     value: BoxedValue,
 }
 
-/// What a [`BoxedEntry`] entry holds.
+/// The value of a [`BoxedEntry`].
 pub(crate) enum BoxedValue {
-    /// Shared with a checkpoint under way; an edit copies only then.
+    /// A checkpoint may share the bytes. An edit then copies them.
     Flat {
         bytes: Arc<Vec<u8>>,
         kind: Kind,

@@ -93,7 +93,7 @@ impl Dataset {
         Headroom(self.memory.headroom.share())
     }
 
-    /// Bytes below the limit of memory that must be free.
+    /// The reserved bytes, which must stay free.
     pub(crate) fn headroom_bytes(&self) -> u64 {
         self.memory
             .headroom

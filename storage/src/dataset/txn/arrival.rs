@@ -21,7 +21,7 @@ fn malformed(what: &str) -> Error {
 }
 
 impl Txn<'_> {
-    /// Makes a key equal to the source's. A large collection gets only records, because it is incomplete until the last chunk.
+    /// Copies a key from the move's source. A large collection gets only records, because it is incomplete until the last chunk.
     pub(super) fn arrive(&mut self, moved: &MovedKey) -> Result<()> {
         let db = u8::try_from(moved.db)
             .ok()

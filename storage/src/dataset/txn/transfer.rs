@@ -214,7 +214,7 @@ impl Txn<'_> {
         self.create(to, entry);
     }
 
-    /// Deletes a key whose value lives on.
+    /// Deletes a key, but not its elements.
     fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
         let record_key = self.record_key(self.physical, at, key);
         let database = self.dataset.database_mut(self.physical);

@@ -1,6 +1,6 @@
 //! Speculative execution: long writes run ahead of their entries, without the lock.
 //!
-//! The command runs on a read snapshot, before its entry is executed. The entry can then take the result, an [`SpeculativeResult`].
+//! The command runs on a read snapshot, before its entry is executed. The entry can then take the result, a [`SpeculativeResult`].
 //!
 //! Such a command changes one key, its *target*. It must not depend on the entry's time: see [`Txn::set_delivery_ms`].
 

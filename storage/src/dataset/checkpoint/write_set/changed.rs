@@ -32,7 +32,7 @@ pub(super) struct ChangedRecords {
     /// A record that has moved is listed twice, and its last place counts.
     places: SmallVec<[RecordPlace; 2]>,
     in_order: OnceLock<Box<RecordPlaces>>,
-    /// What will change in the order of scores on disk.
+    /// The order records that the checkpoint changes.
     by_score: OnceLock<Box<WrittenRecords>>,
 }
 

@@ -9,7 +9,7 @@ use super::{ChunkedRecords, RecordChunk, RecordPlace, WriteSet};
 use crate::dataset::cold::run::RunBuilder;
 use crate::dataset::format::record::ElementPlace;
 
-/// The arena is shared if the collection has more than one in this many of its records. Fewer are not worth holding the whole arena.
+/// The arena is shared if more than one in this many of its records belong to the collection. Fewer are not worth holding it.
 const SHARED_FROM_ONE_IN: usize = 4;
 
 impl WriteSet {

@@ -229,11 +229,11 @@ pub(crate) struct WriteSet {
     large: BTreeMap<RecordPlace, LargeMark>,
     arena_bytes: usize,
     large_bytes: usize,
-    /// Notes what changes in one large collection.
+    /// The changes of collections being loaded.
     followed: Vec<Followed>,
     /// Notes what changes in the slots that move away.
     pub(crate) departures: Option<Arc<Mutex<Departures>>>,
-    /// What the records of members with scores will take on disk in the order of scores, at most.
+    /// The most bytes that the order records of sorted sets will take on disk.
     ranks_bytes: usize,
     pub(crate) copies: PendingCopies,
 }
@@ -372,7 +372,7 @@ impl WriteSet {
         }
     }
 
-    /// The place of a member's record, which always takes `length` bytes. The first time, `old` is noted.
+    /// The place of a member's record, whose value always has `length` bytes. A new record keeps `old`.
     fn member_place(
         &mut self,
         key: &RecordKey<'_>,
@@ -578,7 +578,7 @@ impl WriteSet {
     }
 }
 
-/// A large value of a frozen set.
+/// A value that is shared, not copied.
 #[derive(Clone)]
 pub(crate) struct SharedValue {
     pub(crate) head: SmallVec<[u8; 32]>,

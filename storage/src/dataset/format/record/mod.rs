@@ -12,10 +12,10 @@
 //! logical one it is. The engine limits key lengths, so a key of [`LONG_KEY_BYTES`] or more is truncated and ends with a keyed digest. The
 //! value then holds the full key. A value has: a format byte; a byte of kind, encoding and flags; the write index as varint; the expiry as
 //! varint, if flagged; the key, if it is long; and the payload. The payload of a string or flat collection is its bytes. That of a large
-//! collection is its incarnation as varint, then data that its type defines.
+//! collection is its incarnation as varint (plus 1 if the elements' slot:u16 follows), then data that its type defines.
 //!
-//! An incarnation is an even number, unique in the Region, made from the index of the entry in which the collection became large. So RENAME
-//! within a slot, DEL and overwriting need not touch elements: a new incarnation hides the old one's elements. For members and fields,
+//! An incarnation is an even number, unique in the Region, made from the index of the entry in which the collection became large. So
+//! RENAME, DEL and overwriting need not touch elements: a new incarnation hides the old one's elements. For members and fields,
 //! `hash` is their keyed hash and `rest` their bytes, so they are in SCAN order on disk too. A member of [`LONG_KEY_BYTES`] or more is
 //! truncated like a key. Its value then begins with its length as varint and the full member.
 //!

@@ -76,7 +76,7 @@ pub(crate) struct ScoreChange<'a> {
     pub(crate) was: Option<f64>,
 }
 
-/// What a checkpoint writes at one place of the order: a record in two parts, or a deletion.
+/// An order record that a checkpoint writes (in two parts) or deletes.
 pub(crate) struct RankChange<'a> {
     pub(crate) score: f64,
     pub(crate) value: Option<[&'a [u8]; 2]>,
