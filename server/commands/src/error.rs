@@ -54,6 +54,13 @@ impl CommandError {
         ])
     }
 
+    /// An integer outside `least..=most`. The grammar is Redis's.
+    pub(crate) fn out_of_range(least: i64, most: i64) -> Self {
+        Self::reply(format!(
+            "ERR value is out of range, value must between {least} and {most}"
+        ))
+    }
+
     /// `command` was given an expiry that is not positive or too far away.
     pub fn invalid_expire(command: &str) -> Self {
         Self::reply(format!("ERR invalid expire time in '{command}' command"))

@@ -11,7 +11,7 @@ use storage::types::{Drawn, Limits};
 
 use super::args::Args;
 use super::error::CommandResult;
-use super::number::parse_i64;
+use super::number::{parse_i64, parse_usize};
 use super::scan;
 
 /// The parts of collections that a command needs, key by key.
@@ -134,7 +134,7 @@ pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
     at_key(args, |rest| {
         let count = match rest.first() {
             None => Some(1),
-            Some(count) => parse_i64(count).and_then(|count| usize::try_from(count).ok()),
+            Some(count) => parse_usize(count),
         };
         let wrong = || Selection::Elements(ElementNames::new());
         Some(count.map_or_else(wrong, |taken| Selection::Draw(Drawn::Taken(taken))))

@@ -1,31 +1,30 @@
 //! Numbers in arguments and values, as Redis reads and writes them.
 
-/// Longest text of a 64-bit integer, sign included.
-const MAX_I64_LEN: usize = 20;
-
 /// An integer in canonical form: no sign but `-`, no leading zero, no space, no `-0`.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
+    storage::types::parse_int(text)
+}
+
+/// Like [`parse_i64`], but `None` for a negative integer.
+pub(crate) fn parse_usize(text: &[u8]) -> Option<usize> {
+    usize::try_from(parse_i64(text)?).ok()
+}
+
+/// A number of keys or fields: from 1 to `i32::MAX`.
+pub(crate) fn parse_count(text: &[u8]) -> Option<usize> {
+    parse_usize(text).filter(|count| (1..=i32::MAX as usize).contains(count))
+}
+
+/// Parses digits with an optional sign, as `strtoull` does: a negative number wraps around.
+pub(crate) fn parse_wrapping_u64(text: &[u8]) -> Option<u64> {
+    let parse = |digits: &[u8]| match digits.iter().all(u8::is_ascii_digit) {
+        true => std::str::from_utf8(digits).ok()?.parse::<u64>().ok(),
+        false => None,
     };
-    match digits {
-        [b'0'] if !negative => return Some(0),
-        [b'1'..=b'9', ..] if text.len() <= MAX_I64_LEN => {}
-        _ => return None,
-    }
-    let mut value: u64 = 0;
-    for digit in digits {
-        let digit = digit.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        value = value.checked_mul(10)?.checked_add(u64::from(digit))?;
-    }
-    if negative {
-        0_i64.checked_sub_unsigned(value)
-    } else {
-        i64::try_from(value).ok()
+    match text {
+        [b'-', digits @ ..] => parse(digits).map(u64::wrapping_neg),
+        [b'+', digits @ ..] => parse(digits),
+        digits => parse(digits),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Finds the keys among a request's arguments. A row's [`Keys`] are derived from its key specs at compile time, so no request scans those.
 
 use crate::key_specs::{KeySpec, Place};
-use crate::number::parse_i64;
+use crate::number::parse_usize;
 
 /// Where a command's keys are: first, last (negative: from the end) and step, as COMMAND INFO shows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Keys {
     }
 
     fn counted_range(self, args: &[&[u8]], at: usize) -> Option<std::ops::Range<usize>> {
-        let count = usize::try_from(parse_i64(args.get(at)?)?).ok()?;
+        let count = parse_usize(args.get(at)?)?;
         let (first, len) = (at + 1, count.checked_mul(self.counted_step as usize)?);
         (len > 0 && len <= args.len() - first).then(|| first..first + len)
     }

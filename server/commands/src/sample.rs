@@ -37,10 +37,7 @@ impl Draw {
             return Ok(Self::Different(magnitude));
         }
         if count == i64::MIN {
-            let most = i64::MAX;
-            return Err(CommandError::reply(format!(
-                "ERR value is out of range, value must between -{most} and {most}"
-            )));
+            return Err(CommandError::out_of_range(-i64::MAX, i64::MAX));
         }
         Ok(Self::Repeated(magnitude))
     }

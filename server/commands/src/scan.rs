@@ -7,6 +7,7 @@ use super::budget::Budget;
 use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
 use super::glob;
+use super::number::parse_wrapping_u64;
 use super::traits::NewerForm;
 
 /// The number of elements that one call visits without COUNT.
@@ -17,23 +18,10 @@ const DEFAULT_COUNT: i64 = 10;
 pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     // Redis's string ends at a zero byte.
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
-    let (negative, digits) = match text {
-        [] => return Ok(0),
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
-    let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
-    let number = std::str::from_utf8(digits)
-        .ok()
-        .filter(|_| is_number)
-        .and_then(|digits| digits.parse::<u64>().ok());
-    let number = number.ok_or(CommandError::INVALID_CURSOR)?;
-    Ok(if negative {
-        number.wrapping_neg()
-    } else {
-        number
-    })
+    if text.is_empty() {
+        return Ok(0);
+    }
+    parse_wrapping_u64(text).ok_or(CommandError::INVALID_CURSOR)
 }
 
 /// The COUNT in all arguments of SCAN; 1 if they are invalid.

@@ -1,10 +1,10 @@
-//! The arguments of LMPOP, ZMPOP and their blocking variants: numkeys key [key ...] END [COUNT count].
+//! The arguments of commands that pop elements.
 
 use super::args::Args;
 use super::error::{CommandError, CommandResult};
-use super::number::parse_i64;
+use super::number::parse_usize;
 
-/// The parsed arguments.
+/// The arguments of LMPOP, ZMPOP and their blocking variants: numkeys key [key ...] END [COUNT count].
 pub(super) struct Wanted<'a, End> {
     /// Pops from the first of these keys that exists.
     pub(super) keys: &'a [&'a [u8]],
@@ -37,8 +37,18 @@ impl<'a, End> Wanted<'a, End> {
 }
 
 fn positive(text: &[u8]) -> Option<usize> {
-    let number = usize::try_from(parse_i64(text)?).ok()?;
-    (number > 0).then_some(number)
+    parse_usize(text).filter(|number| *number > 0)
+}
+
+/// Takes the optional count of SPOP, LPOP or ZPOPMIN, which is the last argument.
+pub(super) fn optional_count(args: &mut Args<'_>) -> CommandResult<Option<usize>> {
+    match args.rest() {
+        [] => Ok(None),
+        [count] => parse_usize(count)
+            .map(Some)
+            .ok_or(CommandError::NOT_POSITIVE),
+        _ => Err(CommandError::SYNTAX),
+    }
 }
 
 #[cfg(test)]

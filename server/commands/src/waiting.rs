@@ -13,7 +13,7 @@ use super::args::Args;
 use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{KeySpec, TAKE};
-use super::number::parse_f64;
+use super::number::{parse_f64, parse_i64};
 use super::positions::Keys;
 use super::spec::{Command, Flags};
 
@@ -173,11 +173,16 @@ pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<u64> {
     if ms > i64::MAX as f64 {
         return Err(CommandError::reply("ERR timeout is out of range"));
     }
-    whole(ms as i64)
+    not_negative(ms as i64)
 }
 
-/// Checks a timeout that is already in milliseconds.
-pub(super) fn whole(ms: i64) -> CommandResult<u64> {
+/// Takes a timeout in whole milliseconds.
+pub(super) fn milliseconds(args: &mut Args<'_>) -> CommandResult<u64> {
+    let wrong = CommandError::of_text("ERR timeout is not an integer or out of range");
+    not_negative(parse_i64(args.bytes()?).ok_or(wrong)?)
+}
+
+fn not_negative(ms: i64) -> CommandResult<u64> {
     u64::try_from(ms).map_err(|_| CommandError::reply("ERR timeout is negative"))
 }
 

@@ -12,7 +12,7 @@ use storage::types::Limits;
 
 use super::args::Args;
 use super::error::CommandResult;
-use super::number::parse_i64;
+use super::number::parse_usize;
 use super::sort;
 use super::spec::DataCommand;
 
@@ -103,10 +103,10 @@ pub(super) fn last_count(
     args: &mut Args<'_>,
 ) -> CommandResult<usize> {
     let count = match args.rest() {
-        [.., word, count] if word.eq_ignore_ascii_case(b"COUNT") => parse_i64(count),
+        [.., word, count] if word.eq_ignore_ascii_case(b"COUNT") => parse_usize(count),
         _ => None,
     };
-    Ok(count.and_then(|it| usize::try_from(it).ok()).unwrap_or(0))
+    Ok(count.unwrap_or(0))
 }
 
 /// Properties of a request. `args` begins with the command's name.

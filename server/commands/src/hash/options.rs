@@ -4,7 +4,7 @@ use storage::level::{Level, REDIS_8};
 
 use super::super::args::{Args, is_one_of};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
+use super::super::number::parse_count;
 use super::super::traits::{NewerForm, UnixTime};
 use super::expire::{Scale, fields};
 
@@ -45,17 +45,12 @@ fn is_fields(arg: &[u8]) -> bool {
     arg.eq_ignore_ascii_case(b"FIELDS")
 }
 
-fn field_count(text: &[u8]) -> Option<usize> {
-    let count = parse_i64(text).filter(|count| (1..=i32::MAX.into()).contains(count))?;
-    Some(count as usize)
-}
-
 /// Counts the arguments from `at` on that are not options: the key, or FIELDS and its list. Each field takes `STEP` arguments.
 fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
     if at == 1 || !is_fields(args[at]) {
         return usize::from(at == 1);
     }
-    let count = args.get(at + 1).and_then(|count| field_count(count));
+    let count = args.get(at + 1).and_then(|count| parse_count(count));
     count.map_or(args.len(), |count| 2 + STEP * count)
 }
 
@@ -91,7 +86,7 @@ fn counted<'a>(
     step: usize,
     wrong_number: CommandError,
 ) -> CommandResult<&'a [&'a [u8]]> {
-    let count = field_count(args.bytes()?).ok_or(wrong_number)?;
+    let count = parse_count(args.bytes()?).ok_or(wrong_number)?;
     let fields = args.several(step * count);
     fields.map_err(|_| CommandError::TOO_FEW_FIELDS)
 }
@@ -286,7 +281,7 @@ fn take_either(
 /// Takes HSETEX's arguments after FIELDS, as before [`REDIS_8`]: nothing may follow the pairs.
 fn last_pairs<'a>(args: &mut Args<'a>) -> CommandResult<&'a [&'a [u8]]> {
     if args.remaining() >= 3 {
-        let count = field_count(args.bytes()?).ok_or(CommandError::INVALID_FIELD_COUNT)?;
+        let count = parse_count(args.bytes()?).ok_or(CommandError::INVALID_FIELD_COUNT)?;
         if args.remaining() == 2 * count {
             return Ok(args.rest());
         }

@@ -218,9 +218,7 @@ const HELP: Flags = Flags::LOADING.with(Flags::STALE);
 pub fn db_index(args: &mut Args<'_>) -> CommandResult<DbIndex> {
     let number = args.int()?;
     if i32::try_from(number).is_err() {
-        let (least, greatest) = (i32::MIN, i32::MAX);
-        let text = format!("ERR value is out of range, value must between {least} and {greatest}");
-        return Err(CommandError::reply(text));
+        return Err(CommandError::out_of_range(i32::MIN.into(), i32::MAX.into()));
     }
     existing_db(number)
 }

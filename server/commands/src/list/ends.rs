@@ -6,8 +6,7 @@ use storage::types::{Edit, End, List};
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
-use super::super::take::Wanted;
+use super::super::take::{Wanted, optional_count};
 use super::{end, length, list, notify_removal, popped, pushed};
 use crate::budget::{self, Budget};
 
@@ -98,15 +97,10 @@ fn pop(
     end: End,
 ) -> CommandResult {
     let key = args.bytes()?;
-    let count = match args.rest() {
-        [] => None,
-        [count] => Some(
-            parse_i64(count)
-                .and_then(|count| usize::try_from(count).ok())
-                .ok_or(CommandError::NOT_POSITIVE)?,
-        ),
-        _ => return Err(CommandError::arity(name)),
-    };
+    if args.remaining() > 1 {
+        return Err(CommandError::arity(name));
+    }
+    let count = optional_count(args)?;
     let Some(len) = length(ctx, key)? else {
         if count.is_some() {
             out.null_array();

@@ -6,7 +6,7 @@ use storage::types::{End, Item, ListRef};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
+use super::super::number::parse_usize;
 use super::{length, list, notify_removal};
 
 /// The options of LPOS.
@@ -53,7 +53,7 @@ fn search(args: &mut Args<'_>) -> CommandResult<Search> {
     };
     while !args.is_empty() {
         if args.flag("RANK") {
-            search.rank = magnitude_in_range(args.bytes()?)?;
+            search.rank = magnitude_in_range(args)?;
             if search.rank == 0 {
                 return Err(CommandError::reply(
                     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to \
@@ -72,22 +72,14 @@ fn search(args: &mut Args<'_>) -> CommandResult<Search> {
 }
 
 fn not_negative(args: &mut Args<'_>, refusal: &'static str) -> CommandResult<usize> {
-    parse_i64(args.bytes()?)
-        .and_then(|number| usize::try_from(number).ok())
-        .ok_or(CommandError::reply(refusal))
+    parse_usize(args.bytes()?).ok_or(CommandError::reply(refusal))
 }
 
-/// Parses an integer that can be negated without overflow.
-fn magnitude_in_range(arg: &[u8]) -> CommandResult<i64> {
-    match parse_i64(arg) {
-        Some(i64::MIN) => {
-            let most = i64::MAX;
-            Err(CommandError::reply(format!(
-                "ERR value is out of range, value must between -{most} and {most}"
-            )))
-        }
-        Some(number) => Ok(number),
-        None => Err(CommandError::NOT_INTEGER),
+/// Takes an integer that can be negated without overflow.
+fn magnitude_in_range(args: &mut Args<'_>) -> CommandResult<i64> {
+    match args.int()? {
+        i64::MIN => Err(CommandError::out_of_range(-i64::MAX, i64::MAX)),
+        number => Ok(number),
     }
 }
 
@@ -159,11 +151,7 @@ pub(super) fn lrem(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, count, element) = (
-        args.bytes()?,
-        magnitude_in_range(args.bytes()?)?,
-        args.bytes()?,
-    );
+    let (key, count, element) = (args.bytes()?, magnitude_in_range(args)?, args.bytes()?);
     let Some(len) = length(ctx, key)? else {
         out.integer(0);
         return Ok(());

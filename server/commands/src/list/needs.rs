@@ -5,11 +5,7 @@ use storage::dataset::{ElementNames, KeyNeed, Selection};
 use storage::types::{End, Limits};
 
 use super::super::needs::{KeyNeeds, at_key};
-use super::super::number::parse_i64;
-
-fn count(arg: &[u8]) -> Option<usize> {
-    usize::try_from(parse_i64(arg)?).ok()
-}
+use super::super::number::{parse_i64, parse_usize};
 
 /// LINDEX
 pub(super) fn index<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
@@ -66,7 +62,9 @@ pub(super) fn last<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 
 /// An invalid count is refused whatever the list holds.
 fn asked(rest: &[&[u8]]) -> usize {
-    rest.first().map_or(Some(1), |arg| count(arg)).unwrap_or(0)
+    rest.first()
+        .map_or(Some(1), |arg| parse_usize(arg))
+        .unwrap_or(0)
 }
 
 fn taken<'a>(count: usize, from_head: bool) -> Selection<ElementNames<'a>> {
@@ -104,9 +102,9 @@ pub(super) fn ends_behind_timeout<'a>(args: &[&'a [u8]], limits: &Limits) -> Opt
 /// LMPOP
 pub(super) fn ends<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let (numkeys, rest) = args.get(1..)?.split_first()?;
-    let (keys, options) = rest.split_at_checked(count(numkeys)?)?;
+    let (keys, options) = rest.split_at_checked(parse_usize(numkeys)?)?;
     let (end, options) = options.split_first()?;
-    let count = options.get(1).map_or(Some(1), |arg| count(arg))?;
+    let count = options.get(1).map_or(Some(1), |arg| parse_usize(arg))?;
     let selection = taken(count, end.eq_ignore_ascii_case(b"left"));
     let need = |key: &&'a [u8]| KeyNeed {
         key,

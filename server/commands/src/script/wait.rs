@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
-use crate::number::parse_i64;
+use crate::waiting;
 
 /// Parses WAIT: the number of replicas, and the timeout. `None` means no timeout.
 pub fn parse_wait(args: &[&[u8]]) -> CommandResult<(i64, Option<Duration>)> {
@@ -19,27 +19,17 @@ pub fn parse_wait_aof(args: &[&[u8]]) -> CommandResult<(u64, i64, Option<Duratio
     let local = match args.int()? {
         0 => 0,
         1 => 1,
-        _ => {
-            return Err(CommandError::reply(
-                "ERR value is out of range, value must between 0 and 1",
-            ));
-        }
+        _ => return Err(CommandError::out_of_range(0, 1)),
     };
     let wanted = args.int()?;
     if wanted < 0 {
-        return Err(CommandError::reply(
-            "ERR value is out of range, must be positive",
-        ));
+        return Err(CommandError::NOT_POSITIVE);
     }
     Ok((local, wanted, parse_timeout(&mut args)?))
 }
 
 fn parse_timeout(args: &mut Args<'_>) -> CommandResult<Option<Duration>> {
-    let timeout = parse_i64(args.bytes()?).ok_or(CommandError::reply(
-        "ERR timeout is not an integer or out of range",
-    ))?;
-    let timeout_ms =
-        u64::try_from(timeout).map_err(|_| CommandError::reply("ERR timeout is negative"))?;
+    let timeout_ms = waiting::milliseconds(args)?;
     Ok((timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)))
 }
 

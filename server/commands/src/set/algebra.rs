@@ -12,7 +12,7 @@ use storage::types::{Item, SetRef};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
+use super::super::number::parse_usize;
 use super::super::work::Work;
 use super::{set, write_item};
 use crate::budget::{self, Budget};
@@ -85,25 +85,20 @@ pub(super) fn sintercard(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let count = parse_i64(args.bytes()?).filter(|count| *count > 0);
+    let count = parse_usize(args.bytes()?).filter(|count| *count > 0);
     let count = count.ok_or(CommandError::NUMKEYS)?;
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    if count > args.remaining() {
-        return Err(CommandError::TOO_FEW_KEYS);
-    }
-    let keys = (0..count)
-        .map(|_| args.bytes())
-        .collect::<CommandResult<Vec<_>>>()?;
+    let keys = args
+        .several(count)
+        .map_err(|_| CommandError::TOO_FEW_KEYS)?;
     let mut limit = 0;
     while !args.is_empty() {
         if args.remaining() < 2 || !args.flag("LIMIT") {
             return Err(CommandError::SYNTAX);
         }
-        let number = parse_i64(args.bytes()?).and_then(|limit| usize::try_from(limit).ok());
-        limit = number.ok_or(CommandError::NEGATIVE_LIMIT)?;
+        limit = parse_usize(args.bytes()?).ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
-    budget::check_repeated_keys(&ctx.view, &keys)?;
-    let objects = look_up(&keys, |key| Ok(ctx.view.lookup(key)?))?;
+    budget::check_repeated_keys(&ctx.view, keys)?;
+    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     if ctx.defers(Work::Smallest.of(&objects)) {
         return Ok(());
     }

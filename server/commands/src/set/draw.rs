@@ -9,8 +9,8 @@ use storage::types::{Edit, Set, SetRef};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
 use super::super::sample::{self, Draw};
+use super::super::take::optional_count;
 use super::{set, write_item};
 use crate::budget::{self, Budget};
 
@@ -91,16 +91,7 @@ pub(super) fn spop(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    if args.remaining() > 1 {
-        return Err(CommandError::SYNTAX);
-    }
-    let count = match args.peek() {
-        None => None,
-        Some(count) => {
-            let count = parse_i64(count).and_then(|count| usize::try_from(count).ok());
-            Some(count.ok_or(CommandError::NOT_POSITIVE)?)
-        }
-    };
+    let count = optional_count(args)?;
     let len = match ctx.txn.lookup(key)? {
         Some(object) => set(&object)?.len(),
         None => 0,

@@ -8,7 +8,6 @@ use storage::types::{Edit, Limits};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
 use super::super::traits::NewerForm;
 use super::super::unchanged::{Probe, Unchanged};
 use super::parse::{self, AddOptions, Syntax};
@@ -192,7 +191,7 @@ pub(super) fn xsetid(
     while !args.is_empty() {
         let more = args.remaining() > 1;
         if more && args.flag("ENTRIESADDED") {
-            let number = parse_i64(args.bytes()?).ok_or(CommandError::NOT_INTEGER)?;
+            let number = args.int()?;
             let number = u64::try_from(number)
                 .map_err(|_| CommandError::reply("ERR entries_added must be positive"))?;
             added = Some(number);

@@ -11,7 +11,7 @@ use storage::types::stream::{Group, Pending, Stream, StreamId};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
+use super::super::number::{parse_i64, parse_usize};
 use super::{
     busy_consumers, elapsed_ms, limits, look, no_group, one_more, parse, stream, write_entry,
     write_id,
@@ -385,7 +385,7 @@ fn autoclaim_options(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
     let (mut count, mut just_id) = (100, false);
     while !args.is_empty() {
         if args.remaining() > 1 && args.flag("COUNT") {
-            let number = parse_i64(args.bytes()?).and_then(|number| usize::try_from(number).ok());
+            let number = parse_usize(args.bytes()?);
             count = number
                 .filter(|number| (1..=isize::MAX as usize / 16).contains(number))
                 .ok_or(CommandError::reply("ERR COUNT must be > 0"))?;

@@ -9,7 +9,6 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::key::help as write_help;
-use super::super::number::parse_i64;
 use super::{look, no_group_of_key, parse, stream};
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
@@ -32,7 +31,7 @@ fn options(args: &mut Args<'_>, creates: bool) -> CommandResult<(bool, Option<u6
         if creates && args.flag("MKSTREAM") {
             make = true;
         } else if args.remaining() > 1 && args.flag("ENTRIESREAD") {
-            let number = parse_i64(args.bytes()?).ok_or(CommandError::NOT_INTEGER)?;
+            let number = args.int()?;
             if number < -1 {
                 return Err(CommandError::reply(
                     "ERR value for ENTRIESREAD must be positive or -1",

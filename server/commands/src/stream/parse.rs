@@ -6,7 +6,7 @@ use storage::types::stream::{IdRequest, Keep, References, StreamId};
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
+use super::super::number::{parse_i64, parse_wrapping_u64};
 use super::idmp::Message;
 
 const INVALID_ID: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
@@ -25,21 +25,8 @@ const MAX_ENTRIES_PER_TRIM: usize = 1_000_000;
 fn number(text: &[u8]) -> Option<u64> {
     let blank = |byte: &u8| !matches!(byte, b' ' | b'\t'..=b'\r');
     let from = text.iter().position(blank)?;
-    let (signed, digits) = match &text[from..] {
-        [b'+', digits @ ..] => (false, digits),
-        // Reached only after white space: elsewhere a minus separates the parts of an id.
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
-    };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let number: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(if signed {
-        number.wrapping_neg()
-    } else {
-        number
-    })
+    // A minus can only follow white space: elsewhere it separates the parts of an id.
+    parse_wrapping_u64(&text[from..])
 }
 
 fn parts(arg: &[u8]) -> (&[u8], Option<&[u8]>) {
@@ -193,7 +180,7 @@ pub(super) fn options<'a>(
             break;
         } else if more && args.flag("MAXLEN") {
             options.threshold(args)?;
-            let len = parse_i64(args.bytes()?).ok_or(CommandError::NOT_INTEGER)?;
+            let len = args.int()?;
             let len = usize::try_from(len)
                 .map_err(|_| CommandError::reply("ERR The MAXLEN argument must be >= 0."))?;
             options.keep = Some(Keep::Last(len));
@@ -201,7 +188,7 @@ pub(super) fn options<'a>(
             options.threshold(args)?;
             options.keep = Some(Keep::From(id(args.bytes()?, 0)?));
         } else if more && args.flag("LIMIT") {
-            let number = parse_i64(args.bytes()?).ok_or(CommandError::NOT_INTEGER)?;
+            let number = args.int()?;
             let number = usize::try_from(number)
                 .map_err(|_| CommandError::reply("ERR The LIMIT argument must be >= 0."))?;
             limit = Some(number);

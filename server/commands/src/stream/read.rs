@@ -60,10 +60,7 @@ impl<'a> Request<'a> {
             }
             let left = args.remaining();
             if left > 1 && args.flag("BLOCK") {
-                let ms = parse_i64(args.bytes()?).ok_or_else(|| {
-                    CommandError::reply("ERR timeout is not an integer or out of range")
-                })?;
-                request.block_ms = Some(waiting::whole(ms)?);
+                request.block_ms = Some(waiting::milliseconds(args)?);
             } else if left > 1 && args.flag("COUNT") {
                 let count = usize::try_from(args.int()?).unwrap_or(0);
                 request.count = if count == 0 { usize::MAX } else { count };

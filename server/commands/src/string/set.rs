@@ -8,7 +8,7 @@ use super::super::args::{Args, is_one_of};
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
-use super::super::number::parse_i64;
+use super::super::number::{parse_count, parse_i64};
 use super::super::traits::{NewerForm, UnixTime};
 use super::compare::{self, Test};
 use super::{Unit, absolute_ms, answer, delete};
@@ -35,7 +35,7 @@ pub(super) const TIME: UnixTime = UnixTime::Among(|args, at| match at {
 
 /// Where MSETEX has a Unix time. Its options follow the pairs.
 pub(super) const TIME_BEHIND_PAIRS: UnixTime = UnixTime::Among(|args, at| match at {
-    1 => pair_count(args[1]).map_or(args.len(), |count| 1 + 2 * count),
+    1 => parse_count(args[1]).map_or(args.len(), |count| 1 + 2 * count),
     _ => 0,
 });
 
@@ -276,12 +276,6 @@ pub(super) fn msetnx(
     Ok(())
 }
 
-/// The number of keys of MSETEX.
-fn pair_count(text: &[u8]) -> Option<usize> {
-    let count = parse_i64(text).filter(|count| (1..=i32::MAX.into()).contains(count))?;
-    Some(count as usize)
-}
-
 /// MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds |
 /// PXAT unix-time-milliseconds | KEEPTTL]: all or nothing.
 pub(super) fn msetex(
@@ -289,7 +283,7 @@ pub(super) fn msetex(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let count = pair_count(args.bytes()?).ok_or(CommandError::INVALID_NUMKEYS)?;
+    let count = parse_count(args.bytes()?).ok_or(CommandError::INVALID_NUMKEYS)?;
     let pairs = args.several(2 * count);
     let (pairs, _) = pairs.map_err(|_| CommandError::PAIRS_MISMATCH)?.as_chunks();
     let options = Options::parse(args, false)?;

@@ -11,7 +11,7 @@ use storage::types::{Item, SetRef, SortedSetRef};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::{parse_f64, parse_i64};
+use super::super::number::{parse_f64, parse_usize};
 use super::super::traits::NewerForm;
 use super::super::work::Work;
 use super::{store, write_header, write_pair};
@@ -25,7 +25,7 @@ pub(super) const COUNTING: NewerForm = NewerForm {
         let is = |arg: &[u8], word: &[u8]| arg.eq_ignore_ascii_case(word);
         // Keys may have these names too, so skip them. In the longer STORE commands, a destination precedes `numkeys`.
         let at = 1 + usize::from(args[0].len() > "zunion".len());
-        let keys = parse_i64(args[at]).and_then(|keys| usize::try_from(keys).ok());
+        let keys = parse_usize(args[at]);
         let options = keys.and_then(|keys| args[at + 1..].get(keys..));
         let mut pairs = options.unwrap_or_default().windows(2);
         pairs.any(|pair| is(pair[0], b"AGGREGATE") && is(pair[1], b"COUNT"))
@@ -260,9 +260,7 @@ impl Options {
             } else if reply == Reply::Members && args.flag("WITHSCORES") {
                 options.with_scores = true;
             } else if reply == Reply::Count && args.remaining() > 1 && args.flag("LIMIT") {
-                options.limit = parse_i64(args.bytes()?)
-                    .and_then(|limit| usize::try_from(limit).ok())
-                    .ok_or(CommandError::NEGATIVE_LIMIT)?;
+                options.limit = parse_usize(args.bytes()?).ok_or(CommandError::NEGATIVE_LIMIT)?;
             } else {
                 return Err(CommandError::SYNTAX);
             }

@@ -5,8 +5,7 @@ use resp::{Protocol, Writer};
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
-use super::super::take::Wanted;
+use super::super::take::{Wanted, optional_count};
 use super::{write_item, zset};
 use crate::budget::{self, Budget};
 
@@ -42,17 +41,7 @@ fn pop_of_one(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    if args.remaining() > 1 {
-        return Err(CommandError::SYNTAX);
-    }
-    let count = match args.peek() {
-        Some(count) => Some(
-            parse_i64(count)
-                .and_then(|count| usize::try_from(count).ok())
-                .ok_or(CommandError::NOT_POSITIVE)?,
-        ),
-        None => None,
-    };
+    let count = optional_count(args)?;
     let nested = count.is_some() && out.protocol() == Protocol::Resp3;
     let Some(len) = len(ctx, key)? else {
         out.array(0);

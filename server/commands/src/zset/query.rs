@@ -7,6 +7,7 @@ use storage::types::{MemberBound, SortedSetRef};
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
+use super::super::number::parse_i64;
 use super::bounds;
 use super::needs::span_of_members;
 
@@ -166,9 +167,8 @@ impl<'a> Ends<'a> {
         };
         Ok(match by {
             By::Rank => {
-                let all = [&b""[..], first, second];
-                let mut args = Args::new(&all);
-                Self::Ranks(args.int()?, args.int()?)
+                let rank = |text| parse_i64(text).ok_or(CommandError::NOT_INTEGER);
+                Self::Ranks(rank(first)?, rank(second)?)
             }
             By::Score => {
                 let (min, max) = bounds::scores(min, max)?;
