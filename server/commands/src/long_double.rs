@@ -177,17 +177,8 @@ impl LongDouble {
                 exponent,
             };
         }
-        let mut kept = &magnitude >> excess;
-        let half = magnitude.bit(excess - 1);
-        let below = inexact
-            || magnitude
-                .trailing_zeros()
-                .is_some_and(|zeros| zeros < excess - 1);
-        if half && (below || kept.bit(0)) {
-            kept += 1_u32;
-        }
         Self {
-            mantissa: kept.into(),
+            mantissa: shift_rounding(&magnitude, excess, inexact).into(),
             exponent: exponent + excess as i64,
         }
     }
@@ -205,13 +196,24 @@ impl LongDouble {
     }
 }
 
+/// Drops the lowest `bits` bits, at least one, and rounds to nearest, ties to even. With `inexact`, the number is a little more than given.
+fn shift_rounding(number: &BigUint, bits: u64, inexact: bool) -> BigUint {
+    let mut kept = number >> bits;
+    let half = number.bit(bits - 1);
+    let below = inexact
+        || number
+            .trailing_zeros()
+            .is_some_and(|zeros| zeros < bits - 1);
+    if half && (below || kept.bit(0)) {
+        kept += 1_u32;
+    }
+    kept
+}
+
 /// Splits `text` at one of `letters` into the digits and the exponent.
 fn split_power(text: &str, letters: [char; 2]) -> Option<(&str, i64)> {
     match text.split_once(letters) {
-        Some((digits, power)) => {
-            let power = power.parse::<i64>().ok().filter(|_| is_integer(power))?;
-            Some((digits, power))
-        }
+        Some((digits, power)) => Some((digits, power.parse().ok()?)),
         None => Some((text, 0)),
     }
 }
@@ -225,11 +227,6 @@ fn digits_to_number(text: &str, radix: u32) -> Option<(BigUint, i64)> {
     Some((number, fraction.len() as i64))
 }
 
-fn is_integer(text: &str) -> bool {
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
-}
-
 impl std::fmt::Display for LongDouble {
     /// Seventeen decimals, without trailing zeros.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -238,15 +235,7 @@ impl std::fmt::Display for LongDouble {
         let rounded = if self.exponent >= 0 {
             scaled << self.exponent as u64
         } else {
-            let shift = self.exponent.unsigned_abs();
-            let mut kept = &scaled >> shift;
-            let below = scaled
-                .trailing_zeros()
-                .is_some_and(|zeros| zeros < shift - 1);
-            if scaled.bit(shift - 1) && (below || kept.bit(0)) {
-                kept += 1_u32;
-            }
-            kept
+            shift_rounding(&scaled, self.exponent.unsigned_abs(), false)
         };
         let digits = format!(
             "{:0>width$}",
