@@ -11,6 +11,7 @@ use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
+use super::super::string::clamped_range;
 use super::super::traits::NewerForm;
 use super::{bit_at, bits, unit};
 
@@ -38,19 +39,8 @@ impl Span {
     /// The bits that the range covers in a string of `len` bytes.
     fn of(&self, len: usize) -> Range<usize> {
         let bits_per_unit = if self.in_bits { 1 } else { 8 };
-        let units = (len * 8 / bits_per_unit) as i64;
-        let from_end = |at: i64| {
-            if at < 0 {
-                at.saturating_add(units).max(0)
-            } else {
-                at
-            }
-        };
-        let (start, end) = (from_end(self.start), from_end(self.end).min(units - 1));
-        if start > end {
-            return 0..0;
-        }
-        start as usize * bits_per_unit..(end as usize + 1) * bits_per_unit
+        let units = clamped_range(self.start, self.end, len * 8 / bits_per_unit);
+        units.map_or(0..0, |(from, to)| from * bits_per_unit..to * bits_per_unit)
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) use compare::has_digest;
 pub(super) use expiry::{Unit, absolute_ms};
 
 use resp::Writer;
-use storage::dataset::Object;
+use storage::dataset::{Object, index_range};
 use storage::level::REDIS_8;
 use storage::types::StringRef;
 
@@ -184,6 +184,11 @@ pub(super) fn reserve_edit(
         places * CHUNK_BYTES + growth / TABLE_PARTS,
         longest,
     )
+}
+
+/// Like [`index_range`], but an `end` before the string means its first position.
+pub(super) fn clamped_range(start: i64, end: i64, len: usize) -> Option<(usize, usize)> {
+    index_range(start, end.max(-(len as i64)), len)
 }
 
 /// Removes a key, and sends the keyspace event. Returns false if the key did not exist.

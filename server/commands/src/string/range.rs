@@ -6,7 +6,7 @@ use storage::dataset::Expiry;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::{MAX_STRING_BYTES, reserve_edit, string};
+use super::{MAX_STRING_BYTES, clamped_range, reserve_edit, string};
 use crate::budget;
 
 /// Converts the inclusive `start` and `end` to a half-open range within `len`. Negative positions count from the end.
@@ -14,16 +14,7 @@ fn resolve(start: i64, end: i64, len: usize) -> Option<(usize, usize)> {
     if start < 0 && end < 0 && start > end {
         return None;
     }
-    let len = len as i64;
-    let from_end = |at: i64| {
-        if at < 0 {
-            at.saturating_add(len).max(0)
-        } else {
-            at
-        }
-    };
-    let (start, end) = (from_end(start), from_end(end).min(len - 1));
-    (len > 0 && start <= end).then(|| (start as usize, end as usize + 1))
+    clamped_range(start, end, len)
 }
 
 /// GETRANGE key start end, and SUBSTR

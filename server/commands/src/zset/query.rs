@@ -2,7 +2,7 @@
 
 use std::ops::{Bound, Range};
 
-use storage::dataset::{RankSelection, RankSpan};
+use storage::dataset::{RankSelection, RankSpan, index_range};
 use storage::types::{MemberBound, SortedSetRef};
 
 use super::super::args::Args;
@@ -138,24 +138,11 @@ impl<'a> Query<'a> {
 
 /// The ranks from `first` to `last`, both included. Negative ranks count from the end. With `reverse`, rank 0 is the last member.
 pub(super) fn rank_range(first: i64, last: i64, len: usize, reverse: bool) -> Range<usize> {
-    let len = len as i64;
-    let from_end = |rank: i64| {
-        if rank < 0 {
-            rank.saturating_add(len)
-        } else {
-            rank
-        }
-    };
-    let (first, last) = (from_end(first).max(0), from_end(last).min(len - 1));
-    if first > last {
-        return 0..0;
+    match index_range(first, last, len) {
+        None => 0..0,
+        Some((start, end)) if reverse => len - end..len - start,
+        Some((start, end)) => start..end,
     }
-    let (start, end) = if reverse {
-        (len - 1 - last, len - first)
-    } else {
-        (first, last + 1)
-    };
-    start as usize..end as usize
 }
 
 impl<'a> Ends<'a> {
