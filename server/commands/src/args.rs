@@ -81,6 +81,18 @@ impl<'a> Args<'a> {
         found
     }
 
+    /// Takes the next argument if it is one of these words, and returns that word's meaning.
+    pub(crate) fn choice<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
+        let (_, meaning) = words.iter().find(|(word, _)| self.flag(word))?;
+        Some(*meaning)
+    }
+
+    /// Takes the next argument if it is one of these words, and sets that word's flag. Returns whether it took one.
+    pub(crate) fn set_flag(&mut self, flags: &mut [(&str, &mut bool)]) -> bool {
+        let found = flags.iter_mut().find(|(word, _)| self.flag(word));
+        found.map(|(_, flag)| **flag = true).is_some()
+    }
+
     /// Returns a syntax error if arguments are left.
     pub fn finish(&self) -> CommandResult {
         if self.is_empty() {

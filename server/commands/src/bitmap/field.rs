@@ -5,7 +5,7 @@ use std::ops::Range;
 use resp::Writer;
 use storage::types::{Edit, StringRef, StringValue};
 
-use super::super::args::Args;
+use super::super::args::{Args, is_one_of};
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, READ};
@@ -19,12 +19,8 @@ pub(super) const KEY: KeySpec = MODIFY
     .notes("RO and access when all subcommands are GET");
 
 fn key_flags(args: &[&[u8]]) -> KeyFlags {
-    let has = |word: &[u8]| {
-        args.iter()
-            .skip(2)
-            .any(|arg| arg.eq_ignore_ascii_case(word))
-    };
-    let writes = has(b"set") || has(b"incrby");
+    let mut options = args.iter().skip(2);
+    let writes = options.any(|arg| is_one_of(arg, &["SET", "INCRBY"]));
     if writes { MODIFY.flags } else { READ.flags }
 }
 

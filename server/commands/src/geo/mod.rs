@@ -21,7 +21,7 @@ mod shape;
 
 use storage::types::SortedSetRef;
 
-use super::args::Args;
+use super::args::{Args, is_one_of};
 use super::cost::Cost;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
@@ -116,13 +116,8 @@ pub static COMMANDS: &[DataCommand] = &[
 
 /// Whether a GEORADIUS may store its result.
 fn stores(args: &[&[u8]]) -> bool {
-    let words = BEHIND_CENTRE.before_key;
-    let is_store = |arg: &&[u8]| {
-        words
-            .iter()
-            .any(|word| arg.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    args.iter().skip(BEHIND_MEMBER.from).any(is_store)
+    let mut options = args.iter().skip(BEHIND_MEMBER.from);
+    options.any(|arg| is_one_of(arg, BEHIND_CENTRE.before_key))
 }
 
 /// Takes a longitude and a latitude.

@@ -125,14 +125,12 @@ impl Conditions {
     }
 
     fn take(&mut self, args: &mut Args<'_>) -> bool {
-        let mut flags = [
+        args.set_flag(&mut [
             ("NX", &mut self.if_none),
             ("XX", &mut self.if_any),
             ("GT", &mut self.if_later),
             ("LT", &mut self.if_earlier),
-        ];
-        let found = flags.iter_mut().find(|(word, _)| args.flag(word));
-        found.map(|(_, flag)| **flag = true).is_some()
+        ])
     }
 
     /// True if the expiry `old` may become `new`. A field without expiry counts as one that expires after all others.

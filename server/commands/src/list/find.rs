@@ -116,13 +116,8 @@ pub(super) fn linsert(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    let after = if args.flag("AFTER") {
-        true
-    } else if args.flag("BEFORE") {
-        false
-    } else {
-        return Err(CommandError::SYNTAX);
-    };
+    let sides = [("AFTER", true), ("BEFORE", false)];
+    let after = args.choice(&sides).ok_or(CommandError::SYNTAX)?;
     let (pivot, element) = (args.bytes()?, args.bytes()?);
     if length(ctx, key)?.is_none() {
         out.integer(0);

@@ -161,13 +161,8 @@ fn write_item(item: Item<'_>, out: &mut Writer<'_>) {
 
 /// Takes LEFT or RIGHT.
 fn end(args: &mut Args<'_>) -> CommandResult<End> {
-    if args.flag("LEFT") {
-        Ok(End::Head)
-    } else if args.flag("RIGHT") {
-        Ok(End::Tail)
-    } else {
-        Err(CommandError::SYNTAX)
-    }
+    let ends = [("LEFT", End::Head), ("RIGHT", End::Tail)];
+    args.choice(&ends).ok_or(CommandError::SYNTAX)
 }
 
 /// The name of the event after elements were added.

@@ -104,13 +104,11 @@ pub(super) fn references(args: &mut Args<'_>, chosen: &mut Option<References>) -
     if chosen.is_some() {
         return false;
     }
-    let words = [
+    *chosen = args.choice(&[
         ("KEEPREF", References::Keep),
         ("DELREF", References::Delete),
         ("ACKED", References::Acked),
-    ];
-    let mut words = words.into_iter();
-    *chosen = words.find_map(|(word, references)| args.flag(word).then_some(references));
+    ]);
     chosen.is_some()
 }
 

@@ -19,6 +19,7 @@ use super::{limits, look, parse, stream, write_entries};
 use crate::budget::Budget;
 
 /// The arguments of XREAD and XREADGROUP.
+#[derive(Default)]
 pub(super) struct Request<'a> {
     /// The group and the consumer of XREADGROUP.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
@@ -45,13 +46,8 @@ impl<'a> Request<'a> {
         level: Level,
     ) -> CommandResult<Self> {
         let mut request = Self {
-            group: None,
-            noack: false,
-            claim_ms: None,
-            block_ms: None,
             count: usize::MAX,
-            keys: &[],
-            ids: &[],
+            ..Self::default()
         };
         loop {
             if args.is_empty() {

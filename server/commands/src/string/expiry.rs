@@ -19,16 +19,12 @@ pub(crate) enum Unit {
 impl Unit {
     /// Takes EX, PX, EXAT or PXAT if it is next.
     pub(crate) fn take(args: &mut Args<'_>) -> Option<Self> {
-        let units = [
+        args.choice(&[
             ("EX", Self::Seconds),
             ("PX", Self::Millis),
             ("EXAT", Self::AtSeconds),
             ("PXAT", Self::AtMillis),
-        ];
-        units
-            .into_iter()
-            .find(|(word, _)| args.flag(word))
-            .map(|(_, unit)| unit)
+        ])
     }
 
     /// Takes the option's value. `earlier` is the command's earlier expiry option, if any. Only the same option may follow it.

@@ -60,8 +60,9 @@ fn key_flags(args: &[&[u8]]) -> KeyFlags {
 }
 
 /// When SET may write.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Condition {
+    #[default]
     Always,
     IfAbsent,
     IfPresent,
@@ -69,6 +70,7 @@ enum Condition {
 }
 
 /// The options of SET and MSETEX.
+#[derive(Default)]
 struct Options<'a> {
     condition: Condition,
     /// The value or digest after IFEQ, IFNE, IFDEQ or IFDNE.
@@ -82,13 +84,7 @@ struct Options<'a> {
 impl<'a> Options<'a> {
     /// IFEQ and the other comparisons are options only if `may_compare`.
     fn parse(args: &mut Args<'a>, may_compare: bool) -> CommandResult<Self> {
-        let mut options = Self {
-            condition: Condition::Always,
-            compared: b"",
-            get: false,
-            keep_ttl: false,
-            expire: None,
-        };
+        let mut options = Self::default();
         while !args.is_empty() {
             if args.flag("NX") {
                 options.only(Condition::IfAbsent)?;

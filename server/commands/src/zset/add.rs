@@ -36,33 +36,19 @@ enum Decision {
 impl Rules {
     /// Takes NX, XX and CH, the flags that GEOADD has too.
     pub(crate) fn take_basic(&mut self, args: &mut Args<'_>) -> bool {
-        let flags = [
+        args.set_flag(&mut [
             ("NX", &mut self.nx),
             ("XX", &mut self.xx),
             ("CH", &mut self.ch),
-        ];
-        for (word, flag) in flags {
-            if args.flag(word) {
-                *flag = true;
-                return true;
-            }
-        }
-        false
+        ])
     }
 
     pub(super) fn take(&mut self, args: &mut Args<'_>) -> bool {
-        let flags = [
+        args.set_flag(&mut [
             ("GT", &mut self.gt),
             ("LT", &mut self.lt),
             ("INCR", &mut self.incr),
-        ];
-        for (word, flag) in flags {
-            if args.flag(word) {
-                *flag = true;
-                return true;
-            }
-        }
-        self.take_basic(args)
+        ]) || self.take_basic(args)
     }
 
     /// Refuses flags that exclude each other, or that do not allow this number of members.
@@ -148,13 +134,8 @@ fn parse(
         .iter()
         .map(|&[score, member]| Some((parse_f64(score)?, member)))
         .collect();
-    add(
-        ctx,
-        key,
-        rules,
-        &members.ok_or(CommandError::NOT_FLOAT)?,
-        out,
-    )
+    let members = members.ok_or(CommandError::NOT_FLOAT)?;
+    add(ctx, key, rules, &members, out)
 }
 
 /// Adds members to the sorted set at `key`, and replies as the [`Rules`] say.

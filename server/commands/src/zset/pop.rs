@@ -63,13 +63,8 @@ pub(super) fn zmpop(
 
 /// Takes MIN or MAX.
 pub(super) fn end(args: &mut Args<'_>) -> CommandResult<End> {
-    if args.flag("MIN") {
-        Ok(End::Min)
-    } else if args.flag("MAX") {
-        Ok(End::Max)
-    } else {
-        Err(CommandError::SYNTAX)
-    }
+    let ends = [("MIN", End::Min), ("MAX", End::Max)];
+    args.choice(&ends).ok_or(CommandError::SYNTAX)
 }
 
 /// Pops members from the first sorted set that exists.
