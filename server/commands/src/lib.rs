@@ -12,6 +12,7 @@ pub mod databases;
 pub mod docs;
 pub mod effects;
 pub mod error;
+mod expiry;
 pub mod glob;
 pub mod key_specs;
 pub mod long_double;

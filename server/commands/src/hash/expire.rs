@@ -9,10 +9,10 @@ use storage::types::{Edit, Hash};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
+use super::super::expiry::Unit;
 use super::super::number::parse_i64;
-use super::hash;
-use super::options::Conditions;
 use super::write::{Fields, check_type, notify_deleted};
+use super::{hash, options};
 
 /// No expiry of a field may lie beyond this, in milliseconds of Unix time.
 const MAX_EXPIRY_MS: i64 = (1 << 46) - 1;
@@ -22,56 +22,30 @@ const NO_FIELD: i64 = -2;
 /// The reply for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
 
-/// How a command counts time.
-#[derive(Clone, Copy)]
-pub(super) struct Scale {
-    /// Seconds, not milliseconds.
-    pub(super) seconds: bool,
-    /// Relative to now, not to 1970.
-    pub(super) from_now: bool,
+/// Converts an argument of `command` to Unix milliseconds.
+pub(super) fn parse_expiry(
+    arg: &[u8],
+    unit: Unit,
+    now_ms: u64,
+    command: &str,
+) -> CommandResult<u64> {
+    let value = parse_i64(arg).ok_or(CommandError::NOT_INTEGER)?;
+    if value < 0 {
+        return Err(CommandError::reply("ERR invalid expire time, must be >= 0"));
+    }
+    match unit.at_ms(value, now_ms) {
+        Some(at_ms @ ..=MAX_EXPIRY_MS) => Ok(at_ms as u64),
+        _ => Err(CommandError::invalid_expire(command)),
+    }
 }
 
-impl Scale {
-    /// `EX`, `PX`, `EXAT` or `PXAT`, if it is the next argument.
-    pub(super) fn option(args: &mut Args<'_>) -> Option<Self> {
-        let scales = [
-            ("EX", true, true),
-            ("PX", false, true),
-            ("EXAT", true, false),
-            ("PXAT", false, false),
-        ];
-        let found = scales.into_iter().find(|(word, ..)| args.flag(word))?;
-        let (_, seconds, from_now) = found;
-        Some(Self { seconds, from_now })
-    }
-
-    /// Converts an argument of `command` to Unix milliseconds.
-    pub(super) fn expire_at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> CommandResult<u64> {
-        let value = parse_i64(arg).ok_or(CommandError::NOT_INTEGER)?;
-        if value < 0 {
-            return Err(CommandError::reply("ERR invalid expire time, must be >= 0"));
-        }
-        let base_ms = if self.from_now { now_ms as i64 } else { 0 };
-        let unit_ms = if self.seconds { 1000 } else { 1 };
-        if value > MAX_EXPIRY_MS / unit_ms || value * unit_ms > MAX_EXPIRY_MS - base_ms {
-            return Err(CommandError::invalid_expire(command));
-        }
-        Ok((value * unit_ms + base_ms) as u64)
-    }
-
-    /// Converts an expiry to the number in the reply.
-    fn notify(self, expire_at_ms: u64, ctx: &ReadContext<'_>) -> i64 {
-        let left_ms = match self.from_now {
-            true => expire_at_ms.saturating_sub(ctx.view.now_ms()),
-            false => ctx.skew.unix_ms(expire_at_ms),
-        };
-        let given = if self.seconds {
-            left_ms.div_ceil(1000)
-        } else {
-            left_ms
-        };
-        given as i64
-    }
+/// Converts an expiry to the number in the reply.
+fn in_unit(expire_at_ms: u64, unit: Unit, ctx: &ReadContext<'_>) -> i64 {
+    let ms = match unit.is_relative() {
+        true => expire_at_ms.saturating_sub(ctx.view.now_ms()),
+        false => ctx.skew.unix_ms(expire_at_ms),
+    };
+    ms.div_ceil(unit.ms() as u64) as i64
 }
 
 /// Takes `FIELDS numfields field...`.
@@ -138,15 +112,15 @@ pub(super) fn expire_field(
 
 fn expire_by(
     command: &str,
-    scale: Scale,
+    unit: Unit,
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, time) = (args.bytes()?, args.bytes()?);
     check_type(ctx, key)?;
-    let expire_at_ms = scale.expire_at_ms(time, ctx.txn.now_ms(), command)?;
-    let (conditions, fields) = Conditions::parse(args, ctx.txn.level())?;
+    let expire_at_ms = parse_expiry(time, unit, ctx.txn.now_ms(), command)?;
+    let (conditions, fields) = options::of_expire(args, ctx.txn.level())?;
     if !ctx.txn.exists(key)? {
         write_codes(vec![NO_FIELD; fields.len()], out);
         return Ok(());
@@ -197,7 +171,7 @@ pub(super) fn hexpire(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by("hexpire", SECONDS, ctx, args, out)
+    expire_by("hexpire", Unit::Seconds, ctx, args, out)
 }
 
 /// HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
@@ -206,7 +180,7 @@ pub(super) fn hpexpire(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by("hpexpire", MILLISECONDS, ctx, args, out)
+    expire_by("hpexpire", Unit::Millis, ctx, args, out)
 }
 
 /// HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
@@ -215,7 +189,7 @@ pub(super) fn hexpireat(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by("hexpireat", UNIX_SECONDS, ctx, args, out)
+    expire_by("hexpireat", Unit::AtSeconds, ctx, args, out)
 }
 
 /// HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
@@ -224,7 +198,7 @@ pub(super) fn hpexpireat(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by("hpexpireat", UNIX_MILLISECONDS, ctx, args, out)
+    expire_by("hpexpireat", Unit::AtMillis, ctx, args, out)
 }
 
 /// HPERSIST key FIELDS numfields field [field ...]
@@ -266,25 +240,8 @@ pub(super) fn persist_field(hash: &mut Hash, field: &[u8], edit: &mut Edit<'_>) 
     }
 }
 
-const SECONDS: Scale = Scale {
-    seconds: true,
-    from_now: true,
-};
-const MILLISECONDS: Scale = Scale {
-    seconds: false,
-    from_now: true,
-};
-const UNIX_SECONDS: Scale = Scale {
-    seconds: true,
-    from_now: false,
-};
-const UNIX_MILLISECONDS: Scale = Scale {
-    seconds: false,
-    from_now: false,
-};
-
-fn notify(
-    scale: Scale,
+fn reply_expiries(
+    unit: Unit,
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
@@ -299,7 +256,7 @@ fn notify(
         out.integer(match found {
             None => NO_FIELD,
             Some((_, None)) => NO_EXPIRY,
-            Some((_, Some(expire_at_ms))) => scale.notify(expire_at_ms, ctx),
+            Some((_, Some(expire_at_ms))) => in_unit(expire_at_ms, unit, ctx),
         });
     }
     Ok(())
@@ -311,7 +268,7 @@ pub(super) fn httl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    notify(SECONDS, ctx, args, out)
+    reply_expiries(Unit::Seconds, ctx, args, out)
 }
 
 /// HPTTL key FIELDS numfields field [field ...]
@@ -320,7 +277,7 @@ pub(super) fn hpttl(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    notify(MILLISECONDS, ctx, args, out)
+    reply_expiries(Unit::Millis, ctx, args, out)
 }
 
 /// HEXPIRETIME key FIELDS numfields field [field ...]
@@ -329,7 +286,7 @@ pub(super) fn hexpiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    notify(UNIX_SECONDS, ctx, args, out)
+    reply_expiries(Unit::AtSeconds, ctx, args, out)
 }
 
 /// HPEXPIRETIME key FIELDS numfields field [field ...]
@@ -338,5 +295,5 @@ pub(super) fn hpexpiretime(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    notify(UNIX_MILLISECONDS, ctx, args, out)
+    reply_expiries(Unit::AtMillis, ctx, args, out)
 }

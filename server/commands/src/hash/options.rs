@@ -4,9 +4,10 @@ use storage::level::{Level, REDIS_8};
 
 use super::super::args::{Args, is_one_of};
 use super::super::error::{CommandError, CommandResult};
+use super::super::expiry::{Conditions, Unit};
 use super::super::number::parse_count;
 use super::super::traits::{NewerForm, UnixTime};
-use super::expire::{Scale, fields};
+use super::expire::{fields, parse_expiry};
 
 /// All options of these commands.
 const WORDS: &[&str] = &[
@@ -91,55 +92,26 @@ fn counted<'a>(
     fields.map_err(|_| CommandError::TOO_FEW_FIELDS)
 }
 
-/// NX, XX, GT and LT.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Conditions {
-    if_none: bool,
-    if_any: bool,
-    if_later: bool,
-    if_earlier: bool,
-}
-
-impl Conditions {
-    /// Takes the arguments of HEXPIRE after its time. Returns the fields too.
-    pub(super) fn parse<'a>(
-        args: &mut Args<'a>,
-        level: Level,
-    ) -> CommandResult<(Self, &'a [&'a [u8]])> {
-        let mut given = Self::default();
-        if level < REDIS_8 {
-            given.take(args);
-            return Ok((given, fields(args, CommandError::NUMFIELDS)?));
-        }
-        let list = |args: &mut Args<'a>| match args.remaining() {
-            ..2 => Err(CommandError::EMPTY_FIELDS),
-            _ => counted(args, 1, CommandError::NUMFIELDS),
-        };
-        let fields = take_all(args, list, |args| Ok(given.take(args)))?;
-        // XX may go with GT or LT, as in Valkey and in EXPIRE.
-        let compares = given.if_later || given.if_earlier;
-        if given.if_none && (given.if_any || compares) || given.if_later && given.if_earlier {
-            return Err(CommandError::MULTIPLE_CONDITIONS);
-        }
-        Ok((given, fields))
+/// Takes the arguments of HEXPIRE after its time. Returns the conditions and the fields.
+pub(super) fn of_expire<'a>(
+    args: &mut Args<'a>,
+    level: Level,
+) -> CommandResult<(Conditions, &'a [&'a [u8]])> {
+    let mut given = Conditions::default();
+    if level < REDIS_8 {
+        given.take(args);
+        return Ok((given, fields(args, CommandError::NUMFIELDS)?));
     }
-
-    fn take(&mut self, args: &mut Args<'_>) -> bool {
-        args.set_flag(&mut [
-            ("NX", &mut self.if_none),
-            ("XX", &mut self.if_any),
-            ("GT", &mut self.if_later),
-            ("LT", &mut self.if_earlier),
-        ])
-    }
-
-    /// True if the expiry `old` may become `new`. A field without expiry counts as one that expires after all others.
-    pub(super) fn allow(self, old: Option<u64>, new: u64) -> bool {
-        (!self.if_none || old.is_none())
-            && (!self.if_any || old.is_some())
-            && (!self.if_later || old.is_some_and(|old| new > old))
-            && (!self.if_earlier || old.is_none_or(|old| new < old))
-    }
+    let list = |args: &mut Args<'a>| match args.remaining() {
+        ..2 => Err(CommandError::EMPTY_FIELDS),
+        _ => counted(args, 1, CommandError::NUMFIELDS),
+    };
+    let fields = take_all(args, list, |args| Ok(given.take(args)))?;
+    // XX may go with GT or LT, as in Valkey and in EXPIRE.
+    given
+        .check()
+        .map_err(|_| CommandError::MULTIPLE_CONDITIONS)?;
+    Ok((given, fields))
 }
 
 /// How HGETEX and HSETEX change a field's expiry.
@@ -181,8 +153,8 @@ impl Grammar {
         expiry: &mut Expiry,
         now_ms: u64,
     ) -> CommandResult<bool> {
-        let ((word, meaning), scale) = (self.word, Scale::option(args));
-        if scale.is_none() && !args.flag(word) {
+        let ((word, meaning), unit) = (self.word, Unit::take(args));
+        if unit.is_none() && !args.flag(word) {
             return Ok(false);
         }
         if *expiry != Expiry::Default {
@@ -190,11 +162,11 @@ impl Grammar {
                 "ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
             )));
         }
-        *expiry = match scale {
+        *expiry = match unit {
             None => meaning,
-            Some(scale) => {
+            Some(unit) => {
                 let time = args.bytes().map_err(|_| CommandError::NO_EXPIRE_TIME)?;
-                Expiry::AtMs(scale.expire_at_ms(time, now_ms, self.name)?)
+                Expiry::AtMs(parse_expiry(time, unit, now_ms, self.name)?)
             }
         };
         Ok(true)

@@ -6,90 +6,26 @@ use crate::args::Args;
 use crate::budget;
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
+use crate::expiry::{Conditions, Unit};
 use crate::number::parse_i64;
 
-/// How EXPIRE and related commands interpret their number.
-#[derive(Clone, Copy)]
-struct Scale {
-    command: &'static str,
-    unit_ms: i64,
-    from_now: bool,
-}
-
-impl Scale {
-    /// The time in milliseconds of Unix time. It may have passed, even before 1970.
-    fn absolute_ms(self, value: i64, now_ms: u64) -> CommandResult<i64> {
-        let base = if self.from_now { now_ms as i64 } else { 0 };
-        let at = value
-            .checked_mul(self.unit_ms)
-            .and_then(|at| at.checked_add(base));
-        at.ok_or_else(|| CommandError::invalid_expire(self.command))
-    }
-}
-
-/// NX, XX, GT and LT.
-#[derive(Default)]
-struct Conditions {
-    if_none: bool,
-    if_any: bool,
-    if_later: bool,
-    if_earlier: bool,
-}
-
-impl Conditions {
-    fn parse(args: &mut Args<'_>) -> CommandResult<Self> {
-        let mut conditions = Self::default();
-        while let Some(option) = args.peek() {
-            if args.flag("NX") {
-                conditions.if_none = true;
-            } else if args.flag("XX") {
-                conditions.if_any = true;
-            } else if args.flag("GT") {
-                conditions.if_later = true;
-            } else if args.flag("LT") {
-                conditions.if_earlier = true;
-            } else {
-                return Err(CommandError::quoting([b"ERR Unsupported option ", option]));
-            }
-        }
-        let Self {
-            if_none,
-            if_any,
-            if_later,
-            if_earlier,
-        } = conditions;
-        if if_none && (if_any || if_later || if_earlier) {
-            let text = "ERR NX and XX, GT or LT options at the same time are not compatible";
-            return Err(CommandError::reply(text));
-        }
-        if if_later && if_earlier {
-            return Err(CommandError::reply(
-                "ERR GT and LT options at the same time are not compatible",
-            ));
-        }
-        Ok(conditions)
-    }
-
-    /// True if the expiry `old` may become `new`. A key without expiry counts as one that expires after all others.
-    fn allow(&self, old: Option<i64>, new: i64) -> bool {
-        !(self.if_none && old.is_some()
-            || self.if_any && old.is_none()
-            || self.if_later && old.is_none_or(|old| new <= old)
-            || self.if_earlier && old.is_some_and(|old| new >= old))
-    }
-}
-
 fn expire_by(
-    scale: Scale,
+    command: &str,
+    unit: Unit,
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, value) = (args.bytes()?, args.bytes()?);
-    let conditions = Conditions::parse(args)?;
+    let mut conditions = Conditions::default();
+    while conditions.take(args) {}
+    if let Some(option) = args.peek() {
+        return Err(CommandError::quoting([b"ERR Unsupported option ", option]));
+    }
+    conditions.check()?;
     let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
-    let now_ms = ctx.txn.now_ms();
-    let at = scale.absolute_ms(value, now_ms)?;
+    let at = unit.at_ms(value, ctx.txn.now_ms());
+    let at = at.ok_or_else(|| CommandError::invalid_expire(command))?;
     let old = ctx
         .txn
         .lookup(key)?
@@ -124,16 +60,7 @@ pub(super) fn expire(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by(
-        Scale {
-            command: "expire",
-            unit_ms: 1000,
-            from_now: true,
-        },
-        ctx,
-        args,
-        out,
-    )
+    expire_by("expire", Unit::Seconds, ctx, args, out)
 }
 
 /// PEXPIRE key milliseconds [NX | XX | GT | LT]
@@ -142,16 +69,7 @@ pub(super) fn pexpire(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by(
-        Scale {
-            command: "pexpire",
-            unit_ms: 1,
-            from_now: true,
-        },
-        ctx,
-        args,
-        out,
-    )
+    expire_by("pexpire", Unit::Millis, ctx, args, out)
 }
 
 /// EXPIREAT key unix-time-seconds [NX | XX | GT | LT]
@@ -160,16 +78,7 @@ pub(super) fn expireat(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by(
-        Scale {
-            command: "expireat",
-            unit_ms: 1000,
-            from_now: false,
-        },
-        ctx,
-        args,
-        out,
-    )
+    expire_by("expireat", Unit::AtSeconds, ctx, args, out)
 }
 
 /// PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]
@@ -178,16 +87,7 @@ pub(super) fn pexpireat(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    expire_by(
-        Scale {
-            command: "pexpireat",
-            unit_ms: 1,
-            from_now: false,
-        },
-        ctx,
-        args,
-        out,
-    )
+    expire_by("pexpireat", Unit::AtMillis, ctx, args, out)
 }
 
 /// PERSIST key

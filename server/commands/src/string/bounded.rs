@@ -6,9 +6,10 @@ use storage::dataset::{Expiry, Object};
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::expiry::{Unit, absolute_ms};
 use super::super::long_double::{LongDouble, Parsed};
 use super::super::number::parse_i64;
-use super::{Unit, absolute_ms, delete, number_text};
+use super::{delete, number_text};
 
 enum Increment {
     Integer(i64),

@@ -7,9 +7,10 @@ use storage::types::Kind;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
+use super::super::expiry::{Unit, absolute_ms};
 use super::super::key_specs::{KeySpec, MODIFY};
 use super::super::number::parse_i64;
-use super::{Unit, absolute_ms, answer, delete, string};
+use super::{answer, delete, string};
 use crate::budget::{self, Budget};
 
 /// The key of GETEX.

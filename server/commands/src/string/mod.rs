@@ -4,7 +4,6 @@ mod bounded;
 mod compare;
 mod count;
 mod docs;
-mod expiry;
 mod get;
 mod lcs;
 mod needs;
@@ -12,7 +11,6 @@ mod range;
 mod set;
 
 pub(super) use compare::has_digest;
-pub(super) use expiry::{Unit, absolute_ms};
 
 use resp::Writer;
 use storage::dataset::{Object, index_range};

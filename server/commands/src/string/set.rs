@@ -7,11 +7,12 @@ use storage::level::REDIS_8;
 use super::super::args::{Args, is_one_of};
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::expiry::{Unit, absolute_ms};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
 use super::super::number::{parse_count, parse_i64};
 use super::super::traits::{NewerForm, UnixTime};
 use super::compare::{self, Test};
-use super::{Unit, absolute_ms, answer, delete};
+use super::{answer, delete};
 use crate::budget::Budget;
 
 /// SET returns the old value only with GET.
