@@ -19,6 +19,7 @@ pub mod long_double;
 pub mod needs;
 pub mod number;
 pub mod positions;
+mod reply;
 pub mod sample;
 pub mod scan;
 pub mod secrets;

@@ -202,7 +202,12 @@ fn write_text(name: &str, text: &str, out: &mut Writer<'_>) {
 pub fn write_docs(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
     let start = out.mark();
     let doc = of(spec.name);
-    let mut fields = doc.map_or(0, |doc| write_summary(doc, out));
+    let mut fields = 0;
+    if let Some(doc) = doc {
+        write_text("summary", doc.summary, out);
+        write_text("since", doc.since, out);
+        fields += 2;
+    }
     write_text("group", spec.group.name(), out);
     fields += 1;
     if let Some(module) = spec.group.module() {
@@ -222,13 +227,6 @@ pub fn write_docs(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
     out.map_since(start, fields);
 }
 
-/// Writes the fields before the group, and returns their number.
-fn write_summary(doc: &Doc, out: &mut Writer<'_>) -> usize {
-    write_text("summary", doc.summary, out);
-    write_text("since", doc.since, out);
-    2
-}
-
 /// Writes the fields after the group, and returns their number.
 fn write_details(doc: &Doc, out: &mut Writer<'_>) -> usize {
     let mut fields = 0;
@@ -236,21 +234,11 @@ fn write_details(doc: &Doc, out: &mut Writer<'_>) -> usize {
         write_text("complexity", complexity, out);
         fields += 1;
     }
-    if doc.system || doc.deprecated.is_some() {
-        out.bulk(b"doc_flags");
-        let flags = [
-            (doc.deprecated.is_some(), "deprecated"),
-            (doc.system, "syscmd"),
-        ];
-        write_words(
-            flags
-                .into_iter()
-                .filter(|(set, _)| *set)
-                .map(|(_, word)| word),
-            out,
-        );
-        fields += 1;
-    }
+    let flags = [
+        (doc.deprecated.is_some(), "deprecated"),
+        (doc.system, "syscmd"),
+    ];
+    fields += write_flags("doc_flags", &flags, out);
     if let Some((since, replaced_by)) = doc.deprecated {
         write_text("deprecated_since", since, out);
         write_text("replaced_by", replaced_by, out);
@@ -262,6 +250,17 @@ fn write_details(doc: &Doc, out: &mut Writer<'_>) -> usize {
         fields += 1;
     }
     fields
+}
+
+/// Writes the field `name` with the flags that are set, if there are any. Returns the number of fields written.
+fn write_flags(name: &str, flags: &[(bool, &'static str)], out: &mut Writer<'_>) -> usize {
+    let mut set = flags.iter().filter(|(is_set, _)| *is_set).peekable();
+    if set.peek().is_none() {
+        return 0;
+    }
+    out.bulk(name.as_bytes());
+    write_words(set.map(|(_, word)| *word), out);
+    1
 }
 
 fn write_arguments(arguments: &[Argument], out: &mut Writer<'_>) {
@@ -300,17 +299,7 @@ fn write_argument(argument: &Argument, out: &mut Writer<'_>) {
         (argument.multiple, "multiple"),
         (argument.token_each, "multiple_token"),
     ];
-    if flags.iter().any(|(set, _)| *set) {
-        out.bulk(b"flags");
-        write_words(
-            flags
-                .into_iter()
-                .filter(|(set, _)| *set)
-                .map(|(_, word)| word),
-            out,
-        );
-        fields += 1;
-    }
+    fields += write_flags("flags", &flags, out);
     if !nested.is_empty() {
         out.bulk(b"arguments");
         write_arguments(nested, out);

@@ -1,11 +1,12 @@
 //! Places one by one: GEOADD GEOPOS GEODIST GEOHASH.
 
-use resp::{Protocol, Writer};
+use resp::Writer;
 use storage::level::REDIS_8;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
+use super::super::reply::write_float;
 use super::super::zset::add::{Rules, add};
 use super::super::zset::zset;
 use super::cell::Point;
@@ -90,11 +91,7 @@ pub(super) fn write_point(point: Point, is_short: bool, out: &mut Writer<'_>) {
         }
         let text = format!("{coordinate:.DECIMALS$}");
         let text = text.trim_end_matches('0').trim_end_matches('.');
-        let text = if text == "-0" { "0" } else { text };
-        match out.protocol() {
-            Protocol::Resp2 => out.bulk(text.as_bytes()),
-            Protocol::Resp3 => out.raw(format!(",{text}\r\n").as_bytes()),
-        }
+        write_float(if text == "-0" { "0" } else { text }, out);
     }
 }
 

@@ -8,9 +8,9 @@ use storage::types::{HashRef, Item};
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::reply::{write_header, write_item};
 use super::super::sample::{self, Draw};
 use super::hash;
-use super::read::write_item;
 use crate::budget::Budget;
 
 /// HRANDFIELD key [count [WITHVALUES]]
@@ -62,7 +62,7 @@ fn repeated(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let start = out.mark();
-    header(count, with_values, out);
+    write_header(count, with_values, out);
     for _ in 0..count {
         if let Some(pair) = hash.random(&mut || ctx.random()) {
             write_pair(pair, with_values, out);
@@ -81,7 +81,7 @@ fn different(
 ) {
     let len = hash.len();
     let count = count.min(len);
-    header(count, with_values, out);
+    write_header(count, with_values, out);
     if count == 0 {
         return;
     }
@@ -101,12 +101,6 @@ fn different(
             write_pair(pair, with_values, out);
         }
     }
-}
-
-/// With values RESP3 has pairs, RESP2 a flat list.
-fn header(count: usize, with_values: bool, out: &mut Writer<'_>) {
-    let flat = with_values && out.protocol() == Protocol::Resp2;
-    out.array(if flat { 2 * count } else { count });
 }
 
 fn write_pair((field, value): (Item<'_>, Item<'_>), with_values: bool, out: &mut Writer<'_>) {

@@ -8,28 +8,21 @@ use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
 use super::expire::{Outcome, expire_field, fields, persist_field};
 use super::options::{self, Expiry, SetOptions};
-use super::read::write_item;
+use super::read::write_value;
 use super::with_hash;
 use super::write::{Fields, check_type, notify_deleted};
 use crate::budget::{self, Budget};
 
 /// Writes the value of a field, or null. Returns whether the field exists.
-fn write_value(
+fn answer_field(
     hash: Option<HashRef<'_>>,
     field: &[u8],
     hasher: impl FnOnce(&[u8]) -> u32,
     out: &mut Writer<'_>,
 ) -> bool {
-    match hash.and_then(|hash| hash.get(field, hasher)) {
-        Some(value) => {
-            write_item(value, out);
-            true
-        }
-        None => {
-            out.null();
-            false
-        }
-    }
+    let value = hash.and_then(|hash| hash.get(field, hasher));
+    write_value(value, out);
+    value.is_some()
 }
 
 /// HGETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]
@@ -47,7 +40,7 @@ pub(super) fn hgetex(
     if expiry == Expiry::Default || !ctx.txn.exists(key)? {
         return with_hash(ctx, key, |hash, hasher| {
             for field in fields {
-                write_value(hash, field, hasher, out);
+                answer_field(hash, field, hasher, out);
             }
         });
     }
@@ -55,7 +48,7 @@ pub(super) fn hgetex(
         hash.expect_expiry(edit);
         let change = |field: &&[u8]| {
             let view = hash.as_ref().at(edit.expiry_ms());
-            match write_value(Some(view), field, |field| edit.hash(field), out) {
+            match answer_field(Some(view), field, |field| edit.hash(field), out) {
                 true => change_expiry(hash, field, expiry, edit),
                 false => Outcome::NoField,
             }
@@ -113,7 +106,7 @@ pub(super) fn hgetdel(
         // One by one: a field that is named twice has no value the second time.
         let delete = |field: &&[u8]| {
             let view = hash.as_ref().at(edit.expiry_ms());
-            write_value(Some(view), field, |field| edit.hash(field), out)
+            answer_field(Some(view), field, |field| edit.hash(field), out)
                 && hash.remove(field, edit)
         };
         let deleted: Fields<'_> = fields.iter().copied().filter(delete).collect();

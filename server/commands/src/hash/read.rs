@@ -7,6 +7,7 @@ use storage::types::{HashRef, Item};
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::CommandResult;
+use super::super::reply::write_item;
 use super::super::scan::{Options, Over, cursor};
 use super::{hash, value};
 use crate::budget::Budget;
@@ -42,16 +43,12 @@ pub(super) fn hmget(
     Ok(())
 }
 
-fn write_value(value: Option<Item<'_>>, out: &mut Writer<'_>) {
+/// Writes the value of a field, or null.
+pub(super) fn write_value(value: Option<Item<'_>>, out: &mut Writer<'_>) {
     match value {
         Some(value) => write_item(value, out),
         None => out.null(),
     }
-}
-
-/// An element as a bulk string.
-pub(super) fn write_item(item: Item<'_>, out: &mut Writer<'_>) {
-    out.bulk(item.bytes(&mut itoa::Buffer::new()));
 }
 
 /// HGETALL key

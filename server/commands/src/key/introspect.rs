@@ -8,6 +8,7 @@ use storage::types::{Encoding, parse_int};
 use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
+use crate::reply::help_lines;
 
 /// Redis 7 shares one object for each of these integers, and reports that its references are too many to count.
 const SHARED_INTEGERS: std::ops::Range<i64> = 0..10_000;
@@ -152,7 +153,7 @@ pub(super) fn object_help(
         ("IDLETIME <key>", "Seconds since the key was last used."),
         ("REFCOUNT <key>", "Number of references to the value."),
     ];
-    help("OBJECT", SUBCOMMANDS, out);
+    help_lines("OBJECT", SUBCOMMANDS, out);
     Ok(())
 }
 
@@ -181,18 +182,6 @@ pub(super) fn memory_help(
     } else {
         &[USAGE]
     };
-    help("MEMORY", known, out);
+    help_lines("MEMORY", known, out);
     Ok(())
-}
-
-/// The reply of a container's HELP, in Redis's form.
-pub(crate) fn help(container: &str, subcommands: &[(&str, &str)], out: &mut Writer<'_>) {
-    out.array(1 + 2 * (subcommands.len() + 1));
-    out.simple(&format!(
-        "{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
-    ));
-    for (usage, explanation) in subcommands.iter().chain([&("HELP", "Print this help.")]) {
-        out.simple(usage);
-        out.simple(&format!("    {explanation}"));
-    }
 }

@@ -12,8 +12,6 @@ mod walk;
 
 pub use debug::DEBUG;
 
-pub(super) use introspect::help;
-
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::REPLICATION;
 

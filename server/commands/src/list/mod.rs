@@ -8,10 +8,9 @@ mod moves;
 mod needs;
 mod position;
 
-use resp::Writer;
 use storage::dataset::{Object, index_range};
 use storage::level::WAITS;
-use storage::types::{End, Item, ListRef};
+use storage::types::{End, ListRef};
 
 use super::args::{self, Args};
 use super::context::WriteContext;
@@ -152,11 +151,6 @@ fn length(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<Option<us
         Some(object) => Ok(Some(list(&object)?.len())),
         None => Ok(None),
     }
-}
-
-/// An element as a bulk string.
-fn write_item(item: Item<'_>, out: &mut Writer<'_>) {
-    out.bulk(item.bytes(&mut itoa::Buffer::new()));
 }
 
 /// Takes LEFT or RIGHT.

@@ -5,7 +5,8 @@ use resp::Writer;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::{index_range, length, list, notify_removal, place, write_item};
+use super::super::reply::write_item;
+use super::{index_range, length, list, notify_removal, place};
 
 /// LLEN key
 pub(super) fn llen(

@@ -11,13 +11,14 @@ use storage::rdb;
 use super::compiled::with_lua;
 use super::docs;
 use super::editions::{self, edition};
-use super::keep::{help_lines, is_flush_mode, unkeyed};
+use super::keep::{is_flush_mode, unkeyed};
 use crate::args::Args;
 use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
 use crate::effects::rules;
 use crate::error::{CommandError, CommandResult};
 use crate::glob;
+use crate::reply::help_lines;
 use crate::spec::{DataCommand, Flags, Group};
 
 const WRITES: Flags = Flags::WRITE.with(Flags::NOSCRIPT);

@@ -12,6 +12,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::docs::Doc;
 use crate::effects::{NeedsEffects, rules};
 use crate::error::{CommandError, CommandResult};
+use crate::reply::help_lines;
 use crate::spec::{DataCommand, DataHandler, Flags, Group, WriteFn};
 use crate::spread::Spread;
 
@@ -143,16 +144,4 @@ fn help(_: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
         out,
     );
     Ok(())
-}
-
-/// Writes the reply of HELP: the usage of `container`, then two lines for each subcommand: its syntax and its description.
-pub fn help_lines(container: &str, lines: &[(&str, &str)], out: &mut Writer<'_>) {
-    out.array(1 + 2 * lines.len() + 2);
-    out.simple(&format!(
-        "{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
-    ));
-    for (usage, text) in lines.iter().chain(&[("HELP", "Print this help.")]) {
-        out.simple(usage);
-        out.simple(&format!("    {text}"));
-    }
 }

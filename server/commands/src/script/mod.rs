@@ -19,10 +19,10 @@ use super::key_specs::{KeySpec, MODIFY, READ};
 use super::number::parse_i64;
 use super::spec::{DataCommand, DataHandler, Flags, Group};
 
+pub use super::reply::help_lines;
 pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use editions::edition;
 pub use function::{library, reply_if_done};
-pub use keep::help_lines;
 pub use wait::{parse_wait, parse_wait_aof};
 
 /// The handler of a command that runs a script or function.

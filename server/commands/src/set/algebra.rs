@@ -13,8 +13,9 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_usize;
+use super::super::reply::write_item;
 use super::super::work::Work;
-use super::{set, write_item};
+use super::set;
 use crate::budget::{self, Budget};
 use crate::spec::Group;
 

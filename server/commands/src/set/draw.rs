@@ -9,9 +9,10 @@ use storage::types::{Edit, Set, SetRef};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
+use super::super::reply::write_item;
 use super::super::sample::{self, Draw};
 use super::super::take::optional_count;
-use super::{set, write_item};
+use super::set;
 use crate::budget::{self, Budget};
 
 /// SRANDMEMBER key [count]

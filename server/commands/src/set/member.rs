@@ -7,8 +7,9 @@ use storage::types::SetRef;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::CommandResult;
+use super::super::reply::write_item;
 use super::super::scan::{Options, Over, cursor};
-use super::{set, write_item};
+use super::set;
 
 /// SCARD key
 pub(super) fn scard(

@@ -5,9 +5,8 @@ mod docs;
 mod draw;
 mod member;
 
-use resp::Writer;
 use storage::dataset::{Object, Taken};
-use storage::types::{Item, SetRef};
+use storage::types::SetRef;
 
 use super::args;
 use super::cost::{self, Cost};
@@ -107,9 +106,4 @@ pub static COMMANDS: &[DataCommand] = &[
 /// Returns the object as a set. Refuses another type.
 fn set<'o>(object: &'o Object<'_>) -> CommandResult<SetRef<'o>> {
     object.set().ok_or(CommandError::WRONG_TYPE)
-}
-
-/// A member as a bulk string.
-fn write_item(item: Item<'_>, out: &mut Writer<'_>) {
-    out.bulk(item.bytes(&mut itoa::Buffer::new()));
 }

@@ -8,7 +8,7 @@ use storage::types::stream::{Stream, StreamId};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::key::help as write_help;
+use super::super::reply::help_lines;
 use super::{look, no_group_of_key, parse, stream};
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
@@ -230,6 +230,6 @@ pub(super) fn help(
             "Set behind which entry a group goes on.",
         ),
     ];
-    write_help("XGROUP", &subcommands, out);
+    help_lines("XGROUP", &subcommands, out);
     Ok(())
 }

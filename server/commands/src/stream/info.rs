@@ -9,7 +9,7 @@ use storage::types::stream::{Consumer, Group, StreamId, StreamRef};
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::key::help as write_help;
+use super::super::reply::help_lines;
 use super::{elapsed_ms, no_group_of_key, stream as of_type, write_entries, write_entry, write_id};
 use crate::budget::Budget;
 
@@ -37,21 +37,16 @@ pub(super) fn stream(
     let level = ctx.view.dataset().level();
     let idmp = (level >= REDIS_8).then(|| idmp_fields(stream));
     out.map(if count.is_some() { 9 } else { 10 } + idmp.map_or(0, |fields| fields.len()));
-    let mut number = |name: &str, number: u64| {
-        out.bulk(name.as_bytes());
-        out.integer(number as i64);
-    };
-    number("length", stream.len() as u64);
-    number("radix-tree-keys", stream.nodes() as u64);
-    number("radix-tree-nodes", stream.nodes() as u64 + 1);
+    write_number("length", stream.len() as u64, out);
+    write_number("radix-tree-keys", stream.nodes() as u64, out);
+    write_number("radix-tree-nodes", stream.nodes() as u64 + 1, out);
     let mut id = |name: &str, id: StreamId| {
         out.bulk(name.as_bytes());
         write_id(id, out);
     };
     id("last-generated-id", stream.last_id());
     id("max-deleted-entry-id", stream.max_deleted_id());
-    out.bulk(b"entries-added");
-    out.integer(stream.entries_added() as i64);
+    write_number("entries-added", stream.entries_added(), out);
     out.bulk(b"recorded-first-entry-id");
     write_id(stream.first_id(), out);
     match count {
@@ -59,10 +54,15 @@ pub(super) fn stream(
         None => write_ends(stream, out),
     }
     for (name, number) in idmp.into_iter().flatten() {
-        out.bulk(name.as_bytes());
-        out.integer(number as i64);
+        write_number(name, number, out);
     }
     Ok(())
+}
+
+/// Writes a field of a map whose value is a number.
+fn write_number(name: &str, number: u64, out: &mut Writer<'_>) {
+    out.bulk(name.as_bytes());
+    out.integer(number as i64);
 }
 
 fn idmp_fields(stream: StreamRef<'_>) -> [(&'static str, u64); 6] {
@@ -103,8 +103,7 @@ fn full(args: &mut Args<'_>) -> CommandResult<Option<usize>> {
 }
 
 fn write_ends(stream: StreamRef<'_>, out: &mut Writer<'_>) {
-    out.bulk(b"groups");
-    out.integer(stream.groups().len() as i64);
+    write_number("groups", stream.groups().len() as u64, out);
     let all = StreamId::MIN..=StreamId::MAX;
     for (name, entry) in [
         ("first-entry", stream.entries(all.clone()).next()),
@@ -129,8 +128,7 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
     for (name, group) in stream.groups() {
         out.map(7 + usize::from(level >= REDIS_8));
         write_group(stream, name, group, level, out);
-        out.bulk(b"pel-count");
-        out.integer(group.pending.len() as i64);
+        write_number("pel-count", group.pending.len() as u64, out);
         out.bulk(b"pending");
         out.array(group.pending.len().min(count));
         for (&id, pending) in group.pending.iter().take(count) {
@@ -146,8 +144,7 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
             write_consumer(name, consumer, group, count, out);
         }
         if level >= REDIS_8 {
-            out.bulk(b"nacked-count");
-            out.integer(group.released().count() as i64);
+            write_number("nacked-count", group.released().count() as u64, out);
         }
     }
 }
@@ -190,12 +187,10 @@ fn write_consumer(
     out.map(5);
     out.bulk(b"name");
     out.bulk(name);
-    out.bulk(b"seen-time");
-    out.integer(consumer.seen_ms as i64);
+    write_number("seen-time", consumer.seen_ms, out);
     out.bulk(b"active-time");
     out.integer(consumer.active_ms.map_or(-1, |at_ms| at_ms as i64));
-    out.bulk(b"pel-count");
-    out.integer(consumer.pending.len() as i64);
+    write_number("pel-count", consumer.pending.len() as u64, out);
     out.bulk(b"pending");
     let pending = consumer.pending.iter().take(count);
     let (start, mut written) = (out.mark(), 0);
@@ -223,10 +218,8 @@ pub(super) fn groups(
         out.map(6);
         out.bulk(b"name");
         out.bulk(name);
-        out.bulk(b"consumers");
-        out.integer(group.consumers.len() as i64);
-        out.bulk(b"pending");
-        out.integer(group.pending.len() as i64);
+        write_number("consumers", group.consumers.len() as u64, out);
+        write_number("pending", group.pending.len() as u64, out);
         out.bulk(b"last-delivered-id");
         write_id(group.last_id, out);
         write_progress(stream, group, ctx.view.dataset().level(), out);
@@ -251,10 +244,8 @@ pub(super) fn consumers(
         out.map(4);
         out.bulk(b"name");
         out.bulk(name);
-        out.bulk(b"pending");
-        out.integer(consumer.pending.len() as i64);
-        out.bulk(b"idle");
-        out.integer(elapsed_ms(now_ms, consumer.seen_ms) as i64);
+        write_number("pending", consumer.pending.len() as u64, out);
+        write_number("idle", elapsed_ms(now_ms, consumer.seen_ms), out);
         out.bulk(b"inactive");
         let inactive = consumer.active_ms.map(|at_ms| elapsed_ms(now_ms, at_ms));
         out.integer(inactive.map_or(-1, |ms| ms as i64));
@@ -277,6 +268,6 @@ pub(super) fn help(
             "Show what a stream is made of.",
         ),
     ];
-    write_help("XINFO", &subcommands, out);
+    help_lines("XINFO", &subcommands, out);
     Ok(())
 }

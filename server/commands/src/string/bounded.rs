@@ -1,6 +1,6 @@
 //! INCREX: an increment within bounds, together with an expiry.
 
-use resp::{Protocol, Writer};
+use resp::Writer;
 use storage::dataset::{Expiry, Object};
 
 use super::super::args::Args;
@@ -9,6 +9,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::expiry::{Unit, absolute_ms};
 use super::super::long_double::{LongDouble, Parsed};
 use super::super::number::parse_i64;
+use super::super::reply::write_float;
 use super::{delete, number_text};
 
 enum Increment {
@@ -192,14 +193,6 @@ impl Step {
                 Ok(sum.map(|_| Sum::Float(text)))
             }
         }
-    }
-}
-
-/// A double in RESP3, with more digits than [`Writer::double`] has.
-fn write_float(text: &str, out: &mut Writer<'_>) {
-    match out.protocol() {
-        Protocol::Resp2 => out.bulk(text.as_bytes()),
-        Protocol::Resp3 => out.raw(format!(",{text}\r\n").as_bytes()),
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) fn mget(
 }
 
 /// Replies with the string at `key`, or null. Returns false for null.
-fn answer_key(
+pub(super) fn answer_key(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
     out: &mut Writer<'_>,

@@ -12,6 +12,7 @@ use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
 use super::super::number::{parse_count, parse_i64};
 use super::super::traits::{NewerForm, UnixTime};
 use super::compare::{self, Test};
+use super::get::answer_key;
 use super::{answer, delete};
 use crate::budget::Budget;
 
@@ -326,11 +327,6 @@ pub(super) fn getset(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, value) = (args.bytes()?, args.bytes()?);
-    let budget = Budget::of_txn(ctx.txn);
-    match ctx.txn.lookup(key)? {
-        Some(object) => answer(&object, |len| budget.check(len), out)?,
-        None => out.null(),
-    }
-    put(ctx, key, value, Expiry::Clear)?;
-    Ok(())
+    answer_key(ctx, key, out)?;
+    put(ctx, key, value, Expiry::Clear)
 }

@@ -12,9 +12,10 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::{parse_f64, parse_usize};
+use super::super::reply::write_header;
 use super::super::traits::NewerForm;
 use super::super::work::Work;
-use super::{store, write_header, write_pair};
+use super::{store, write_pair};
 use crate::budget::{self, Budget};
 
 /// AGGREGATE COUNT.

@@ -8,8 +8,9 @@ use storage::types::{Item, SortedSetRef};
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::reply::{write_header, write_item};
 use super::super::sample::{self, Draw};
-use super::{write_header, write_item, write_pair, zset};
+use super::{write_pair, zset};
 use crate::budget::Budget;
 
 /// ZRANDMEMBER key [count [WITHSCORES]]

@@ -7,8 +7,9 @@ use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::long_text;
+use super::super::reply::write_item;
 use super::super::scan::{Options, Over, cursor};
-use super::{bounds, write_item, zset};
+use super::{bounds, zset};
 
 /// ZCARD key
 pub(super) fn zcard(

@@ -28,6 +28,7 @@ use super::key_specs::{DELETE, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, TAKE, 
 use super::needs::{
     all_members, key_itself, member_behind_number, one_member, shown_at_random, walked,
 };
+use super::reply::write_item;
 use super::spec::{DataCommand, Group};
 use super::traits::Time;
 use super::unchanged;
@@ -228,18 +229,7 @@ pub(super) fn zset<'o>(object: &'o Object<'_>) -> CommandResult<SortedSetRef<'o>
     object.zset().ok_or(CommandError::WRONG_TYPE)
 }
 
-/// A member as a bulk string.
-fn write_item(item: Item<'_>, out: &mut Writer<'_>) {
-    out.bulk(item.bytes(&mut itoa::Buffer::new()));
-}
-
-/// Opens an array of members. With scores RESP3 has pairs, RESP2 a flat list.
-fn write_header(count: usize, with_scores: bool, out: &mut Writer<'_>) {
-    let flat = with_scores && out.protocol() == Protocol::Resp2;
-    out.array(if flat { 2 * count } else { count });
-}
-
-/// A member in an array of [`write_header`].
+/// A member in an array of [`super::reply::write_header`].
 fn write_pair((member, score): (Item<'_>, f64), with_scores: bool, out: &mut Writer<'_>) {
     if with_scores && out.protocol() == Protocol::Resp3 {
         out.array(2);

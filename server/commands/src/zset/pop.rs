@@ -5,8 +5,9 @@ use resp::{Protocol, Writer};
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::reply::write_item;
 use super::super::take::{Wanted, optional_count};
-use super::{write_item, zset};
+use super::zset;
 use crate::budget::{self, Budget};
 
 /// The end to pop from.

@@ -6,8 +6,9 @@ use storage::dataset::{Object, View};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::CommandResult;
+use super::super::reply::write_header;
 use super::query::{By, Form, Query};
-use super::{store, write_header, write_pair, zset};
+use super::{store, write_pair, zset};
 
 /// ZRANGE
 pub(super) const ANY: Form = Form {
