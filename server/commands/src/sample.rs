@@ -1,10 +1,16 @@
-//! Elements drawn at random: SRANDMEMBER, HRANDFIELD, ZRANDMEMBER and SPOP.
+//! Elements drawn at random: SRANDMEMBER, HRANDFIELD and ZRANDMEMBER.
 
-use resp::{Mark, Writer};
+use std::collections::HashSet;
+
+use resp::{Mark, Protocol, Writer};
 use storage::dataset::Object;
+use storage::types::{HashRef, Item, SetRef, SortedSetRef};
 
+use super::args::Args;
 use super::budget::Budget;
+use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
+use super::reply::{write_header, write_item};
 
 /// To draw more than one in this many elements of a large collection, iterating over all of them is quicker than drawing until enough are
 /// distinct.
@@ -58,6 +64,145 @@ impl Draw {
             Self::Different(_) => Ok(()),
         }
     }
+}
+
+/// A collection to draw from.
+#[derive(Clone, Copy)]
+pub(crate) enum Pool<'o> {
+    Set(SetRef<'o>),
+    Sorted(SortedSetRef<'o>),
+    Hash(HashRef<'o>),
+}
+
+/// An element of a [`Pool`].
+#[derive(Clone, Copy)]
+enum Element<'o> {
+    Member(Item<'o>),
+    Scored((Item<'o>, f64)),
+    Field((Item<'o>, Item<'o>)),
+}
+
+impl<'o> Pool<'o> {
+    fn random(self, ctx: &ReadContext<'_>) -> Option<Element<'o>> {
+        let random = &mut || ctx.random();
+        match self {
+            Self::Set(set) => set.random(random).map(Element::Member),
+            Self::Sorted(set) => set.random(ctx.view.order(), random).map(Element::Scored),
+            Self::Hash(hash) => hash.random(random).map(Element::Field),
+        }
+    }
+
+    /// Writes an array of `count` distinct elements, or of all if there are fewer.
+    fn write_different(
+        self,
+        ctx: &ReadContext<'_>,
+        count: usize,
+        with_values: bool,
+        out: &mut Writer<'_>,
+    ) {
+        let (len, is_flat) = match self {
+            Self::Set(set) => (set.len(), set.is_flat()),
+            Self::Sorted(set) => (set.len(), set.is_flat()),
+            Self::Hash(hash) => (hash.len(), hash.is_flat()),
+        };
+        let count = count.min(len);
+        write_header(count, with_values, out);
+        if count == 0 {
+            return;
+        }
+        let mut write = |element: Element<'o>| element.write(with_values, out);
+        if is_flat || is_walk(count, len) {
+            let random = || ctx.random();
+            return match self {
+                Self::Set(set) => pick(set.iter().map(Element::Member), len, count, random, write),
+                Self::Sorted(set) => {
+                    let backwards = set.iter().rev().map(Element::Scored);
+                    pick(backwards, len, count, random, write)
+                }
+                Self::Hash(hash) => {
+                    pick(hash.iter().map(Element::Field), len, count, random, write)
+                }
+            };
+        }
+        let mut drawn: HashSet<Vec<u8>> = HashSet::with_capacity(count);
+        while drawn.len() < count
+            && let Some(element) = self.random(ctx)
+        {
+            if drawn.insert(element.name().to_vec()) {
+                write(element);
+            }
+        }
+    }
+}
+
+impl<'o> Element<'o> {
+    fn name(self) -> Item<'o> {
+        let (Self::Member(name) | Self::Scored((name, _)) | Self::Field((name, _))) = self;
+        name
+    }
+
+    /// Writes it into an array of [`write_header`].
+    fn write(self, with_value: bool, out: &mut Writer<'_>) {
+        if with_value && out.protocol() == Protocol::Resp3 {
+            out.array(2);
+        }
+        write_item(self.name(), out);
+        match self {
+            Self::Scored((_, score)) if with_value => out.double(score),
+            Self::Field((_, value)) if with_value => write_item(value, out),
+            _ => {}
+        }
+    }
+}
+
+/// Replies to `key [count [option]]`. The `option` asks for scores or values. `pool_of` returns `None` for another type.
+pub(crate) fn answer(
+    pool_of: for<'o> fn(&'o Object<'_>) -> Option<Pool<'o>>,
+    option: Option<&str>,
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let key = args.bytes()?;
+    if args.is_empty() {
+        let object = ctx.view.lookup(key)?;
+        let pool = object
+            .as_ref()
+            .map(|object| pool_of(object).ok_or(CommandError::WRONG_TYPE));
+        match pool.transpose()?.and_then(|pool| pool.random(ctx)) {
+            Some(element) => element.write(false, out),
+            None => out.null(),
+        }
+        return Ok(());
+    }
+    let count = args.int()?;
+    let draw = Draw::new(count)?;
+    let with_values = option.is_some_and(|word| args.flag(word));
+    args.finish()?;
+    if with_values && count.unsigned_abs() > i64::MAX as u64 / 2 {
+        return Err(CommandError::reply("ERR value is out of range"));
+    }
+    let Some(object) = ctx.view.lookup(key)? else {
+        out.array(0);
+        return Ok(());
+    };
+    let pool = pool_of(&object).ok_or(CommandError::WRONG_TYPE)?;
+    draw.check(Budget::of(&ctx.view))?;
+    if ctx.defers(draw.work(&object)) {
+        return Ok(());
+    }
+    match draw {
+        Draw::Different(count) => pool.write_different(ctx, count, with_values, out),
+        Draw::Repeated(count) => {
+            let start = out.mark();
+            write_header(count, with_values, out);
+            for element in (0..count).filter_map(|_| pool.random(ctx)) {
+                element.write(with_values, out);
+                check_reply(Budget::of(&ctx.view), out, start)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Refuses the command if its reply of repeated elements is already too long.

@@ -2,7 +2,6 @@
 
 mod count;
 mod docs;
-mod draw;
 mod expire;
 mod expiring;
 mod options;
@@ -47,7 +46,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::HSCAN, -3, HASH, &[READ], read::hscan)
         .cost(Cost::Of(cost::element_scan))
         .selecting(needs::walked),
-    DataCommand::read(docs::HRANDFIELD, -2, HASH, &[READ], draw::hrandfield)
+    DataCommand::read(docs::HRANDFIELD, -2, HASH, &[READ], read::hrandfield)
         .selecting(needs::shown_at_random),
     DataCommand::read(docs::HTTL, -5, HASH, &[READ], expire::httl)
         .selecting(needs::fields)

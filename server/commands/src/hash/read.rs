@@ -1,4 +1,4 @@
-//! Reading hashes: HGET HMGET HGETALL HKEYS HVALS HEXISTS HLEN HSTRLEN HSCAN.
+//! Reading hashes: HGET HMGET HGETALL HKEYS HVALS HEXISTS HLEN HSTRLEN HSCAN HRANDFIELD.
 
 use resp::Writer;
 use storage::dataset::Object;
@@ -8,6 +8,7 @@ use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::CommandResult;
 use super::super::reply::write_item;
+use super::super::sample::{self, Pool};
 use super::super::scan::{Options, Over, cursor};
 use super::{hash, value};
 use crate::budget::Budget;
@@ -178,4 +179,14 @@ pub(super) fn hscan(
         }
     }
     Ok(())
+}
+
+/// HRANDFIELD key [count [WITHVALUES]]
+pub(super) fn hrandfield(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let option = Some("WITHVALUES");
+    sample::answer(|it| it.hash().map(Pool::Hash), option, ctx, args, out)
 }

@@ -1,16 +1,14 @@
 //! Members drawn at random: SRANDMEMBER SPOP.
 
-use std::collections::HashSet;
-
 use resp::Writer;
 use storage::random;
-use storage::types::{Edit, Set, SetRef};
+use storage::types::{Edit, Set};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::reply::write_item;
-use super::super::sample::{self, Draw};
+use super::super::sample::{self, Pool};
 use super::super::take::optional_count;
 use super::set;
 use crate::budget::{self, Budget};
@@ -21,68 +19,10 @@ pub(super) fn srandmember(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let key = args.bytes()?;
-    if args.remaining() > 1 {
+    if args.remaining() > 2 {
         return Err(CommandError::SYNTAX);
     }
-    if args.is_empty() {
-        let object = ctx.view.lookup(key)?;
-        let set = object.as_ref().map(set).transpose()?;
-        match set.and_then(|set| set.random(&mut || ctx.random())) {
-            Some(member) => write_item(member, out),
-            None => out.null(),
-        }
-        return Ok(());
-    }
-    let draw = Draw::new(args.int()?)?;
-    let Some(object) = ctx.view.lookup(key)? else {
-        out.array(0);
-        return Ok(());
-    };
-    let set = set(&object)?;
-    draw.check(Budget::of(&ctx.view))?;
-    if ctx.defers(draw.work(&object)) {
-        return Ok(());
-    }
-    match draw {
-        Draw::Repeated(count) => {
-            let start = out.mark();
-            out.array(count);
-            for _ in 0..count {
-                if let Some(member) = set.random(&mut || ctx.random()) {
-                    write_item(member, out);
-                    sample::check_reply(Budget::of(&ctx.view), out, start)?;
-                }
-            }
-        }
-        Draw::Different(count) => different(ctx, set, count, out),
-    }
-    Ok(())
-}
-
-fn different(ctx: &ReadContext<'_>, set: SetRef<'_>, count: usize, out: &mut Writer<'_>) {
-    let len = set.len();
-    let count = count.min(len);
-    out.array(count);
-    if count == 0 {
-        return;
-    }
-    if set.is_flat() || sample::is_walk(count, len) {
-        let random = || ctx.random();
-        sample::pick(set.iter(), len, count, random, |member| {
-            write_item(member, out);
-        });
-        return;
-    }
-    let mut drawn: HashSet<Vec<u8>> = HashSet::with_capacity(count);
-    while drawn.len() < count {
-        let Some(member) = set.random(&mut || ctx.random()) else {
-            return;
-        };
-        if drawn.insert(member.to_vec()) {
-            write_item(member, out);
-        }
-    }
+    sample::answer(|it| it.set().map(Pool::Set), None, ctx, args, out)
 }
 
 /// SPOP key [count]

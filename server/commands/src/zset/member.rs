@@ -1,4 +1,4 @@
-//! Members one by one, and how many there are: ZCARD ZSCORE ZMSCORE ZRANK ZREVRANK ZCOUNT ZLEXCOUNT ZSCAN.
+//! Members one by one, and how many there are: ZCARD ZSCORE ZMSCORE ZRANK ZREVRANK ZCOUNT ZLEXCOUNT ZSCAN ZRANDMEMBER.
 
 use resp::{DoubleBuffer, Writer};
 use storage::types::SortedSetRef;
@@ -8,6 +8,7 @@ use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::long_text;
 use super::super::reply::write_item;
+use super::super::sample::{self, Pool};
 use super::super::scan::{Options, Over, cursor};
 use super::{bounds, zset};
 
@@ -189,4 +190,14 @@ pub(super) fn zscan(
         }
     }
     Ok(())
+}
+
+/// ZRANDMEMBER key [count [WITHSCORES]]
+pub(super) fn zrandmember(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let option = Some("WITHSCORES");
+    sample::answer(|it| it.zset().map(Pool::Sorted), option, ctx, args, out)
 }

@@ -5,7 +5,6 @@ mod algebra;
 mod blocking;
 mod bounds;
 mod docs;
-mod draw;
 mod member;
 mod needs;
 mod pop;
@@ -67,7 +66,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .newer_form(&super::scan::NO_SCORES)
         .cost(Cost::Of(cost::element_scan))
         .selecting(walked),
-    DataCommand::read(docs::ZRANDMEMBER, -2, ZSET, &[READ], draw::zrandmember)
+    DataCommand::read(docs::ZRANDMEMBER, -2, ZSET, &[READ], member::zrandmember)
         .selecting(shown_at_random),
     DataCommand::read(docs::ZRANGE, -4, ZSET, &[READ], range::zrange).selecting(needs::range),
     DataCommand::read(docs::ZRANGEBYSCORE, -4, ZSET, &[READ], range::zrangebyscore)
