@@ -4,6 +4,7 @@
 //! A handler parses all its arguments, makes one call into the data types, and then writes the reply. This order ensures that a command
 //! that fails has changed nothing.
 
+mod algebra;
 pub mod args;
 pub mod budget;
 pub mod context;

@@ -9,6 +9,7 @@ use resp::Writer;
 use storage::dataset::{Object, View};
 use storage::types::{Item, SetRef};
 
+use super::super::algebra::{Operation, look_up};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
@@ -21,14 +22,6 @@ use crate::spec::Group;
 
 /// With more sets than this, found or excluded members are remembered, instead of being looked up in each set.
 const ASKED_SETS: usize = 3;
-
-/// An operation on several sets.
-#[derive(Clone, Copy)]
-enum Operation {
-    Intersect,
-    Unite,
-    Subtract,
-}
 
 /// SINTER key [key ...]
 pub(super) fn sinter(
@@ -64,14 +57,13 @@ fn answer(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = args.rest();
-    budget::check_repeated_keys(&ctx.view, keys)?;
-    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
+    let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
     if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
     let start = out.mark();
     let mut count = 0;
-    operation.run(&ctx.view, &objects, &mut |member| {
+    run(operation, &ctx.view, &objects, &mut |member| {
         write_item(member, out);
         count += 1;
         ControlFlow::Continue(())
@@ -98,13 +90,12 @@ pub(super) fn sintercard(
         }
         limit = parse_usize(args.bytes()?).ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
-    budget::check_repeated_keys(&ctx.view, keys)?;
-    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
+    let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
     if ctx.defers(Work::Smallest.of(&objects)) {
         return Ok(());
     }
     let mut found = 0;
-    Operation::Intersect.run(&ctx.view, &objects, &mut |_| {
+    run(Operation::Intersect, &ctx.view, &objects, &mut |_| {
         found += 1;
         if found == limit {
             ControlFlow::Break(())
@@ -159,9 +150,8 @@ fn store(
     }
     {
         let view = ctx.txn.view();
-        budget::check_repeated_keys(&view, keys)?;
-        let objects = look_up(keys, |key| Ok(view.peek(key)?))?;
-        operation.run(&view, &objects, &mut |member| {
+        let objects = look_up(&view, keys, View::peek, is_source)?;
+        run(operation, &view, &objects, &mut |member| {
             members.push(member);
             match members.needed_bytes() > Budget::of(&view).bytes() {
                 true => ControlFlow::Break(()),
@@ -221,48 +211,30 @@ impl ResultMembers {
     }
 }
 
-/// Looks up the keys. Each must be a set or missing.
-fn look_up<'v>(
-    keys: &[&[u8]],
-    look_up: impl Fn(&[u8]) -> CommandResult<Option<Object<'v>>>,
-) -> CommandResult<Vec<Option<Object<'v>>>> {
-    let look_up = |key: &&[u8]| {
-        let object = look_up(key)?;
-        object.as_ref().map(set).transpose()?;
-        Ok(object)
-    };
-    keys.iter().map(look_up).collect()
+/// Whether an object can be a source.
+fn is_source(object: &Object<'_>) -> bool {
+    object.set().is_some()
 }
 
 /// Receives each member of a result. It may end the search.
 type Emit<'e> = dyn FnMut(Item<'_>) -> ControlFlow<()> + 'e;
 
-impl Operation {
-    fn work(self) -> Work {
-        match self {
-            Self::Intersect => Work::Smallest,
-            Self::Unite => Work::All,
-            Self::Subtract => Work::First,
-        }
-    }
-
-    fn run(
-        self,
-        view: &View<'_>,
-        objects: &[Option<Object<'_>>],
-        emit: &mut Emit<'_>,
-    ) -> CommandResult {
-        let sets = objects.iter().map(|object| object.as_ref().map(set));
-        let sets = sets
-            .map(Option::transpose)
-            .collect::<CommandResult<Vec<_>>>()?;
-        let _ = match self {
-            Self::Intersect => intersect(view, &sets, emit),
-            Self::Unite => unite(view, &sets, emit),
-            Self::Subtract => subtract(view, &sets, emit),
-        };
-        Ok(())
-    }
+fn run(
+    operation: Operation,
+    view: &View<'_>,
+    objects: &[Option<Object<'_>>],
+    emit: &mut Emit<'_>,
+) -> CommandResult {
+    let sets = objects.iter().map(|object| object.as_ref().map(set));
+    let sets = sets
+        .map(Option::transpose)
+        .collect::<CommandResult<Vec<_>>>()?;
+    let _ = match operation {
+        Operation::Intersect => intersect(view, &sets, emit),
+        Operation::Unite => unite(view, &sets, emit),
+        Operation::Subtract => subtract(view, &sets, emit),
+    };
+    Ok(())
 }
 
 /// A member to look up in sets.

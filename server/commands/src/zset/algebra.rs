@@ -8,6 +8,7 @@ use storage::dataset::{Object, View};
 use storage::level::REDIS_8;
 use storage::types::{Item, SetRef, SortedSetRef};
 
+use super::super::algebra::{Operation, look_up};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
@@ -16,7 +17,7 @@ use super::super::reply::write_header;
 use super::super::traits::NewerForm;
 use super::super::work::Work;
 use super::{store, write_pair};
-use crate::budget::{self, Budget};
+use crate::budget::Budget;
 
 /// AGGREGATE COUNT.
 pub(super) const COUNTING: NewerForm = NewerForm {
@@ -35,14 +36,6 @@ pub(super) const COUNTING: NewerForm = NewerForm {
 
 /// The fuel for looking up a member in a small set: see [`crate::cost`].
 const LOOKUP_STEPS: usize = 4;
-
-/// An operation on several sorted sets.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
-    Unite,
-    Intersect,
-    Subtract,
-}
 
 /// The score of a member of several sets.
 #[derive(Clone, Copy)]
@@ -100,14 +93,13 @@ fn answer(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = keys(args, name)?;
-    budget::check_repeated_keys(&ctx.view, keys)?;
-    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
+    let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
     let may_count = ctx.may_answer_as(REDIS_8);
     let options = Options::parse(args, operation, Reply::Members, keys.len(), may_count)?;
     if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
-    let members = operation.run(&ctx.view, &objects, &options)?;
+    let members = run(operation, &ctx.view, &objects, &options)?;
     write_header(members.len(), options.with_scores, out);
     for (score, member) in &members {
         write_pair((Item::Bytes(member), *score), options.with_scores, out);
@@ -122,8 +114,7 @@ pub(super) fn zintercard(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = keys(args, "zintercard")?;
-    budget::check_repeated_keys(&ctx.view, keys)?;
-    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
+    let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
     let options = Options::parse(args, Operation::Intersect, Reply::Count, keys.len(), false)?;
     if ctx.defers(Work::Smallest.of(&objects)) {
         return Ok(());
@@ -186,10 +177,9 @@ fn store_result(
     let may_count = ctx.txn.level() >= REDIS_8;
     let mut members = {
         let view = ctx.txn.view();
-        budget::check_repeated_keys(&view, keys)?;
-        let objects = look_up(keys, |key| Ok(view.peek(key)?))?;
+        let objects = look_up(&view, keys, View::peek, is_source)?;
         let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
-        operation.run(&view, &objects, &options)?
+        run(operation, &view, &objects, &options)?
     };
     // A long member makes the set large before the others are added, because a flat set would lose the sign of a zero.
     if let Some((longest, _)) = (0..)
@@ -213,17 +203,9 @@ fn keys<'a>(args: &mut Args<'a>, name: &str) -> CommandResult<&'a [&'a [u8]]> {
     args.several(count)
 }
 
-/// Looks up the keys. Each must be a sorted set, a set, or missing.
-fn look_up<'v>(
-    keys: &[&[u8]],
-    look_up: impl Fn(&[u8]) -> CommandResult<Option<Object<'v>>>,
-) -> CommandResult<Vec<Option<Object<'v>>>> {
-    let look_up = |key: &&[u8]| {
-        let object = look_up(key)?;
-        object.as_ref().map(Source::of).transpose()?;
-        Ok(object)
-    };
-    keys.iter().map(look_up).collect()
+/// Whether an object can be a source.
+fn is_source(object: &Object<'_>) -> bool {
+    Source::of(object).is_ok()
 }
 
 struct Options {
@@ -371,52 +353,42 @@ fn inputs<'o>(
         .collect()
 }
 
-impl Operation {
-    fn work(self) -> Work {
-        match self {
-            Self::Intersect => Work::Smallest,
-            Self::Unite => Work::All,
-            Self::Subtract => Work::First,
+/// The members of the result, in their order.
+fn run(
+    operation: Operation,
+    view: &View<'_>,
+    objects: &[Option<Object<'_>>],
+    options: &Options,
+) -> CommandResult<Scored> {
+    let mut inputs = inputs(objects, options)?;
+    let mut members = match operation {
+        Operation::Subtract => {
+            // Each member is looked for in all others, however small they are.
+            let members = inputs.first().map_or(0, Input::len);
+            Budget::of(view).check_work(members, (inputs.len() - 1) * LOOKUP_STEPS)?;
+            subtract(view, &inputs)
         }
-    }
-
-    /// The members of the result, in their order.
-    fn run(
-        self,
-        view: &View<'_>,
-        objects: &[Option<Object<'_>>],
-        options: &Options,
-    ) -> CommandResult<Scored> {
-        let mut inputs = inputs(objects, options)?;
-        let mut members = match self {
-            Self::Subtract => {
-                // Each member is looked for in all others, however small they are.
-                let members = inputs.first().map_or(0, Input::len);
-                Budget::of(view).check_work(members, (inputs.len() - 1) * LOOKUP_STEPS)?;
-                subtract(view, &inputs)
-            }
-            Self::Unite => {
-                inputs.sort_by_key(Input::len);
-                unite(&inputs, options.aggregate)
-            }
-            Self::Intersect => {
-                let mut members = Vec::new();
-                intersect(view, inputs, options.aggregate, &mut |member, score| {
-                    members.push((score, member.to_vec()));
-                    true
-                });
-                members
-            }
-        };
-        let less = |(score, member): &(f64, Vec<u8>), (other_score, other): &(f64, Vec<u8>)| {
-            let by_score = score.partial_cmp(other_score);
-            by_score
-                .unwrap_or(std::cmp::Ordering::Equal)
-                .then_with(|| member.cmp(other))
-        };
-        members.sort_unstable_by(less);
-        Ok(members)
-    }
+        Operation::Unite => {
+            inputs.sort_by_key(Input::len);
+            unite(&inputs, options.aggregate)
+        }
+        Operation::Intersect => {
+            let mut members = Vec::new();
+            intersect(view, inputs, options.aggregate, &mut |member, score| {
+                members.push((score, member.to_vec()));
+                true
+            });
+            members
+        }
+    };
+    let less = |(score, member): &(f64, Vec<u8>), (other_score, other): &(f64, Vec<u8>)| {
+        let by_score = score.partial_cmp(other_score);
+        by_score
+            .unwrap_or(std::cmp::Ordering::Equal)
+            .then_with(|| member.cmp(other))
+    };
+    members.sort_unstable_by(less);
+    Ok(members)
 }
 
 /// Scores are combined from the smallest set to the largest: sums of fractions depend on it.
