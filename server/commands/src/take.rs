@@ -3,6 +3,7 @@
 use super::args::Args;
 use super::error::{CommandError, CommandResult};
 use super::number::parse_usize;
+use super::waiting;
 
 /// The arguments of LMPOP, ZMPOP and their blocking variants: numkeys key [key ...] END [COUNT count].
 pub(super) struct Wanted<'a, End> {
@@ -33,6 +34,16 @@ impl<'a, End> Wanted<'a, End> {
         }
         args.finish()?;
         Ok(Self { keys, end, count })
+    }
+
+    /// Like [`Self::parse`], for a blocking variant. Also returns the timeout, which comes first but is checked last.
+    pub(super) fn parse_blocking(
+        args: &mut Args<'a>,
+        end: fn(&mut Args<'a>) -> CommandResult<End>,
+    ) -> CommandResult<(Self, u64)> {
+        args.bytes()?;
+        let wanted = Self::parse(args, end)?;
+        Ok((wanted, waiting::seconds(&mut Args::new(args.all()))?))
     }
 }
 

@@ -192,11 +192,6 @@ pub(super) fn last(args: &[&[u8]]) -> Option<u64> {
     seconds(&mut Args::new(&name_and_last)).ok()
 }
 
-/// The timeout of a command that has it as its first argument.
-pub(super) fn first(args: &[&[u8]]) -> Option<u64> {
-    seconds(&mut Args::new(args)).ok()
-}
-
 /// Looks for a collection of this kind at any of the keys.
 pub(super) fn collections(
     ctx: &ReadContext<'_>,

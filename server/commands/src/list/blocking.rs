@@ -4,14 +4,14 @@ use resp::{Frame, Writer};
 use storage::types::{End, Kind};
 
 use super::super::args::Args;
-use super::super::context::{ReadContext, WriteContext};
+use super::super::context::WriteContext;
 use super::super::error::CommandResult;
 use super::super::key_specs::TAKE;
 use super::super::positions::Keys;
 use super::super::take::Wanted;
-use super::super::waiting::{self, Blocking, PutBackFn, Ready, Want};
+use super::super::waiting::{self, Blocking, PutBackFn, Want};
 use super::ends::take_of_first;
-use super::{end, length, moves, notify_removal, popped};
+use super::{end, length, moves, notify_removal, pop_one, popped};
 
 /// Waits for the first element of any of the keys before the timeout argument.
 pub(super) const FOR_HEAD: Blocking = for_keys(|_, reply| put_back(End::Head, reply));
@@ -24,7 +24,7 @@ const fn for_keys(put_back: PutBackFn) -> Blocking {
         keys: Keys::of(waiting::BEFORE_TIMEOUT),
         timeout_ms: waiting::last,
         wants: |_| Want::List,
-        ready,
+        ready: |ctx, keys, args| waiting::collections(ctx, keys, args, Kind::List),
         put_back: Some(put_back),
     }
 }
@@ -33,15 +33,14 @@ const fn for_keys(put_back: PutBackFn) -> Blocking {
 pub(super) const FOR_COUNTED: Blocking = Blocking {
     keys: Keys::of(waiting::BEHIND_TIMEOUT),
     timeout_ms: |args| {
-        Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
-        waiting::first(args)
+        let (_, timeout_ms) = Wanted::parse_blocking(&mut Args::new(args), end).ok()?;
+        Some(timeout_ms)
     },
-    wants: |_| Want::List,
-    ready,
     put_back: Some(|args, reply| {
         let wanted = Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
         put_back(wanted.end, reply)
     }),
+    ..FOR_HEAD
 };
 
 /// Waits for the source list.
@@ -55,15 +54,10 @@ pub(super) const FOR_SOURCE: Blocking = Blocking {
         }
         waiting::last(args)
     },
-    wants: |_| Want::List,
-    ready,
     // The element is in the destination.
     put_back: None,
+    ..FOR_HEAD
 };
-
-fn ready(ctx: &ReadContext<'_>, keys: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
-    waiting::collections(ctx, keys, args, Kind::List)
-}
 
 /// The push that undoes a pop from this end. The reply is the key, then one element or an array of them.
 fn put_back(end: End, reply: &Frame) -> Option<Vec<Vec<u8>>> {
@@ -112,14 +106,10 @@ fn pop(
         let Some(len) = length(ctx, key)? else {
             continue;
         };
-        let taken = ctx.txn.edit_list(key, |list, edit| {
-            let taken = list.pop(end, edit);
-            list.shrink(edit);
-            taken
-        })?;
+        let taken = pop_one(ctx, key, end)?;
         out.array(2);
         out.bulk(key);
-        out.bulk(&taken.unwrap_or_default());
+        out.bulk(&taken);
         notify_removal(ctx, popped(end), key, len - 1);
         return Ok(());
     }
@@ -133,9 +123,7 @@ pub(super) fn blmpop(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    args.bytes()?;
-    let wanted = Wanted::parse(args, end)?;
-    waiting::seconds(&mut Args::new(args.all()))?;
+    let (wanted, _) = Wanted::parse_blocking(args, end)?;
     take_of_first(ctx, &wanted, out)
 }
 

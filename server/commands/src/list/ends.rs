@@ -7,7 +7,7 @@ use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::take::{Wanted, optional_count};
-use super::{end, length, list, notify_removal, popped, pushed};
+use super::{end, length, list, notify_removal, pop_one, popped, pushed};
 use crate::budget::{self, Budget};
 
 /// LPUSH key element [element ...]
@@ -113,12 +113,8 @@ fn pop(
         Some(0) => out.array(0),
         Some(count) => take(ctx, key, end, count.min(len), len, out)?,
         None => {
-            let taken = ctx.txn.edit_list(key, |list, edit| {
-                let taken = list.pop(end, edit);
-                list.shrink(edit);
-                taken
-            })?;
-            out.bulk(&taken.unwrap_or_default());
+            let taken = pop_one(ctx, key, end)?;
+            out.bulk(&taken);
             notify_removal(ctx, popped(end), key, len - 1);
         }
     }

@@ -153,6 +153,15 @@ fn length(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<Option<us
     }
 }
 
+/// Pops one element from the existing list at `key`. Sends no event.
+fn pop_one(ctx: &mut WriteContext<'_, '_>, key: &[u8], end: End) -> storage::Result<Vec<u8>> {
+    ctx.txn.edit_list(key, |list, edit| {
+        let element = list.pop(end, edit).unwrap_or_default();
+        list.shrink(edit);
+        element
+    })
+}
+
 /// Takes LEFT or RIGHT.
 fn end(args: &mut Args<'_>) -> CommandResult<End> {
     let ends = [("LEFT", End::Head), ("RIGHT", End::Tail)];

@@ -6,7 +6,7 @@ use storage::types::End;
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::CommandResult;
-use super::{end, length, notify_removal, popped, pushed};
+use super::{end, length, notify_removal, pop_one, popped, pushed};
 
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT
 pub(super) fn lmove(
@@ -50,11 +50,7 @@ pub(super) fn move_element(
             element
         })?
     } else {
-        let element = ctx.txn.edit_list(source, |list, edit| {
-            let element = list.pop(from, edit).unwrap_or_default();
-            list.shrink(edit);
-            element
-        })?;
+        let element = pop_one(ctx, source, from)?;
         ctx.txn.edit_list(destination, |list, edit| {
             list.expect(1, element.len(), edit);
             list.push(to, &element, edit);

@@ -4,11 +4,11 @@ use resp::{Frame, Writer};
 use storage::types::Kind;
 
 use super::super::args::Args;
-use super::super::context::{ReadContext, WriteContext};
+use super::super::context::WriteContext;
 use super::super::error::CommandResult;
 use super::super::positions::Keys;
 use super::super::take::Wanted;
-use super::super::waiting::{self, Blocking, Ready, Want};
+use super::super::waiting::{self, Blocking, Want};
 use super::pop::{End, end, len, pop, take_of_first};
 
 /// Waits for any of the keys before the timeout argument.
@@ -16,7 +16,7 @@ pub(super) const FOR_KEYS: Blocking = Blocking {
     keys: Keys::of(waiting::BEFORE_TIMEOUT),
     timeout_ms: waiting::last,
     wants: |_| Want::SortedSet,
-    ready,
+    ready: |ctx, keys, args| waiting::collections(ctx, keys, args, Kind::ZSet),
     put_back: Some(put_back),
 };
 
@@ -24,17 +24,11 @@ pub(super) const FOR_KEYS: Blocking = Blocking {
 pub(super) const FOR_COUNTED: Blocking = Blocking {
     keys: Keys::of(waiting::BEHIND_TIMEOUT),
     timeout_ms: |args| {
-        Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
-        waiting::first(args)
+        let (_, timeout_ms) = Wanted::parse_blocking(&mut Args::new(args), end).ok()?;
+        Some(timeout_ms)
     },
-    wants: |_| Want::SortedSet,
-    ready,
-    put_back: Some(put_back),
+    ..FOR_KEYS
 };
-
-fn ready(ctx: &ReadContext<'_>, keys: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
-    waiting::collections(ctx, keys, args, Kind::ZSet)
-}
 
 /// The ZADD that undoes a pop. A member that was added again meanwhile keeps its newer score.
 fn put_back(_: &[&[u8]], reply: &Frame) -> Option<Vec<Vec<u8>>> {
@@ -100,8 +94,6 @@ pub(super) fn bzmpop(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    args.bytes()?;
-    let wanted = Wanted::parse(args, end)?;
-    waiting::seconds(&mut Args::new(args.all()))?;
+    let (wanted, _) = Wanted::parse_blocking(args, end)?;
     take_of_first(ctx, &wanted, out)
 }
