@@ -102,3 +102,24 @@ pub struct WriteContext<'t, 'a> {
     /// Set while Redis replicas follow this node: the entry's effects, and its clock skew. No result may depend on them.
     pub effects: Option<(&'t RefCell<Effects>, ClockSkew)>,
 }
+
+impl WriteContext<'_, '_> {
+    /// Removes a key, and sends the keyspace event. Returns false if the key did not exist.
+    #[inline]
+    pub(crate) fn delete(&mut self, key: &[u8]) -> storage::Result<bool> {
+        let existed = self.txn.remove(key)?;
+        if existed {
+            self.txn.notify("del", key);
+        }
+        Ok(existed)
+    }
+
+    /// Sends the event for removed elements, and the event for a deleted key if the collection is empty now.
+    #[inline]
+    pub(crate) fn notify_removal(&mut self, event: &'static str, key: &[u8], emptied: bool) {
+        self.txn.notify(event, key);
+        if emptied {
+            self.txn.notify("del", key);
+        }
+    }
+}

@@ -86,8 +86,8 @@ pub(super) fn bitop(
     if !result.is_empty() {
         ctx.txn.set_raw(destination, &result, Expiry::Clear)?;
         ctx.txn.notify("set", destination);
-    } else if ctx.txn.remove(destination)? {
-        ctx.txn.notify("del", destination);
+    } else {
+        ctx.delete(destination)?;
     }
     out.integer(result.len() as i64);
     Ok(())

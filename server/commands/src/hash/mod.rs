@@ -157,9 +157,7 @@ fn with_hash<R>(
     read: impl FnOnce(Option<HashRef<'_>>, &dyn Fn(&[u8]) -> u32) -> R,
 ) -> CommandResult<R> {
     // Loads the hash into memory for the view.
-    if let Some(object) = ctx.txn.lookup(key)? {
-        hash(&object)?;
-    }
+    write::check_type(ctx, key)?;
     let view = ctx.txn.view();
     let object = view.peek(key)?;
     let hash = object.as_ref().map(hash).transpose()?;

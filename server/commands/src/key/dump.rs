@@ -137,9 +137,7 @@ pub(super) fn restore(
         ttl_ms => Some(u64::try_from(ttl_ms.wrapping_add(now_ms as i64)).unwrap_or(0)),
     };
     if expire_at_ms.is_some_and(|at_ms| at_ms <= ctx.txn.expiry_ms()) {
-        if ctx.txn.remove(key)? {
-            ctx.txn.notify("del", key);
-        }
+        ctx.delete(key)?;
     } else {
         match value {
             Restored::Speculated(outcome) => {

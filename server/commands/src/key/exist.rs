@@ -14,10 +14,7 @@ pub(super) fn del(
 ) -> CommandResult {
     let mut removed = 0;
     for key in args.rest() {
-        if ctx.txn.remove(key)? {
-            ctx.txn.notify("del", key);
-            removed += 1;
-        }
+        removed += i64::from(ctx.delete(key)?);
     }
     out.integer(removed);
     Ok(())

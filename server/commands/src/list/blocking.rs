@@ -11,7 +11,7 @@ use super::super::positions::Keys;
 use super::super::take::Wanted;
 use super::super::waiting::{self, Blocking, PutBackFn, Want};
 use super::ends::take_of_first;
-use super::{end, length, moves, notify_removal, pop_one, popped};
+use super::{end, length, moves, pop_one, popped};
 
 /// Waits for the first element of any of the keys before the timeout argument.
 pub(super) const FOR_HEAD: Blocking = for_keys(|_, reply| put_back(End::Head, reply));
@@ -110,7 +110,7 @@ fn pop(
         out.array(2);
         out.bulk(key);
         out.bulk(&taken);
-        notify_removal(ctx, popped(end), key, len - 1);
+        ctx.notify_removal(popped(end), key, len == 1);
         return Ok(());
     }
     out.null_array();

@@ -7,7 +7,7 @@ use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::take::{Wanted, optional_count};
-use super::{end, length, list, notify_removal, pop_one, popped, pushed};
+use super::{end, length, list, pop_one, popped, pushed};
 use crate::budget::{self, Budget};
 
 /// LPUSH key element [element ...]
@@ -115,7 +115,7 @@ fn pop(
         None => {
             let taken = pop_one(ctx, key, end)?;
             out.bulk(&taken);
-            notify_removal(ctx, popped(end), key, len - 1);
+            ctx.notify_removal(popped(end), key, len == 1);
         }
     }
     Ok(())
@@ -144,7 +144,7 @@ fn take(
     ctx.txn.edit_list(key, |list, edit| {
         answer_and_remove(list, edit, end, count, out)
     })?;
-    notify_removal(ctx, popped(end), key, len - count);
+    ctx.notify_removal(popped(end), key, len == count);
     Ok(())
 }
 

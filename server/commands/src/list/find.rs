@@ -7,7 +7,7 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_usize;
-use super::{length, list, notify_removal};
+use super::{length, list};
 
 /// The options of LPOS.
 struct Search {
@@ -164,7 +164,7 @@ pub(super) fn lrem(
         removed
     })?;
     if removed > 0 {
-        notify_removal(ctx, "lrem", key, len - removed);
+        ctx.notify_removal("lrem", key, len == removed);
     }
     out.integer(removed as i64);
     Ok(())

@@ -184,14 +184,6 @@ fn popped(end: End) -> &'static str {
     }
 }
 
-/// Sends the event for removed elements, and the event for a deleted key if no element is left.
-fn notify_removal(ctx: &mut WriteContext<'_, '_>, event: &'static str, key: &[u8], left: usize) {
-    ctx.txn.notify(event, key);
-    if left == 0 {
-        ctx.txn.notify("del", key);
-    }
-}
-
 /// The position for an index; a negative index counts from the end. `None` if it is out of range.
 fn place(index: i64, len: usize) -> Option<usize> {
     let at = if index < 0 {

@@ -6,7 +6,7 @@ use storage::types::End;
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::CommandResult;
-use super::{end, length, notify_removal, pop_one, popped, pushed};
+use super::{end, length, pop_one, popped, pushed};
 
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT
 pub(super) fn lmove(
@@ -59,7 +59,7 @@ pub(super) fn move_element(
     };
     ctx.txn.notify(pushed(to), destination);
     let left = if source == destination { len } else { len - 1 };
-    notify_removal(ctx, popped(from), source, left);
+    ctx.notify_removal(popped(from), source, left == 0);
     out.bulk(&element);
     Ok(())
 }

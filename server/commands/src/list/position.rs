@@ -6,7 +6,7 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::reply::write_item;
-use super::{index_range, length, list, notify_removal, place};
+use super::{index_range, length, list, place};
 
 /// LLEN key
 pub(super) fn llen(
@@ -110,7 +110,7 @@ pub(super) fn ltrim(
             list.shrink(edit);
         })?;
     }
-    notify_removal(ctx, "ltrim", key, to - from);
+    ctx.notify_removal("ltrim", key, to == from);
     out.ok();
     Ok(())
 }

@@ -155,10 +155,7 @@ fn remove_all(
         (removed, set.as_ref().is_empty())
     })?;
     if removed > 0 {
-        ctx.txn.notify("srem", key);
-        if emptied {
-            ctx.txn.notify("del", key);
-        }
+        ctx.notify_removal("srem", key, emptied);
     }
     Ok(removed)
 }

@@ -10,7 +10,7 @@ use super::super::expiry::{Unit, absolute_ms};
 use super::super::long_double::{LongDouble, Parsed};
 use super::super::number::parse_i64;
 use super::super::reply::write_float;
-use super::{delete, number_text};
+use super::number_text;
 
 enum Increment {
     Integer(i64),
@@ -216,7 +216,10 @@ pub(super) fn increx(
     drop(old);
     let (expiry, expiry_event) = match expiry {
         Expiry::AtMs(_) if options.keeps_expiry && expires => (Expiry::Keep, None),
-        Expiry::AtMs(at_ms) if at_ms <= ctx.txn.expiry_ms() => return delete(ctx, key).map(drop),
+        Expiry::AtMs(at_ms) if at_ms <= ctx.txn.expiry_ms() => {
+            ctx.delete(key)?;
+            return Ok(());
+        }
         Expiry::AtMs(_) => (expiry, Some("expire")),
         Expiry::Clear if expires => (expiry, Some("persist")),
         _ => (expiry, None),

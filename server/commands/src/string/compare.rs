@@ -146,7 +146,7 @@ fn delete_if(
     key: &[u8],
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let is_deleted = is_allowed && super::delete(ctx, key)?;
+    let is_deleted = is_allowed && ctx.delete(key)?;
     out.integer(is_deleted.into());
     Ok(())
 }

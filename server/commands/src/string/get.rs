@@ -10,7 +10,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::expiry::{Unit, absolute_ms};
 use super::super::key_specs::{KeySpec, MODIFY};
 use super::super::number::parse_i64;
-use super::{answer, delete, string};
+use super::{answer, string};
 use crate::budget::{self, Budget};
 
 /// The key of GETEX.
@@ -106,7 +106,7 @@ pub(super) fn getdel(
 ) -> CommandResult {
     let key = args.bytes()?;
     if answer_key(ctx, key, out)? {
-        delete(ctx, key)?;
+        ctx.delete(key)?;
     }
     Ok(())
 }
@@ -166,7 +166,7 @@ pub(super) fn getex(
             let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
             let at_ms = absolute_ms(value, unit, ctx.txn.now_ms(), "getex")?;
             if at_ms <= ctx.txn.expiry_ms() {
-                delete(ctx, key)?;
+                ctx.delete(key)?;
             } else {
                 budget::reserve_rewrite_of(ctx.txn, key)?;
                 ctx.txn.set_expiry(key, Some(at_ms))?;

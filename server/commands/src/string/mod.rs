@@ -189,15 +189,6 @@ pub(super) fn clamped_range(start: i64, end: i64, len: usize) -> Option<(usize, 
     index_range(start, end.max(-(len as i64)), len)
 }
 
-/// Removes a key, and sends the keyspace event. Returns false if the key did not exist.
-fn delete(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<bool> {
-    let was_there = ctx.txn.remove(key)?;
-    if was_there {
-        ctx.txn.notify("del", key);
-    }
-    Ok(was_there)
-}
-
 /// Returns the object as a string, without copying it. Refuses another type.
 #[inline]
 pub(super) fn string<'o>(object: &'o Object<'_>) -> CommandResult<StringRef<'o>> {

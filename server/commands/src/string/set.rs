@@ -11,9 +11,9 @@ use super::super::expiry::{Unit, absolute_ms};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
 use super::super::number::{parse_count, parse_i64};
 use super::super::traits::{NewerForm, UnixTime};
+use super::answer;
 use super::compare::{self, Test};
 use super::get::answer_key;
-use super::{answer, delete};
 use crate::budget::Budget;
 
 /// SET returns the old value only with GET.
@@ -176,7 +176,7 @@ pub(super) fn set(
     match expiry {
         _ if !allowed => {}
         Expiry::AtMs(at_ms) if is_newer && at_ms <= ctx.txn.expiry_ms() => {
-            delete(ctx, key)?;
+            ctx.delete(key)?;
         }
         _ => put(ctx, key, value, expiry)?,
     }

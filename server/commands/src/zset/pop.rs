@@ -137,9 +137,6 @@ pub(super) fn pop(
         End::Min => "zpopmin",
         End::Max => "zpopmax",
     };
-    ctx.txn.notify(event, key);
-    if emptied {
-        ctx.txn.notify("del", key);
-    }
+    ctx.notify_removal(event, key, emptied);
     Ok(())
 }

@@ -138,10 +138,7 @@ fn remove(
         (removed, set.as_ref().is_empty())
     })?;
     if removed > 0 {
-        ctx.txn.notify(event, key);
-        if emptied {
-            ctx.txn.notify("del", key);
-        }
+        ctx.notify_removal(event, key, emptied);
     }
     out.integer(removed as i64);
     Ok(())
