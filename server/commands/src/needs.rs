@@ -129,6 +129,33 @@ fn behind_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>
     Some(rest.get(at + 2..)?.iter().copied())
 }
 
+/// key start stop
+pub(super) fn index_span<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    at_key(args, |rest| {
+        Some(Selection::Range {
+            start: parse_i64(rest.first()?)?,
+            stop: parse_i64(rest.get(1)?)?,
+        })
+    })
+}
+
+/// No elements. For a command that is refused or does nothing, whatever the collection holds.
+pub(super) fn nothing<'a>() -> Selection<ElementNames<'a>> {
+    Selection::Elements(ElementNames::new())
+}
+
+/// The same part of each key.
+pub(super) fn at_each<'a>(
+    keys: &[&'a [u8]],
+    selection: &Selection<ElementNames<'a>>,
+) -> KeyNeeds<'a> {
+    let need = |key: &&'a [u8]| KeyNeed {
+        key,
+        selection: selection.clone(),
+    };
+    keys.iter().map(need).collect()
+}
+
 /// key [count]: pops random elements. An invalid count is refused whatever the set holds.
 pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
@@ -136,8 +163,7 @@ pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
             None => Some(1),
             Some(count) => parse_usize(count),
         };
-        let wrong = || Selection::Elements(ElementNames::new());
-        Some(count.map_or_else(wrong, |taken| Selection::Draw(Drawn::Taken(taken))))
+        Some(count.map_or_else(nothing, |taken| Selection::Draw(Drawn::Taken(taken))))
     })
 }
 
@@ -147,7 +173,7 @@ pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
     at_key(args, |rest| {
         let count = rest.first().map_or(Some(1), |count| parse_i64(count));
         Some(match count {
-            None | Some(0) => Selection::Elements(ElementNames::new()),
+            None | Some(0) => nothing(),
             Some(count) if count < 0 => Selection::Draw(Drawn::Repeated(magnitude(count))),
             Some(count) => Selection::Draw(Drawn::Different(magnitude(count))),
         })
@@ -156,15 +182,12 @@ pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
 
 /// A scan over elements: key cursor [option ...]
 pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    let &key = args.get(1)?;
-    let mut rest = Args::new(args);
-    rest.bytes().ok()?;
-    let selection = match walk(&mut rest) {
-        Ok((cursor, count)) => Selection::Walk { cursor, count },
-        // Invalid arguments are refused whatever the collection holds.
-        Err(_) => Selection::Elements(ElementNames::new()),
-    };
-    Some(smallvec![KeyNeed { key, selection }])
+    at_key(args, |_| {
+        Some(match walk(&mut Args::behind(args, 1)) {
+            Ok((cursor, count)) => Selection::Walk { cursor, count },
+            Err(_) => nothing(),
+        })
+    })
 }
 
 /// Parses the cursor and the COUNT of a scan.

@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
-use smallvec::SmallVec;
 use storage::dataset::{ElementNames, Selection};
 use storage::types::Limits;
 
 use super::super::args::Args;
-use super::super::needs::{KeyNeeds, at_key};
+use super::super::needs::{KeyNeeds, at_key, nothing};
 use super::{field, offset};
 
 /// GETBIT, SETBIT
@@ -27,10 +26,8 @@ pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> 
 
 /// Selects a range of bytes. `None` means that the command is refused or reads no byte, whatever the string holds.
 fn bytes<'a>(range: Option<Range<usize>>) -> Selection<ElementNames<'a>> {
-    range.map_or(Selection::Elements(SmallVec::new()), |range| {
-        Selection::Range {
-            start: range.start as i64,
-            stop: range.end as i64 - 1,
-        }
+    range.map_or_else(nothing, |range| Selection::Range {
+        start: range.start as i64,
+        stop: range.end as i64 - 1,
     })
 }

@@ -14,7 +14,7 @@ use super::{NOT_FOUND, existing, filter};
 use crate::args::Args;
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
-use crate::needs::{KeyNeeds, at_key};
+use crate::needs::{KeyNeeds, at_key, nothing};
 use crate::number::parse_i64;
 
 const OF_HEADER: i64 = 1;
@@ -128,5 +128,5 @@ fn selection<'a>(bytes: Option<Range<usize>>) -> Selection<ElementNames<'a>> {
             stop: end.ok()? - 1,
         })
     });
-    range.unwrap_or(Selection::Elements(ElementNames::new()))
+    range.unwrap_or_else(nothing)
 }

@@ -18,7 +18,7 @@ use super::cost::{self, Cost};
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, INSERT, INSPECT, KeySpec, READ, TAKE, UPDATE};
-use super::needs::key_itself;
+use super::needs::{index_span, key_itself};
 use super::spec::{DataCommand, Group};
 use super::traits::Time;
 use super::unchanged;
@@ -35,7 +35,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(key_itself)
         .fast(),
     DataCommand::read(docs::LINDEX, 3, LIST, &[READ], position::lindex).selecting(needs::index),
-    DataCommand::read(docs::LRANGE, 4, LIST, &[READ], position::lrange).selecting(needs::range),
+    DataCommand::read(docs::LRANGE, 4, LIST, &[READ], position::lrange).selecting(index_span),
     DataCommand::read(docs::LPOS, -3, LIST, &[READ], find::lpos).cost(Cost::Of(cost::lpos)),
     DataCommand::write(docs::LPUSH, -3, LIST, &[INSERT], ends::lpush)
         .effects(rules::same)

@@ -4,7 +4,7 @@ use smallvec::smallvec;
 use storage::dataset::{ElementNames, KeyNeed, Selection};
 use storage::types::{End, Limits};
 
-use super::super::needs::{KeyNeeds, at_key};
+use super::super::needs::{KeyNeeds, at_each, at_key, nothing};
 use super::super::number::{parse_i64, parse_usize};
 
 /// LINDEX
@@ -15,17 +15,7 @@ pub(super) fn index<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
                 start: at,
                 stop: at,
             },
-            None => Selection::Elements(ElementNames::new()),
-        })
-    })
-}
-
-/// LRANGE
-pub(super) fn range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| {
-        Some(Selection::Range {
-            start: parse_i64(rest.first()?)?,
-            stop: parse_i64(rest.get(1)?)?,
+            None => nothing(),
         })
     })
 }
@@ -83,15 +73,8 @@ pub(super) fn tails<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 }
 
 fn of_each<'a>(args: &[&'a [u8]], from_head: bool) -> Option<KeyNeeds<'a>> {
-    let keys = args.get(1..args.len().checked_sub(1)?)?.iter();
-    let selection = || taken(1, from_head);
-    Some(
-        keys.map(|key| KeyNeed {
-            key,
-            selection: selection(),
-        })
-        .collect(),
-    )
+    let keys = args.get(1..args.len().checked_sub(1)?)?;
+    Some(at_each(keys, &taken(1, from_head)))
 }
 
 /// BLMPOP
@@ -106,11 +89,7 @@ pub(super) fn ends<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let (end, options) = options.split_first()?;
     let count = options.get(1).map_or(Some(1), |arg| parse_usize(arg))?;
     let selection = taken(count, end.eq_ignore_ascii_case(b"left"));
-    let need = |key: &&'a [u8]| KeyNeed {
-        key,
-        selection: selection.clone(),
-    };
-    Some(keys.iter().map(need).collect())
+    Some(at_each(keys, &selection))
 }
 
 /// LMOVE, RPOPLPUSH: source and destination may be the same list.

@@ -6,7 +6,7 @@ use storage::types::{End, Limits};
 
 use super::super::args::Args;
 use super::super::error::CommandResult;
-use super::super::needs::{KeyNeeds, at_key};
+use super::super::needs::{KeyNeeds, at_key, nothing};
 use super::delete::Deletion;
 use super::parse::{self, AddOptions, Syntax};
 use super::read;
@@ -16,11 +16,8 @@ fn parsed<'a>(
     args: &[&'a [u8]],
     parse: impl FnOnce(&mut Args<'_>) -> CommandResult<Selection<ElementNames<'a>>>,
 ) -> Option<KeyNeeds<'a>> {
-    at_key(args, |_| {
-        let mut behind_key = Args::new(args);
-        behind_key.bytes().ok()?;
-        Some(parse(&mut behind_key).unwrap_or_else(|_| Selection::Elements(ElementNames::new())))
-    })
+    let selection = parse(&mut Args::behind(args, 1));
+    at_key(args, |_| Some(selection.unwrap_or_else(|_| nothing())))
 }
 
 /// XRANGE
@@ -75,13 +72,7 @@ pub(super) fn trimmed<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds
 }
 
 fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<ElementNames<'a>>> {
-    let (first, second) = (args.bytes()?, args.bytes()?);
-    let (start, end) = if backwards {
-        (second, first)
-    } else {
-        (first, second)
-    };
-    let ids = parse::start(start)?..=parse::end(end)?;
+    let ids = parse::interval(args, backwards)?;
     let mut count = usize::MAX;
     while args.flag("COUNT") {
         count = usize::try_from(args.int()?).unwrap_or(0);
@@ -145,7 +136,7 @@ pub(super) fn read_after<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'
                 count: 1,
                 backwards: true,
             },
-            None => Selection::Elements(ElementNames::new()),
+            None => nothing(),
         };
         KeyNeed { key, selection }
     });

@@ -1,5 +1,7 @@
 //! Ids and options that several commands take.
 
+use std::ops::RangeInclusive;
+
 use storage::level::{Level, NEWEST, REDIS_8};
 use storage::types::Limits;
 use storage::types::stream::{IdRequest, Keep, References, StreamId};
@@ -79,6 +81,18 @@ pub(super) fn end(arg: &[u8]) -> CommandResult<StreamId> {
             .ok_or(CommandError::reply("ERR invalid end ID for the interval")),
         _ => id_or_end(arg, u64::MAX),
     }
+}
+
+/// Takes both ends of an interval. If it is read `backwards`, its end comes first.
+pub(super) fn interval(
+    args: &mut Args<'_>,
+    backwards: bool,
+) -> CommandResult<RangeInclusive<StreamId>> {
+    let (first, second) = (args.bytes()?, args.bytes()?);
+    Ok(match backwards {
+        true => start(second)?..=end(first)?,
+        false => start(first)?..=end(second)?,
+    })
 }
 
 /// Each argument as an id.

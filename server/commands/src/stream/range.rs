@@ -43,13 +43,7 @@ fn range(
     out: &mut Writer<'_>,
     backwards: bool,
 ) -> CommandResult {
-    let (key, first, second) = (args.bytes()?, args.bytes()?, args.bytes()?);
-    let (start, end) = if backwards {
-        (second, first)
-    } else {
-        (first, second)
-    };
-    let ids = parse::start(start)?..=parse::end(end)?;
+    let (key, ids) = (args.bytes()?, parse::interval(args, backwards)?);
     let mut count = usize::MAX;
     while !args.is_empty() {
         if args.remaining() < 2 || !args.flag("COUNT") {

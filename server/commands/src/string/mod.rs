@@ -25,7 +25,7 @@ use super::error::{CommandError, CommandResult};
 use super::key_specs::{
     CREATE, INSERT, INSPECT, KeySpec, MODIFY, OVERWRITE, Place, READ, REMOVE, TAKE, UPDATE,
 };
-use super::needs::key_itself;
+use super::needs::{index_span, key_itself};
 use super::spec::{DataCommand, Group};
 use super::spread::{Join, Spread};
 use super::traits::{Time, UnixTime};
@@ -48,8 +48,8 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::MGET, -2, STRING, &[READ.from(1)], get::mget)
         .spread(Spread::Divided(Join::Values))
         .fast(),
-    DataCommand::read(docs::GETRANGE, 4, STRING, &[READ], range::getrange).selecting(needs::range),
-    DataCommand::read(docs::SUBSTR, 4, STRING, &[READ], range::getrange).selecting(needs::range),
+    DataCommand::read(docs::GETRANGE, 4, STRING, &[READ], range::getrange).selecting(index_span),
+    DataCommand::read(docs::SUBSTR, 4, STRING, &[READ], range::getrange).selecting(index_span),
     DataCommand::read(docs::LCS, -3, STRING, &[READ.range(1, 2, 1)], lcs::lcs)
         .cost(Cost::Of(cost::lcs)),
     DataCommand::read(docs::DIGEST, 2, STRING, &[READ], compare::digest)

@@ -1,22 +1,11 @@
 //! The byte range that a string command needs.
 
-use smallvec::SmallVec;
 use storage::dataset::Selection;
 use storage::types::Limits;
 
-use super::super::needs::{KeyNeeds, at_key, key_itself};
+use super::super::needs::{KeyNeeds, at_key, key_itself, nothing};
 use super::super::number::parse_i64;
 use super::set;
-
-/// GETRANGE, SUBSTR
-pub(super) fn range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| {
-        Some(Selection::Range {
-            start: parse_i64(rest.first()?)?,
-            stop: parse_i64(rest.get(1)?)?,
-        })
-    })
-}
 
 /// SETRANGE
 pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
@@ -28,8 +17,7 @@ pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<
                 start,
                 stop: behind - 1,
             },
-            // The command is refused or writes nothing, whatever the string holds.
-            _ => Selection::Elements(SmallVec::new()),
+            _ => nothing(),
         })
     })
 }

@@ -2,13 +2,12 @@
 
 use std::ops::Bound;
 
-use smallvec::smallvec;
-use storage::dataset::{ElementNames, KeyNeed, RankSelection, RankSpan, Selection};
+use storage::dataset::{ElementNames, RankSelection, RankSpan, Selection};
 use storage::types::{Limits, MemberBound};
 
 use super::super::args::Args;
-use super::super::needs::{KeyNeeds, members_behind_flags};
-use super::super::number::parse_i64;
+use super::super::needs::{self, KeyNeeds, at_each, members_behind_flags};
+use super::super::number::{parse_i64, parse_usize};
 use super::add::Rules;
 use super::query::{Form, Query};
 use super::{bounds, range};
@@ -17,8 +16,7 @@ fn at_key<'a>(
     args: &[&'a [u8]],
     selection: impl FnOnce(&[&'a [u8]]) -> Option<RankSelection>,
 ) -> Option<KeyNeeds<'a>> {
-    let (&key, rest) = args.get(1..)?.split_first()?;
-    Some(smallvec![need(key, selection(rest))])
+    needs::at_key(args, |rest| Some(or_nothing(selection(rest))))
 }
 
 /// ZADD
@@ -80,11 +78,8 @@ pub(super) fn highest_of_each<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
 }
 
 fn of_each<'a>(args: &[&'a [u8]], from_lowest: bool) -> Option<KeyNeeds<'a>> {
-    let keys = args.get(1..args.len().checked_sub(1)?)?.iter();
-    Some(
-        keys.map(|key| need(key, taken(Some(1), from_lowest)))
-            .collect(),
-    )
+    let keys = args.get(1..args.len().checked_sub(1)?)?;
+    Some(at_each(keys, &or_nothing(taken(Some(1), from_lowest))))
 }
 
 /// BZMPOP
@@ -98,53 +93,47 @@ fn asked(rest: &[&[u8]]) -> Option<i64> {
 
 /// ZRANGE
 pub(super) fn range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::ANY))
+    queried(args, range::ANY)
 }
 
 /// ZREVRANGE
 pub(super) fn range_backwards<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::RANKS_BACKWARDS))
+    queried(args, range::RANKS_BACKWARDS)
 }
 
 /// ZRANGEBYSCORE
 pub(super) fn by_score<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::SCORES))
+    queried(args, range::SCORES)
 }
 
 /// ZREVRANGEBYSCORE
 pub(super) fn by_score_backwards<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::SCORES_BACKWARDS))
+    queried(args, range::SCORES_BACKWARDS)
 }
 
 /// ZRANGEBYLEX
 pub(super) fn by_member<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::MEMBERS))
+    queried(args, range::MEMBERS)
 }
 
 /// ZREVRANGEBYLEX
 pub(super) fn by_member_backwards<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| queried(rest, range::MEMBERS_BACKWARDS))
+    queried(args, range::MEMBERS_BACKWARDS)
 }
 
 /// ZRANGESTORE: the source, which follows the destination.
 pub(super) fn stored_range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args.get(1..)?, |rest| queried(rest, range::STORED))
+    queried(args.get(1..)?, range::STORED)
 }
 
-fn queried(rest: &[&[u8]], form: Form) -> Option<RankSelection> {
-    // `Args` skips a name, so add an empty one.
-    let mut all = vec![&b""[..]];
-    all.extend_from_slice(rest);
-    Query::parse(&mut Args::new(&all), form).ok()?.selection()
+fn queried<'a>(args: &[&'a [u8]], form: Form) -> Option<KeyNeeds<'a>> {
+    let query = Query::parse(&mut Args::behind(args, 1), form).ok();
+    at_key(args, |_| query?.selection())
 }
 
 /// No member is needed if the arguments are invalid, or select nothing.
-fn need(key: &[u8], selection: Option<RankSelection>) -> KeyNeed<'_> {
-    let nothing = || Selection::Elements(ElementNames::new());
-    KeyNeed {
-        key,
-        selection: selection.map_or_else(nothing, Selection::Ranks),
-    }
+fn or_nothing<'a>(selection: Option<RankSelection>) -> Selection<ElementNames<'a>> {
+    selection.map_or_else(needs::nothing, Selection::Ranks)
 }
 
 fn scores(ends: &[&[u8]]) -> Option<RankSpan> {
@@ -206,16 +195,12 @@ fn taken(count: Option<i64>, from_first: bool) -> Option<RankSelection> {
 /// ZMPOP numkeys key [key ...] MIN | MAX [COUNT count]
 pub(super) fn ends<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let (numkeys, rest) = args.get(1..)?.split_first()?;
-    let numkeys = usize::try_from(parse_i64(numkeys)?).ok()?;
+    let numkeys = parse_usize(numkeys)?;
     let (keys, options) = rest.split_at_checked(numkeys)?;
     let (end, options) = options.split_first()?;
     let count = options.get(1).map_or(Some(1), |count| parse_i64(count));
     let selection = taken(count, end.eq_ignore_ascii_case(b"min"));
-    Some(
-        keys.iter()
-            .map(|key| need(key, selection.clone()))
-            .collect(),
-    )
+    Some(at_each(keys, &or_nothing(selection)))
 }
 
 #[cfg(test)]
@@ -233,7 +218,8 @@ mod tests {
     fn is(command: &str, wanted: Option<RankSelection>) {
         let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let needs = of(&args).expect("it asks for an order");
-        assert_eq!(needs[..], [need(b"k", wanted)], "{command}");
+        let (key, selection) = (b"k", or_nothing(wanted));
+        assert_eq!(needs[..], [KeyNeed { key, selection }], "{command}");
     }
 
     #[test]
