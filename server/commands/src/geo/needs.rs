@@ -10,7 +10,6 @@ use storage::dataset::{ElementNames, KeyNeed, RankSelection, Search, Searched, S
 use storage::types::Limits;
 
 use super::super::args::Args;
-use super::super::error::CommandResult;
 use super::super::needs::{KeyNeeds, members_behind_flags};
 use super::super::zset::add::Rules;
 use super::cell;
@@ -61,58 +60,37 @@ pub(super) fn added<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 
 /// GEOSEARCH
 pub(super) fn search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 1, |args, within| {
-        Options::of_search(args, within, None)
-    })
+    found(args, 1, Command::Search)
 }
 
 /// GEOSEARCHSTORE: the source, which follows the destination.
 pub(super) fn stored_search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 2, |args, within| {
-        let destination = args.all().get(1).copied();
-        Options::of_search(args, within, destination)
-    })
+    found(args, 2, Command::SearchStore)
 }
 
 /// GEORADIUS
 pub(super) fn radius<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 1, |args, within| {
-        Options::of_radius(args, within, Command::Radius)
-    })
+    found(args, 1, Command::Radius)
 }
 
 /// GEORADIUS_RO
 pub(super) fn radius_read<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 1, |args, within| {
-        Options::of_radius(args, within, Command::RadiusRead)
-    })
+    found(args, 1, Command::RadiusRead)
 }
 
 /// GEORADIUSBYMEMBER
 pub(super) fn radius_by_member<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 1, |args, within| {
-        Options::of_radius_by_member(args, within, Command::Radius)
-    })
+    found(args, 1, Command::RadiusByMember)
 }
 
 /// GEORADIUSBYMEMBER_RO
 pub(super) fn radius_by_member_read<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    found(args, 1, |args, within| {
-        Options::of_radius_by_member(args, within, Command::RadiusRead)
-    })
+    found(args, 1, Command::RadiusByMemberRead)
 }
 
-/// The needs of a search in the sorted set whose key is at position `at`. `parse` reads the arguments after the key.
-fn found<'a>(
-    args: &[&'a [u8]],
-    at: usize,
-    parse: impl for<'r> FnOnce(&mut Args<'r>, Within<'_>) -> CommandResult<Options<'r>>,
-) -> Option<KeyNeeds<'a>> {
+/// The needs of a search in the sorted set whose key is at position `at`.
+fn found<'a>(args: &[&'a [u8]], at: usize, command: Command) -> Option<KeyNeeds<'a>> {
     let &key = args.get(at)?;
-    let mut rest = Args::new(args);
-    for _ in 0..at {
-        rest.bytes().ok()?;
-    }
     // Members that the arguments name are looked up one by one, wherever they lie.
     let members = RefCell::new(Vec::new());
     let within = Within {
@@ -123,7 +101,7 @@ fn found<'a>(
             Some(cell::Point::of_score(0.0))
         },
     };
-    let options = parse(&mut rest, within);
+    let options = Options::parse(&mut Args::behind(args, at), within, command);
     let near = options.ok().and_then(|options| {
         let shape = options.shape()?;
         let near = Near {

@@ -24,19 +24,29 @@ pub(super) const BY_POLYGON: NewerForm = NewerForm {
     },
 };
 
-/// The command whose arguments are parsed.
+/// The command whose arguments are parsed. A variant that ends in `Read` stands for the command with `_RO`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Search,
     SearchStore,
     Radius,
     RadiusRead,
+    RadiusByMember,
+    RadiusByMemberRead,
+}
+
+impl Command {
+    /// Whether options give the centre and the form. Otherwise they are the first arguments.
+    fn is_search(self) -> bool {
+        matches!(self, Self::Search | Self::SearchStore)
+    }
 }
 
 /// The order of places in the reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Order {
     /// As they are found.
+    #[default]
     Any,
     NearestFirst,
     FarthestFirst,
@@ -51,6 +61,7 @@ pub(super) struct Store<'a> {
 }
 
 /// The parsed options of a search.
+#[derive(Default)]
 pub(super) struct Options<'a> {
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
@@ -140,97 +151,42 @@ fn polygon(args: &mut Args<'_>) -> CommandResult<Polygon> {
 }
 
 impl<'a> Options<'a> {
-    fn new(store: Option<Store<'a>>) -> Self {
-        Self {
-            with_distance: false,
-            with_hash: false,
-            with_point: false,
-            order: Order::Any,
-            count: 0,
-            any: false,
-            store,
-            centre: None,
-            form: None,
-        }
-    }
-
-    /// Parses GEOSEARCH or, with a destination, GEOSEARCHSTORE.
-    pub(super) fn of_search(
+    /// Takes the arguments after the key that is searched.
+    pub(super) fn parse(
         args: &mut Args<'a>,
         within: Within<'_>,
-        destination: Option<&'a [u8]>,
+        command: Command,
     ) -> CommandResult<Self> {
-        let store = destination.map(|key| Store {
-            key,
-            distances: false,
-        });
-        let command = match store {
-            Some(_) => Command::SearchStore,
-            None => Command::Search,
-        };
-        let mut options = Self::new(store);
+        let mut options = Self::default();
+        match command {
+            Command::Search => {}
+            Command::SearchStore => {
+                options.store = Some(Store {
+                    key: args.all()[1],
+                    distances: false,
+                });
+            }
+            Command::Radius | Command::RadiusRead => {
+                options.centre = Some(Centre::Given(point(args)?));
+                options.form = Some(circle(args)?);
+            }
+            Command::RadiusByMember | Command::RadiusByMemberRead => {
+                options.centre = Some(within.centre(args.bytes()?)?);
+                if within.exists {
+                    options.form = Some(circle(args)?);
+                } else {
+                    // The radius and the unit are not checked then.
+                    args.several(2)?;
+                }
+            }
+        }
         options.take_all(args, within, command)?;
         options.check_store(command)?;
-        let one_of = |words: &str| {
-            let name = args.all().first().copied().unwrap_or_default();
-            let parts = [
-                b"ERR exactly one of ",
-                words.as_bytes(),
-                b" can be specified for ",
-                name,
-            ];
-            CommandError::quoting(parts)
-        };
-        if options.centre.is_none() {
-            return Err(one_of("FROMMEMBER or FROMLONLAT"));
-        }
-        if options.form.is_none() {
-            return Err(one_of("BYRADIUS and BYBOX"));
+        if command.is_search() {
+            options.check_shape(args.all()[0])?;
         }
         options.check_any()?;
         Ok(options)
-    }
-
-    /// Parses GEORADIUS, which names its centre first.
-    pub(super) fn of_radius(
-        args: &mut Args<'a>,
-        within: Within<'_>,
-        command: Command,
-    ) -> CommandResult<Self> {
-        let mut options = Self::new(None);
-        options.centre = Some(Centre::Given(point(args)?));
-        options.form = Some(circle(args)?);
-        options.finish_radius(args, within, command)?;
-        Ok(options)
-    }
-
-    /// Parses GEORADIUSBYMEMBER.
-    pub(super) fn of_radius_by_member(
-        args: &mut Args<'a>,
-        within: Within<'_>,
-        command: Command,
-    ) -> CommandResult<Self> {
-        let mut options = Self::new(None);
-        options.centre = Some(within.centre(args.bytes()?)?);
-        if within.exists {
-            options.form = Some(circle(args)?);
-        } else {
-            // The radius and the unit are not checked then.
-            args.several(2)?;
-        }
-        options.finish_radius(args, within, command)?;
-        Ok(options)
-    }
-
-    fn finish_radius(
-        &mut self,
-        args: &mut Args<'a>,
-        within: Within<'_>,
-        command: Command,
-    ) -> CommandResult {
-        self.take_all(args, within, command)?;
-        self.check_store(command)?;
-        self.check_any()
     }
 
     fn take_all(
@@ -240,9 +196,8 @@ impl<'a> Options<'a> {
         command: Command,
     ) -> CommandResult {
         while !args.is_empty() {
-            let searches = matches!(command, Command::Search | Command::SearchStore);
-            let taken = self.take_any_command_s(args)?
-                || (searches && self.take_of_search(args, within)?)
+            let taken = self.take_common(args)?
+                || (command.is_search() && self.take_of_search(args, within)?)
                 || self.take_store(args, command)?;
             if !taken {
                 return Err(CommandError::SYNTAX);
@@ -252,7 +207,7 @@ impl<'a> Options<'a> {
     }
 
     /// Takes an option that all commands have.
-    fn take_any_command_s(&mut self, args: &mut Args<'a>) -> CommandResult<bool> {
+    fn take_common(&mut self, args: &mut Args<'a>) -> CommandResult<bool> {
         if args.flag("WITHDIST") {
             self.with_distance = true;
         } else if args.flag("WITHHASH") {
@@ -311,7 +266,8 @@ impl<'a> Options<'a> {
 
     /// Takes an option that says where or how to store the result.
     fn take_store(&mut self, args: &mut Args<'a>, command: Command) -> CommandResult<bool> {
-        let radius = command == Command::Radius && args.remaining() > 1;
+        let radius =
+            matches!(command, Command::Radius | Command::RadiusByMember) && args.remaining() > 1;
         if radius && args.flag("STORE") {
             let key = args.bytes()?;
             self.store = Some(Store {
@@ -346,6 +302,21 @@ impl<'a> Options<'a> {
         Err(CommandError::reply(format!(
             "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
         )))
+    }
+
+    /// Refuses a search without a centre or a form. `name` is the command's name as it was sent.
+    fn check_shape(&self, name: &[u8]) -> CommandResult {
+        let words: &[u8] = match (self.centre, &self.form) {
+            (None, _) => b"FROMMEMBER or FROMLONLAT",
+            (_, None) => b"BYRADIUS and BYBOX",
+            _ => return Ok(()),
+        };
+        Err(CommandError::quoting([
+            b"ERR exactly one of ",
+            words,
+            b" can be specified for ",
+            name,
+        ]))
     }
 
     fn check_any(&self) -> CommandResult {

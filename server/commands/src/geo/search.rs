@@ -25,9 +25,6 @@ struct FoundMember {
     distance_m: f64,
 }
 
-/// Parses a command's arguments after its key.
-type Parse<'a, 'p> = dyn Fn(&mut Args<'a>, Within<'_>) -> CommandResult<Options<'a>> + 'p;
-
 /// GEOSEARCH key (FROMMEMBER member | FROMLONLAT longitude latitude) (BYRADIUS radius unit | BYBOX width height unit) |
 /// BYPOLYGON count longitude latitude ... [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
 pub(super) fn geosearch(
@@ -35,9 +32,7 @@ pub(super) fn geosearch(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer(ctx, args, out, &|args, within| {
-        Options::of_search(args, within, None)
-    })
+    answer(ctx, args, out, Command::Search)
 }
 
 /// GEORADIUS_RO key longitude latitude radius unit [option ...]
@@ -46,9 +41,7 @@ pub(super) fn georadius_ro(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer(ctx, args, out, &|args, within| {
-        Options::of_radius(args, within, Command::RadiusRead)
-    })
+    answer(ctx, args, out, Command::RadiusRead)
 }
 
 /// GEORADIUSBYMEMBER_RO key member radius unit [option ...]
@@ -57,9 +50,7 @@ pub(super) fn georadiusbymember_ro(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer(ctx, args, out, &|args, within| {
-        Options::of_radius_by_member(args, within, Command::RadiusRead)
-    })
+    answer(ctx, args, out, Command::RadiusByMemberRead)
 }
 
 /// GEORADIUS where nothing is stored.
@@ -68,9 +59,7 @@ pub(super) fn georadius_read(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer(ctx, args, out, &|args, within| {
-        Options::of_radius(args, within, Command::Radius)
-    })
+    answer(ctx, args, out, Command::Radius)
 }
 
 /// GEORADIUSBYMEMBER where nothing is stored.
@@ -79,9 +68,7 @@ pub(super) fn georadiusbymember_read(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer(ctx, args, out, &|args, within| {
-        Options::of_radius_by_member(args, within, Command::Radius)
-    })
+    answer(ctx, args, out, Command::RadiusByMember)
 }
 
 /// GEOSEARCHSTORE destination source FROMMEMBER … [STOREDIST]
@@ -90,10 +77,9 @@ pub(super) fn geosearchstore(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let destination = args.bytes()?;
-    answer_or_store(ctx, args, out, "geosearchstore", &|args, within| {
-        Options::of_search(args, within, Some(destination))
-    })
+    // The destination, which `Options::parse` finds by its position.
+    args.bytes()?;
+    answer_or_store(ctx, args, out, "geosearchstore", Command::SearchStore)
 }
 
 /// GEORADIUS key longitude latitude radius unit [option ...] [STORE key | STOREDIST key]
@@ -102,9 +88,7 @@ pub(super) fn georadius(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer_or_store(ctx, args, out, "georadiusstore", &|args, within| {
-        Options::of_radius(args, within, Command::Radius)
-    })
+    answer_or_store(ctx, args, out, "georadiusstore", Command::Radius)
 }
 
 /// GEORADIUSBYMEMBER key member radius unit [option ...] [STORE key | STOREDIST key]
@@ -113,23 +97,18 @@ pub(super) fn georadiusbymember(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    answer_or_store(ctx, args, out, "georadiusstore", &|args, within| {
-        Options::of_radius_by_member(args, within, Command::Radius)
-    })
+    answer_or_store(ctx, args, out, "georadiusstore", Command::RadiusByMember)
 }
 
-fn answer<'a>(
+fn answer(
     ctx: &ReadContext<'_>,
-    args: &mut Args<'a>,
+    args: &mut Args<'_>,
     out: &mut Writer<'_>,
-    parse: &Parse<'a, '_>,
+    command: Command,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
     let is_newer = ctx.may_answer_as(REDIS_8);
-    let options = options_of(&ctx.view, object.as_ref(), args, &|args, mut within| {
-        within.knows_polygons = is_newer;
-        parse(args, within)
-    })?;
+    let options = options_of(&ctx.view, object.as_ref(), args, command, is_newer)?;
     if let Some(object) = &object
         && ctx.is_too_long(object.all_work())
         && ctx.defers(object.work(count_candidates(object, &options)))
@@ -141,12 +120,12 @@ fn answer<'a>(
     Ok(())
 }
 
-fn answer_or_store<'a>(
+fn answer_or_store(
     ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'a>,
+    args: &mut Args<'_>,
     out: &mut Writer<'_>,
     event: &'static str,
-    parse: &Parse<'a, '_>,
+    command: Command,
 ) -> CommandResult {
     let key = args.bytes()?;
     // Removes the key if it has expired, and otherwise loads it into memory for the view.
@@ -154,7 +133,8 @@ fn answer_or_store<'a>(
     let (options, found) = {
         let view = ctx.txn.view();
         let object = view.peek(key)?;
-        let options = options_of(&view, object.as_ref(), args, parse)?;
+        let is_newer = view.dataset().level() >= REDIS_8;
+        let options = options_of(&view, object.as_ref(), args, command, is_newer)?;
         let found = search(object.as_ref(), &options);
         (options, found)
     };
@@ -180,10 +160,7 @@ pub(super) fn count_answered(
     object: &Object<'_>,
     args: &mut Args<'_>,
 ) -> CommandResult<usize> {
-    let options = options_of(view, Some(object), args, &|args, within| {
-        Options::of_search(args, within, None)
-    })?;
-    Ok(count_candidates(object, &options))
+    count(view, object, args, Command::Search)
 }
 
 /// Counts the members that GEOSEARCHSTORE checks.
@@ -192,10 +169,7 @@ pub(super) fn count_searched(
     object: &Object<'_>,
     args: &mut Args<'_>,
 ) -> CommandResult<usize> {
-    let options = options_of(view, Some(object), args, &|args, within| {
-        Options::of_search(args, within, Some(b""))
-    })?;
-    Ok(count_candidates(object, &options))
+    count(view, object, args, Command::SearchStore)
 }
 
 /// Counts the members that GEORADIUS checks.
@@ -204,10 +178,7 @@ pub(super) fn count_around(
     object: &Object<'_>,
     args: &mut Args<'_>,
 ) -> CommandResult<usize> {
-    let options = options_of(view, Some(object), args, &|args, within| {
-        Options::of_radius(args, within, Command::Radius)
-    })?;
-    Ok(count_candidates(object, &options))
+    count(view, object, args, Command::Radius)
 }
 
 /// Counts the members that GEORADIUSBYMEMBER checks.
@@ -216,9 +187,17 @@ pub(super) fn count_around_member(
     object: &Object<'_>,
     args: &mut Args<'_>,
 ) -> CommandResult<usize> {
-    let options = options_of(view, Some(object), args, &|args, within| {
-        Options::of_radius_by_member(args, within, Command::Radius)
-    })?;
+    count(view, object, args, Command::RadiusByMember)
+}
+
+fn count(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+    command: Command,
+) -> CommandResult<usize> {
+    let is_newer = view.dataset().level() >= REDIS_8;
+    let options = options_of(view, Some(object), args, command, is_newer)?;
     Ok(count_candidates(object, &options))
 }
 
@@ -246,16 +225,17 @@ fn options_of<'a>(
     view: &View<'_>,
     object: Option<&Object<'_>>,
     args: &mut Args<'a>,
-    parse: &Parse<'a, '_>,
+    command: Command,
+    knows_polygons: bool,
 ) -> CommandResult<Options<'a>> {
     let set = object.map(zset).transpose()?;
     let hash = |member: &[u8]| view.element_hash(member);
     let within = Within {
         exists: set.is_some(),
-        knows_polygons: view.dataset().level() >= REDIS_8,
+        knows_polygons,
         place: &|member| place(set?, member, hash),
     };
-    parse(args, within)
+    Options::parse(args, within, command)
 }
 
 fn search(object: Option<&Object<'_>>, options: &Options<'_>) -> Vec<FoundMember> {
