@@ -53,11 +53,16 @@ impl Probe {
 }
 
 /// LPOP key, RPOP key, SPOP key, GETDEL key: the key does not exist.
-pub const NOTHING_TO_TAKE: Probe = Probe::new(2, nothing_to_take);
+pub const NOTHING_TO_TAKE: Probe =
+    Probe::new(2, |ctx, args| if_missing(ctx, args, 2, Unchanged::Null));
 /// ZPOPMIN key, ZPOPMAX key: the key does not exist.
-pub const NOTHING_TO_TAKE_OF_MANY: Probe = Probe::new(2, nothing_to_take_of_many);
+pub const NOTHING_TO_TAKE_OF_MANY: Probe = Probe::new(2, |ctx, args| {
+    if_missing(ctx, args, 2, Unchanged::EmptyArray)
+});
 /// LPUSHX, RPUSHX key element: the key does not exist.
-pub const NOTHING_TO_ADD_TO: Probe = Probe::new(3, nothing_to_add_to);
+pub const NOTHING_TO_ADD_TO: Probe = Probe::new(3, |ctx, args| {
+    if_missing(ctx, args, 3, Unchanged::Integer(0))
+});
 /// DEL, UNLINK: none of the keys exists.
 pub const NO_KEYS: Probe = Probe::new(2, no_keys);
 /// SETNX key value: the key exists.
@@ -65,9 +70,9 @@ pub const KEY_IS_THERE: Probe = Probe::new(3, key_is_there);
 /// SET key value NX, alone or with EX or PX and a positive number: the key exists.
 pub const LOCK_IS_HELD: Probe = Probe::new(4, lock_is_held);
 /// SADD key member [member ...]: all members exist.
-pub const ALL_MEMBERS: Probe = Probe::new(3, all_members);
+pub const ALL_MEMBERS: Probe = Probe::new(3, |ctx, args| members(ctx, args, true));
 /// SREM key member [member ...]: none of the members exists.
-pub const NO_MEMBERS: Probe = Probe::new(3, no_members);
+pub const NO_MEMBERS: Probe = Probe::new(3, |ctx, args| members(ctx, args, false));
 /// ZADD key score member [score member ...]: all members exist with these scores.
 pub const ALL_SCORES: Probe = Probe::new(4, all_scores);
 /// ZREM key member [member ...]: none of the members exists.
@@ -80,31 +85,17 @@ pub const FIELD_IS_THERE: Probe = Probe::new(4, field_is_there);
 /// Returns the reply if a command with these arguments, the name first, certainly changes nothing. Otherwise returns `None`.
 pub type ProbeFn = fn(&ReadContext<'_>, &[&[u8]]) -> storage::Result<Option<Unchanged>>;
 
-/// Returns the reply if the command has exactly `ARGC` arguments and its key does not exist.
-fn if_missing<const ARGC: usize>(
+/// Returns the reply if the command has exactly `argc` arguments and its key does not exist.
+fn if_missing(
     ctx: &ReadContext<'_>,
     args: &[&[u8]],
+    argc: usize,
     answer: Unchanged,
 ) -> storage::Result<Option<Unchanged>> {
     match args {
-        [_, key, ..] if args.len() == ARGC => Ok((!ctx.view.exists(key)?).then_some(answer)),
+        [_, key, ..] if args.len() == argc => Ok((!ctx.view.exists(key)?).then_some(answer)),
         _ => Ok(None),
     }
-}
-
-fn nothing_to_take(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
-    if_missing::<2>(ctx, args, Unchanged::Null)
-}
-
-fn nothing_to_take_of_many(
-    ctx: &ReadContext<'_>,
-    args: &[&[u8]],
-) -> storage::Result<Option<Unchanged>> {
-    if_missing::<2>(ctx, args, Unchanged::EmptyArray)
-}
-
-fn nothing_to_add_to(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
-    if_missing::<3>(ctx, args, Unchanged::Integer(0))
 }
 
 fn no_keys(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
@@ -140,14 +131,6 @@ fn lock_is_held(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option
         _ => return Ok(None),
     };
     Ok(ctx.view.exists(key)?.then_some(Unchanged::Null))
-}
-
-fn all_members(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
-    members(ctx, args, true)
-}
-
-fn no_members(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
-    members(ctx, args, false)
 }
 
 fn members(

@@ -256,21 +256,18 @@ pub(super) fn xclaim(
         args.bytes()?;
     }
     let now_ms = ctx.txn.now_ms();
-    let (claim, last_id) = claim_options(
-        args,
+    let mut claim = Claim {
+        group,
+        consumer,
+        min_idle_ms,
         now_ms,
-        Claim {
-            group,
-            consumer,
-            min_idle_ms,
-            now_ms,
-            delivered_ms: now_ms,
-            retry_count: None,
-            force: false,
-            just_id: false,
-            level: ctx.txn.level(),
-        },
-    )?;
+        delivered_ms: now_ms,
+        retry_count: None,
+        force: false,
+        just_id: false,
+        level: ctx.txn.level(),
+    };
+    let last_id = claim_options(args, &mut claim)?;
     limits::check_name(ctx, &[key], consumer, ids.len())?;
     limits::check_repeated_ids(ctx, key, &ids)?;
     let is_new = ctx.txn.edit_groups(key, |stream, edit| {
@@ -295,13 +292,9 @@ pub(super) fn xclaim(
     Ok(())
 }
 
-/// Takes the options of XCLAIM. Returns LASTID too.
-fn claim_options<'a>(
-    args: &mut Args<'_>,
-    now_ms: u64,
-    mut claim: Claim<'a>,
-) -> CommandResult<(Claim<'a>, StreamId)> {
-    let mut last_id = StreamId::MIN;
+/// Takes the options of XCLAIM into `claim`. Returns LASTID.
+fn claim_options(args: &mut Args<'_>, claim: &mut Claim<'_>) -> CommandResult<StreamId> {
+    let (now_ms, mut last_id) = (claim.now_ms, StreamId::MIN);
     let mut delivered_ms = None;
     let number = |args: &mut Args<'_>, option: &str| {
         parse_i64(args.bytes()?).ok_or_else(|| {
@@ -333,7 +326,7 @@ fn claim_options<'a>(
     // An invalid time means now, as in Redis.
     let given = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
     claim.delivered_ms = given.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
-    Ok((claim, last_id))
+    Ok(last_id)
 }
 
 /// Whether an XAUTOCLAIM has options, which may set how many pending entries it visits.
