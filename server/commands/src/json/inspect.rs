@@ -47,17 +47,14 @@ impl<'a> Question<'a> {
 }
 
 /// Writes the reply. `write` writes the fact of one value, unless the value has the wrong type.
-fn notify(
+fn answer(
     ctx: &ReadContext<'_>,
-    Question {
-        key,
-        path,
-        reads_contents,
-    }: Question<'_>,
+    question: Question<'_>,
     lacks: MissingReplies,
     out: &mut Writer<'_>,
     write: impl Fn(Json<'_>, &mut Writer<'_>) -> Option<()>,
 ) -> CommandResult {
+    let Question { key, path, .. } = question;
     let refuse = |error: Option<CommandError>, out: &mut Writer<'_>| match error {
         Some(error) => Err(error),
         None => {
@@ -79,7 +76,7 @@ fn notify(
             None => refuse(lacks.value, out),
         };
     }
-    if reads_contents {
+    if question.reads_contents {
         found.pay_for_contents(&rules)?;
     }
     found.write_each(&rules, out, |value, out| {
@@ -102,24 +99,19 @@ pub(super) fn type_of(
     if out.protocol() == Protocol::Resp3 {
         out.array(1);
     }
-    notify(
-        ctx,
-        Question::parse(ctx, args)?,
-        lacks,
-        out,
-        |value, out| {
-            out.bulk(match value.shape() {
-                Shape::Null => b"null",
-                Shape::Boolean(_) => b"boolean",
-                Shape::Number(Number::Float(_)) => b"number",
-                Shape::Number(Number::Integer(_) | Number::Unsigned(_)) => b"integer",
-                Shape::String(_) => b"string",
-                Shape::Array => b"array",
-                Shape::Object => b"object",
-            });
-            Some(())
-        },
-    )
+    let question = Question::parse(ctx, args)?;
+    answer(ctx, question, lacks, out, |value, out| {
+        out.bulk(match value.shape() {
+            Shape::Null => b"null",
+            Shape::Boolean(_) => b"boolean",
+            Shape::Number(Number::Float(_)) => b"number",
+            Shape::Number(Number::Integer(_) | Number::Unsigned(_)) => b"integer",
+            Shape::String(_) => b"string",
+            Shape::Array => b"array",
+            Shape::Object => b"object",
+        });
+        Some(())
+    })
 }
 
 /// JSON.STRLEN key [path]
@@ -133,19 +125,14 @@ pub(super) fn strlen(
         value: Some(NO_PATH),
         right_type: NOT_A_STRING_VALUE,
     };
-    notify(
-        ctx,
-        Question::parse(ctx, args)?,
-        lacks,
-        out,
-        |value, out| {
-            let Shape::String(text) = value.shape() else {
-                return None;
-            };
-            out.integer(text.len() as i64);
-            Some(())
-        },
-    )
+    let question = Question::parse(ctx, args)?;
+    answer(ctx, question, lacks, out, |value, out| {
+        let Shape::String(text) = value.shape() else {
+            return None;
+        };
+        out.integer(text.len() as i64);
+        Some(())
+    })
 }
 
 /// JSON.ARRLEN key [path]
@@ -159,13 +146,10 @@ pub(super) fn arrlen(
         value: Some(NO_PATH),
         right_type: NOT_AN_ARRAY,
     };
-    notify(
-        ctx,
-        Question::parse(ctx, args)?,
-        lacks,
-        out,
-        |value, out| (value.shape() == Shape::Array).then(|| out.integer(value.len() as i64)),
-    )
+    let question = Question::parse(ctx, args)?;
+    answer(ctx, question, lacks, out, |value, out| {
+        (value.shape() == Shape::Array).then(|| out.integer(value.len() as i64))
+    })
 }
 
 /// JSON.ARRINDEX key path value [start [stop]]
@@ -195,7 +179,7 @@ pub(super) fn arrindex(
         path,
         reads_contents: true,
     };
-    notify(ctx, question, lacks, out, |array, out| {
+    answer(ctx, question, lacks, out, |array, out| {
         (array.shape() == Shape::Array).then(|| {
             // A start beyond the end means the last element. The stop is exclusive, and 0 means the end.
             let len = array.len();
@@ -219,13 +203,10 @@ pub(super) fn objlen(
         value: None,
         right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected object"),
     };
-    notify(
-        ctx,
-        Question::parse(ctx, args)?,
-        lacks,
-        out,
-        |value, out| (value.shape() == Shape::Object).then(|| out.integer(value.len() as i64)),
-    )
+    let question = Question::parse(ctx, args)?;
+    answer(ctx, question, lacks, out, |value, out| {
+        (value.shape() == Shape::Object).then(|| out.integer(value.len() as i64))
+    })
 }
 
 /// JSON.OBJKEYS key [path]
@@ -239,16 +220,11 @@ pub(super) fn objkeys(
         value: None,
         right_type: NOT_AN_OBJECT,
     };
-    notify(
-        ctx,
-        Question::parse(ctx, args)?,
-        lacks,
-        out,
-        |value, out| {
-            (value.shape() == Shape::Object).then(|| {
-                out.array(value.len());
-                value.children().for_each(|(name, _)| out.bulk(name));
-            })
-        },
-    )
+    let question = Question::parse(ctx, args)?;
+    answer(ctx, question, lacks, out, |value, out| {
+        (value.shape() == Shape::Object).then(|| {
+            out.array(value.len());
+            value.children().for_each(|(name, _)| out.bulk(name));
+        })
+    })
 }

@@ -115,15 +115,17 @@ fn rounded_seconds(ms: u64) -> i64 {
     (ms.saturating_add(500) / 1000) as i64
 }
 
-/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `notify` of the expiry.
+/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `convert` of the expiry.
 fn reply_expiry(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
-    notify: fn(&ReadContext<'_>, u64) -> i64,
+    convert: fn(&ReadContext<'_>, u64) -> i64,
 ) -> CommandResult {
     out.integer(match ctx.view.peek(args.bytes()?)? {
-        Some(object) => object.expire_at_ms().map_or(-1, |at_ms| notify(ctx, at_ms)),
+        Some(object) => object
+            .expire_at_ms()
+            .map_or(-1, |at_ms| convert(ctx, at_ms)),
         None => -2,
     });
     Ok(())

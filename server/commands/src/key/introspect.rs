@@ -22,15 +22,15 @@ const NO_IDLE_TIME: CommandError = CommandError::Reply(std::borrow::Cow::Borrowe
 runtime LRU and LFU data will take some time to adjust.",
 ));
 
-/// Replies with the result of `notify`, or null for a missing key. Does not count as an access of the key.
+/// Replies with `write`, or null for a missing key. Does not count as an access of the key.
 fn about(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
-    notify: fn(&Object<'_>, &mut Writer<'_>),
+    write: fn(&Object<'_>, &mut Writer<'_>),
 ) -> CommandResult {
     match ctx.view.peek(args.bytes()?)? {
-        Some(object) => notify(&object, out),
+        Some(object) => write(&object, out),
         None => out.null(),
     }
     Ok(())
@@ -42,7 +42,7 @@ fn about_use(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
     how_often: bool,
-    notify: fn(&Object<'_>) -> i64,
+    number: fn(&Object<'_>) -> i64,
 ) -> CommandResult {
     let Some(object) = ctx.view.peek(args.bytes()?)? else {
         out.null();
@@ -53,7 +53,7 @@ fn about_use(
         (true, false) if ctx.in_script => Err(NO_FREQUENCY),
         (false, true) => Err(NO_IDLE_TIME),
         _ => {
-            out.integer(notify(&object));
+            out.integer(number(&object));
             Ok(())
         }
     }

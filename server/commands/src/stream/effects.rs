@@ -59,7 +59,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
         return Ok(());
     }
     if options.keep.is_some() && message.is_none() && !options.looks_at_groups() {
-        let len = notify(txn, key, |stream| stream.len())?.to_string();
+        let len = with_stream(txn, key, |stream| stream.len())?.to_string();
         effects.push(
             db,
             &[&[b"XADD", key, b"MAXLEN", len.as_bytes(), id], fields].concat(),
@@ -68,7 +68,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
     }
     effects.push(db, &[&[b"XADD", key, id], fields].concat());
     if let Some((producer, name)) = &message {
-        let (added, window) = notify(txn, key, |it| (it.messages_added(), it.window()))?;
+        let (added, window) = with_stream(txn, key, |it| (it.messages_added(), it.window()))?;
         if added == 1 {
             // Until now, the replica's stream has had the window from the replica's own directives.
             let [duration, size] = [window.duration_s, window.max_size].map(|it| it.to_string());
@@ -100,7 +100,7 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
     if trimmed.len == 0 {
         return Ok(());
     }
-    let len = notify(txn, key, |stream| stream.len())?;
+    let len = with_stream(txn, key, |stream| stream.len())?;
     let in_order = (len + trimmed.out_of_order.len()).to_string();
     effects.push(db, &[b"XTRIM", key, b"MAXLEN", in_order.as_bytes()]);
     if let Some(&last) = trimmed.out_of_order.last() {
@@ -113,7 +113,11 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
 }
 
 /// Calls `of` with the stream that a command has just changed.
-fn notify<R: Default>(txn: &Txn<'_>, key: &[u8], of: impl FnOnce(StreamRef<'_>) -> R) -> Result<R> {
+fn with_stream<R: Default>(
+    txn: &Txn<'_>,
+    key: &[u8],
+    of: impl FnOnce(StreamRef<'_>) -> R,
+) -> Result<R> {
     let object = txn.view().peek(key)?;
     Ok(object
         .as_ref()
@@ -133,7 +137,7 @@ fn with_ids(head: &[&[u8]], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effec
 
 /// XACK in every group.
 fn unreferenced(key: &[u8], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effects) -> Result<()> {
-    notify(txn, key, |stream| {
+    with_stream(txn, key, |stream| {
         for (group, _) in stream.groups() {
             with_ids(&[b"XACK", key, group], ids, txn, effects);
         }

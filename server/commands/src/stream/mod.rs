@@ -220,14 +220,14 @@ fn stream<'o>(object: &'o Object<'_>) -> CommandResult<StreamRef<'o>> {
     object.stream().ok_or(CommandError::WRONG_TYPE)
 }
 
-/// Calls `notify` with the stream at `key`, and returns its result. `None` if the key does not exist.
+/// Calls `read` with the stream at `key`, and returns its result. `None` if the key does not exist.
 fn look<R>(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
-    notify: impl FnOnce(StreamRef<'_>) -> R,
+    read: impl FnOnce(StreamRef<'_>) -> R,
 ) -> CommandResult<Option<R>> {
     match ctx.txn.lookup(key)? {
-        Some(object) => Ok(Some(notify(stream(&object)?))),
+        Some(object) => Ok(Some(read(stream(&object)?))),
         None => Ok(None),
     }
 }
