@@ -16,6 +16,14 @@ const UNIT: Argument = Argument::oneof(
 )
 .since("7.0.0")
 .optional();
+const RANGE: Argument = Argument::block(
+    "range",
+    &[
+        Argument::integer("start"),
+        Argument::block("end-unit-block", &[Argument::integer("end"), UNIT]).optional(),
+    ],
+)
+.optional();
 
 pub(super) const BITCOUNT: &Doc = &Doc::new(
     "bitcount",
@@ -23,17 +31,7 @@ pub(super) const BITCOUNT: &Doc = &Doc::new(
     "Counts the bits of a string that are set.",
 )
 .complexity("O(N)")
-.arguments(&[
-    KEY,
-    Argument::block(
-        "range",
-        &[
-            Argument::integer("start"),
-            Argument::block("end-unit-block", &[Argument::integer("end"), UNIT]).optional(),
-        ],
-    )
-    .optional(),
-]);
+.arguments(&[KEY, RANGE]);
 
 pub(super) const BITFIELD: &Doc = &Doc::new(
     "bitfield",
@@ -128,18 +126,7 @@ pub(super) const BITPOS: &Doc = &Doc::new(
     "Finds the first bit that is set, or the first that is not.",
 )
 .complexity("O(N)")
-.arguments(&[
-    KEY,
-    Argument::integer("bit"),
-    Argument::block(
-        "range",
-        &[
-            Argument::integer("start"),
-            Argument::block("end-unit-block", &[Argument::integer("end"), UNIT]).optional(),
-        ],
-    )
-    .optional(),
-]);
+.arguments(&[KEY, Argument::integer("bit"), RANGE]);
 
 pub(super) const GETBIT: &Doc = &Doc::new("getbit", "2.2.0", "Reads one bit of a string.")
     .complexity("O(1)")

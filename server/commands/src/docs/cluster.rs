@@ -2,6 +2,7 @@
 
 use storage::level::SHARDING;
 
+use super::shared::ORDER;
 use super::{Argument, Doc};
 
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
@@ -110,14 +111,7 @@ pub(super) static DOCS: &[Doc] = &[
                 &[
                     Argument::string("metric"),
                     Argument::integer("limit").after("LIMIT").optional(),
-                    Argument::oneof(
-                        "order",
-                        &[
-                            Argument::token("asc", "ASC"),
-                            Argument::token("desc", "DESC"),
-                        ],
-                    )
-                    .optional(),
+                    ORDER,
                 ],
             )
             .after("ORDERBY"),

@@ -49,6 +49,10 @@ const FILTERS: &[Argument] = &[
     filter(Argument::string("not-capa"), "NOT-CAPA"),
     filter(Argument::string("not-ip"), "NOT-IP"),
 ];
+const ENABLED: Argument = Argument::oneof(
+    "enabled",
+    &[Argument::token("on", "ON"), Argument::token("off", "OFF")],
+);
 
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
@@ -136,10 +140,7 @@ pub(super) static DOCS: &[Doc] = &[
     )
     .complexity("O(1)")
     .categories(&["@connection"])
-    .arguments(&[Argument::oneof(
-        "enabled",
-        &[Argument::token("on", "ON"), Argument::token("off", "OFF")],
-    )]),
+    .arguments(&[ENABLED]),
     Doc::new(
         "client|no-touch",
         "7.2.0",
@@ -147,10 +148,7 @@ pub(super) static DOCS: &[Doc] = &[
     )
     .complexity("O(1)")
     .categories(&["@connection"])
-    .arguments(&[Argument::oneof(
-        "enabled",
-        &[Argument::token("on", "ON"), Argument::token("off", "OFF")],
-    )]),
+    .arguments(&[ENABLED]),
     Doc::new(
         "client|pause",
         "3.0.0",

@@ -16,6 +16,7 @@ mod replication;
 mod reply;
 mod scripting;
 mod server;
+pub(crate) mod shared;
 mod transactions;
 
 use storage::level::{self, Level};

@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of places, in order of name.
 
+use crate::docs::shared::{NX_OR_XX, ORDER};
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -12,14 +13,6 @@ const UNIT: Argument = Argument::oneof(
         Argument::token("mi", "MI"),
     ],
 );
-const ORDER: Argument = Argument::oneof(
-    "order",
-    &[
-        Argument::token("asc", "ASC"),
-        Argument::token("desc", "DESC"),
-    ],
-)
-.optional();
 const POINT: &[Argument] = &[Argument::double("longitude"), Argument::double("latitude")];
 const FROM: Argument = Argument::oneof(
     "from",
@@ -81,12 +74,7 @@ pub(super) const GEOADD: &Doc = &Doc::new(
 .complexity("O(log(N))")
 .arguments(&[
     KEY,
-    Argument::oneof(
-        "condition",
-        &[Argument::token("nx", "NX"), Argument::token("xx", "XX")],
-    )
-    .since("6.2.0")
-    .optional(),
+    NX_OR_XX.since("6.2.0").optional(),
     Argument::token("change", "CH").since("6.2.0").optional(),
     Argument::block(
         "data",

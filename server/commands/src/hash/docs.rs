@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of hashes, in order of name.
 
+use crate::docs::shared::{EX, EXAT, EXPIRY_CONDITION, FIELD_VALUES, PX, PXAT};
 use crate::docs::{Argument, Doc};
 
 const FIELDS: Argument = Argument::block(
@@ -10,25 +11,7 @@ const FIELDS: Argument = Argument::block(
     ],
 )
 .after("FIELDS");
-const CONDITION: Argument = Argument::oneof(
-    "condition",
-    &[
-        Argument::token("nx", "NX"),
-        Argument::token("xx", "XX"),
-        Argument::token("gt", "GT"),
-        Argument::token("lt", "LT"),
-    ],
-)
-.optional();
-const DATA: Argument = Argument::block(
-    "data",
-    &[Argument::string("field"), Argument::string("value")],
-)
-.multiple();
-const EX: Argument = Argument::integer("seconds").after("EX");
-const PX: Argument = Argument::integer("milliseconds").after("PX");
-const EXAT: Argument = Argument::unix_time("unix-time-seconds").after("EXAT");
-const PXAT: Argument = Argument::unix_time("unix-time-milliseconds").after("PXAT");
+const CONDITION: Argument = EXPIRY_CONDITION.optional();
 const PATTERN: Argument = Argument::pattern("pattern").after("MATCH").optional();
 const COUNT: Argument = Argument::integer("count").after("COUNT").optional();
 const KEY: Argument = Argument::key("key", 0);
@@ -151,7 +134,7 @@ pub(super) const HMGET: &Doc = &Doc::new("hmget", "2.0.0", "Reads several fields
 pub(super) const HMSET: &Doc = &Doc::new("hmset", "2.0.0", "Sets several fields of a hash.")
     .complexity("O(N)")
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
-    .arguments(&[KEY, DATA]);
+    .arguments(&[KEY, FIELD_VALUES]);
 
 pub(super) const HPERSIST: &Doc =
     &Doc::new("hpersist", "7.4.0", "Keeps fields of a hash from expiring.")
@@ -234,7 +217,7 @@ pub(super) const HSET: &Doc = &Doc::new(
     "Sets fields of a hash, and creates it if need be.",
 )
 .complexity("O(1)")
-.arguments(&[KEY, DATA]);
+.arguments(&[KEY, FIELD_VALUES]);
 
 pub(super) const HSETEX: &Doc = &Doc::new(
     "hsetex",
@@ -259,7 +242,7 @@ pub(super) const HSETEX: &Doc = &Doc::new(
         &[EX, PX, EXAT, PXAT, Argument::token("keepttl", "KEEPTTL")],
     )
     .optional(),
-    Argument::block("fields", &[Argument::integer("numfields"), DATA]).after("FIELDS"),
+    Argument::block("fields", &[Argument::integer("numfields"), FIELD_VALUES]).after("FIELDS"),
 ]);
 
 pub(super) const HSETNX: &Doc = &Doc::new(

@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of JSON documents, in order of name. The versions are those of Redis's module.
 
+use crate::docs::shared::NX_OR_XX;
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -204,11 +205,7 @@ pub(super) const SET: &Doc = &Doc::new(
     KEY,
     PATH,
     VALUE,
-    Argument::oneof(
-        "condition",
-        &[Argument::token("nx", "NX"), Argument::token("xx", "XX")],
-    )
-    .optional(),
+    NX_OR_XX.optional(),
     Argument::oneof(
         "precision",
         &[

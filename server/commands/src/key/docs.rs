@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of keys of any type and whole databases, in order of name.
 
+use crate::docs::shared::EXPIRY_CONDITION;
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -22,17 +23,7 @@ const RESTORED: &[Argument] = &[
         .since("5.0.0")
         .optional(),
 ];
-const CONDITION: Argument = Argument::oneof(
-    "condition",
-    &[
-        Argument::token("nx", "NX"),
-        Argument::token("xx", "XX"),
-        Argument::token("gt", "GT"),
-        Argument::token("lt", "LT"),
-    ],
-)
-.since("7.0.0")
-.optional();
+const CONDITION: Argument = EXPIRY_CONDITION.since("7.0.0").optional();
 const FLUSH_TYPE: &[Argument] = &[Argument::oneof(
     "flush-type",
     &[

@@ -16,6 +16,13 @@ const WITH_SCRIPT: &[Argument] = &with_keys("script");
 const WITH_DIGEST: &[Argument] = &with_keys("sha1");
 const WITH_FUNCTION: &[Argument] = &with_keys("function");
 const ON_ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
+const FLUSH_TYPE: Argument = Argument::oneof(
+    "flush-type",
+    &[
+        Argument::token("async", "ASYNC"),
+        Argument::token("sync", "SYNC"),
+    ],
+);
 
 pub(super) const EVAL: &Doc = &Doc::new("eval", "2.6.0", "Runs a script.")
     .complexity("As the script")
@@ -78,14 +85,7 @@ pub(super) const FUNCTION_FLUSH: &Doc =
     &Doc::new("function|flush", "7.0.0", "Deletes all libraries.")
         .complexity("O(N) where N is the number of libraries")
         .tips(ON_ALL_SHARDS)
-        .arguments(&[Argument::oneof(
-            "flush-type",
-            &[
-                Argument::token("async", "ASYNC"),
-                Argument::token("sync", "SYNC"),
-            ],
-        )
-        .optional()]);
+        .arguments(&[FLUSH_TYPE.optional()]);
 
 pub(super) const FUNCTION_HELP: &Doc =
     &Doc::new("function|help", "7.0.0", "Lists the subcommands.").complexity("O(1)");
@@ -160,15 +160,7 @@ pub(super) const SCRIPT_EXISTS: &Doc =
 pub(super) const SCRIPT_FLUSH: &Doc = &Doc::new("script|flush", "2.6.0", "Forgets all scripts.")
     .complexity("O(N) where N is the number of scripts")
     .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-    .arguments(&[Argument::oneof(
-        "flush-type",
-        &[
-            Argument::token("async", "ASYNC"),
-            Argument::token("sync", "SYNC"),
-        ],
-    )
-    .since("6.2.0")
-    .optional()]);
+    .arguments(&[FLUSH_TYPE.since("6.2.0").optional()]);
 
 pub(super) const SCRIPT_HELP: &Doc =
     &Doc::new("script|help", "5.0.0", "Lists the subcommands.").complexity("O(1)");

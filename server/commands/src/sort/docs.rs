@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of SORT and SORT_RO, in order of name.
 
+use crate::docs::shared::{LIMIT, ORDER};
 use crate::docs::{Argument, Doc};
 
 const COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements and M that of those that are answered; O(N) where nothing \
@@ -11,26 +12,12 @@ const BY: Argument = Argument::key_pattern("by-pattern", 1)
     .shown_as("pattern")
     .after("BY")
     .optional();
-const LIMIT: Argument = Argument::block(
-    "limit",
-    &[Argument::integer("offset"), Argument::integer("count")],
-)
-.after("LIMIT")
-.optional();
 const GET: Argument = Argument::key_pattern("get-pattern", 1)
     .shown_as("pattern")
     .after("GET")
     .optional()
     .multiple()
     .with_token_each();
-const ORDER: Argument = Argument::oneof(
-    "order",
-    &[
-        Argument::token("asc", "ASC"),
-        Argument::token("desc", "DESC"),
-    ],
-)
-.optional();
 const ALPHA: Argument = Argument::token("sorting", "ALPHA").optional();
 
 pub(super) const SORT: &Doc = &Doc::new(

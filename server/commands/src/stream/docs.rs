@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of streams, in order of name.
 
+use crate::docs::shared::FIELD_VALUES;
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -100,11 +101,7 @@ pub(super) const XADD: &Doc = &Doc::new("xadd", "5.0.0", "Adds an entry to a str
             "id-selector",
             &[Argument::token("auto-id", "*"), Argument::string("id")],
         ),
-        Argument::block(
-            "data",
-            &[Argument::string("field"), Argument::string("value")],
-        )
-        .multiple(),
+        FIELD_VALUES,
     ]);
 
 pub(super) const XAUTOCLAIM: &Doc = &Doc::new(

@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of strings, in order of name.
 
+use crate::docs::shared::{EX, EXAT, PX, PXAT};
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -11,10 +12,6 @@ const IFEQ: Argument = Argument::string("ifeq-value").after("IFEQ");
 const IFNE: Argument = Argument::string("ifne-value").after("IFNE");
 const IFDEQ: Argument = Argument::string("ifdeq-digest").after("IFDEQ");
 const IFDNE: Argument = Argument::string("ifdne-digest").after("IFDNE");
-const EX: Argument = Argument::integer("seconds").after("EX");
-const PX: Argument = Argument::integer("milliseconds").after("PX");
-const EXAT: Argument = Argument::unix_time("unix-time-seconds").after("EXAT");
-const PXAT: Argument = Argument::unix_time("unix-time-milliseconds").after("PXAT");
 const KEEPTTL: Argument = Argument::token("keepttl", "KEEPTTL");
 const PERSIST: Argument = Argument::token("persist", "PERSIST");
 const EXPIRATION: Argument =

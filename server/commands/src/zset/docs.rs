@@ -1,5 +1,6 @@
 //! What COMMAND DOCS tells of sorted sets, in order of name.
 
+use crate::docs::shared::{LIMIT, NX_OR_XX};
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
@@ -25,12 +26,6 @@ const END: Argument = Argument::oneof(
     "where",
     &[Argument::token("min", "MIN"), Argument::token("max", "MAX")],
 );
-const LIMIT: Argument = Argument::block(
-    "limit",
-    &[Argument::integer("offset"), Argument::integer("count")],
-)
-.after("LIMIT")
-.optional();
 const COMBINED: &[Argument] = &[
     Argument::integer("numkeys"),
     KEY.multiple(),
@@ -52,6 +47,13 @@ const RANKED: &[Argument] = &[
         .since("7.2.0")
         .optional(),
 ];
+const SORT_BY: Argument = Argument::oneof(
+    "sortby",
+    &[
+        Argument::token("byscore", "BYSCORE"),
+        Argument::token("bylex", "BYLEX"),
+    ],
+);
 
 pub(super) const BZMPOP: &Doc = &Doc::new(
     "bzmpop",
@@ -93,12 +95,7 @@ pub(super) const ZADD: &Doc = &Doc::new(
 .complexity("O(log(N))")
 .arguments(&[
     KEY,
-    Argument::oneof(
-        "condition",
-        &[Argument::token("nx", "NX"), Argument::token("xx", "XX")],
-    )
-    .since("3.0.2")
-    .optional(),
+    NX_OR_XX.since("3.0.2").optional(),
     Argument::oneof(
         "comparison",
         &[Argument::token("gt", "GT"), Argument::token("lt", "LT")],
@@ -248,23 +245,9 @@ pub(super) const ZRANGE: &Doc = &Doc::new(
     KEY,
     Argument::string("start"),
     Argument::string("stop"),
-    Argument::oneof(
-        "sortby",
-        &[
-            Argument::token("byscore", "BYSCORE"),
-            Argument::token("bylex", "BYLEX"),
-        ],
-    )
-    .since("6.2.0")
-    .optional(),
+    SORT_BY.since("6.2.0").optional(),
     Argument::token("rev", "REV").since("6.2.0").optional(),
-    Argument::block(
-        "limit",
-        &[Argument::integer("offset"), Argument::integer("count")],
-    )
-    .after("LIMIT")
-    .since("6.2.0")
-    .optional(),
+    LIMIT.since("6.2.0"),
     WITHSCORES,
 ]);
 
@@ -305,14 +288,7 @@ pub(super) const ZRANGESTORE: &Doc = &Doc::new(
     Argument::key("src", 1),
     Argument::string("min"),
     Argument::string("max"),
-    Argument::oneof(
-        "sortby",
-        &[
-            Argument::token("byscore", "BYSCORE"),
-            Argument::token("bylex", "BYLEX"),
-        ],
-    )
-    .optional(),
+    SORT_BY.optional(),
     Argument::token("rev", "REV").optional(),
     LIMIT,
 ]);
