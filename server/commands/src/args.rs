@@ -109,7 +109,7 @@ pub fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
     words.iter().any(is)
 }
 
-/// A command that takes this many elements is still quick.
+/// The most elements that a command may handle and still count as quick.
 pub(super) const QUICK_COUNT: usize = 100;
 
 /// Whether LPOP or a similar command pops many elements. The count is the last argument, if one follows the key.

@@ -61,7 +61,7 @@ impl Budget {
         self.0
     }
 
-    /// False in an entry that must run as it did before there were limits.
+    /// False in an entry below [`storage::level::BOUNDED_COMMANDS`].
     pub fn is_limited(self) -> bool {
         self.0 < usize::MAX
     }
@@ -81,7 +81,7 @@ impl Budget {
         self.check(out.since(start).len())
     }
 
-    /// Refuses the next command of a transaction whose replies have `bytes`. They are copied on their way to the client.
+    /// Refuses the next command of a transaction if the replies so far, `bytes`, are too long. They are copied on their way to the client.
     #[inline]
     pub fn check_transaction(self, bytes: usize) -> CommandResult {
         self.check(bytes.saturating_mul(2))

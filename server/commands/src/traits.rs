@@ -71,7 +71,7 @@ pub struct Traits {
     pub ignores_values: bool,
     /// The index (from 0) among its keys of the key that it overwrites, whatever that holds.
     pub overwrites: Option<usize>,
-    /// The element that it pops when no argument follows the key.
+    /// Which element it pops when no count follows the key.
     pub takes: Option<Taken>,
     /// It also reads keys that elements name.
     pub follows_elements: bool,

@@ -165,7 +165,7 @@ impl<H: Copy> Command<H> {
     }
 }
 
-/// Takes a time in seconds, with fractions, as milliseconds.
+/// Takes a timeout in seconds, with fractions, and returns milliseconds.
 pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<u64> {
     let wrong = || CommandError::reply("ERR timeout is not a float or out of range");
     let seconds = parse_f64(args.bytes()?).ok_or_else(wrong)?;

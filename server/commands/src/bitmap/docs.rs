@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of bitmaps, in order of name.
+//! The COMMAND DOCS entries for bitmaps, sorted by name.
 
 use crate::docs::{Argument, Doc};
 
@@ -6,7 +6,7 @@ const KEY: Argument = Argument::key("key", 0);
 const ENCODING: Argument = Argument::string("encoding");
 const OFFSET: Argument = Argument::integer("offset");
 
-/// `BYTE` or `BIT` behind a range.
+/// `BYTE` or `BIT` after a range.
 const UNIT: Argument = Argument::oneof(
     "unit",
     &[

@@ -80,7 +80,7 @@ impl Adding {
                 .map_or(0, |it| it.hashes as usize),
             bitmap_bytes: header.bitmap_bytes(),
         };
-        // Where the filter cannot grow, further items take nothing.
+        // If the filter cannot grow, further items cost nothing.
         let _ = header.grow_for(items as u64, |new| {
             adding.tested_bits += new.hashes as usize;
             adding.set_bits = new.hashes as usize;

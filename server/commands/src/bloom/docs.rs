@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of Bloom filters, in order of name. The versions are those of Redis's module.
+//! The COMMAND DOCS entries for Bloom filters, sorted by name. The versions are those of Redis's module.
 
 use crate::docs::{Argument, Doc};
 

@@ -1,4 +1,4 @@
-//! The arguments of BF.RESERVE and BF.INSERT, which word the same errors differently.
+//! The arguments of BF.RESERVE and BF.INSERT, whose error texts differ.
 
 use storage::dataset::Selection;
 use storage::types::Limits;

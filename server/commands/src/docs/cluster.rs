@@ -137,7 +137,7 @@ pub(super) static DOCS: &[Doc] = &[
         .categories(&["@connection"]),
 ];
 
-/// Advice for a subcommand that changes a Redis Cluster, which TinyKV does not have. `container` is in lower case.
+/// Advice for a subcommand that reconfigures a Redis Cluster. TinyKV has no such subcommands. `container` is in lower case.
 pub fn instead_of(container: &str, subcommand: &[u8]) -> Option<&'static str> {
     if container != "cluster" {
         return None;

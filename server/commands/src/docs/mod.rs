@@ -1,7 +1,7 @@
 //! The documentation for COMMAND DOCS and COMMAND INFO.
 //!
 //! The row of a data command begins with its [`Doc`], a constant in its family's `docs.rs`. The tables here document the commands of
-//! connections and operators, whose rows are in the server: one table per group, sorted by name.
+//! connections and operators, whose rows are in `node` and `ops`: one table per group, sorted by name.
 //!
 //! Names, types, tokens, key specifications, tips and categories are those of Redis 7.2, on which clients rely.
 

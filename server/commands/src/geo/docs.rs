@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of places, in order of name.
+//! The COMMAND DOCS entries for the geo commands, sorted by name.
 
 use crate::docs::shared::{NX_OR_XX, ORDER};
 use crate::docs::{Argument, Doc};

@@ -43,7 +43,7 @@ pub(super) enum Form {
     Circle(f64),
     /// Width and height, along the parallels and meridians.
     Box(f64, f64),
-    /// It has its own centre.
+    /// The centre follows from its vertices.
     Polygon(Arc<Polygon>),
 }
 

@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of hashes, in order of name.
+//! The COMMAND DOCS entries for hashes, sorted by name.
 
 use crate::docs::shared::{EX, EXAT, EXPIRY_CONDITION, FIELD_VALUES, PX, PXAT};
 use crate::docs::{Argument, Doc};

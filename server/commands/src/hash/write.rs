@@ -103,7 +103,7 @@ pub(super) fn hdel(
 /// Names of fields, for an event.
 pub(super) type Fields<'a> = smallvec::SmallVec<[&'a [u8]; 8]>;
 
-/// Notes that these fields were deleted, if there are any.
+/// Sends the keyspace events for deleted fields, if there are any.
 pub(super) fn notify_deleted(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of HyperLogLogs, in order of name.
+//! The COMMAND DOCS entries for HyperLogLogs, sorted by name.
 
 use crate::docs::{Argument, Doc};
 

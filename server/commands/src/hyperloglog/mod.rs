@@ -263,7 +263,7 @@ fn pfcount(
     Ok(())
 }
 
-/// PFCOUNT key key [key ...]: writes no estimate anywhere.
+/// PFCOUNT key key [key ...]: caches no estimate.
 fn pfcount_union(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,

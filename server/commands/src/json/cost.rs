@@ -60,7 +60,7 @@ fn key_and_path<'a>(args: &[&'a [u8]]) -> (&'a [u8], &'a [u8]) {
     (args[1], args.get(2).copied().unwrap_or(ROOT))
 }
 
-/// key [path], where the reply pays for the rest
+/// key [path]. The reply is charged separately.
 pub(super) fn read(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let (key, path) = key_and_path(args);
     of_path(view, key, path, |value| value.search_steps() as u64)

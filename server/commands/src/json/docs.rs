@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of JSON documents, in order of name. The versions are those of Redis's module.
+//! The COMMAND DOCS entries for JSON documents, sorted by name. The versions are those of Redis's module.
 
 use crate::docs::shared::NX_OR_XX;
 use crate::docs::{Argument, Doc};

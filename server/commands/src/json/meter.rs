@@ -36,7 +36,7 @@ pub(super) struct Meter {
     steps: Cell<usize>,
     search_steps: Cell<usize>,
     held_bytes: Cell<usize>,
-    /// These two are not reserved yet.
+    /// The bytes that [`Self::reserve`] has yet to reserve: this field and the next.
     stored_bytes: Cell<usize>,
     rewritten_bytes: Cell<usize>,
     /// The number of documents, and their bytes.
@@ -120,7 +120,7 @@ impl Meter {
         self.hold(bytes)
     }
 
-    /// Counts a value that goes to several places, in memory and in records. The arguments pay for the first place.
+    /// Counts a value that goes to several places, in memory and in records. The first copy counts with the arguments.
     pub(super) fn store_copies(&self, places: usize, bytes: usize) -> CommandResult {
         self.store(places.saturating_sub(1).saturating_mul(2 * bytes))
     }

@@ -114,7 +114,7 @@ impl Rules {
         self.is_redis_before(V8_4) && !self.module.is_some_and(is_mended)
     }
 
-    /// Refuses further arguments. Redis ignores them, and passes them on.
+    /// Refuses a client's extra arguments. Redis ignores and propagates them.
     pub(super) fn finish(&self, args: &Args<'_>) -> CommandResult {
         if args.is_empty() || !self.is_exact || self.is_copied {
             return Ok(());

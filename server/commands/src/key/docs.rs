@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of keys of any type and whole databases, in order of name.
+//! The COMMAND DOCS entries for keys of any type and whole databases, sorted by name.
 
 use crate::docs::shared::EXPIRY_CONDITION;
 use crate::docs::{Argument, Doc};

@@ -115,7 +115,7 @@ fn rounded_seconds(ms: u64) -> i64 {
     (ms.saturating_add(500) / 1000) as i64
 }
 
-/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `convert` of the expiry.
+/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise the converted expiry.
 fn reply_expiry(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,

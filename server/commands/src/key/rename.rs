@@ -156,7 +156,7 @@ pub(super) fn move_key(
     Ok(())
 }
 
-/// Notes an event of a key in another database.
+/// Sends the event of a key in another database.
 fn notify_in(ctx: &mut WriteContext<'_, '_>, db: DbIndex, kind: &'static str, key: &[u8]) {
     let here = ctx.txn.db();
     ctx.txn.select(db);

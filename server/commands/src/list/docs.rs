@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of lists, in order of name.
+//! The COMMAND DOCS entries for lists, sorted by name.
 
 use crate::docs::{Argument, Doc};
 

@@ -1,8 +1,8 @@
-//! What COMMAND DOCS tells of scripts and functions, in order of name.
+//! The COMMAND DOCS entries for scripts and functions, sorted by name.
 
 use crate::docs::{Argument, Doc};
 
-/// What is run, its keys and its arguments.
+/// The script or function, its keys and its arguments.
 const fn with_keys(what: &'static str) -> [Argument; 4] {
     [
         Argument::string(what),

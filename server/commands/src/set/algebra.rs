@@ -20,7 +20,7 @@ use super::set;
 use crate::budget::{self, Budget};
 use crate::spec::Group;
 
-/// With more sets than this, found or excluded members are remembered, instead of being looked up in each set.
+/// With more sets than this, SUNION and SDIFF collect members in a hash set, instead of looking them up in each set.
 const ASKED_SETS: usize = 3;
 
 /// SINTER key [key ...]

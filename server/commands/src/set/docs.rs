@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of sets, in order of name.
+//! The COMMAND DOCS entries for sets, sorted by name.
 
 use crate::docs::{Argument, Doc};
 

@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of SORT and SORT_RO, in order of name.
+//! The COMMAND DOCS entries for SORT and SORT_RO, sorted by name.
 
 use crate::docs::shared::{LIMIT, ORDER};
 use crate::docs::{Argument, Doc};

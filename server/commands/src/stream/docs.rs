@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of streams, in order of name.
+//! The COMMAND DOCS entries for streams, sorted by name.
 
 use crate::docs::shared::FIELD_VALUES;
 use crate::docs::{Argument, Doc};

@@ -13,7 +13,7 @@ use super::read::Request;
 use crate::args::Args;
 use crate::effects::{Effects, Write};
 
-/// Adds a command that older replicas lack. It goes outside any transaction, or they would refuse the other writes with it.
+/// Adds a command that older replicas lack. It goes outside MULTI, or they would refuse the whole transaction.
 fn alone(args: &[&[u8]], txn: &Txn<'_>, effects: &mut Effects) {
     effects.end_atomic_unit();
     effects.push(txn.db(), args);

@@ -24,7 +24,7 @@ fn wrong_arguments(args: &Args<'_>) -> CommandError {
     CommandError::wrong_subcommand("XGROUP", subcommand)
 }
 
-/// The options of XGROUP CREATE and XGROUP SETID.
+/// Takes MKSTREAM (only if it `creates`) and ENTRIESREAD.
 fn options(args: &mut Args<'_>, creates: bool) -> CommandResult<(bool, Option<u64>)> {
     let (mut make, mut entries_read) = (false, None);
     while !args.is_empty() {

@@ -232,7 +232,7 @@ fn look<R>(
     }
 }
 
-/// Whether the command comes from a primary or an append-only file. Only such commands run while expiry is suspended.
+/// Whether the command comes from a primary or an append-only file. Expiry is suspended only for such commands.
 fn is_replayed(ctx: &WriteContext<'_, '_>) -> bool {
     ctx.txn.holds_expiry()
 }

@@ -35,7 +35,7 @@ pub(super) fn deleted<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>>
     parsed(args, |args| parse::ids(args.rest()).map(Selection::Delete))
 }
 
-/// XDELEX, unless it needs the groups, which a part never has.
+/// XDELEX. `None` if it needs the groups: no part has them.
 pub(super) fn deleted_alone<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     match Deletion::parse(&mut Args::behind(args, 1)) {
         Ok(deletion) if deletion.references != References::Keep => None,

@@ -131,7 +131,7 @@ pub(super) fn references(args: &mut Args<'_>, chosen: &mut Option<References>) -
 pub(super) struct Syntax {
     pub(super) is_add: bool,
     pub(super) level: Level,
-    /// IDMP may come with the id that the entry got at a primary.
+    /// The command comes from a primary, so IDMP may have an explicit id.
     pub(super) is_replayed: bool,
 }
 

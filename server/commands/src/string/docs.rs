@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of strings, in order of name.
+//! The COMMAND DOCS entries for strings, sorted by name.
 
 use crate::docs::shared::{EX, EXAT, PX, PXAT};
 use crate::docs::{Argument, Doc};

@@ -34,7 +34,7 @@ enum Decision {
 }
 
 impl Rules {
-    /// Takes NX, XX and CH, the flags that GEOADD has too.
+    /// Takes NX, XX or CH, the flags that GEOADD has too.
     pub(crate) fn take_basic(&mut self, args: &mut Args<'_>) -> bool {
         args.set_flag(&mut [
             ("NX", &mut self.nx),
@@ -113,7 +113,7 @@ pub(super) fn zincrby(
         incr: true,
         ..Rules::default()
     };
-    // As in Redis, an option where the increment should be is taken for an option.
+    // As in Redis, a flag in the place of the increment is parsed as a flag.
     parse(ctx, args, rules, out)
 }
 

@@ -37,7 +37,7 @@ pub(super) const COUNTING: NewerForm = NewerForm {
 /// The fuel for looking up a member in a small set: see [`crate::cost`].
 const LOOKUP_STEPS: usize = 4;
 
-/// The score of a member of several sets.
+/// How the scores of one member in several sets combine.
 #[derive(Clone, Copy)]
 enum Aggregate {
     Sum,
@@ -181,7 +181,7 @@ fn store_result(
         let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
         run(operation, &view, &objects, &options)?
     };
-    // A long member makes the set large before the others are added, because a flat set would lose the sign of a zero.
+    // The longest member goes first. If it makes the set large, no score passes through a flat set, which loses the sign of -0.
     if let Some((longest, _)) = (0..)
         .zip(&members)
         .max_by_key(|(_, (_, member))| member.len())

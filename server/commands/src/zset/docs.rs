@@ -1,4 +1,4 @@
-//! What COMMAND DOCS tells of sorted sets, in order of name.
+//! The COMMAND DOCS entries for sorted sets, sorted by name.
 
 use crate::docs::shared::{LIMIT, NX_OR_XX};
 use crate::docs::{Argument, Doc};

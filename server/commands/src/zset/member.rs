@@ -1,4 +1,4 @@
-//! Members one by one, and how many there are: ZCARD ZSCORE ZMSCORE ZRANK ZREVRANK ZCOUNT ZLEXCOUNT ZSCAN ZRANDMEMBER.
+//! Reading and counting members: ZCARD ZSCORE ZMSCORE ZRANK ZREVRANK ZCOUNT ZLEXCOUNT ZSCAN ZRANDMEMBER.
 
 use resp::{DoubleBuffer, Writer};
 use storage::types::SortedSetRef;

@@ -78,7 +78,7 @@ impl Path<'_> {
         let mut ways = Ways::default();
         self.run(root, steps, rules, &mut |value, way| {
             if is_wanted(value) {
-                // The arguments pay for the first match.
+                // The first match counts with the arguments.
                 if !ways.is_empty() {
                     rules.meter.note_match(way.len())?;
                 }
