@@ -1,8 +1,8 @@
 //! The directives of `ops::transfer::backup`.
 
 use super::directives::Directive;
-use super::fields::{choice_of, text_of};
-use super::kind::{Choice, DirectiveKind};
+use super::fields::{choice_of, int_of, text_of};
+use super::kind::Choice;
 
 /// Which service gives the credentials for S3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,7 +90,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "backup-interval",
         "86400",
-        DirectiveKind::Int { min: 1, max: 365 * 86_400, get: |s| s.backup.interval_seconds, set: |s, value| s.backup.interval_seconds = value },
+        int_of!(backup.interval_seconds, 1, 365 * 86_400),
         "The seconds between two backups. A restore replays the Raft log since the last backup, so a longer interval makes it slower.",
     )
     .run_time()
@@ -98,7 +98,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "backup-hour",
         "3",
-        DirectiveKind::Int { min: 0, max: 23, get: |s| s.backup.hour, set: |s, value| s.backup.hour = value },
+        int_of!(backup.hour, 0, 23),
         "The hour in UTC from which `backup-interval` is counted. With the default interval, the daily backup starts at this hour.",
     )
     .run_time()
@@ -106,7 +106,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "backup-log-interval",
         "10",
-        DirectiveKind::Int { min: 1, max: 3600, get: |s| s.backup.log_interval_seconds, set: |s, value| s.backup.log_interval_seconds = value },
+        int_of!(backup.log_interval_seconds, 1, 3600),
         "The most seconds between two uploads of the Raft log to `backup-url`. If all machines are lost, the writes since the last \
          upload are lost too.",
     )
@@ -115,7 +115,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "backup-keep-days",
         "7",
-        DirectiveKind::Int { min: 0, max: 36_500, get: |s| s.backup.keep_days, set: |s, value| s.backup.keep_days = value },
+        int_of!(backup.keep_days, 0, 36_500),
         "The number of past days in which any moment can be restored. Older backups and logs are deleted. `0` keeps only the newest \
          backup and the log after it.",
     )

@@ -3,27 +3,15 @@
 use storage::types::stream::IdmpWindow;
 
 use super::directives::Directive;
-use super::fields::LONG_MAX;
+use super::fields::{LONG_MAX, int_of, memory_of};
 use super::kind::DirectiveKind;
-use super::settings::Settings;
-
-macro_rules! count_of {
-    ($field:ident) => {
-        DirectiveKind::Int {
-            min: 0,
-            max: LONG_MAX,
-            get: |s: &Settings| s.limits.$field as u64,
-            set: |s: &mut Settings, value| s.limits.$field = value as usize,
-        }
-    };
-}
 
 /// The rows.
 pub const ROWS: &[Directive] = &[
     Directive::new(
         "hash-max-listpack-entries",
         "512",
-        count_of!(hash_max_listpack_entries),
+        int_of!(limits.hash_max_listpack_entries, 0, LONG_MAX),
         "The most fields of a hash in the compact listpack encoding. In a cluster, all nodes use the leader's values for the directives \
          of this section.",
     )
@@ -32,7 +20,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "hash-max-listpack-value",
         "64",
-        count_of!(hash_max_listpack_value),
+        int_of!(limits.hash_max_listpack_value, 0, LONG_MAX),
         "The longest field or value of a hash in the listpack encoding, in bytes.",
     )
     .aliases(&["hash-max-ziplist-value"])
@@ -43,8 +31,8 @@ pub const ROWS: &[Directive] = &[
         DirectiveKind::Signed {
             min: i32::MIN as i64,
             max: i32::MAX as i64,
-            get: |s: &Settings| s.limits.list_max_listpack_size,
-            set: |s: &mut Settings, value| s.limits.list_max_listpack_size = value,
+            get: |s| s.limits.list_max_listpack_size,
+            set: |s, value| s.limits.list_max_listpack_size = value,
         },
         "The largest list in the listpack encoding. A positive value counts elements. `-1` to `-5` mean 4, 8, 16, 32 and 64 KB.",
     )
@@ -53,28 +41,28 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "set-max-intset-entries",
         "512",
-        count_of!(set_max_intset_entries),
+        int_of!(limits.set_max_intset_entries, 0, LONG_MAX),
         "The most members of a set in the intset encoding. This encoding is a sorted array, for sets that hold only integers.",
     )
     .cluster_wide(),
     Directive::new(
         "set-max-listpack-entries",
         "128",
-        count_of!(set_max_listpack_entries),
+        int_of!(limits.set_max_listpack_entries, 0, LONG_MAX),
         "The most members of a set in the listpack encoding.",
     )
     .cluster_wide(),
     Directive::new(
         "set-max-listpack-value",
         "64",
-        count_of!(set_max_listpack_value),
+        int_of!(limits.set_max_listpack_value, 0, LONG_MAX),
         "The longest member of a set in the listpack encoding, in bytes.",
     )
     .cluster_wide(),
     Directive::new(
         "zset-max-listpack-entries",
         "128",
-        count_of!(zset_max_listpack_entries),
+        int_of!(limits.zset_max_listpack_entries, 0, LONG_MAX),
         "The most members of a sorted set in the listpack encoding.",
     )
     .aliases(&["zset-max-ziplist-entries"])
@@ -82,7 +70,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "zset-max-listpack-value",
         "64",
-        count_of!(zset_max_listpack_value),
+        int_of!(limits.zset_max_listpack_value, 0, LONG_MAX),
         "The longest member of a sorted set in the listpack encoding, in bytes.",
     )
     .aliases(&["zset-max-ziplist-value"])
@@ -90,31 +78,21 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "stream-node-max-bytes",
         "4096",
-        DirectiveKind::Memory {
-            min: 0,
-            max: LONG_MAX,
-            get: |s: &Settings| s.limits.stream_node_max_bytes as u64,
-            set: |s: &mut Settings, value| s.limits.stream_node_max_bytes = value as usize,
-        },
+        memory_of!(limits.stream_node_max_bytes, 0, LONG_MAX),
         "The largest size of a stream node. A stream stores consecutive entries together in such nodes. `0` means no limit.",
     )
     .cluster_wide(),
     Directive::new(
         "stream-node-max-entries",
         "100",
-        count_of!(stream_node_max_entries),
+        int_of!(limits.stream_node_max_entries, 0, LONG_MAX),
         "The most entries in a stream node. `0` means no limit.",
     )
     .cluster_wide(),
     Directive::new(
         "stream-idmp-duration",
         "100",
-        DirectiveKind::Int {
-            min: *IdmpWindow::DURATIONS.start(),
-            max: *IdmpWindow::DURATIONS.end(),
-            get: |s| s.limits.stream_idmp.duration_s,
-            set: |s, value| s.limits.stream_idmp.duration_s = value,
-        },
+        int_of!(limits.stream_idmp.duration_s, *IdmpWindow::DURATIONS.start(), *IdmpWindow::DURATIONS.end()),
         "For how many seconds a stream remembers a message of `XADD … IDMP`. A stream takes this value when it is created. `XCFGSET` \
          changes it for one stream.",
     )
@@ -122,36 +100,21 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "stream-idmp-maxsize",
         "100",
-        DirectiveKind::Int {
-            min: *IdmpWindow::SIZES.start(),
-            max: *IdmpWindow::SIZES.end(),
-            get: |s| s.limits.stream_idmp.max_size,
-            set: |s, value| s.limits.stream_idmp.max_size = value,
-        },
+        int_of!(limits.stream_idmp.max_size, *IdmpWindow::SIZES.start(), *IdmpWindow::SIZES.end()),
         "The most messages of one producer that a stream remembers for `XADD … IDMP`. A stream takes this value when it is created.",
     )
     .cluster_wide(),
     Directive::new(
         "hll-sparse-max-bytes",
         "3000",
-        DirectiveKind::Memory {
-            min: 0,
-            max: LONG_MAX,
-            get: |s| s.limits.hll_sparse_max_bytes as u64,
-            set: |s, value| s.limits.hll_sparse_max_bytes = value as usize,
-        },
+        memory_of!(limits.hll_sparse_max_bytes, 0, LONG_MAX),
         "The largest HyperLogLog in the sparse encoding. A larger one becomes dense, and takes 12 KB.",
     )
     .cluster_wide(),
     Directive::new(
         "script-max-work-ms",
         "10000",
-        DirectiveKind::Int {
-            min: 50,
-            max: LONG_MAX,
-            get: |s| s.limits.script_max_work_ms,
-            set: |s, value| s.limits.script_max_work_ms = value,
-        },
+        int_of!(limits.script_max_work_ms, 50, LONG_MAX),
         "The most work that a script that writes can do, in approximate milliseconds. The work includes the commands that the script \
          calls. At the limit the script is stopped, and its writes so far remain. Work is counted, not timed, so all nodes stop at the \
          same step. In a cluster, the leader's value applies. See docs/compatibility.md#scripts.",
@@ -162,7 +125,7 @@ pub const ROWS: &[Directive] = &[
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn defaults_are_those_of_entries_that_name_none() {

@@ -32,8 +32,8 @@ macro_rules! memory_of {
         $crate::config::kind::DirectiveKind::Memory {
             min: $min,
             max: $max,
-            get: |s| s.$($field).+,
-            set: |s, value| s.$($field).+ = value,
+            get: |s| s.$($field).+ as u64,
+            set: |s, value| s.$($field).+ = value as _,
         }
     };
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::directives::Directive;
-use super::fields::bool_of;
+use super::fields::{LONG_MAX, bool_of, int_of};
 use super::kind::DirectiveKind;
 use super::settings::Settings;
 use crate::insight::Insight;
@@ -62,7 +62,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "slowlog-max-len",
         "128",
-        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.slow_log_max_len, set: |s, value| s.insight.slow_log_max_len = value },
+        int_of!(insight.slow_log_max_len, 0, LONG_MAX),
         "The number of entries that the slow log keeps.",
     )
     .aliases(&["commandlog-slow-execution-max-len"])
@@ -78,7 +78,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-request-max-len",
         "128",
-        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_requests_max_len, set: |s, value| s.insight.large_requests_max_len = value },
+        int_of!(insight.large_requests_max_len, 0, LONG_MAX),
         "The number of entries that the `COMMANDLOG` of large requests keeps.",
     )
     .run_time(),
@@ -93,14 +93,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-reply-max-len",
         "128",
-        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_replies_max_len, set: |s, value| s.insight.large_replies_max_len = value },
+        int_of!(insight.large_replies_max_len, 0, LONG_MAX),
         "The number of entries that the `COMMANDLOG` of large replies keeps.",
     )
     .run_time(),
     Directive::new(
         "latency-monitor-threshold",
         "0",
-        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.latency_threshold_ms, set: |s, value| s.insight.latency_threshold_ms = value },
+        int_of!(insight.latency_threshold_ms, 0, LONG_MAX),
         "`LATENCY` records events that take at least this many milliseconds. `0` turns it off. The events are commands, fsyncs, \
          checkpoints, compactions, elections, and loads of large collections.",
     )

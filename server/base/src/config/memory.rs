@@ -152,12 +152,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "tracking-table-max-keys",
         "1000000",
-        DirectiveKind::Int {
-            min: 0,
-            max: i64::MAX as u64,
-            get: |s: &Settings| s.tracking_table_max_keys,
-            set: |s: &mut Settings, value| s.tracking_table_max_keys = value,
-        },
+        int_of!(tracking_table_max_keys, 0, LONG_MAX),
         "The most keys that `CLIENT TRACKING` remembers. Above this number, the server forgets some keys and sends invalidations for \
          them. `0` means no limit.",
     )

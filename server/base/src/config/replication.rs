@@ -1,8 +1,7 @@
 //! The directives of REPLICAOF, of Redis replicas, and of Redis's safeguards for replication.
 
 use super::directives::Directive;
-use super::fields::{INT_MAX, bool_of, int_of, secret_of, text_of};
-use super::kind::DirectiveKind;
+use super::fields::{INT_MAX, LONG_MAX, bool_of, int_of, memory_of, secret_of, text_of};
 use super::settings::{Secret, Settings};
 
 /// The priority of a node with `replica-priority 0`. Every other one is higher.
@@ -72,14 +71,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "repl-timeout",
         "60",
-        DirectiveKind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.timeout_seconds, set: |s, value| s.replication.timeout_seconds = value },
+        int_of!(replication.timeout_seconds, 1, INT_MAX),
         "The seconds of silence after which a link to a Redis primary or replica is closed.",
     )
     .run_time(),
     Directive::new(
         "repl-ping-replica-period",
         "10",
-        DirectiveKind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.ping_period_seconds, set: |s, value| s.replication.ping_period_seconds = value },
+        int_of!(replication.ping_period_seconds, 1, INT_MAX),
         "The seconds between two pings to Redis replicas.",
     )
     .aliases(&["repl-ping-slave-period"])
@@ -87,14 +86,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "repl-backlog-size",
         "1mb",
-        DirectiveKind::Memory { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_bytes, set: |s, value| s.replication.backlog_bytes = value },
+        memory_of!(replication.backlog_bytes, 0, LONG_MAX),
         "The amount of recent writes that is kept for a Redis replica that reconnects. A replica that has missed more gets a full copy.",
     )
     .run_time(),
     Directive::new(
         "repl-backlog-ttl",
         "3600",
-        DirectiveKind::Int { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_ttl_seconds, set: |s, value| s.replication.backlog_ttl_seconds = value },
+        int_of!(replication.backlog_ttl_seconds, 0, LONG_MAX),
         "The seconds for which the backlog is kept after the last Redis replica has disconnected. `0` means forever.",
     )
     .run_time(),
@@ -106,7 +105,6 @@ pub const ROWS: &[Directive] = &[
          See docs/compatibility.md#safeguards-of-replication.",
     )
     .aliases(&["min-slaves-to-write"])
-    .run_time()
     .cluster_wide(),
     Directive::new(
         "min-replicas-max-lag",
@@ -115,7 +113,6 @@ pub const ROWS: &[Directive] = &[
         "The seconds for which a silent replica still counts for `min-replicas-to-write`. `0` turns that directive off.",
     )
     .aliases(&["min-slaves-max-lag"])
-    .run_time()
     .cluster_wide(),
     Directive::new(
         "replica-priority",
@@ -133,6 +130,5 @@ pub const ROWS: &[Directive] = &[
         "With `no`, this node's clients get `MASTERDOWN` while the link of `REPLICAOF` is down or still copies.",
     )
     .aliases(&["slave-serve-stale-data"])
-    .run_time()
     .cluster_wide(),
 ];

@@ -1,7 +1,7 @@
 //! The directives about users, and the `user` lines or the `aclfile` that give a cluster its first users.
 
 use super::directives::Directive;
-use super::fields::{choice_of, text_of};
+use super::fields::{LONG_MAX, choice_of, int_of, text_of};
 use super::kind::{Choice, DirectiveKind};
 use super::lines::quote;
 use super::settings::Settings;
@@ -56,12 +56,7 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "acllog-max-len",
         "128",
-        DirectiveKind::Int {
-            min: 0,
-            max: i64::MAX as u64,
-            get: |s| s.acllog_max_len as u64,
-            set: |s, value| s.acllog_max_len = value as usize,
-        },
+        int_of!(acllog_max_len, 0, LONG_MAX),
         "The number of refused commands and logins that `ACL LOG` keeps.",
     )
     .run_time(),
