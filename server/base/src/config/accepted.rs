@@ -75,9 +75,7 @@ pub const ROWS: &[Directive] = &[
         "replica-read-only",
         "yes",
         DirectiveKind::Fixed {
-            value: "yes",
-            others: &["no"],
-            passed_over: true,
+            value: true,
             reason: "a follower never writes on its own; it forwards writes to the leader",
         },
         "A follower never writes on its own. It forwards writes to the leader. `no` is ignored at start, and refused by `CONFIG SET`.",

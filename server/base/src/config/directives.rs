@@ -362,9 +362,7 @@ const PROCESS: &[Directive] = &[
         "daemonize",
         "no",
         DirectiveKind::Fixed {
-            value: "no",
-            others: &["yes"],
-            passed_over: true,
+            value: false,
             reason: "TinyKV stays in the foreground; let a service manager such as systemd start it, or a shell: \
                      nohup tinykv-server &",
         },
@@ -442,9 +440,7 @@ const DURABILITY: &[Directive] = &[
         "appendonly",
         "yes",
         DirectiveKind::Fixed {
-            value: "yes",
-            others: &["no"],
-            passed_over: true,
+            value: true,
             reason: "every write goes to the log, which replication and restarts depend on; for less durability and more \
                      speed set appendfsync",
         },

@@ -115,15 +115,12 @@ pub enum DirectiveKind {
     },
     /// A value that is checked and kept, and has no effect.
     Inert(Inert),
-    /// A Redis directive that has only one possible value in TinyKV.
+    /// A `yes` or `no` of Redis that has only one possible value in TinyKV. A file may give the other value. That line is ignored with a
+    /// notice, because ignoring it loses nothing.
     Fixed {
         /// The value.
-        value: &'static str,
-        /// The other values that Redis knows. If empty, every other value is refused with `reason`.
-        others: &'static [&'static str],
-        /// Whether a file may give one of `others`. The line is then ignored with a notice, because ignoring it loses nothing.
-        passed_over: bool,
-        /// Why the others are refused, and what to do instead.
+        value: bool,
+        /// Why the other value is refused, and what to do instead.
         reason: &'static str,
     },
 }
@@ -146,12 +143,8 @@ impl DirectiveKind {
             Self::Choice { set, .. } | Self::Text { set, .. } => set(settings, value)?,
             Self::Words { set, .. } => set(settings, words)?,
             Self::Inert(inert) => inert.set(settings, value)?,
-            Self::Fixed {
-                value: only,
-                others,
-                reason,
-                ..
-            } => parse_fixed(value, only, others, reason)?,
+            Self::Fixed { value: only, .. } if parse_bool(value)? == *only => {}
+            Self::Fixed { reason, .. } => return Err((*reason).to_owned()),
         }
         Ok(())
     }
@@ -173,15 +166,14 @@ impl DirectiveKind {
     /// The value as CONFIG GET shows it.
     pub fn get(&self, settings: &Settings) -> String {
         match self {
-            Self::Bool { get, .. } => (if get(settings) { "yes" } else { "no" }).to_owned(),
+            Self::Bool { get, .. } => format_bool(get(settings)),
             Self::Signed { get, .. } => get(settings).to_string(),
             Self::Int { get, .. } | Self::Memory { get, .. } => get(settings).to_string(),
             Self::Octal { get, .. } => format!("{:o}", get(settings)),
             Self::Choice { get, .. } => get(settings).to_owned(),
-            Self::Text { get, .. } => get(settings),
-            Self::Words { get, .. } => get(settings),
+            Self::Text { get, .. } | Self::Words { get, .. } => get(settings),
             Self::Inert(inert) => inert.get(settings).to_owned(),
-            Self::Fixed { value, .. } => (*value).to_owned(),
+            Self::Fixed { value, .. } => format_bool(*value),
         }
     }
 
@@ -196,17 +188,12 @@ impl DirectiveKind {
         }
     }
 
-    /// Whether these words give a fixed directive another value, which is ignored instead of refused.
+    /// Whether these words give a fixed directive the other value, which is ignored instead of refused.
     pub fn passes_over(&self, words: &[String]) -> bool {
-        let Self::Fixed {
-            others,
-            passed_over: true,
-            ..
-        } = self
-        else {
-            return false;
-        };
-        matches!(words, [word] if others.iter().any(|other| other.eq_ignore_ascii_case(word)))
+        match (self, words) {
+            (Self::Fixed { value, .. }, [word]) => parse_bool(word) == Ok(!value),
+            _ => false,
+        }
     }
 
     /// Whether the value is several words.
@@ -226,6 +213,10 @@ pub(super) fn parse_bool(value: &str) -> Result<bool, String> {
         value if value.eq_ignore_ascii_case("no") => Ok(false),
         _ => Err("argument must be 'yes' or 'no'".to_owned()),
     }
+}
+
+fn format_bool(value: bool) -> String {
+    (if value { "yes" } else { "no" }).to_owned()
 }
 
 fn in_range(value: Option<u64>, min: u64, max: u64) -> Result<u64, String> {
@@ -265,22 +256,6 @@ fn parse_octal(value: &str) -> Result<u32, String> {
         return Err("argument must be between 0 and 777 inclusive".to_owned());
     }
     Ok(bits)
-}
-
-fn parse_fixed(value: &str, only: &str, others: &[&str], reason: &str) -> Result<(), String> {
-    if value.eq_ignore_ascii_case(only) {
-        return Ok(());
-    }
-    if others.is_empty() || others.iter().any(|other| other.eq_ignore_ascii_case(value)) {
-        return Err(reason.to_owned());
-    }
-    if others == ["no"] || others == ["yes"] {
-        return Err("argument must be 'yes' or 'no'".to_owned());
-    }
-    Err(format!(
-        "argument(s) must be one of the following: {}, {only}",
-        others.join(", ")
-    ))
 }
 
 /// Reads `512mb`, `1g`, `100`.
