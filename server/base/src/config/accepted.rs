@@ -7,7 +7,7 @@ use super::fields::{INT_MAX, bool_of, choice_of, int_of};
 use super::kind::{Choice, DirectiveKind};
 
 /// The values of the directives that have no effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(
     missing_docs,
     reason = "each field is documented by its row in this file"
@@ -18,21 +18,11 @@ pub struct AcceptedValues {
     pub sanitize_dump_payload: Sanitize,
 }
 
-impl Default for AcceptedValues {
-    /// Redis's defaults.
-    fn default() -> Self {
-        Self {
-            list_compress_depth: 0,
-            aof_use_rdb_preamble: true,
-            sanitize_dump_payload: Sanitize::No,
-        }
-    }
-}
-
 /// Which payloads Redis checks before it loads them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sanitize {
     /// No payloads.
+    #[default]
     No,
     /// All payloads.
     Yes,

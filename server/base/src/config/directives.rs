@@ -50,6 +50,12 @@ pub struct DirectiveSection {
     pub rows: &'static [Directive],
 }
 
+impl DirectiveSection {
+    const fn new(title: &'static str, rows: &'static [Directive]) -> Self {
+        Self { title, rows }
+    }
+}
+
 impl Directive {
     pub(super) const fn new(
         name: &'static str,
@@ -132,58 +138,19 @@ impl Directive {
 
 /// The table, in the order of the file.
 pub const SECTIONS: &[DirectiveSection] = &[
-    DirectiveSection {
-        title: "Network",
-        rows: NETWORK,
-    },
-    DirectiveSection {
-        title: "Users",
-        rows: super::users::ROWS,
-    },
-    DirectiveSection {
-        title: "TLS",
-        rows: tls::ROWS,
-    },
-    DirectiveSection {
-        title: "Process",
-        rows: PROCESS,
-    },
-    DirectiveSection {
-        title: "Durability",
-        rows: DURABILITY,
-    },
-    DirectiveSection {
-        title: "Memory",
-        rows: memory::ROWS,
-    },
-    DirectiveSection {
-        title: "Collections and scripts",
-        rows: collections::ROWS,
-    },
-    DirectiveSection {
-        title: "Slow log and latency",
-        rows: insight::ROWS,
-    },
-    DirectiveSection {
-        title: "Cluster",
-        rows: cluster::ROWS,
-    },
-    DirectiveSection {
-        title: "Sharding",
-        rows: super::sharding::ROWS,
-    },
-    DirectiveSection {
-        title: "Backups",
-        rows: super::backup::ROWS,
-    },
-    DirectiveSection {
-        title: "Replication from and to Redis",
-        rows: super::replication::ROWS,
-    },
-    DirectiveSection {
-        title: "Accepted without effect",
-        rows: accepted::ROWS,
-    },
+    DirectiveSection::new("Network", NETWORK),
+    DirectiveSection::new("Users", super::users::ROWS),
+    DirectiveSection::new("TLS", tls::ROWS),
+    DirectiveSection::new("Process", PROCESS),
+    DirectiveSection::new("Durability", DURABILITY),
+    DirectiveSection::new("Memory", memory::ROWS),
+    DirectiveSection::new("Collections and scripts", collections::ROWS),
+    DirectiveSection::new("Slow log and latency", insight::ROWS),
+    DirectiveSection::new("Cluster", cluster::ROWS),
+    DirectiveSection::new("Sharding", super::sharding::ROWS),
+    DirectiveSection::new("Backups", super::backup::ROWS),
+    DirectiveSection::new("Replication from and to Redis", super::replication::ROWS),
+    DirectiveSection::new("Accepted without effect", accepted::ROWS),
 ];
 
 /// All rows, in the order of the file.

@@ -1,5 +1,7 @@
 //! Kinds of values: how each is read from words, checked, and written back. The texts of refusals are Redis's.
 
+use std::fmt::Display;
+
 use super::inert::Inert;
 use super::lines;
 use super::settings::Settings;
@@ -153,11 +155,8 @@ impl DirectiveKind {
     pub fn set_at_run_time(&self, settings: &mut Settings, value: &str) -> Result<(), String> {
         match self {
             Self::Words { set, .. } => {
-                let words = value
-                    .split_ascii_whitespace()
-                    .map(str::to_owned)
-                    .collect::<Vec<_>>();
-                set(settings, &words)
+                let words = value.split_ascii_whitespace().map(str::to_owned);
+                set(settings, &words.collect::<Vec<_>>())
             }
             _ => self.set(settings, &[value.to_owned()]),
         }
@@ -219,34 +218,29 @@ fn format_bool(value: bool) -> String {
     (if value { "yes" } else { "no" }).to_owned()
 }
 
-fn in_range(value: Option<u64>, min: u64, max: u64) -> Result<u64, String> {
-    let within = value.filter(|value| (min..=max).contains(value));
-    within.ok_or_else(|| format!("argument must be between {min} and {max} inclusive"))
+fn in_range<T: PartialOrd + Display>(value: T, min: T, max: T) -> Result<T, String> {
+    if value < min || value > max {
+        return Err(format!(
+            "argument must be between {min} and {max} inclusive"
+        ));
+    }
+    Ok(value)
 }
 
+/// As in Redis, the bounds fit into an `i64`.
 fn parse_int(value: &str, min: u64, max: u64) -> Result<u64, String> {
-    let number: i64 = value
-        .parse()
-        .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
-    in_range(u64::try_from(number).ok(), min, max)
+    Ok(parse_signed(value, min as i64, max as i64)? as u64)
 }
 
 pub(super) fn parse_signed(value: &str, min: i64, max: i64) -> Result<i64, String> {
-    let number: i64 = value
-        .parse()
-        .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
-    if (min..=max).contains(&number) {
-        Ok(number)
-    } else {
-        Err(format!(
-            "argument must be between {min} and {max} inclusive"
-        ))
-    }
+    let number = value.parse();
+    let number = number.map_err(|_| "argument couldn't be parsed into an integer")?;
+    in_range(number, min, max)
 }
 
 pub(super) fn parse_memory(value: &str, min: u64, max: u64) -> Result<u64, String> {
-    let bytes = memory_bytes(value).ok_or_else(|| "argument must be a memory value".to_owned())?;
-    in_range(Some(bytes), min, max)
+    let bytes = memory_bytes(value).ok_or("argument must be a memory value")?;
+    in_range(bytes, min, max)
 }
 
 fn parse_octal(value: &str) -> Result<u32, String> {

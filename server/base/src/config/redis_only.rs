@@ -180,6 +180,8 @@ const IGNORED: &[&str] = &[
     "watchdog-period",
 ];
 
+const NO_FAILOVER: &str = "use replica-priority 0 instead";
+
 /// Directives that are ignored only when switched off: the name, the value that means off, and advice for any other value.
 const SWITCHED_OFF: &[(&str, &str, &str)] = &[
     (
@@ -187,16 +189,8 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "",
         "connections to other nodes leave from the address that the system chooses; remove this line",
     ),
-    (
-        "cluster-replica-no-failover",
-        "no",
-        "use replica-priority 0 instead",
-    ),
-    (
-        "cluster-slave-no-failover",
-        "no",
-        "use replica-priority 0 instead",
-    ),
+    ("cluster-replica-no-failover", "no", NO_FAILOVER),
+    ("cluster-slave-no-failover", "no", NO_FAILOVER),
     (
         "cluster-databases",
         "1",
@@ -234,42 +228,32 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
     ),
 ];
 
+const ANNOUNCE: &str = "clients are told cluster-announce-ip and cluster-announce-port; use these";
+
+const KEY_PASSWORD: &str =
+    "TinyKV reads private keys that are not encrypted; write this one without a password";
+
 const REPLICAOF: &str = "remove this line, and send the command REPLICAOF, which the cluster remembers. The line would replace the data \
      again at a restart after the move. Nodes of TinyKV replicate when they are listed in cluster-peers";
 
 /// Prefixes of refused directives, and what to do instead.
 const REFUSED: &[(&str, &str)] = &[
-    (
-        "cluster-announce-client-",
-        "clients are told cluster-announce-ip and cluster-announce-port; use these",
-    ),
+    ("cluster-announce-client-", ANNOUNCE),
     (
         "loadmodule",
         "TinyKV cannot load Redis modules, and only JSON and Bloom filters are built in; remove this line",
     ),
-    (
-        "replica-announce-",
-        "clients are told cluster-announce-ip and cluster-announce-port; use these",
-    ),
+    ("replica-announce-", ANNOUNCE),
     ("replicaof", REPLICAOF),
     (
         "sentinel",
         "this is the file of a Redis Sentinel. TinyKV needs none, its nodes choose their leader: start them with files of their \
          own, and set sentinel-port in these for clients that ask Sentinels",
     ),
-    (
-        "slave-announce-",
-        "clients are told cluster-announce-ip and cluster-announce-port; use these",
-    ),
+    ("slave-announce-", ANNOUNCE),
     ("slaveof", REPLICAOF),
-    (
-        "tls-client-key-file-pass",
-        "TinyKV reads private keys that are not encrypted; write this one without a password",
-    ),
-    (
-        "tls-key-file-pass",
-        "TinyKV reads private keys that are not encrypted; write this one without a password",
-    ),
+    ("tls-client-key-file-pass", KEY_PASSWORD),
+    ("tls-key-file-pass", KEY_PASSWORD),
 ];
 
 #[cfg(test)]
