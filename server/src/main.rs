@@ -28,38 +28,32 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 
 fn main() -> ExitCode {
     allocator::set_up();
+    run().unwrap_or_else(|error| refuse(&error.to_string()))
+}
+
+/// Does what the arguments ask for. An error says what is wrong with them.
+fn run() -> anyhow::Result<ExitCode> {
     let mut args = std::env::args_os().skip(1).peekable();
-    let task = match args
-        .next_if_eq("--backup")
-        .map(|_| BackupTask::parse(&mut args))
-        .transpose()
-    {
-        Ok(task) => task,
-        Err(error) => return refuse(&error.to_string()),
-    };
+    let backup = args.next_if_eq("--backup");
+    let task = backup.map(|_| BackupTask::parse(&mut args)).transpose()?;
     let mut args = args.collect();
     let request = match task {
-        Some(_) => Ok(None),
-        None => PlaygroundArgs::take(&mut args),
+        Some(_) => None,
+        None => PlaygroundArgs::take(&mut args)?,
     };
-    let request = match request {
-        Ok(request) => request,
-        Err(error) => return refuse(&error.to_string()),
-    };
-    match source::from_args(args) {
-        Ok(Invocation::Help) => print!("{}", document::usage()),
-        Ok(Invocation::DefaultConfig) => print!("{}", document::default_config()),
-        Ok(Invocation::Version) => println!("TinyKV server v={TINYKV_VERSION} sha={COMMIT}"),
-        Ok(Invocation::Serve(config)) => {
-            return match (task, request) {
+    match source::from_args(args)? {
+        Invocation::Help => print!("{}", document::usage()),
+        Invocation::DefaultConfig => print!("{}", document::default_config()),
+        Invocation::Version => println!("TinyKV server v={TINYKV_VERSION} sha={COMMIT}"),
+        Invocation::Serve(config) => {
+            return Ok(match (task, request) {
                 (Some(task), _) => run_task(&task, &config),
                 (None, Some(request)) => exit_code(playground::run(&request, &config.snapshot())),
                 (None, None) => serve(*config),
-            };
+            });
         }
-        Err(error) => return refuse(&error.to_string()),
     }
-    ExitCode::SUCCESS
+    Ok(ExitCode::SUCCESS)
 }
 
 fn run_task(task: &BackupTask, config: &Config) -> ExitCode {

@@ -17,28 +17,22 @@ fn word_of<'a>(text: &'a str, word: &mut Vec<u8>) -> Option<&'a str> {
     let bytes = text.as_bytes();
     let mut at = 0;
     while let Some(&byte) = bytes.get(at) {
-        at = match byte {
-            b'"' => end_of_quote(bytes, double_quoted(bytes, at + 1, word)?)?,
-            b'\'' => end_of_quote(bytes, single_quoted(bytes, at + 1, word)?)?,
+        match byte {
+            b'"' => return after_quote(text, double_quoted(bytes, at + 1, word)?),
+            b'\'' => return after_quote(text, single_quoted(bytes, at + 1, word)?),
             _ if byte.is_ascii_whitespace() => break,
-            _ => {
-                word.push(byte);
-                at + 1
-            }
-        };
-        if matches!(byte, b'"' | b'\'') {
-            break;
+            _ => word.push(byte),
         }
+        at += 1;
     }
     text.get(at..)
 }
 
-/// A closing quote ends the word.
-fn end_of_quote(bytes: &[u8], at: usize) -> Option<usize> {
-    bytes
-        .get(at)
-        .is_none_or(u8::is_ascii_whitespace)
-        .then_some(at)
+/// The text from `at` on, which follows a closing quote. That quote must end the word.
+fn after_quote(text: &str, at: usize) -> Option<&str> {
+    let next = text.as_bytes().get(at);
+    let ends_word = next.is_none_or(u8::is_ascii_whitespace);
+    text.get(at..).filter(|_| ends_word)
 }
 
 fn double_quoted(bytes: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {

@@ -109,25 +109,18 @@ struct ConfigReader {
 
 /// Reads the arguments after the program's name: `[file | -] [--name value...]... [-]`, as redis-server has them.
 pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ConfigError> {
-    let args = args
-        .into_iter()
-        .map(OsString::into_string)
-        .collect::<Result<Vec<_>, _>>();
+    let args: Result<Vec<_>, _> = args.into_iter().map(OsString::into_string).collect();
     let args = args.map_err(|arg| {
-        ConfigError(vec![
-            ConfigOrigin::CommandLine.error(format!("{arg:?} is not UTF-8")),
-        ])
+        let complaint = ConfigOrigin::CommandLine.error(format!("{arg:?} is not UTF-8"));
+        ConfigError(vec![complaint])
     })?;
-    match args
-        .iter()
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .as_slice()
-    {
-        ["-h" | "--help"] => return Ok(Invocation::Help),
-        ["-v" | "-V" | "--version"] => return Ok(Invocation::Version),
-        ["--default-config"] => return Ok(Invocation::DefaultConfig),
-        _ => {}
+    if let [only] = args.as_slice() {
+        match only.as_str() {
+            "-h" | "--help" => return Ok(Invocation::Help),
+            "-v" | "-V" | "--version" => return Ok(Invocation::Version),
+            "--default-config" => return Ok(Invocation::DefaultConfig),
+            _ => {}
+        }
     }
     let (file, options) = match args.split_first() {
         Some((first, rest)) if !first.starts_with('-') => (Some(absolute(first)), rest),
@@ -142,9 +135,8 @@ pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation,
     }
     reading.options(options);
     let (settings, notices) = reading.settle()?;
-    Ok(Invocation::Serve(Box::new(Config::from_parts(
-        settings, file, notices,
-    ))))
+    let config = Config::from_parts(settings, file, notices);
+    Ok(Invocation::Serve(Box::new(config)))
 }
 
 /// Makes a path absolute. Without a working directory the path stays as it is; reading it then fails with an error.
@@ -186,16 +178,14 @@ impl ConfigReader {
         for option in options.iter().filter(|option| *option != "-") {
             if let Some(line) = option.strip_prefix("--").filter(|name| !name.is_empty()) {
                 let words = name_and_value(line).or_else(|| lines::split(line));
-                is_lost = true;
-                match words.filter(|words| !words.is_empty()) {
-                    Some(mut words) => {
-                        is_lost = false;
-                        given.push(Assignment {
-                            name: words.remove(0),
-                            words,
-                            origin: ConfigOrigin::CommandLine,
-                        });
-                    }
+                let words = words.filter(|words| !words.is_empty());
+                is_lost = words.is_none();
+                match words {
+                    Some(mut words) => given.push(Assignment {
+                        name: words.remove(0),
+                        words,
+                        origin: ConfigOrigin::CommandLine,
+                    }),
                     None => self.complain(
                         ConfigOrigin::CommandLine,
                         format!("{option}: unbalanced quotes"),
