@@ -1,7 +1,7 @@
 //! The commands and logins that this node refused: ACL LOG, and the counters of INFO.
 
 use std::collections::VecDeque;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
 use resp::Writer;
@@ -213,8 +213,5 @@ impl LogEntry {
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as u64
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }

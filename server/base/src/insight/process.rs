@@ -57,16 +57,10 @@ pub fn memory() -> ProcessMemory {
 
 /// The value of a `Name:   123 kB` line, in bytes.
 fn kilobytes(text: &str, name: &str) -> u64 {
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name))
-        .unwrap_or_default();
-    value
-        .split_ascii_whitespace()
-        .next()
-        .and_then(|number| number.parse::<u64>().ok())
-        .unwrap_or(0)
-        * 1024
+    let value = text.lines().find_map(|line| line.strip_prefix(name));
+    let digits = value.and_then(|value| value.split_ascii_whitespace().next());
+    let number = digits.and_then(|digits| digits.parse::<u64>().ok());
+    number.unwrap_or(0) * 1024
 }
 
 /// Name, release and machine of the operating system, as `uname -srm` prints them.

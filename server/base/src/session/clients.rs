@@ -59,12 +59,7 @@ impl ClientAddress {
 
 /// Whether an address is of this machine.
 pub fn is_loopback(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_loopback(),
-        IpAddr::V6(address) => {
-            address.is_loopback() || address.to_ipv4_mapped().is_some_and(|v4| v4.is_loopback())
-        }
-    }
+    address.to_canonical().is_loopback()
 }
 
 /// The state of a connection that other threads can read. Written by its own thread.
@@ -558,28 +553,24 @@ impl Client {
 
     /// Waits until the client is released.
     pub async fn until_released(&self) {
-        poll_fn(|context| {
-            self.wakes(context.waker());
-            if self.blocked.is_released() {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        })
-        .await
+        self.until(|| self.blocked.is_released()).await;
     }
 
     /// Waits until the connection is killed and not blocked. A blocking command ends by itself, so that no popped element is lost.
     pub async fn until_killed(&self) {
-        poll_fn(|context| {
+        self.until(|| self.is_killed() && !self.blocked.is()).await;
+    }
+
+    /// Waits for a condition, which is checked after each [`Self::wake`].
+    fn until(&self, is_met: impl Fn() -> bool) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
             self.wakes(context.waker());
-            if self.is_killed() && !self.blocked.is() {
+            if is_met() {
                 Poll::Ready(())
             } else {
                 Poll::Pending
             }
         })
-        .await
     }
 }
 

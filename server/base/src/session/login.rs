@@ -111,9 +111,6 @@ impl Session {
                 .iter()
                 .all(|name| user.allows_channel(name, space == Space::Patterns))
         };
-        (self.monitor.is_none() || may_monitor())
-            && [Space::Channels, Space::Patterns, Space::ShardChannels]
-                .into_iter()
-                .all(may_hear)
+        (self.monitor.is_none() || may_monitor()) && Space::ALL.into_iter().all(may_hear)
     }
 }

@@ -1,16 +1,14 @@
 //! The line of one command: `+1700000000.123456 [0 127.0.0.1:50000] "SET" "key" "value"`, as Redis writes it.
 
 use std::io::Write as _;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use commands::secrets;
 
 use super::CommandOrigin;
 
 pub(super) fn of(origin: CommandOrigin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<u8> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let origin = match origin {
         CommandOrigin::Client(address) => address,
         CommandOrigin::Script(_) => "lua",

@@ -88,9 +88,9 @@ impl Broker {
         let mut delivery = Delivery::default();
         self.each_of(message, |pattern, receivers| {
             let frame = match (pattern, message.space) {
-                (Some(pattern), _) => PushFrame::of_pattern(pattern, channel, text),
-                (None, Space::ShardChannels) => PushFrame::of_channel("smessage", channel, text),
-                (None, _) => PushFrame::of_channel("message", channel, text),
+                (Some(pattern), _) => PushFrame::of(&[b"pmessage", pattern, channel, text]),
+                (None, Space::ShardChannels) => PushFrame::of(&[b"smessage", channel, text]),
+                (None, _) => PushFrame::of(&[b"message", channel, text]),
             };
             receivers.put(&frame, message.origin, limit, &mut delivery);
         });

@@ -13,16 +13,6 @@ const ENVELOPE_BYTES: usize = 64;
 pub struct PushFrame(Bytes);
 
 impl PushFrame {
-    /// The frame for subscribers of a channel (`message`) or shard channel (`smessage`).
-    pub(super) fn of_channel(word: &str, channel: &[u8], text: &[u8]) -> Self {
-        Self::encode(&[word.as_bytes(), channel, text])
-    }
-
-    /// The frame for subscribers of a pattern.
-    pub(super) fn of_pattern(pattern: &[u8], channel: &[u8], text: &[u8]) -> Self {
-        Self::encode(&[b"pmessage", pattern, channel, text])
-    }
-
     /// An invalidation of these keys, or of all keys. `None` if the client cannot receive one.
     pub fn forget(keys: Option<&[&[u8]]>, hears: PushSupport) -> Option<Self> {
         let bytes: usize = keys.into_iter().flatten().map(|key| key.len()).sum();
@@ -63,7 +53,8 @@ impl PushFrame {
         Self(encoded.freeze().split_off(1))
     }
 
-    fn encode(parts: &[&[u8]]) -> Self {
+    /// A message for subscribers: its kind, such as `pmessage`, then its names and its text.
+    pub(super) fn of(parts: &[&[u8]]) -> Self {
         let bytes = parts.iter().map(|part| part.len()).sum::<usize>();
         let mut encoded = BytesMut::with_capacity(bytes + ENVELOPE_BYTES);
         let mut out = Writer::new(&mut encoded, Protocol::Resp2);

@@ -40,7 +40,7 @@ pub enum PushSupport {
 }
 
 /// Publishers put messages in, the connection's task takes them out.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SubscriberMailbox {
     /// The client's id.
     pub client: u64,
@@ -110,11 +110,8 @@ impl SubscriberMailbox {
     pub fn new(client: u64) -> Self {
         Self {
             client,
-            mail: Mutex::default(),
-            waiting_bytes: AtomicUsize::new(0),
-            is_open: AtomicBool::new(false),
             hears: AtomicU8::new(PushSupport::Nothing as u8),
-            has_ended: AtomicBool::new(false),
+            ..Self::default()
         }
     }
 
@@ -249,7 +246,7 @@ mod tests {
     use super::*;
 
     fn frame(bytes: usize) -> PushFrame {
-        PushFrame::of_channel("message", b"c", &vec![b'x'; bytes])
+        PushFrame::of(&[b"message", b"c", &vec![b'x'; bytes]])
     }
 
     const NO_LIMIT: Limit = Limit {

@@ -107,19 +107,10 @@ pub(super) struct Invalidation<'k> {
 }
 
 impl<'k> Invalidation<'k> {
-    /// Invalidates these keys.
-    pub(super) fn keys(keys: &'k [&'k [u8]]) -> Self {
+    /// Invalidates these keys, or all keys with `None`.
+    pub(super) fn of(keys: Option<&'k [&'k [u8]]>) -> Self {
         Self {
-            keys: Some(keys),
-            message: None,
-            push: None,
-        }
-    }
-
-    /// Invalidates all keys.
-    pub(super) fn all() -> Self {
-        Self {
-            keys: None,
+            keys,
             message: None,
             push: None,
         }

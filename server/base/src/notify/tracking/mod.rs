@@ -223,14 +223,14 @@ impl Tracking {
             if all.is_empty() {
                 continue;
             }
-            let (mut to_all, mut to_writer) = (Invalidation::keys(&all), None);
+            let (mut to_all, mut to_writer) = (Invalidation::of(Some(&all)), None);
             let expired = distinct(expired.filter(begins));
             for client in clients {
                 let Some(listener) = state.listeners.get_mut(client) else {
                     continue;
                 };
                 let forget = match listener.options.no_loop && *client == writer {
-                    true => to_writer.get_or_insert_with(|| Invalidation::keys(&expired)),
+                    true => to_writer.get_or_insert_with(|| Invalidation::of(Some(&expired))),
                     false => &mut to_all,
                 };
                 listener.notify(forget, &state.output);
@@ -269,7 +269,7 @@ impl TrackingState {
             return;
         };
         let keys = [key];
-        let mut forget = Invalidation::keys(&keys);
+        let mut forget = Invalidation::of(Some(&keys));
         for client in clients {
             let Some(listener) = self.listeners.get_mut(&client) else {
                 continue;
@@ -294,7 +294,7 @@ impl TrackingState {
 
     fn forget_all(&mut self) {
         self.copies.clear();
-        let mut forget = Invalidation::all();
+        let mut forget = Invalidation::of(None);
         for listener in self.listeners.values_mut() {
             listener.notify(&mut forget, &self.output);
         }
