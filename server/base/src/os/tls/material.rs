@@ -56,7 +56,7 @@ pub(super) struct Material {
 }
 
 /// Both sides of a link.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LinkTls {
     pub(super) accept: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
@@ -124,9 +124,9 @@ impl Base {
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
         let verifier = verifier.build().map_err(unusable_authorities)?;
         let shown = if settings.client_cert_file.is_empty() {
-            self.own.clone()
+            &self.own
         } else {
-            OwnCertificate::read(
+            &OwnCertificate::read(
                 ("tls-client-cert-file", &settings.client_cert_file),
                 ("tls-client-key-file", &settings.client_key_file),
             )?
@@ -182,18 +182,6 @@ struct OwnCertificate {
     key_path: String,
 }
 
-impl Clone for OwnCertificate {
-    fn clone(&self) -> Self {
-        Self {
-            chain: self.chain.clone(),
-            key: self.key.clone_key(),
-            directive: self.directive,
-            path: self.path.clone(),
-            key_path: self.key_path.clone(),
-        }
-    }
-}
-
 impl OwnCertificate {
     fn read(cert: (&'static str, &str), key: (&'static str, &str)) -> Result<Self, Error> {
         Ok(Self {
@@ -219,11 +207,7 @@ impl OwnCertificate {
             ),
             error => error.to_string(),
         };
-        Error::File {
-            directive: self.directive,
-            path: self.path.clone(),
-            reason,
-        }
+        wrong(self.directive, &self.path, reason)
     }
 }
 

@@ -35,7 +35,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::config::tls::TlsSettings;
 pub use material::Error;
-use material::Material;
+use material::{LinkTls, Material};
 pub use reasons::reason;
 pub use watch::keep_current;
 
@@ -78,11 +78,12 @@ impl Tls {
 
     /// Whether links between nodes can use TLS: a certificate and authorities are configured.
     pub fn links_can(&self) -> bool {
-        let current = self.current.load();
-        let links = current
-            .as_ref()
-            .and_then(|material| material.links.as_ref());
-        links.is_some()
+        self.links().is_ok()
+    }
+
+    fn links(&self) -> io::Result<LinkTls> {
+        let current = self.current.load_full().ok_or_else(off)?;
+        current.links.clone().ok_or_else(off)
     }
 
     /// The server's side of a client's handshake.
@@ -94,9 +95,7 @@ impl Tls {
 
     /// The accepting side of a link's handshake.
     pub async fn accept_link(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let current = self.current.load_full().ok_or_else(off)?;
-        let links = current.links.as_ref().ok_or_else(off)?;
-        let acceptor = TlsAcceptor::from(Arc::clone(&links.accept));
+        let acceptor = TlsAcceptor::from(self.links()?.accept);
         Ok(acceptor.accept(stream).await?.into())
     }
 
@@ -106,17 +105,13 @@ impl Tls {
         host: &str,
         stream: TcpStream,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let current = self.current.load_full().ok_or_else(off)?;
-        let links = current.links.as_ref().ok_or_else(off)?;
-        let connector = TlsConnector::from(Arc::clone(&links.dial));
+        let connector = TlsConnector::from(self.links()?.dial);
         Ok(connector.connect(server_name(host), stream).await?.into())
     }
 
     /// Wraps a connection to another node's client port in TLS. The first read or write does the handshake.
     pub fn dial_blocking(&self, host: &str, stream: BlockingStream) -> io::Result<BlockingTls> {
-        let current = self.current.load_full().ok_or_else(off)?;
-        let links = current.links.as_ref().ok_or_else(off)?;
-        let connection = ClientConnection::new(Arc::clone(&links.dial), server_name(host))
+        let connection = ClientConnection::new(self.links()?.dial, server_name(host))
             .map_err(io::Error::other)?;
         Ok(StreamOwned::new(connection, stream))
     }
