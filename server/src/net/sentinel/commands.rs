@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
+use base::notify::pubsub::Space;
 use base::os::version::{TINYKV_VERSION, redis_version};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -11,12 +12,12 @@ use node::services::AdminCall;
 use node::services::members::{self, Topology};
 use node::services::registry::CommandHandler;
 use ops::admin::{answer, clients};
-use resp::{Protocol, Writer};
+use resp::Writer;
 
 use super::connection::SentinelConnection;
 use super::failover;
 use super::instances::{self, InstanceFields};
-use super::subscriptions::{SentinelSubscriptions, SubscriptionKind};
+use super::subscriptions::SentinelSubscriptions;
 
 /// Commands about the connection itself. They work as on the data port.
 const OF_THE_CONNECTION: [&str; 6] = ["auth", "client", "hello", "ping", "quit", "reset"];
@@ -140,18 +141,18 @@ async fn of_the_connection(
 }
 
 fn subscribe(connection: &mut SentinelConnection, name: &str, rest: &[Vec<u8>]) -> CommandResult {
-    let by = if name.starts_with('p') {
-        SubscriptionKind::Pattern
+    let space = if name.starts_with('p') {
+        Space::Patterns
     } else {
-        SubscriptionKind::Channel
+        Space::Channels
     };
     let mut out = Writer::new(&mut connection.out, connection.session.protocol);
     if name.contains("un") {
-        connection.subscriptions.remove(by, rest, &mut out);
+        connection.subscriptions.remove(space, rest, &mut out);
     } else if rest.is_empty() {
         return Err(CommandError::arity(name));
     } else {
-        connection.subscriptions.add(by, rest, &mut out);
+        connection.subscriptions.add(space, rest, &mut out);
     }
     Ok(())
 }
@@ -233,16 +234,12 @@ async fn sentinel(connection: &mut SentinelConnection, rest: &[Vec<u8>]) -> Comm
     match name.as_str() {
         "is-master-down-by-addr" => is_down(connection, &members, address.as_ref(), rest),
         "masters" => {
-            let all: Vec<InstanceFields> = master_fields(connection, &members, address.as_ref())
-                .into_iter()
-                .collect();
-            list(&all, &mut connection.writer());
+            let master = master_fields(connection, &members, address.as_ref());
+            list(master.as_slice(), &mut connection.writer());
             Ok(())
         }
         "get-master-addr-by-name" => {
-            let known = (rest[0] == connection.sentinel.name.as_bytes())
-                .then_some(address)
-                .flatten();
+            let known = address.filter(|_| rest[0] == connection.sentinel.name.as_bytes());
             let mut out = connection.writer();
             match known {
                 None => out.null_array(),
@@ -314,9 +311,8 @@ fn is_down(
     address: Option<&(String, u16)>,
     rest: &[Vec<u8>],
 ) -> CommandResult {
-    let asked = (&rest[0], &rest[1]);
     let is_master = address.is_some_and(|(host, port)| {
-        (host.as_bytes(), port.to_string().as_bytes()) == (asked.0.as_slice(), asked.1.as_slice())
+        rest[0] == host.as_bytes() && rest[1] == port.to_string().as_bytes()
     });
     let mut out = connection.writer();
     out.array(3);
@@ -363,12 +359,7 @@ async fn info(connection: &mut SentinelConnection) -> CommandResult {
             all.saturating_sub(1)
         ));
     }
-    let protocol = connection.session.protocol;
-    let mut out = connection.writer();
-    match protocol {
-        Protocol::Resp2 => out.bulk(text.as_bytes()),
-        Protocol::Resp3 => out.verbatim("txt", text.as_bytes()),
-    }
+    connection.writer().verbatim("txt", text.as_bytes());
     Ok(())
 }
 

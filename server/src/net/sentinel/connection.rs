@@ -74,7 +74,7 @@ impl SentinelConnection {
                         return Ok(());
                     }
                     client.note_activity();
-                    self.run_requests().await?;
+                    self.run_requests().await;
                 }
                 change = changes.recv() => match change {
                     Ok(change) => self.push(&change),
@@ -99,7 +99,7 @@ impl SentinelConnection {
     }
 
     /// Runs all complete requests that have arrived.
-    async fn run_requests(&mut self) -> io::Result<()> {
+    async fn run_requests(&mut self) {
         loop {
             let limits = self.pipeline.limits_mut();
             limits.authenticated = self.session.authenticated;
@@ -117,12 +117,12 @@ impl SentinelConnection {
             if let Err(error) = parsed {
                 self.writer().error(&format!("ERR {error}"));
                 self.session.closing = true;
-                return Ok(());
+                return;
             }
             let ran = !self.pipeline.is_empty();
             let more = self.pipeline.finish();
             if !ran || !more || self.session.closing {
-                return Ok(());
+                return;
             }
         }
     }

@@ -34,6 +34,11 @@ fn instance(name: String, host: &str, port: u16, run_id: &str, flags: &str) -> I
     ]
 }
 
+fn down_after(settings: &Settings) -> (&'static str, String) {
+    let ms = settings.election_timeout_ms;
+    ("down-after-milliseconds", ms.to_string())
+}
+
 /// The master: the leader, or where the last one was.
 pub(super) fn master(
     name: &str,
@@ -46,19 +51,17 @@ pub(super) fn master(
         None => ("", "master,s_down,o_down"),
     };
     let mut fields = instance(name.to_owned(), address.0, address.1, run_id, flags);
+    let majority = members.all.len() / 2 + 1;
     let others = members.all.len().saturating_sub(1).to_string();
     fields.extend([
-        (
-            "down-after-milliseconds",
-            settings.election_timeout_ms.to_string(),
-        ),
+        down_after(settings),
         ("info-refresh", "0".to_owned()),
         ("role-reported", "master".to_owned()),
         ("role-reported-time", "0".to_owned()),
         ("config-epoch", members.term.to_string()),
         ("num-slaves", others.clone()),
         ("num-other-sentinels", others),
-        ("quorum", quorum(members).to_string()),
+        ("quorum", majority.to_string()),
         (
             "failover-timeout",
             (2 * settings.election_timeout_ms).to_string(),
@@ -66,11 +69,6 @@ pub(super) fn master(
         ("parallel-syncs", "1".to_owned()),
     ]);
     fields
-}
-
-/// A majority of the members.
-pub(super) fn quorum(members: &Topology) -> usize {
-    members.all.len() / 2 + 1
 }
 
 /// A member that does not lead.
@@ -88,10 +86,7 @@ pub(super) fn replica(
     let mut fields = instance(name, &member.host, member.port, &member.name, flags);
     let link = if member.is_lost { "err" } else { "ok" };
     fields.extend([
-        (
-            "down-after-milliseconds",
-            settings.election_timeout_ms.to_string(),
-        ),
+        down_after(settings),
         ("info-refresh", "0".to_owned()),
         ("role-reported", "slave".to_owned()),
         ("role-reported-time", "0".to_owned()),
@@ -120,10 +115,7 @@ pub(super) fn sentinel(
     let port = sentinel_port(member, sentinel_distance(members, settings));
     let mut fields = instance(member.name.clone(), &member.host, port, &member.name, flags);
     fields.extend([
-        (
-            "down-after-milliseconds",
-            settings.election_timeout_ms.to_string(),
-        ),
+        down_after(settings),
         ("last-hello-message", "0".to_owned()),
         ("voted-leader", "?".to_owned()),
         ("voted-leader-epoch", "0".to_owned()),
