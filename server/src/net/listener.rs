@@ -203,8 +203,8 @@ struct AcceptedConnection {
 }
 
 enum AcceptedStream {
+    /// With or without TLS, as the client's address says.
     Tcp(std::net::TcpStream),
-    Tls(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream),
 }
 
@@ -348,11 +348,11 @@ async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<AcceptedCon
 fn begin(accepted: AcceptedConnection, connections: &mut JoinSet<()>) -> io::Result<()> {
     let client = accepted.client;
     match accepted.stream {
-        AcceptedStream::Tcp(stream) => {
+        AcceptedStream::Tcp(stream) if !client.client().address.is_tls => {
             let stream = tcp_stream(&client, stream)?;
             connections.spawn_local(connection::serve(client, stream));
         }
-        AcceptedStream::Tls(stream) => {
+        AcceptedStream::Tcp(stream) => {
             let stream = tcp_stream(&client, stream)?;
             connections.spawn_local(async move {
                 if let Some(stream) = tls_stream(&client, stream).await {
@@ -427,17 +427,23 @@ async fn accept_tcp(
 ) {
     let mut turn = 0;
     loop {
+        let (stream, address) = next_connection(&listener).await;
+        // A client that expects TLS cannot read the reason for a refusal.
+        let sends_reason = !is_tls;
+        if let Some((stream, socket)) =
+            admit(&shared, stream, Some(address.ip()), sends_reason).await
+            && let Ok(accepted) = accepted_tcp(&shared, stream, socket, address, is_tls)
+        {
+            hand_over(&senders, &mut turn, accepted).await;
+        }
+    }
+}
+
+/// Accepts the next connection. After an error it waits, and tries again.
+pub(super) async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
         match listener.accept().await {
-            Ok((stream, address)) => {
-                // A client that expects TLS cannot read the reason for a refusal.
-                let sends_reason = !is_tls;
-                if let Some((stream, socket)) =
-                    admit(&shared, stream, Some(address.ip()), sends_reason).await
-                    && let Ok(accepted) = accepted_tcp(&shared, stream, socket, address, is_tls)
-                {
-                    hand_over(&senders, &mut turn, accepted).await;
-                }
-            }
+            Ok(accepted) => return accepted,
             Err(error) => out_of_files(&error).await,
         }
     }
@@ -456,11 +462,7 @@ fn accepted_tcp(
     let stream = stream.into_std()?;
     Ok(AcceptedConnection {
         client: Registered::new(shared, socket, address),
-        stream: if is_tls {
-            AcceptedStream::Tls(stream)
-        } else {
-            AcceptedStream::Tcp(stream)
-        },
+        stream: AcceptedStream::Tcp(stream),
     })
 }
 
@@ -549,7 +551,6 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
         why,
         from.map_or("the Unix socket".to_owned(), |from| from.to_string()),
     );
-    let stats = &shared.store.stats;
     stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
     if sends_reason {
         // The client may be gone; it is refused either way.
@@ -574,7 +575,7 @@ fn is_admitted(settings: &Settings, users: &Users, from: Option<IpAddr>) -> bool
 }
 
 /// Waits after accept has failed for lack of file descriptors: others must close first. The connection stays in the backlog.
-pub(super) async fn out_of_files(error: &io::Error) {
+async fn out_of_files(error: &io::Error) {
     REFUSED.warn("cannot accept connections", error);
     tokio::time::sleep(Duration::from_millis(50)).await;
 }

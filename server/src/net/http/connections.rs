@@ -60,13 +60,7 @@ pub(super) async fn accept(listener: TcpListener, node: HttpContext) {
     });
     let mut open: Vec<OpenConnection> = Vec::new();
     loop {
-        let (stream, from) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                listener::out_of_files(&error).await;
-                continue;
-            }
-        };
+        let (stream, from) = listener::next_connection(&listener).await;
         let place = loop {
             open.retain(|it| !it.task.is_finished());
             match Arc::clone(&places.connections).try_acquire_owned() {

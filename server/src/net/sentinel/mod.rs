@@ -133,13 +133,7 @@ impl Sentinel {
     /// Accepts connections, for as long as it is polled. A client with TLS is known by its first byte.
     pub(super) async fn accept(self: Arc<Self>, listener: TcpListener) {
         loop {
-            let (stream, from) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    listener::out_of_files(&error).await;
-                    continue;
-                }
-            };
+            let (stream, from) = listener::next_connection(&listener).await;
             let admitted = listener::admit(&self.shared, stream, Some(from.ip()), true).await;
             let Some((stream, socket)) = admitted else {
                 continue;
