@@ -16,6 +16,8 @@ use crate::arena;
 use crate::call::Call;
 use crate::ffi::{self, State};
 use std::ffi::{CStr, c_char, c_int, c_long, c_void};
+use std::fmt;
+use std::io::{Cursor, Write as _};
 
 /// A function that Lua can call. It finds its arguments on the stack, and returns how many results it left there.
 pub(crate) type Function = extern "C-unwind" fn(Stack) -> c_int;
@@ -446,6 +448,14 @@ impl Stack {
         self.raise()
     }
 
+    /// Like [`Stack::fail`], for a formatted text. It is cut after 128 bytes, so it must not hold a script's strings.
+    #[cold]
+    pub(crate) fn fail_formatted(self, text: fmt::Arguments<'_>) -> ! {
+        let mut buffer = Cursor::new([0u8; 128]);
+        let _ = buffer.write_fmt(text);
+        self.fail(&[&buffer.get_ref()[..buffer.position() as usize]])
+    }
+
     /// Raises `bad argument #1 to 'f' (…)`.
     pub(crate) fn fail_argument(self, argument: c_int, text: &CStr) -> ! {
         unsafe { ffi::luaL_argerror(self.0, argument, text.as_ptr()) }
@@ -468,6 +478,14 @@ impl Stack {
             let mut length = 0;
             let start = ffi::luaL_checklstring(self.0, argument, &mut length);
             std::slice::from_raw_parts(start.cast(), length)
+        }
+    }
+
+    /// Like [`Stack::check_text`], but returns `default` for an omitted argument.
+    pub(crate) fn optional_text(self, argument: c_int, default: &[u8]) -> &[u8] {
+        match self.kind(argument) {
+            Kind::None | Kind::Nil => default,
+            _ => self.check_text(argument),
         }
     }
 

@@ -89,10 +89,7 @@ fn push_chunk_name<'a>(lua: Stack, name: &[u8]) -> &'a CStr {
 
 extern "C-unwind" fn load_string(lua: Stack) -> c_int {
     let source = lua.check_text(1);
-    let name = match lua.kind(2) {
-        Kind::None | Kind::Nil => source,
-        _ => lua.check_text(2),
-    };
+    let name = lua.optional_text(2, source);
     let name = push_chunk_name(lua, name);
     compiled(lua, lua.compile(source, name))
 }
@@ -122,10 +119,7 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
         unsafe { *length = chunk.map_or(0, <[u8]>::len) };
         chunk.map_or(std::ptr::null(), |chunk| chunk.as_ptr().cast())
     }
-    let name = match lua.kind(2) {
-        Kind::None | Kind::Nil => b"=(load)",
-        _ => lua.check_text(2),
-    };
+    let name = lua.optional_text(2, b"=(load)");
     lua.check_function(1);
     lua.set_top(CHUNK);
     let name = push_chunk_name(lua, name);
@@ -194,29 +188,23 @@ pub(crate) fn push_description(lua: Stack, index: c_int) {
     if lua.call_metamethod(index, c"__tostring") {
         return;
     }
-    let name: &[u8] = match lua.kind(index) {
-        Kind::Nil | Kind::None => return lua.push(b"nil"),
-        Kind::Boolean if lua.boolean(index) => return lua.push(b"true"),
-        Kind::Boolean => return lua.push(b"false"),
+    match lua.kind(index) {
+        Kind::Nil | Kind::None => lua.push(b"nil"),
+        Kind::Boolean if lua.boolean(index) => lua.push(b"true"),
+        Kind::Boolean => lua.push(b"false"),
         Kind::Number | Kind::String => {
             lua.push_copy(index);
             lua.text(-1);
-            return;
         }
-        Kind::Table => b"table",
-        Kind::Function => b"function",
-        Kind::Thread => b"thread",
-        Kind::Userdata | Kind::LightUserdata => b"userdata",
-    };
-    if lua.kind(index) == Kind::LightUserdata {
-        return lua.push(b"userdata: (nil)"); // `cjson.null` is the only one
+        Kind::LightUserdata => lua.push(b"userdata: (nil)"), // `cjson.null` is the only one
+        kind @ (Kind::Table | Kind::Function | Kind::Thread | Kind::Userdata) => {
+            let mut text = [0u8; 32];
+            let mut rest = &mut text[..];
+            let _ = write!(rest, "{}: {:#010x}", kind.name(), lua.offset(index));
+            let left = rest.len();
+            lua.push(&text[..text.len() - left]);
+        }
     }
-    let mut text = [0u8; 32];
-    let mut rest = &mut text[..];
-    let _ = rest.write_all(name);
-    let _ = write!(rest, ": {:#010x}", lua.offset(index));
-    let left = rest.len();
-    lua.push(&text[..text.len() - left]);
 }
 
 extern "C-unwind" fn unpack(lua: Stack) -> c_int {

@@ -96,14 +96,8 @@ impl<'a> Reader<'a> {
                 Some(bytes) => lua.push(bytes),
                 None => lua.push_boolean(false),
             },
-            b':' => {
-                let value = self.integer();
-                lua.push_number(value as f64);
-            }
-            b'+' => self.field(c"ok", |reader| {
-                let line = reader.line();
-                lua.push(line);
-            }),
+            b':' => lua.push_number(self.integer() as f64),
+            b'+' => self.field(c"ok", |reader| lua.push(reader.line())),
             b'-' => {
                 let line = self.line();
                 errors::push_coded_error(lua, line);
@@ -119,20 +113,14 @@ impl<'a> Reader<'a> {
                 self.line();
                 lua.push_nil();
             }
-            b'#' => {
-                let is_true = self.line() == b"t";
-                lua.push_boolean(is_true);
-            }
+            b'#' => lua.push_boolean(self.line() == b"t"),
             b',' => self.field(c"double", |reader| {
                 let value = std::str::from_utf8(reader.line())
                     .ok()
                     .and_then(|text| text.parse().ok());
                 lua.push_number(value.unwrap_or(f64::NAN));
             }),
-            b'(' => self.field(c"big_number", |reader| {
-                let line = reader.line();
-                lua.push(line);
-            }),
+            b'(' => self.field(c"big_number", |reader| lua.push(reader.line())),
             b'=' => self.field(c"verbatim_string", Self::verbatim),
             b'|' => {
                 // Scripts don't see attributes.

@@ -9,7 +9,7 @@ use crate::state::{FUEL_TO_LOAD, Lua, Mute};
 use crate::to_reply::Answer;
 use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors};
 use resp::Writer;
-use std::ffi::{CStr, c_int};
+use std::ffi::c_int;
 
 /// A compiled script, for any [`Lua`] of its edition. It is compiled again on its first run in each further state.
 pub struct Script {
@@ -52,7 +52,6 @@ impl Lua {
     pub(crate) fn compile_image(&mut self, source: &[u8]) -> Result<Image, LoadError> {
         let mut task = Compilation {
             source: without_shebang(source),
-            name: c"@user_script",
             error: Vec::new(),
         };
         self.clear();
@@ -148,14 +147,13 @@ pub(crate) fn without_shebang(source: &[u8]) -> &[u8] {
 /// The task of [`compile`].
 struct Compilation<'a> {
     source: &'a [u8],
-    name: &'a CStr,
     error: Vec<u8>,
 }
 
 extern "C-unwind" fn compile(lua: Stack) -> c_int {
     // SAFETY: this function is only called with this task.
     let task = unsafe { &mut *lua.userdata(1).cast::<Compilation<'_>>() };
-    if lua.compile(task.source, task.name) {
+    if lua.compile(task.source, c"@user_script") {
         lua.raw_set_index(REGISTRY, SCRIPT);
         settle(lua);
     } else {

@@ -162,25 +162,16 @@ fn unpack_some(lua: Stack, limit: i64, offset: i64) -> c_int {
     let is_all = limit == 0 && offset == 0;
     let packed = lua.check_text(1);
     lua.set_top(1);
-    let (mut first, mut second) = (itoa::Buffer::new(), itoa::Buffer::new());
-    let (offset_text, len_text) = (first.format(offset as c_int), second.format(packed.len()));
+    let (shown_offset, len) = (offset as c_int, packed.len());
     if offset < 0 || limit < 0 {
-        lua.fail(&[
-            b"Invalid request to unpack with offset of ",
-            offset_text.as_bytes(),
-            b" and limit of ",
-            len_text.as_bytes(),
-            b".",
-        ]);
+        lua.fail_formatted(format_args!(
+            "Invalid request to unpack with offset of {shown_offset} and limit of {len}."
+        ));
     }
     let Some(rest) = packed.get(offset as usize..) else {
-        lua.fail(&[
-            b"Start offset ",
-            offset_text.as_bytes(),
-            b" greater than input length ",
-            len_text.as_bytes(),
-            b".",
-        ]);
+        lua.fail_formatted(format_args!(
+            "Start offset {shown_offset} greater than input length {len}."
+        ));
     };
     let mut unpacker = Unpacker { lua, rest };
     let mut count = 0;

@@ -91,21 +91,15 @@ impl<'a> Format<'a> {
                 .checked_mul(10)?
                 .checked_add(c_int::from(digit - b'0'))
         });
-        match number {
-            Some(number) => number,
-            None => self.lua.fail(&[b"integral size overflow"]),
-        }
+        number.unwrap_or_else(|| self.lua.fail(&[b"integral size overflow"]))
     }
 
     fn integer_size(&mut self) -> usize {
         let size = self.number(4);
         if size > MAX_NUMBER_SIZE {
-            let mut digits = itoa::Buffer::new();
-            self.lua.fail(&[
-                b"integral size ",
-                digits.format(size).as_bytes(),
-                b" is larger than limit of 32",
-            ]);
+            self.lua.fail_formatted(format_args!(
+                "integral size {size} is larger than limit of 32"
+            ));
         }
         size as usize
     }
@@ -119,12 +113,8 @@ impl<'a> Format<'a> {
             b'!' => {
                 let alignment = self.number(DEFAULT_ALIGNMENT);
                 if alignment <= 0 || alignment & (alignment - 1) != 0 {
-                    let mut digits = itoa::Buffer::new();
-                    self.lua.fail(&[
-                        b"alignment ",
-                        digits.format(alignment).as_bytes(),
-                        b" is not a power of 2",
-                    ]);
+                    self.lua
+                        .fail_formatted(format_args!("alignment {alignment} is not a power of 2"));
                 }
                 self.alignment = alignment as usize;
             }

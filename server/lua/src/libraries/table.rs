@@ -23,10 +23,7 @@ fn length(lua: Stack) -> c_int {
 }
 
 extern "C-unwind" fn concat(lua: Stack) -> c_int {
-    let separator = match lua.kind(2) {
-        Kind::None | Kind::Nil => b"",
-        _ => lua.check_text(2),
-    };
+    let separator = lua.optional_text(2, b"");
     lua.check_table(1);
     let first = lua.optional_int(3, 1);
     let last = match lua.kind(4) {
@@ -38,15 +35,10 @@ extern "C-unwind" fn concat(lua: Stack) -> c_int {
         lua.use_fuel(1);
         lua.raw_get_index(1, index);
         let Some(text) = lua.text(-1) else {
-            let name = lua.kind(-1).name().as_bytes();
-            let mut digits = itoa::Buffer::new();
-            lua.fail(&[
-                b"invalid value (",
-                name,
-                b") at index ",
-                digits.format(index).as_bytes(),
-                b" in table for 'concat'",
-            ]);
+            let kind = lua.kind(-1).name();
+            lua.fail_formatted(format_args!(
+                "invalid value ({kind}) at index {index} in table for 'concat'"
+            ));
         };
         if index > first {
             whole.add(separator);

@@ -62,15 +62,10 @@ pub(super) extern "C-unwind" fn decode(lua: Stack) -> c_int {
 
 impl Decoder<'_> {
     fn fail(&self, expected: &str, found: Token) -> ! {
-        let mut place = itoa::Buffer::new();
-        self.lua.fail(&[
-            b"Expected ",
-            expected.as_bytes(),
-            b" but found ",
-            found.name().as_bytes(),
-            b" at character ",
-            place.format(self.token_at + 1).as_bytes(),
-        ])
+        let (found, place) = (found.name(), self.token_at + 1);
+        self.lua.fail_formatted(format_args!(
+            "Expected {expected} but found {found} at character {place}"
+        ))
     }
 
     fn byte(&self, at: usize) -> u8 {
@@ -236,13 +231,10 @@ impl Decoder<'_> {
     fn descend(&mut self) {
         self.depth += 1;
         if self.depth > self.settings.decode_max_depth.min(MAX_DEPTH) || !self.lua.has_room(6) {
-            let (mut depth, mut place) = (itoa::Buffer::new(), itoa::Buffer::new());
-            self.lua.fail(&[
-                b"Found too many nested data structures (",
-                depth.format(self.depth).as_bytes(),
-                b") at character ",
-                place.format(self.at).as_bytes(),
-            ]);
+            let (depth, place) = (self.depth, self.at);
+            self.lua.fail_formatted(format_args!(
+                "Found too many nested data structures ({depth}) at character {place}"
+            ));
         }
         self.lua.push_table(0, 0);
     }

@@ -33,12 +33,8 @@ pub(super) extern "C-unwind" fn encode(lua: Stack) -> c_int {
 
 impl Encoder<'_> {
     fn fail(&self, index: c_int, why: &str) -> ! {
-        self.lua.fail(&[
-            b"Cannot serialise ",
-            self.lua.kind(index).name().as_bytes(),
-            b": ",
-            why.as_bytes(),
-        ])
+        let (lua, kind) = (self.lua, self.lua.kind(index).name());
+        lua.fail_formatted(format_args!("Cannot serialise {kind}: {why}"))
     }
 
     /// Encodes the value on the top of the stack, and pops it.
@@ -96,12 +92,10 @@ impl Encoder<'_> {
     fn table(&mut self) {
         self.depth += 1;
         if self.depth > self.settings.encode_max_depth.min(MAX_DEPTH) || !self.lua.has_room(6) {
-            let mut digits = itoa::Buffer::new();
-            self.lua.fail(&[
-                b"Cannot serialise, excessive nesting (",
-                digits.format(self.depth).as_bytes(),
-                b")",
-            ]);
+            let depth = self.depth;
+            self.lua.fail_formatted(format_args!(
+                "Cannot serialise, excessive nesting ({depth})"
+            ));
         }
         if self.is_marked_as_array() {
             self.array(self.lua.length(-1) as c_int);

@@ -114,25 +114,15 @@ pub(super) extern "C-unwind" fn encode_sparse_array(lua: Stack) -> c_int {
 
 pub(super) extern "C-unwind" fn encode_max_depth(lua: Stack) -> c_int {
     take_arguments(lua, 1);
-    integer(
-        lua,
-        1,
-        &mut Settings::of(lua).encode_max_depth,
-        1,
-        c_int::MAX,
-    );
+    let setting = &mut Settings::of(lua).encode_max_depth;
+    integer(lua, 1, setting, 1, c_int::MAX);
     1
 }
 
 pub(super) extern "C-unwind" fn decode_max_depth(lua: Stack) -> c_int {
     take_arguments(lua, 1);
-    integer(
-        lua,
-        1,
-        &mut Settings::of(lua).decode_max_depth,
-        1,
-        c_int::MAX,
-    );
+    let setting = &mut Settings::of(lua).decode_max_depth;
+    integer(lua, 1, setting, 1, c_int::MAX);
     1
 }
 

@@ -2,8 +2,9 @@
 
 use crate::api::Stack;
 use crate::buffer::Buffer;
+use crate::errors::until_zero;
 use crate::numbers;
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{c_char, c_int};
 
 /// The longest item: 99 places after the point of the greatest number, and some to spare.
 const MAX_ITEM: usize = 512;
@@ -88,6 +89,11 @@ impl Specification {
         self.text[self.len..][..text.len()].copy_from_slice(text);
         self.len += text.len();
     }
+
+    /// The text as a C string.
+    fn as_ptr(&self) -> *const c_char {
+        self.text.as_ptr().cast()
+    }
 }
 
 /// Adds the argument, formatted by the specification.
@@ -105,22 +111,22 @@ fn add_item(
         b'c' => {
             specification.add(b"c");
             let byte = numbers::whole(lua.check_number(argument)) as c_int;
-            unsafe { libc::snprintf(to, MAX_ITEM, specification.text.as_ptr().cast(), byte) };
+            unsafe { libc::snprintf(to, MAX_ITEM, specification.as_ptr(), byte) };
         }
         b'd' | b'i' => {
             specification.add(b"lld");
             let number = numbers::whole(lua.check_number(argument));
-            unsafe { libc::snprintf(to, MAX_ITEM, specification.text.as_ptr().cast(), number) };
+            unsafe { libc::snprintf(to, MAX_ITEM, specification.as_ptr(), number) };
         }
         b'o' | b'u' | b'x' | b'X' => {
             specification.add(&[b'l', b'l', conversion]);
             let number = numbers::whole_unsigned(lua.check_number(argument));
-            unsafe { libc::snprintf(to, MAX_ITEM, specification.text.as_ptr().cast(), number) };
+            unsafe { libc::snprintf(to, MAX_ITEM, specification.as_ptr(), number) };
         }
         b'e' | b'E' | b'f' | b'g' | b'G' => {
             specification.add(&[conversion]);
             let number = numbers::with_one_nan(lua.check_number(argument));
-            unsafe { libc::snprintf(to, MAX_ITEM, specification.text.as_ptr().cast(), number) };
+            unsafe { libc::snprintf(to, MAX_ITEM, specification.as_ptr(), number) };
         }
         b'q' => return add_quoted(whole, lua.check_text(argument)),
         b's' => {
@@ -130,23 +136,12 @@ fn add_item(
             }
             specification.add(b"s");
             // Lua ends each string with a zero.
-            unsafe {
-                libc::snprintf(
-                    to,
-                    MAX_ITEM,
-                    specification.text.as_ptr().cast(),
-                    text.as_ptr(),
-                );
-            }
+            unsafe { libc::snprintf(to, MAX_ITEM, specification.as_ptr(), text.as_ptr()) };
         }
         0 => lua.fail(&[b"invalid option '%' to 'format'"]),
         _ => lua.fail(&[b"invalid option '%", &[conversion], b"' to 'format'"]),
     }
-    whole.add(
-        CStr::from_bytes_until_nul(&item)
-            .unwrap_or_default()
-            .to_bytes(),
-    );
+    whole.add(until_zero(&item));
 }
 
 /// Adds the text as a quoted Lua literal.
