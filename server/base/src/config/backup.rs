@@ -83,7 +83,7 @@ pub const ROWS: &[Directive] = &[
         "backup-key-file",
         "\"\"",
         text_of!(backup.key_file, "a path"),
-        "A file with the keys that encrypt backups, one a line. The first key encrypts, and all of them decrypt. A restore needs the \
+        "A file with the keys that encrypt backups, one per line. The first key encrypts, and all of them decrypt. A restore needs the \
          file too. Empty means no encryption. See docs/buckets.md.",
     )
     .own(),

@@ -295,7 +295,7 @@ const NETWORK: &[Directive] = &[
          - `K` publishes to `__keyspace@<db>__:<key>`, and `E` to `__keyevent@<db>__:<event>`.\n\
          - With class `h`, four more kinds of channel name the changed fields: `S` is `__subkeyspace@<db>__:<key>`, `T` is \
          `__subkeyevent@<db>__:<event>`, `V` is `__subkeyspaceevent@<db>__:<event>|<key>`, and `I` is `__subkeyspaceitem@<db>__:<key>` \
-         with a newline and the field behind it.\n\
+         with a newline and the field after it.\n\
          - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams, `d` JSON and \
          Bloom filters. Class `a` (arrays) is accepted and has no events.\n\
          - Other classes: `x` expired keys, `e` evicted keys, `n` new keys, `m` key misses, `o` overwritten keys, `c` keys that have \
@@ -501,8 +501,8 @@ const DURABILITY: &[Directive] = &[
                 Ok(())
             },
         },
-        "The total rate at which this node sends snapshots. `auto` takes what clients leave over: all on an idle node, and 16 MB/s \
-         under full load. A size is a fixed limit, and `0` means no limit.",
+        "The total rate at which this node sends snapshots. `auto` uses the capacity that clients leave: all of it on an idle node, \
+         and 16 MB/s under full load. A size is a fixed limit, and `0` means no limit.",
     )
     .own()
     .run_time(),

@@ -127,7 +127,7 @@ pub const ROWS: &[Directive] = &[
         "replica-serve-stale-data",
         "yes",
         bool_of!(replication.serves_stale_data),
-        "With `no`, this node's clients get `MASTERDOWN` while the link of `REPLICAOF` is down or still copies.",
+        "With `no`, this node's clients get `MASTERDOWN` while the link of `REPLICAOF` is down, or its full sync is under way.",
     )
     .aliases(&["slave-serve-stale-data"])
     .cluster_wide(),

@@ -10,7 +10,7 @@ use super::settings::Settings;
 /// Each Region costs threads, files and heartbeats on every node.
 const MAX_REGIONS_PER_NODE: u32 = 64;
 
-/// More copies make writes slower, and hardly safer.
+/// More replicas make writes slower, and hardly safer.
 const MAX_REPLICAS: u64 = 9;
 
 /// The longest zone name, because every report of a node carries it. A longer name is refused.
@@ -31,8 +31,8 @@ pub const ROWS: &[Directive] = &[
         "sharding",
         "no",
         bool_of!(sharding),
-        "Shards a new cluster as soon as all its nodes run, as `RAFT.SHARD ON` does. It applies only at the start that founds the \
-         cluster. Later, only `RAFT.SHARD` turns sharding on or off. Use the same value on every node.",
+        "Shards a new cluster as soon as all its nodes run, as `RAFT.SHARD ON` does. It applies only when the cluster is \
+         bootstrapped. Later, only `RAFT.SHARD` turns sharding on or off. Use the same value on every node.",
     )
     .own(),
     Directive::new(
@@ -40,8 +40,8 @@ pub const ROWS: &[Directive] = &[
         "0",
         int_of!(regions_per_node, 0, MAX_REGIONS_PER_NODE as u64),
         "The number of Regions that each node of a sharded cluster leads. One thread executes the writes of a Region. `0` means one \
-         Region for every two cores of the node that gets `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most, or 1024 \
-         with `shard-replicas`. Another value makes slots move.",
+         Region for every two cores of the node that receives `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most, or \
+         1024 with `shard-replicas`. A change of the value moves slots.",
     )
     .cluster_wide()
     .own(),
@@ -49,8 +49,8 @@ pub const ROWS: &[Directive] = &[
         "shard-replicas",
         "0",
         int_of!(shard_replicas, 0, MAX_REPLICAS),
-        "The number of nodes that have each Region of a sharded cluster. With `3`, a cluster of nine nodes holds three times the data of \
-         one node. `0` keeps the number that the cluster has: until another value is set, every node has every Region. See \
+        "The number of replicas of each Region of a sharded cluster. With `3`, a cluster of nine nodes holds three times the data of \
+         one node. `0` keeps the cluster's present number: until another value is set, every node has every Region. See \
          docs/placement.md.",
     )
     .cluster_wide()
@@ -68,7 +68,7 @@ pub const ROWS: &[Directive] = &[
         "shard-weigh-interval",
         "60",
         int_of!(shard_weigh_interval_seconds, 0, 24 * 3600),
-        "With `shard-replicas`: the seconds between two looks at the size and the load of all slots. Slots move if three looks in a row \
+        "With `shard-replicas`: the seconds between two checks of the size and the load of all slots. Slots move if three checks in a row \
          find the Regions uneven. With `0`, all Regions get the same number of slots.",
     )
     .cluster_wide()
@@ -79,7 +79,7 @@ pub const ROWS: &[Directive] = &[
         int_of!(root_voters, 3, 1024),
         "With `shard-replicas`: the most nodes that vote in the Root, which keeps the members, users and settings. The other nodes observe \
          it, and serve clients and Regions all the same. More voters survive more failures at once, and give the Root's leader more work. A \
-         value below `shard-replicas` counts as that.",
+         value below `shard-replicas` is raised to it.",
     )
     .cluster_wide()
     .own(),
@@ -87,7 +87,7 @@ pub const ROWS: &[Directive] = &[
         "zone",
         "\"\"",
         DirectiveKind::Text { form: "name", get: |s| s.zone.clone(), set: set_zone },
-        "With `shard-replicas`: the name of a group of nodes that may fail together, such as a rack or an availability zone. The copies \
+        "With `shard-replicas`: the name of a group of nodes that may fail together, such as a rack or an availability zone. The replicas \
          of a Region are spread over the zones. Empty means that this node shares its zone with no other.",
     )
     .run_time()
@@ -97,7 +97,7 @@ pub const ROWS: &[Directive] = &[
         "no",
         bool_of!(ordered_pipelines),
         "Makes a sharded cluster execute all commands of a pipeline in their order. With `no`, only the commands of one slot keep their \
-         order, and Regions work side by side, which is faster. Replies always keep their order.",
+         order, and Regions work in parallel, which is faster. Replies always keep their order.",
     )
     .cluster_wide()
     .own(),
