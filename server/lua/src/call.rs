@@ -24,7 +24,7 @@ pub(crate) struct Call<'a> {
     pub(crate) registered: Option<Vec<crate::library::Function>>,
     pub(crate) ended: Option<Ended>,
     limit: u64,
-    /// The fuel left besides the counter in C.
+    /// The fuel that is not yet in the counter in C.
     reserve: u64,
 }
 

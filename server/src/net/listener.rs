@@ -41,7 +41,7 @@ const WAKE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long connections may work on received requests when the node stops.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
 
-/// The limit instead while a write is under way, or a blocked client may be getting an element: the reply may hold a job's only copy.
+/// The longer limit while a client writes or is blocked: its reply may hold the only copy of a popped element.
 const WRITES_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a client may take for its TLS handshake.
@@ -297,7 +297,7 @@ impl IoThreads {
         Ok(())
     }
 
-    /// Ends the threads. Connections are closed where they are.
+    /// Ends the threads. Their remaining connections are closed.
     pub fn stop(self) {
         drop(self.senders);
         for thread in self.threads {
@@ -523,8 +523,8 @@ async fn hand_over(
     }
 }
 
-/// Admits a connection and counts it for `maxclients`, or refuses it. If `sends_reason` is true, a refused client is sent the reason. `from` is
-/// `None` for the Unix socket.
+/// Admits a connection and counts it for `maxclients`, or refuses it. With `sends_reason`, a refused client is sent the reason. `from`
+/// is `None` for the Unix socket.
 pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     shared: &Shared,
     mut stream: S,

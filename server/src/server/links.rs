@@ -1,4 +1,4 @@
-//! Joins the transport to the rest of a node: what the store thread sends, and what other nodes send.
+//! Connects the transport to the rest of a node, for outgoing and incoming messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -169,7 +169,7 @@ impl StoreLinks {
     }
 }
 
-/// The transport, and what this node's configuration says of addresses.
+/// The transport, and the addresses from this node's configuration.
 struct ActiveTransport {
     transport: Arc<Transport>,
     /// The configured addresses of the other nodes.

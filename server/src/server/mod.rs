@@ -246,7 +246,7 @@ async fn serve(
         until_level_is_in_force(shared).await;
         io_threads.accept(shared, listeners).await
     };
-    // A proposal is handed over by a task of its thread.
+    // These tasks make proposals, which need a `LocalSet`.
     let seeding = tokio::task::LocalSet::new();
     seeding.spawn_local(users::seed(Arc::clone(shared)));
     seeding.spawn_local(admin::raft::shard::at_bootstrap(

@@ -170,7 +170,7 @@ pub(super) fn open_dataset(
     })
 }
 
-/// Opens a Region's memory for its machine. An empty one that `is_new` needs no consent to become a cache.
+/// Opens a Region's dataset. If it `is_new` and empty, it can be a cache without `evict-stored-data`.
 pub(super) fn first_dataset(
     open: &OpenDataset,
     settings: &Settings,
@@ -195,7 +195,7 @@ pub(super) struct Opener {
     pub(super) reserve: Arc<Reserve>,
 }
 
-/// Opens a Region's log, and finishes the installation of a snapshot if a crash has interrupted one. So it comes before the memory.
+/// Opens a Region's log, and finishes the installation of a snapshot if a crash has interrupted one. Call it before `first_dataset`.
 pub(super) fn open_storage(
     region: RegionId,
     engines: &Engines,

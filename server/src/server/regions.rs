@@ -78,7 +78,7 @@ impl RegionManager {
                 shared.store.id
             );
         }
-        // Until it is admitted, the node may be given other initial members, and none of its Peers takes part.
+        // Until the node has taken part in the cluster, its initial members may change. So its Peers begin anew.
         let is_admitted = !vacant::is_new_initial_member(&root)?;
         for id in listed {
             let record = kept.lives.get(&id);

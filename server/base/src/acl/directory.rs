@@ -26,7 +26,7 @@ pub struct CommandDirectory {
     commands: BTreeMap<&'static str, Profile>,
     /// The refusals, for ACL LOG.
     pub log: AclLog,
-    /// Why an [`StartupOrder`](super::StartupOrder) given at this start was not carried out, and what to do.
+    /// Why a [`StartupOrder`](super::StartupOrder) given at this start was not carried out, and what to do.
     pub refused_order: OnceLock<String>,
 }
 

@@ -78,7 +78,7 @@ impl CompletedOrders {
         Self::parse(name).is_some()
     }
 
-    /// Adds the mark that a user of this name stands for. False if it is a real user.
+    /// Adds the mark that this user name encodes. False if it names a real user.
     pub(super) fn take_in(&mut self, name: &[u8]) -> bool {
         Self::parse(name).map(|mark| self.0.insert(mark)).is_some()
     }

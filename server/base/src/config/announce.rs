@@ -52,7 +52,7 @@ impl Settings {
 }
 
 pub(super) fn set_ip(settings: &mut Settings, host: &str) -> Result<(), String> {
-    // These signs allow IPv6 addresses and the names of containers.
+    // These characters allow IPv6 addresses and the names of containers.
     settings.cluster_announce_ip = checked(host, b"-.:%[]_")?;
     Ok(())
 }

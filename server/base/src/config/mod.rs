@@ -10,9 +10,10 @@
 //! | module | what it holds |
 //! |---|---|
 //! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
+//! | `users` | the rows about users; `user` lines |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows that have no effect |
-//! | [`key_events`] | `notify-keyspace-events` |
+//! | [`key_events`], [`clients_limit`], [`announce`] | `notify-keyspace-events`; `maxmemory-clients`; the address for clients |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
 //! | [`kind`] | kinds of values: how each is read, checked and written |
 //! | [`settings`] | the typed values, and their validation as a whole |
@@ -20,7 +21,7 @@
 //! | [`lines`] | redis.conf's lines: splitting into words and quoting |
 //! | [`source`] | files, `include`, the command line |
 //! | `settle` | turns lines into values, and reports wrong and ignored lines |
-//! | `text`, `include`, `users` | files as people save them, wildcards in `include`, lines of Redis's access lists |
+//! | `text`, `include` | encodings and line ends of files; wildcards in `include` |
 //! | `overlay` | the settings of the cluster, on top of this node's own values |
 //! | [`rewrite`] | CONFIG REWRITE |
 //! | [`document`] | `tinykv.conf`, `--help` and the reference in `docs/configuration.md` |

@@ -1,8 +1,8 @@
 //! The settings of the cluster, on top of this node's own values.
 //!
-//! A node's *own* values come from its file, its command line and CONFIG SET. A setting of the cluster hides the own value, from the
-//! start on and whenever it is set again. CONFIG SET brings an own value back to the top until then. So the last command wins, and a
-//! restart returns to the cluster's value.
+//! A node's *own* values come from its file, its command line and CONFIG SET. A setting of the cluster overrides the own value, at the
+//! start and whenever it is set again. CONFIG SET overrides it in turn. So the last command wins, and a restart returns to the cluster's
+//! value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -125,7 +125,7 @@ pub struct Settings {
     /// 0: the cluster keeps its present number.
     pub shard_replicas: u32,
     pub shard_replace_after_seconds: u64,
-    /// 0: slots are never weighed.
+    /// 0: the size and load of slots are ignored.
     pub shard_weigh_interval_seconds: u64,
     pub root_voters: u32,
     /// Empty: this node shares its zone with no other.
@@ -172,7 +172,7 @@ pub enum AppendFsync {
     Always,
     /// Once a second: a power cut may lose a second of acknowledged writes.
     EverySecond,
-    /// When the operating system likes.
+    /// When the operating system decides.
     No,
 }
 
@@ -202,7 +202,7 @@ impl Choice for EvictionPolicy {
 pub enum LogLevel {
     /// Everything, for development.
     Debug,
-    /// What is rarely useful.
+    /// Details that are rarely useful.
     Verbose,
     /// What an operator wants to see.
     #[default]
@@ -442,7 +442,7 @@ impl Settings {
         StoreId(self.node_id.max(1))
     }
 
-    /// Whether clients are served in a dialect that knows masters and replicas.
+    /// Whether followers appear as replicas, for clients of Redis Cluster or Sentinel.
     pub fn speaks_dialect(&self) -> bool {
         self.cluster_enabled || self.sentinel_port != 0
     }
@@ -532,7 +532,7 @@ impl Settings {
         !self.cluster_secret.is_empty() || !self.cluster_secret_file.is_empty()
     }
 
-    /// The secret that this node proves to others, followed by further secrets that it accepts. Empty on a node without a secret. Reads
+    /// The secret with which this node authenticates, followed by further secrets that it accepts. Empty on a node without a secret. Reads
     /// `cluster-secret-file` if it is set, one secret per line.
     pub fn cluster_secrets(&self) -> Result<Vec<Secret>, String> {
         let file = &self.cluster_secret_file;

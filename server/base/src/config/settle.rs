@@ -46,7 +46,7 @@ impl Assignment {
         self.name.eq_ignore_ascii_case(name)
     }
 
-    /// Whether an unsupported value may be ignored. Not so `--daemonize` on the command line: the caller waits for the process to return.
+    /// Whether an unsupported value may be ignored. `--daemonize yes` is refused, because the caller would wait for the process to exit.
     fn may_be_passed_over(&self) -> bool {
         self.origin != ConfigOrigin::CommandLine || !self.is("daemonize")
     }

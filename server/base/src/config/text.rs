@@ -1,4 +1,4 @@
-//! Reads configuration files as people save them. Comments may be in any encoding. Text that cannot be a configuration line is refused with
+//! Checks the encoding and line ends of a file. Comments may be in any encoding. Text that cannot be a configuration line is refused with
 //! the reason. Otherwise a file that reads as one long comment would start a server without its password.
 
 use std::borrow::Cow;

@@ -1,4 +1,4 @@
-//! Calls and latencies of commands. Each I/O thread counts in a shard of its own; a reader adds the shards up.
+//! Calls and latencies of commands. Each I/O thread counts in a stripe of its own; a reader adds the stripes up.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -8,13 +8,13 @@ use super::histogram::Histogram;
 use super::sampler::{CommandSample, Sampler};
 use super::stages::{STAGES, Stages};
 
-/// Further threads share a shard with an earlier one.
-const SHARDS: usize = 32;
+/// Further threads share a stripe with an earlier one.
+const STRIPES: usize = 32;
 
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    static OWN_SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
+    static OWN_STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
 }
 
 /// One command of a batch.
@@ -79,15 +79,15 @@ struct CountsStripe {
     sampler: Sampler,
 }
 
-/// Keeps shards out of each other's cache lines.
+/// Keeps stripes out of each other's cache lines.
 #[derive(Default)]
 #[repr(align(128))]
 struct Padded(Mutex<CountsStripe>);
 
-/// The counters of all threads, in shards.
+/// The counters of all threads, in stripes.
 #[derive(Default)]
 pub struct CommandCounts {
-    shards: [Padded; SHARDS],
+    stripes: [Padded; STRIPES],
     tracks_latency: AtomicBool,
 }
 
@@ -101,44 +101,44 @@ impl CommandCounts {
     #[inline]
     pub fn add(&self, batch: &BatchTime, commands: &[ExecutedCommand]) -> Vec<CommandSample> {
         let (count, took_us) = (commands.len() as u64, batch.took_ns / 1000);
-        let shard = &mut *self.shards[OWN_SHARD.with(|own| *own)].0.lock();
+        let stripe = &mut *self.stripes[OWN_STRIPE.with(|own| *own)].0.lock();
         for run in commands.chunk_by(|one, next| one.id == next.id) {
             let (id, calls) = (run[0].id, run.len() as u64);
-            if id >= shard.by_id.len() {
-                shard.by_id.resize_with(id + 1, CommandTimes::default);
+            if id >= stripe.by_id.len() {
+                stripe.by_id.resize_with(id + 1, CommandTimes::default);
             }
-            let times = &mut shard.by_id[id];
+            let times = &mut stripe.by_id[id];
             times.calls += calls;
             times.shares_ns += batch.took_ns / count * calls;
             if self.tracks_latency.load(Ordering::Relaxed) {
                 times.latency.record(took_us, calls);
             }
         }
-        shard.all.commands += count;
+        stripe.all.commands += count;
         match batch.kind {
-            BatchKind::Read => shard.all.reads.record(took_us, count),
+            BatchKind::Read => stripe.all.reads.record(took_us, count),
             BatchKind::Write(stages) => {
-                shard.all.writes.record(took_us, count);
-                for (histogram, us) in shard.all.stages.iter_mut().zip(stages.0) {
+                stripe.all.writes.record(took_us, count);
+                for (histogram, us) in stripe.all.stages.iter_mut().zip(stages.0) {
                     histogram.record(us, count);
                 }
             }
             BatchKind::Other => {}
         }
         let mut samples = Vec::new();
-        shard.sampler.choose(count, batch.ended_ns, &mut samples);
+        stripe.sampler.choose(count, batch.ended_ns, &mut samples);
         samples
     }
 
-    fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, CountsStripe>> {
-        self.shards.iter().map(|shard| shard.0.lock())
+    fn stripes(&self) -> impl Iterator<Item = MutexGuard<'_, CountsStripe>> {
+        self.stripes.iter().map(|stripe| stripe.0.lock())
     }
 
     /// The commands with ids below `ids`, since the start or since CONFIG RESETSTAT.
     pub fn by_id(&self, ids: usize) -> Vec<CommandTimes> {
         let mut sums = vec![CommandTimes::default(); ids];
-        for shard in self.shards() {
-            for (sum, times) in sums.iter_mut().zip(&shard.by_id) {
+        for stripe in self.stripes() {
+            for (sum, times) in sums.iter_mut().zip(&stripe.by_id) {
                 sum.calls += times.calls;
                 sum.shares_ns += times.shares_ns;
                 sum.latency += &times.latency;
@@ -150,11 +150,11 @@ impl CommandCounts {
     /// All commands together.
     pub fn latencies(&self) -> Latencies {
         let mut sum = Latencies::default();
-        for shard in self.shards() {
-            sum.commands += shard.all.commands;
-            sum.reads += &shard.all.reads;
-            sum.writes += &shard.all.writes;
-            for (sum, stage) in sum.stages.iter_mut().zip(&shard.all.stages) {
+        for stripe in self.stripes() {
+            sum.commands += stripe.all.commands;
+            sum.reads += &stripe.all.reads;
+            sum.writes += &stripe.all.writes;
+            for (sum, stage) in sum.stages.iter_mut().zip(&stripe.all.stages) {
                 *sum += stage;
             }
         }
@@ -162,7 +162,7 @@ impl CommandCounts {
     }
 
     pub(super) fn reset_commands(&self) {
-        self.shards().for_each(|mut shard| shard.by_id.clear());
+        self.stripes().for_each(|mut stripe| stripe.by_id.clear());
     }
 }
 

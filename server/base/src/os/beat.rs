@@ -1,4 +1,4 @@
-//! A common beat for periodic work. Waking a thread costs more than most of that work, so tasks that wake together keep an idle node idle.
+//! Common times for periodic work. Waking a thread costs more than most of that work, so tasks that wake together keep an idle node idle.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};

@@ -1,7 +1,7 @@
 //! Carries responses from other threads to connections.
 //!
 //! Waking a task of another thread costs a system call each time. A group commit, or a packet from the leader, has responses for dozens of
-//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`notifier`]. A task on the I/O
+//! connections of one I/O thread. They go into that thread's mailbox, and only the first one wakes it ([`notifier`]). A task on the I/O
 //! thread then hands each response to its connection, which costs nothing.
 
 use std::cell::RefCell;

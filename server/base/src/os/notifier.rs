@@ -1,7 +1,7 @@
 //! Wakes another thread once for many items.
 //!
 //! If no core is idle, a woken thread preempts the thread that woke it. If the first of many items wakes the consumer, it handles that item
-//! and goes back to sleep, and so on for each item. So a producer rings only after it has queued all its items.
+//! and goes back to sleep, and so on for each item. So a producer notifies only after it has queued all its items.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl Notifier for tokio::sync::Notify {
     }
 }
 
-/// Bells that are yet to be rung, each once.
+/// Notifiers that are yet to be called, each once.
 #[derive(Default)]
 struct PendingNotifiers(SmallVec<[Arc<dyn Notifier>; 4]>);
 
@@ -44,7 +44,7 @@ thread_local! {
     static TURN: RefCell<PendingNotifiers> = RefCell::default();
 }
 
-/// Rings now, or at the end of [`together`].
+/// Notifies now, or at the end of [`together`].
 pub fn notify(notifier: &Arc<impl Notifier>) {
     // An exiting thread may drop a pending response after its thread-locals are destroyed.
     let is_put_off =
@@ -54,9 +54,9 @@ pub fn notify(notifier: &Arc<impl Notifier>) {
     }
 }
 
-/// Runs `work`, then rings its bells. `work` must be short and must not block: other producers count on these bells too.
+/// Runs `work`, then sends its notifications. `work` must be short and must not block: other producers rely on these wake-ups too.
 pub fn together<T>(work: impl FnOnce() -> T) -> T {
-    /// Holds the bells of an outer call.
+    /// Holds the notifiers of an outer call.
     struct NotifiesAtEnd(Option<PendingNotifiers>);
 
     impl Drop for NotifiesAtEnd {
@@ -65,11 +65,11 @@ pub fn together<T>(work: impl FnOnce() -> T) -> T {
         }
     }
 
-    let _rings = NotifiesAtEnd(TOGETHER.replace(Some(PendingNotifiers::default())));
+    let _at_end = NotifiesAtEnd(TOGETHER.replace(Some(PendingNotifiers::default())));
     work()
 }
 
-/// Rings after this turn of the event loop: once all ready tasks of this thread have run, including the tasks that one more poll of the
+/// Notifies after this turn of the event loop: once all ready tasks of this thread have run, including those that one more poll of the
 /// network makes ready. Needs a `LocalSet`.
 pub fn notify_after_this_turn(notifier: &Arc<impl Notifier>) {
     TURN.with_borrow_mut(|due| {

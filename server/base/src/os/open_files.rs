@@ -73,7 +73,7 @@ pub fn for_tables(settings: &Settings) -> u64 {
 
 /// How many of `tables` the engine of one of `regions` may hold open.
 ///
-/// An engine keeps its number until the next start, so a Root that was alone keeps all. The limit is raised for that.
+/// An engine keeps its number until the next start, so a Root that started alone keeps all tables. The limit is raised to match.
 pub fn for_region(settings: &Settings, tables: usize, regions: usize) -> usize {
     static TOO_LOW: Once = Once::new();
     if regions == 1 {

@@ -113,7 +113,7 @@ impl<'a> Outbound<'a> {
         stream.flush()
     }
 
-    /// Reads a reply of one line; `Err` inside has the text of an error reply. Empty lines are signs of life, and are skipped.
+    /// Reads a reply of one line; `Err` inside has the text of an error reply. Empty lines are keep-alives, and are skipped.
     pub fn reply(&mut self) -> io::Result<Result<String, String>> {
         loop {
             let mut line = Vec::new();

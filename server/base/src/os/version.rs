@@ -6,7 +6,7 @@ use storage::level::{Level, MODULES, SAFEGUARDS};
 /// The version of Redis that INFO, HELLO and RDB files report at this level. Clients choose commands by it, so it rises only when all
 /// members support those commands: see `docs/design/clients.md`. Scripts see the same version.
 pub fn redis_version(level: Level) -> &'static str {
-    // Connections have always seen 7.4.0 at every level up to this one.
+    // Connections see 7.4.0 at every level up to this one.
     commands::script::edition(level.max(SAFEGUARDS))
         .redis_version()
         .0

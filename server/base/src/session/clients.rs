@@ -44,7 +44,7 @@ impl ClientAddress {
         self.remote.rsplit_once(':').map_or("", |(host, _)| host)
     }
 
-    /// Of a TCP connection from `remote`.
+    /// The address of a TCP connection from `remote`.
     pub fn of_tcp(stream: &tokio::net::TcpStream, remote: SocketAddr) -> io::Result<Self> {
         Ok(Self {
             remote: remote.to_string(),
@@ -135,7 +135,7 @@ pub struct Client {
     killed: AtomicBool,
     finishing: AtomicBool,
     trimming: AtomicBool,
-    /// The connection's task, which checks the three flags above whenever it waits.
+    /// The connection's task, which checks `killed`, `finishing` and `trimming` whenever it waits.
     task: Mutex<Option<Waker>>,
     /// Identifies that task without taking the lock.
     task_address: AtomicUsize,

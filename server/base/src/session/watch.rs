@@ -1,4 +1,4 @@
-//! The keys that a connection watches. `route::watch` begins a watch, and decides a transaction by it.
+//! The keys that a connection watches. `route::watch` begins a watch, and checks it at EXEC.
 
 use storage::dataset;
 use storage::ids::{LogIndex, RegionId, StoreId};

@@ -48,7 +48,7 @@ pub(super) const FUNCTIONS: [(&CStr, Function); 7] = [
     (c"randomseed", random_seed),
 ];
 
-/// Adds the tables above, and the constants, to the table on the top of the stack.
+/// Adds [`OF_ONE`], [`OF_TWO`] and the constants to the table on the top of the stack.
 pub(super) fn add_rest(lua: Stack) {
     for (index, (name, _)) in OF_ONE.iter().enumerate() {
         lua.push_number(index as f64);

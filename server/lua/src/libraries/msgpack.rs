@@ -96,7 +96,7 @@ fn pack_number(packed: &mut Buffer, number: f64) {
     add(packed, kind, whole as u64, len);
 }
 
-/// Adds the number of elements: `short` is the kind for up to 15, the next two are for more.
+/// Adds the number of elements: the type byte is `short` for up to 15, else `long` or `long + 1`.
 fn pack_length(packed: &mut Buffer, short: u8, long: u8, len: usize) {
     match len {
         0..=15 => packed.add(&[short | len as u8]),

@@ -29,7 +29,7 @@ impl<'a> ClusterStatus<'a> {
         }
     }
 
-    /// The state of the node's worst copy.
+    /// The state of the node's worst replica.
     fn state_of(&self, store: StoreId) -> CopyState {
         let regions = self.overview.iter().flat_map(|it| &it.regions);
         let copies = regions.flat_map(|it| &it.copies.all).chain(&self.root.all);
@@ -108,7 +108,7 @@ impl<'a> ClusterStatus<'a> {
                 "role": role,
                 "state": state,
                 "leads": self.root.leader == Some(member.store),
-                // A new leader does not know how far a silent node has come.
+                // A new leader does not know the log index of a silent node.
                 "lag": report.and(of_leader).and_then(|leader| leader.lag.get(&member.store.get())),
                 "upSeconds": seconds.filter(|it| *it < LoadHistory::MAX_SECONDS),
                 "clients": report.map(|report| report.clients),

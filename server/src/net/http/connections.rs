@@ -1,7 +1,7 @@
 //! Accepts connections, and limits their number and their time. hyper speaks HTTP/1 on them.
 //!
 //! A connection stays open for further requests while there is room. At the limit, a new connection replaces the one that has been idle
-//! longest. Only probes may use the last places, so neither idle connections nor slow pages keep a probe waiting.
+//! longest. The last connections are reserved for probes, so neither idle connections nor slow pages keep a probe waiting.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ async fn make_room(open: &mut Vec<OpenConnection>) {
         Some((since, at)) if since.elapsed() >= LEAST_IDLE_TIME => {
             let closed = open.swap_remove(at).task;
             closed.abort();
-            // Its place is free once it has ended.
+            // Its permit is free once it has ended.
             let _ = closed.await;
         }
         _ => sleep(LEAST_IDLE_TIME / 4).await,

@@ -32,7 +32,7 @@ pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<ProbeResult> 
     }
 }
 
-/// Whether commands that are sent here now are executed, and the cluster can go on with this node when another one stops.
+/// Whether this node can serve commands now, and would count for the majority if another node stopped.
 async fn ready(shared: &Shared) -> ProbeResult {
     if !shared.accepts_clients.load(Ordering::Relaxed) {
         return Err("clients are not served: this node starts or stops".to_owned());

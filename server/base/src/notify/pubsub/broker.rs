@@ -200,7 +200,7 @@ impl Broker {
         }
     }
 
-    /// Waits until a subscription needs [`Self::close_starts`] that was made since the last call.
+    /// Waits for a subscription, made since the last call, that needs [`Self::close_starts`].
     pub async fn until_open_start(&self) {
         self.has_open_start.notified().await;
     }

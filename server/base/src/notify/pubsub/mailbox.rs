@@ -12,7 +12,7 @@ use resp::Protocol;
 use super::frame::PushFrame;
 use crate::config::settings::Limit;
 
-/// Output up to this does not count for `client-output-buffer-limit`: Redis has a fixed buffer of this size for each client,
+/// Output up to this size does not count for `client-output-buffer-limit`: Redis has a fixed buffer of this size for each client,
 /// which it does not count either.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 

@@ -15,11 +15,11 @@ pub(in crate::libraries) struct Settings {
     pub(super) decode_max_depth: c_int,
     pub(super) encode_invalid_numbers: InvalidNumbers,
     pub(super) decode_invalid_numbers: bool,
-    /// Digits.
+    /// Significant digits.
     pub(super) number_precision: u8,
     /// Decoded arrays get a metatable that marks them.
     pub(super) marks_arrays: bool,
-    /// Of no effect here.
+    /// Has no effect here.
     keep_buffer: bool,
 }
 

@@ -9,7 +9,7 @@ use std::ffi::{c_char, c_int};
 /// The longest item: 99 places after the point of the greatest number, and some to spare.
 const MAX_ITEM: usize = 512;
 
-/// Fuel for an item that the C library formats.
+/// Fuel for a formatted item. It is charged twice; only a new edition may change that.
 const FUEL_PER_ITEM: usize = 12;
 
 /// A specification such as `%-5.2f`, for C.
