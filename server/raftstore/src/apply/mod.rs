@@ -69,9 +69,6 @@ const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 /// A cache may lack keys after a full load, because they were changing just then. It scans for them again after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// During a checkpoint, entries are executed until the new write set reaches this multiple of the checkpoint size.
-const BEHIND_CHECKPOINTS: usize = 1;
-
 /// A committed entry, with the callbacks that wait for it on this node.
 pub struct CommittedEntry {
     /// The entry.
@@ -402,11 +399,7 @@ impl ApplyWorker {
         }
         let dataset = self.dataset().read();
         let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-        dataset.write_set_bytes() as u64
-            > self
-                .budget
-                .changed
-                .allowance(limit.saturating_mul(BEHIND_CHECKPOINTS) as u64)
+        dataset.write_set_bytes() as u64 > self.budget.changed.allowance(limit as u64)
     }
 
     /// Reports how much the next checkpoints will write, so that ordinary writes leave that much disk space free.

@@ -82,10 +82,11 @@ struct DiskReport {
 /// The state of this node's disk, and the other voters' reports on theirs.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
-    own_us: u64,
-    own_room: DiskRoom,
+    /// The smoothed latency of this node's disk, in microseconds.
+    pub(crate) own_us: u64,
+    pub(crate) own_room: DiskRoom,
     /// Bytes that ordinary writes may take; `None` if unknown.
-    headroom_bytes: Option<u64>,
+    pub(crate) headroom_bytes: Option<u64>,
     reported: BTreeMap<PeerId, DiskReport>,
     wait_ticks: u32,
 }
@@ -94,19 +95,6 @@ impl Disks {
     /// Records that this node's disk took `ns` to make a write durable.
     pub(crate) fn note_ns(&mut self, ns: u64) {
         self.own_us = self.own_us - self.own_us / PARTS + ns / 1_000 / PARTS;
-    }
-
-    /// The smoothed latency of this node's disk, in microseconds.
-    pub(crate) fn own_us(&self) -> u64 {
-        self.own_us
-    }
-
-    pub(crate) fn own_room(&self) -> DiskRoom {
-        self.own_room
-    }
-
-    pub(crate) fn headroom_bytes(&self) -> Option<u64> {
-        self.headroom_bytes
     }
 
     /// Whether a request of this size fits: it goes to the log, and later to a checkpoint.
@@ -161,15 +149,6 @@ impl Peer {
         self.disks.own_room = room;
     }
 
-    /// Sets the disk space that ordinary writes may take.
-    pub fn set_headroom(&mut self, bytes: u64) {
-        self.disks.headroom_bytes = Some(bytes);
-    }
-
-    pub(crate) fn own_room(&self) -> DiskRoom {
-        self.disks.own_room
-    }
-
     /// Whether this Peer waits for room on the disk, to persist what Raft has decided.
     pub fn waits_for_room(&self) -> bool {
         self.unsaved.is_some()
@@ -180,7 +159,7 @@ impl Peer {
         if self.waits_for_room() {
             return DiskRoom::None;
         }
-        let own = self.disks.own_room();
+        let own = self.disks.own_room;
         if !self.disks.reported.values().any(|reported| reported.low) {
             return own;
         }
@@ -271,7 +250,7 @@ impl DiskWatch {
         drivers.iter_mut().for_each(Driver::check_engine);
         if drivers
             .iter()
-            .any(|driver| driver.peer.own_room() < DiskRoom::Enough && !driver.volume.is_behind)
+            .any(|driver| driver.peer.disks.own_room < DiskRoom::Enough && !driver.volume.is_behind)
         {
             tracing::warn!("the disk is nearly full: writes are refused until there is room");
         }
@@ -334,7 +313,7 @@ impl Driver {
             DiskRoom::Enough
         };
         self.peer.set_disk_room(room);
-        self.peer.set_headroom(headroom);
+        self.peer.disks.headroom_bytes = Some(headroom);
         self.publish_room();
     }
 
@@ -361,7 +340,7 @@ mod tests {
         for _ in 0..20 {
             disks.note_ns(150_000_000);
         }
-        assert!((100_000..150_000).contains(&disks.own_us()));
+        assert!((100_000..150_000).contains(&disks.own_us));
         assert_eq!(disks.better(voters()), Some(PeerId(2)));
         assert_eq!(disks.better([3].into_iter()), None);
         disks.record(PeerId(2), 60_000, false);
@@ -369,7 +348,7 @@ mod tests {
         for _ in 0..40 {
             disks.note_ns(1_000_000);
         }
-        assert!(disks.own_us() < 5_000);
+        assert!(disks.own_us < 5_000);
         assert!(disks.is_worse(PeerId(3)) && !disks.is_worse(PeerId(2)));
     }
 

@@ -54,7 +54,7 @@ impl Peer {
     fn backed_up(&self) -> LogIndex {
         let limit = self.log_retention().saturating_mul(CATCH_UP_FACTOR);
         let has_room =
-            self.raw.store().log_bytes() <= limit && self.disks.own_room() == DiskRoom::Enough;
+            self.raw.store().log_bytes() <= limit && self.disks.own_room == DiskRoom::Enough;
         let hold = self.log_hold.as_ref().filter(|_| has_room);
         LogIndex(hold.map_or(u64::MAX, |hold| {
             hold.0.load(Ordering::Relaxed).saturating_sub(1)
@@ -65,7 +65,7 @@ impl Peer {
     pub(crate) fn log_limit(&self) -> u64 {
         let retention = self.log_retention();
         let most = retention.saturating_mul(CATCH_UP_FACTOR);
-        match (self.disks.own_room(), self.disks.headroom_bytes()) {
+        match (self.disks.own_room, self.disks.headroom_bytes) {
             (DiskRoom::Enough, None) => most,
             (DiskRoom::Enough, Some(headroom)) => self
                 .storage()

@@ -80,10 +80,6 @@ pub(crate) struct Echoes {
 }
 
 impl Echoes {
-    pub(crate) fn clear(&mut self) {
-        self.newest_ns.clear();
-    }
-
     pub(crate) fn record(&mut self, peer: PeerId, probe_ns: u64) {
         let newest = self.newest_ns.entry(peer).or_default();
         *newest = probe_ns.max(*newest);

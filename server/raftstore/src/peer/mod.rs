@@ -309,11 +309,6 @@ impl Peer {
         self.applied
     }
 
-    /// This Peer's lease.
-    pub fn lease(&self) -> &Arc<Lease> {
-        &self.lease
-    }
-
     /// Makes the log durable at a clean shutdown. It must be the last call.
     pub fn close(&mut self) -> storage::Result<()> {
         if self.waits_for_room() {
@@ -639,7 +634,7 @@ impl Peer {
         if seen.role == StateRole::Leader && !led {
             // Raft has just appended the empty entry that opens the term, and nothing else yet.
             self.term_start = Some(LogIndex(self.raw.raft.raft_log.last_index()));
-            self.echoes.clear();
+            self.echoes = Echoes::default();
             self.transfer_in_term = false;
             self.lead_since_ns = now.monotonic_ns;
             self.lease.set(0);

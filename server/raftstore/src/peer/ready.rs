@@ -195,7 +195,7 @@ impl Peer {
     ) -> storage::Result<bool> {
         let installs = !ready.snapshot().is_empty();
         if installs {
-            if self.disks.own_room() < DiskRoom::Enough {
+            if self.disks.own_room < DiskRoom::Enough {
                 // `quiesce` below waits for a running checkpoint, which may itself be waiting for room.
                 self.unsaved = Some(Unsaved::new(ready, now));
                 return Ok(false);
@@ -351,9 +351,9 @@ impl Peer {
             checked_index,
             checked_digest,
             executes_level: if answers { self.config.executes.0 } else { 0 },
-            persist_us: if answers { self.disks.own_us() } else { 0 },
+            persist_us: if answers { self.disks.own_us } else { 0 },
             has_listeners: answers && self.notices.has_listeners,
-            disk_low: answers && self.disks.own_room() < DiskRoom::Enough,
+            disk_low: answers && self.disks.own_room < DiskRoom::Enough,
             synced_index: synced_index.get(),
             all_synced_index: beat.all_synced.get(),
             sync_wanted_index: sync_wanted_index.get(),

@@ -246,7 +246,7 @@ impl Driver {
         if !self.peer.is_leader() || !self.options.active_expire.load(Ordering::Relaxed) {
             pace.found(&[], instant);
             // On a leader, active expiry may be turned on again at any time.
-            pace.set_near(self.peer.is_leader());
+            pace.is_near = self.peer.is_leader();
             return;
         }
         let Some(dataset) = pace.lock(self.machine.dataset(), instant) else {
@@ -254,11 +254,8 @@ impl Driver {
         };
         let now_ms = self.router.time.at(now).max(dataset.now_ms());
         let keys = dataset.expired(now_ms, MAX_EXPIRED_KEYS);
-        pace.set_near(
-            !dataset
-                .expired(now_ms + 2 * MAX_SLEEP.as_millis() as u64, 1)
-                .is_empty(),
-        );
+        let soon_ms = now_ms + 2 * MAX_SLEEP.as_millis() as u64;
+        pace.is_near = !dataset.expired(soon_ms, 1).is_empty();
         drop(dataset);
         pace.found(&keys, instant);
         if !keys.is_empty() {

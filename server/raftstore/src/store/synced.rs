@@ -68,16 +68,12 @@ impl Synced {
     pub(crate) fn wanted(&self) -> LogIndex {
         self.wanted
     }
-
-    pub(crate) fn want(&mut self, index: LogIndex) {
-        self.wanted = self.wanted.max(index);
-    }
 }
 
 impl Peer {
     /// Notes that a client waits until the logs are synced up to `index`.
     pub fn want_synced(&mut self, index: LogIndex) {
-        self.synced.want(index);
+        self.synced.wanted = self.synced.wanted.max(index);
     }
 
     /// Whether a client waits for entries that this log has but has not synced, and no sync is running.

@@ -136,10 +136,10 @@ impl Rest {
             self.log_end = (last, now);
         }
         self.is_calm =
-            now >= self.log_end.1 + CALM_AFTER && !expiry.is_near() && peer.has_nothing_under_way();
+            now >= self.log_end.1 + CALM_AFTER && !expiry.is_near && peer.has_nothing_under_way();
         self.sleep = match (self.is_calm, peer.is_only_member()) {
             (false, false) => Sleep::Ticks(0),
-            (false, true) => Sleep::Until(expiry.due()),
+            (false, true) => Sleep::Until(expiry.due),
             (true, false) => Sleep::Ticks(peer.uneventful_ticks()),
             (true, true) => Sleep::Long,
         };

@@ -28,11 +28,13 @@ const LOCK_LIMIT: Duration = Duration::from_millis(2);
 
 /// Decides when the leader next searches for expired keys.
 pub(crate) struct ExpiryPace {
-    due: Instant,
+    /// The earliest time of the next search.
+    pub(crate) due: Instant,
     /// The entry that removes the keys found last. Until it is executed, a search would find the same keys.
     removal: Option<LogIndex>,
     missed: u32,
-    is_near: bool,
+    /// Whether a key may expire before a calm node searches again.
+    pub(crate) is_near: bool,
 }
 
 impl ExpiryPace {
@@ -43,21 +45,6 @@ impl ExpiryPace {
             missed: 0,
             is_near: true,
         }
-    }
-
-    /// The earliest time of the next search.
-    pub(crate) fn due(&self) -> Instant {
-        self.due
-    }
-
-    /// Whether a key may expire before a calm node searches again.
-    pub(crate) fn is_near(&self) -> bool {
-        self.is_near
-    }
-
-    /// Sets the value of [`Self::is_near`].
-    pub(crate) fn set_near(&mut self, is_near: bool) {
-        self.is_near = is_near;
     }
 
     /// Whether a search is due, given that the log is executed up to `applied`.
