@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use raft::StateRole;
 use storage::ids::{LogIndex, PeerId, RegionId, StoreId, Term};
-use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request, RequestHeader};
-use storage::proto::store::{RegionEpoch, StoreAddress};
+use storage::proto::command::{MemberAction, Request, RequestHeader};
+use storage::proto::store::RegionEpoch;
 
 use crate::catch_up::CatchingUp;
-use crate::membership::Members;
+use crate::membership::{Members, change_of_one};
 use crate::peer::{Peer, store_of};
 use crate::time::clocks::ClockApart;
 
@@ -167,16 +167,8 @@ impl Status {
 
     /// Builds the request that changes one member. It is valid only for the current members and term.
     pub fn change_request(&self, action: MemberAction, store: StoreId, replica_id: u64) -> Request {
-        let step = MemberStep {
-            action: action.into(),
-            store: Some(StoreAddress {
-                store_id: store.get(),
-                ..StoreAddress::default()
-            }),
-            replica_id,
-        };
         Request {
-            membership: Some(Box::new(MembershipChange { steps: vec![step] })),
+            membership: Some(Box::new(change_of_one(action, store, replica_id))),
             made_for: Some(Box::new(self.leadership().made_for(true))),
             ..Request::default()
         }

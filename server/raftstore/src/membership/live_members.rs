@@ -19,7 +19,7 @@ use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 use storage::ids::{PeerId, StoreId};
 
-use crate::peer::{Peer, peer_of, store_of};
+use crate::peer::{Peer, mix, peer_of, store_of};
 
 /// The live members, as this Peer knows them.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl LiveMembers {
             false => self.stores.remove(&store),
         };
         if changes {
-            self.digest ^= digest_of(store);
+            self.digest ^= mix(store.get());
             self.has_changed = true;
         }
     }
@@ -98,14 +98,10 @@ impl LiveMembers {
         let stores = || ids.iter().map(|&id| StoreId(id));
         if !self.stores.iter().copied().eq(stores()) {
             self.stores = stores().collect();
-            self.digest = stores().fold(0, |digest, store| digest ^ digest_of(store));
+            self.digest = stores().fold(0, |digest, store| digest ^ mix(store.get()));
             self.has_changed = true;
         }
     }
-}
-
-fn digest_of(store: StoreId) -> u64 {
-    storage::random::next(&mut store.get())
 }
 
 /// A leader that hands over sends the list too, so its successor knows at once whether the old leader is shutting down.

@@ -470,19 +470,12 @@ impl Peer {
         if self.is_changing() || self.stopped || self.room() < needed {
             return;
         }
-        let step = MemberStep {
-            action: MemberAction::AddVoter.into(),
-            replica_id: 0,
-            store: Some(StoreAddress {
-                store_id: id,
-                ..StoreAddress::default()
-            }),
-        };
+        let change = change_of_one(MemberAction::AddVoter, StoreId(id), 0);
         let promoted: Callback = Box::new(move |result| match result {
             Ok(_) => tracing::info!("node {id} has caught up and votes from now on"),
             Err(error) => tracing::info!("node {id} is not promoted yet: {error}"),
         });
-        self.propose_membership(&MembershipChange { steps: vec![step] }, promoted, now);
+        self.propose_membership(&change, promoted, now);
     }
 
     /// Applies a committed membership change. An error is fatal.
@@ -613,6 +606,23 @@ enum NewMember {
     New(StoreId),
     /// The node is already a member, with this id.
     Taken(StoreId),
+}
+
+/// A membership change that names one node.
+pub(crate) fn change_of_one(
+    action: MemberAction,
+    store: StoreId,
+    replica_id: u64,
+) -> MembershipChange {
+    let step = MemberStep {
+        action: action.into(),
+        store: Some(StoreAddress {
+            store_id: store.get(),
+            ..StoreAddress::default()
+        }),
+        replica_id,
+    };
+    MembershipChange { steps: vec![step] }
 }
 
 /// The response to a membership change.

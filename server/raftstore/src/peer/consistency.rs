@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 
 use base::os::logging::list;
-use storage::dataset::Checked;
 use storage::ids::{LogIndex, PeerId};
 use storage::proto::command::StateCheck;
 
@@ -171,19 +170,15 @@ impl Peer {
             agreed_index: index.get(),
             agreed_digest: digest,
         };
-        self.propose_work(Upkeep::Check(check), now);
-        let appended = LogIndex(self.raw.raft.raft_log.last_index());
-        if appended > last {
+        if let Some(appended) = self.propose_work(Upkeep::Check(check), now) {
             self.consistency.proposed = appended;
         }
     }
 
     /// The index and digest of the last check, as a member reports them to its leader.
     pub(crate) fn found(&self) -> (u64, u64) {
-        let found = self.checked.as_ref();
-        found.map_or((0, 0), |Checked { index, digest, .. }| {
-            (index.get(), *digest)
-        })
+        self.checked
+            .map_or((0, 0), |it| (it.index.get(), it.digest))
     }
 }
 

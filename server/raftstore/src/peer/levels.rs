@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base::os::logging::list;
 use storage::ids::{LogIndex, PeerId};
 use storage::level::Level;
 use storage::proto::command::Request;
@@ -90,11 +91,10 @@ impl Peer {
             return Err(Error::ProposalDropped);
         }
         older.sort_unstable();
-        let nodes: Vec<String> = older.iter().map(ToString::to_string).collect();
         Err(Error::Refused {
             reason: format!(
                 "a command needs a version that not all nodes run yet: update node {}, or remove it if it is gone",
-                nodes.join(", ")
+                list(older)
             ),
         })
     }

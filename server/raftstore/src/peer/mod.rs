@@ -616,7 +616,7 @@ impl Peer {
             leader: raft.leader_id,
         };
         if seen == self.seen {
-            self.keep_election_timeout();
+            self.draw_election_timeout();
             return;
         }
         let before = std::mem::replace(&mut self.seen, seen);
@@ -751,24 +751,11 @@ impl Peer {
         }
     }
 
-    /// The election timeout, in ticks, that this Peer uses in its present term and attempt.
-    fn election_timeout(&self) -> usize {
-        let term = self.raw.raft.term;
-        self.election
-            .timeout_ticks(&self.config, term, self.elections)
-    }
-
+    /// Sets the election timeout of the present term and attempt. It replaces the one that Raft draws whenever it resets.
     fn draw_election_timeout(&mut self) {
-        let ticks = self.election_timeout();
+        let (term, elections) = (self.raw.raft.term, self.elections);
+        let ticks = self.election.timeout_ticks(&self.config, term, elections);
         self.raw.raft.set_randomized_election_timeout(ticks);
-    }
-
-    /// Raft draws its own timeout whenever it resets; ours replaces it.
-    fn keep_election_timeout(&mut self) {
-        let ticks = self.election_timeout();
-        if self.raw.raft.randomized_election_timeout() != ticks {
-            self.raw.raft.set_randomized_election_timeout(ticks);
-        }
     }
 }
 
@@ -787,9 +774,6 @@ pub(crate) fn asks_for_a_vote(kind: MessageType) -> bool {
 }
 
 /// The finaliser of splitmix64: spreads every bit of its input over the whole output.
-pub(crate) fn mix(value: u64) -> u64 {
-    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
+pub(crate) fn mix(mut value: u64) -> u64 {
+    storage::random::next(&mut value)
 }
