@@ -279,7 +279,7 @@ impl Peer {
     /// A learner that has data may fall behind before it is promoted.
     fn list_learners(&mut self, now: Now) {
         for &id in &self.roles.joining {
-            if let Some(progress) = self.raw.raft.prs().get(id)
+            if let Some(progress) = self.progress_of(id)
                 && progress.state == ProgressState::Replicate
                 && self.answers(id)
                 && !self.has_caught_up(id)
@@ -293,7 +293,7 @@ impl Peer {
     /// Notes a member's progress. Returns false if the member leaves the list.
     fn follow(&mut self, store: StoreId, lagging: &mut Lagging, now: Now) -> bool {
         let (id, now_ns) = (peer_of(store), now.monotonic_ns);
-        let Some(matched) = self.raw.raft.prs().get(id).map(|it| it.matched) else {
+        let Some(matched) = self.progress_of(id).map(|it| it.matched) else {
             return false;
         };
         if lagging.snapshot.is_some()

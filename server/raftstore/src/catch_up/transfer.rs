@@ -114,12 +114,7 @@ impl Peer {
             term: source.term().get(),
             ..SnapshotArrival::default()
         };
-        let matched = self
-            .raw
-            .raft
-            .prs()
-            .get(peer_of(to))
-            .map_or(0, |it| it.matched);
+        let matched = self.progress_of(peer_of(to)).map_or(0, |it| it.matched);
         let lagging = Lagging::of_snapshot(snapshot, matched, self.last_tick_ns);
         self.catch_ups.insert(to, lagging);
         let wanted_ns = Some(self.last_tick_ns);
@@ -153,7 +148,7 @@ impl Peer {
     /// Stops waiting for a snapshot to `store`, from any sender.
     pub(crate) fn abandon_snapshot(&mut self, store: StoreId) {
         self.transfers.stop(store);
-        let progress = self.raw.raft.prs().get(peer_of(store));
+        let progress = self.progress_of(peer_of(store));
         if progress.is_some_and(|it| it.state == ProgressState::Snapshot) {
             self.raw
                 .report_snapshot(peer_of(store), SnapshotStatus::Failure);
@@ -200,18 +195,16 @@ impl Peer {
 
     /// Waits for a snapshot that is already under way, if the member needs one and this log can continue from it.
     fn adopt(&mut self, store: StoreId, reported: SnapshotArrival, now_ns: u64) {
-        let raft = &self.raw.raft;
-        let probed = raft
-            .prs()
-            .get(peer_of(store))
-            .filter(|it| it.state == ProgressState::Probe);
+        let progress = self.progress_of(peer_of(store));
+        let probed = progress.filter(|it| it.state == ProgressState::Probe);
         let Some(matched) = probed.map(|progress| progress.matched) else {
             return;
         };
+        let log = &self.raw.raft.raft_log;
         let is_stopped = |own: &OutgoingSnapshot| own.wanted_ns.is_none();
         if self.log_reaches(matched)
             || !self.log_reaches(reported.index)
-            || !raft.raft_log.match_term(reported.index, reported.term)
+            || !log.match_term(reported.index, reported.term)
             || self.transfers.outgoing.get(&store).is_some_and(is_stopped)
         {
             return;

@@ -110,10 +110,8 @@ impl Disks {
         self.reported.insert(voter, DiskReport { us, low });
     }
 
-    fn is_low(&self, voter: PeerId) -> bool {
-        self.reported
-            .get(&voter)
-            .is_some_and(|reported| reported.low)
+    fn is_low(&self, voter: u64) -> bool {
+        self.reported.get(&PeerId(voter)).is_some_and(|it| it.low)
     }
 
     /// Whether the voter's disk is worse than this node's: much slower, or nearly full while this one has room.
@@ -163,13 +161,9 @@ impl Peer {
         if !self.disks.reported.values().any(|reported| reported.low) {
             return own;
         }
-        let voters = self.voters();
-        let me = self.config.peer.get();
-        let low = voters
-            .iter()
-            .filter(|&&voter| voter != me && self.disks.is_low(PeerId(voter)))
-            .count();
-        let is_low = low + usize::from(own < DiskRoom::Enough) > (voters.len().max(1) - 1) / 2;
+        let low_voters = self.other_voters().filter(|&id| self.disks.is_low(id));
+        let low = low_voters.count() + usize::from(own < DiskRoom::Enough);
+        let is_low = low > (self.voters().len().max(1) - 1) / 2;
         match is_low {
             true => own.min(DiskRoom::Low),
             false => own,
@@ -188,12 +182,7 @@ impl Peer {
         {
             return;
         }
-        let me = self.config.peer.get();
-        let ready = self
-            .voters()
-            .iter()
-            .copied()
-            .filter(|&voter| voter != me && self.has_caught_up(voter));
+        let ready = self.other_voters().filter(|&id| self.has_caught_up(id));
         let Some(better) = self.disks.better(ready) else {
             return;
         };
@@ -204,11 +193,7 @@ impl Peer {
                 "the disk takes {} ms to make a write durable: node {better}, whose disk takes {} ms, is to lead. Check this \
                  node's disk",
                 self.disks.own_us / 1_000,
-                self.disks
-                    .reported
-                    .get(&better)
-                    .map_or(0, |reported| reported.us)
-                    / 1_000
+                self.disks.reported.get(&better).map_or(0, |it| it.us) / 1_000
             );
         }
         self.disks.wait_ticks = AGAIN_TICKS;

@@ -99,12 +99,7 @@ impl Peer {
         if !self.is_leader() || !self.priorities.tick(own) || self.is_changing() || self.stopped {
             return;
         }
-        let me = self.config.peer.get();
-        let ready = self
-            .voters()
-            .iter()
-            .copied()
-            .filter(|&voter| voter != me && self.is_fit_to_lead(voter));
+        let ready = self.other_voters().filter(|&id| self.is_fit_to_lead(id));
         if let Some(better) = self.priorities.better(own, ready) {
             tracing::info!("node {better} has a higher priority and is to lead");
             self.priorities.wait_ticks = AGAIN_TICKS;

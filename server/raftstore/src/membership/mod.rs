@@ -314,7 +314,7 @@ impl Peer {
                 }
                 MemberAction::SetAddress => {
                     let member = self.member(address.store_id)?;
-                    if self.raw.store().region().stores.contains(&address) {
+                    if self.region().stores.contains(&address) {
                         return Ok(ConfChangePlan::Done(member));
                     }
                     context.stores.push(address);
@@ -350,13 +350,7 @@ impl Peer {
     }
 
     fn member(&self, id: u64) -> Result<StoreId, String> {
-        let is_member = self
-            .raw
-            .store()
-            .region()
-            .peers
-            .iter()
-            .any(|peer| peer.store_id == id);
+        let is_member = self.region().peers.iter().any(|peer| peer.store_id == id);
         is_member
             .then_some(StoreId(id))
             .ok_or_else(|| format!("node {id} is not a member of this cluster"))
@@ -414,12 +408,12 @@ impl Peer {
         if address.host.is_empty() || address.port == 0 || address.bus_port == 0 {
             return Err("the address of the new node is missing: host:port".to_owned());
         }
-        let region = self.raw.store().region();
+        let region = self.region();
         let same = |store: &&StoreAddress| {
             (&store.host, store.bus_port) == (&address.host, address.bus_port)
         };
         if let Some(there) = region.stores.iter().find(same) {
-            let progress = self.raw.raft.prs().get(there.store_id);
+            let progress = self.progress_of(there.store_id);
             let fresh = progress.is_some_and(|progress| progress.matched == 0);
             // The node has asked before, but missed the response or crashed after it.
             let is_same = [0, there.store_id].contains(&address.store_id);
@@ -500,7 +494,7 @@ impl Peer {
             .map_err(|error| corrupt(error.to_string()))?;
         self.step_down_without_vote();
         let mut region = changed(
-            self.raw.store().region(),
+            self.region(),
             &conf_state,
             context.stores,
             &context.replica_ids,
@@ -548,7 +542,7 @@ impl Peer {
     /// Updates the members and their roles after the configuration was changed or loaded.
     pub(crate) fn note_members(&mut self) {
         let conf = self.raw.raft.prs().conf().to_conf_state();
-        self.members = Arc::new(Members::of(self.raw.store().region(), &conf));
+        self.members = Arc::new(Members::of(self.region(), &conf));
         self.roles = Roles::of(conf, &self.members);
         self.clocks.on_members(&self.members);
     }
@@ -560,7 +554,7 @@ impl Peer {
 
     /// This node's address in the Root's descriptor.
     pub(crate) fn own_address(&self) -> Option<&StoreAddress> {
-        let stores = &self.raw.store().region().stores;
+        let stores = &self.region().stores;
         stores
             .iter()
             .find(|store| self.is_root() && store.store_id == self.config.store.get())
@@ -568,18 +562,18 @@ impl Peer {
 
     /// Counts the changes of members.
     pub fn conf_ver(&self) -> u64 {
-        let epoch = self.raw.store().region().epoch;
+        let epoch = self.region().epoch;
         epoch.map_or(0, |epoch| epoch.conf_ver)
     }
 
     /// False on a node that has joined and has no snapshot yet. Such a node knows no members, and trusts any node that proves the secret.
     pub(crate) fn knows_members(&self) -> bool {
-        !self.raw.store().region().peers.is_empty()
+        !self.region().peers.is_empty()
     }
 
     /// A member's replica id; 0 if the member is unknown or the Region is not placed.
     pub(crate) fn replica_id_of(&self, peer: u64) -> u64 {
-        replica_id_in(self.raw.store().region(), peer)
+        replica_id_in(self.region(), peer)
     }
 
     /// Whether a message is for a former Peer of this node, or from a former Peer of a member's node.
@@ -594,7 +588,7 @@ impl Peer {
 
     /// Whether messages from this Peer are accepted: it is a member, or its configuration is newer than the one here.
     pub(crate) fn may_hear(&self, from: PeerId, conf_ver: u64) -> bool {
-        let region = self.raw.store().region();
+        let region = self.region();
         !self.knows_members()
             || region.peers.iter().any(|peer| peer.id == from.get())
             || conf_ver > self.conf_ver()

@@ -47,6 +47,12 @@ impl Peer {
         &self.roles.voters
     }
 
+    /// The voters except this Peer.
+    pub(crate) fn other_voters(&self) -> impl Iterator<Item = u64> {
+        let me = self.config.peer.get();
+        self.voters().iter().copied().filter(move |&id| id != me)
+    }
+
     /// Whether this Peer is an observer.
     pub(crate) fn observes(&self) -> bool {
         self.roles.observes(self.config.peer.get())

@@ -66,7 +66,7 @@ impl Peer {
 
     /// Called when a message to this member was lost. The member may be gone, or may restart and know no leader.
     pub(crate) fn await_answer_of(&mut self, member: u64) {
-        if self.is_leader() && self.raw.raft.prs().get(member).is_some() {
+        if self.is_leader() && self.progress_of(member).is_some() {
             self.heartbeats.await_all([member], self.last_tick_ns);
             self.stay_awake();
         }
@@ -160,7 +160,7 @@ impl Peer {
 
     /// Records a member's heartbeat response, which carries its `commit` index.
     pub(crate) fn note_heartbeat_answer(&mut self, member: u64, commit: u64, has_gap: bool) {
-        let (log, progress) = (&self.raw.raft.raft_log, self.raw.raft.prs().get(member));
+        let (log, progress) = (&self.raw.raft.raft_log, self.progress_of(member));
         if progress.is_some_and(|it| it.matched == log.last_index())
             && commit == log.committed
             && !has_gap

@@ -20,12 +20,13 @@ use std::sync::atomic::AtomicBool;
 
 use machine::{Machine, Waits};
 use raft::eraftpb::MessageType;
-use raft::{RawNode, StateRole};
+use raft::{Progress, RawNode, StateRole};
 use storage::dataset::Checked;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
 use storage::peer_storage::PeerStorage;
 use storage::proto::command::RaftMessage;
+use storage::proto::store::Region;
 use storage::snapshot::ReceivedSnapshot;
 use tracing::Span;
 
@@ -257,6 +258,16 @@ impl Peer {
     /// Raft's log and state.
     pub fn storage(&self) -> &PeerStorage {
         self.raw.store()
+    }
+
+    /// The Region's descriptor.
+    pub(crate) fn region(&self) -> &Region {
+        self.raw.store().region()
+    }
+
+    /// What Raft knows of a member's log; `None` if it is no member.
+    pub(crate) fn progress_of(&self, member: u64) -> Option<&Progress> {
+        self.raw.raft.prs().get(member)
     }
 
     /// True while this Peer leads in its present term.

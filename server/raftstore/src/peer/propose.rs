@@ -279,7 +279,7 @@ impl Peer {
                 leader: self.other_leader(),
             });
         }
-        let epoch = self.raw.store().region().epoch.unwrap_or_default();
+        let epoch = self.region().epoch.unwrap_or_default();
         if header.epoch.is_some_and(|made_for| !is_of(made_for, epoch)) {
             return Err(Error::EpochNotMatch);
         }
@@ -374,7 +374,7 @@ impl Peer {
                 store_id: self.config.store.get(),
                 replica_id: self.config.replica_id,
             }),
-            epoch: self.raw.store().region().epoch,
+            epoch: self.region().epoch,
             term: self.raw.raft.term,
             now_ms: self.time.at(now),
             ahead_ms: self.time.skew_ms(),

@@ -384,7 +384,7 @@ impl Peer {
                 store_id: store_of(to).get(),
                 replica_id: self.replica_id_of(to),
             }),
-            epoch: self.raw.store().region().epoch,
+            epoch: self.region().epoch,
             ..RaftMessage::default()
         }
     }

@@ -99,22 +99,14 @@ impl Peer {
         if !self.is_leader() {
             return self.synced.majority;
         }
-        let tracker = self.raw.raft.prs();
-        let voters = self.voters();
-        let me = self.config.peer.get();
-        let mut others: Vec<LogIndex> = voters
-            .iter()
-            .filter(|&&id| id != me)
-            .filter_map(|&id| {
-                Some(
-                    self.synced
-                        .of(PeerId(id), LogIndex(tracker.get(id)?.matched)),
-                )
-            })
-            .collect();
+        let synced = |id| {
+            let matched = LogIndex(self.progress_of(id)?.matched);
+            Some(self.synced.of(PeerId(id), matched))
+        };
+        let mut others: Vec<LogIndex> = self.other_voters().filter_map(synced).collect();
         others.sort_unstable();
         // This many other voters make a majority with the leader.
-        let needed = voters.len() / 2;
+        let needed = self.voters().len() / 2;
         let least = needed.checked_sub(1).map_or(self.synced.own, |at| {
             others.iter().rev().nth(at).copied().unwrap_or_default()
         });
