@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 use storage::ids::{PeerId, StoreId};
+use storage::proto::command::RaftMessage;
 
 use crate::peer::{Peer, mix, peer_of, store_of};
 
@@ -122,12 +123,8 @@ impl Peer {
     }
 
     /// Updates the live members from a message. Call it before Raft sees the message, which may begin another term.
-    pub(crate) fn on_live_members(
-        &mut self,
-        message: &Message,
-        (live_members, digest): (&[u64], u64),
-        is_stopping: bool,
-    ) {
+    pub(crate) fn on_live_members(&mut self, message: &Message, envelope: &RaftMessage) {
+        let digest = envelope.live_members_digest;
         let (from, kind) = (store_of(message.from), message.get_msg_type());
         let votes = [
             MessageType::MsgRequestPreVoteResponse,
@@ -136,12 +133,12 @@ impl Peer {
         if carries_live_members(kind) && message.term >= self.raw.raft.term {
             self.live_members.sender = Some(from);
             if digest == 0 {
-                self.live_members.replace(live_members);
+                self.live_members.replace(&envelope.live_members);
             }
         } else if kind == MessageType::MsgHeartbeatResponse && self.is_leader() {
             self.live_members.digests.insert(from, digest);
         } else if votes.contains(&kind) && self.leader_store().is_none() {
-            self.live_members.set(from, !is_stopping);
+            self.live_members.set(from, !envelope.is_stopping);
         }
     }
 

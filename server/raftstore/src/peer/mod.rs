@@ -59,7 +59,7 @@ use crate::peer::timeline::{Timeline, WritingTime};
 use crate::store::synced::Synced;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
-use crate::time::clocks::{ClockReport, Clocks};
+use crate::time::clocks::Clocks;
 
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
@@ -398,7 +398,7 @@ impl Peer {
     /// Takes a message from another node. A `MsgSnapshot` comes with the file that was received before it.
     pub fn step(
         &mut self,
-        message: RaftMessage,
+        mut message: RaftMessage,
         file: Option<ReceivedSnapshot>,
         now: Now,
     ) -> StepResult {
@@ -420,14 +420,14 @@ impl Peer {
         if let (None, Some(end)) = (&message.message, message.log_end) {
             return self.step_log_end(&message, end);
         }
-        let Some(inner) = message.message else {
+        let Some(inner) = message.message.take() else {
             return StepResult::Ignored("without content");
         };
         let Ok(mut inner) = raft::eraftpb::Message::try_from(inner) else {
             return StepResult::Ignored("of an unknown kind");
         };
         let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
-        let commit = inner.commit;
+        let (sender, commit) = (PeerId(from), inner.commit);
         // An observer's silences say nothing about the network. A silence that has led to an election was an outage.
         let silent_ticks = match self.observes() || self.raw.raft.leader_id != from {
             true => 0,
@@ -437,7 +437,7 @@ impl Peer {
             return StepResult::Ignored("of a local kind");
         }
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
-        if !self.may_hear(PeerId(from), conf_ver) {
+        if !self.may_hear(sender, conf_ver) {
             return StepResult::Ignored("from a Peer that is not a member");
         }
         // Raft must not append while a Ready is unsaved, and a Peer that cannot persist has nothing to acknowledge.
@@ -468,22 +468,13 @@ impl Peer {
             }
         }
         self.on_snapshot_arrival(&inner, message.arrival, now);
-        self.on_live_members(
-            &inner,
-            (&message.live_members, message.live_members_digest),
-            message.is_stopping,
-        );
+        self.on_live_members(&inner, &message);
         if self.raw.step(inner).is_err() {
             return StepResult::Ignored("refused by Raft");
         }
         self.observe(now);
-        let reported = ClockReport {
-            from: PeerId(from),
-            wall_ms: message.wall_ms,
-            echo_ns: self.own_echo_ns(message.probe_echo_ns, term),
-            others: &message.clocks,
-        };
-        self.note_clocks(reported, now);
+        let echo_ns = self.own_echo_ns(message.probe_echo_ns, term);
+        self.note_clocks(sender, &message, echo_ns, now);
         self.want_synced(LogIndex(message.sync_wanted_index));
         if self.leads(from, term, kind) {
             self.note_probe(from, term, message.probe_ns);
@@ -498,30 +489,26 @@ impl Peer {
             }
         }
         if self.own_echo_ns(message.probe_echo_ns, term) > 0 {
-            self.echoes.record(PeerId(from), message.probe_echo_ns);
-            self.synced.record(PeerId(from), message.synced_index);
+            self.echoes.record(sender, message.probe_echo_ns);
+            self.synced.record(sender, message.synced_index);
             self.note_answer(from, message.is_stopping);
             if kind == MessageType::MsgHeartbeatResponse {
-                self.on_voter_gap(PeerId(from), message.gap, commit);
+                self.on_voter_gap(sender, message.gap, commit);
                 self.end_probing(from);
                 self.note_heartbeat_answer(from, commit, message.gap.is_some());
                 self.election.on_answer(
                     &self.config,
-                    PeerId(from),
+                    sender,
                     message.probe_echo_ns,
                     now.monotonic_ns,
                 );
-                self.priorities
-                    .record(PeerId(from), message.leader_priority);
-                self.levels.record(PeerId(from), message.executes_level);
-                self.notices.record(PeerId(from), message.has_listeners);
+                self.priorities.record(sender, message.leader_priority);
+                self.levels.record(sender, message.executes_level);
+                self.notices.record(sender, message.has_listeners);
                 self.disks
-                    .record(PeerId(from), message.persist_us, message.disk_low);
-                self.consistency.record(
-                    PeerId(from),
-                    message.checked_index,
-                    message.checked_digest,
-                );
+                    .record(sender, message.persist_us, message.disk_low);
+                self.consistency
+                    .record(sender, message.checked_index, message.checked_digest);
             }
             self.publish_lease(now);
         }

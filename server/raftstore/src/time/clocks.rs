@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::prelude::{Message, MessageType};
 use storage::ids::PeerId;
-use storage::proto::command::ClockReading;
+use storage::proto::command::{ClockReading, RaftMessage};
 
 use crate::membership::Members;
 use crate::peer::{Peer, peer_of, store_of};
@@ -283,16 +283,6 @@ fn own_base_ms(now: Now) -> i64 {
     now.wall_ms.wrapping_sub(now.monotonic_ns / MS) as i64
 }
 
-/// The clock readings in a received message.
-pub(crate) struct ClockReport<'a> {
-    pub(crate) from: PeerId,
-    /// The sender's wall clock; 0 if it is not included.
-    pub(crate) wall_ms: u64,
-    /// When this Peer sent the message that this one answers; 0 if it is not a response.
-    pub(crate) echo_ns: u64,
-    pub(crate) others: &'a [ClockReading],
-}
-
 impl Peer {
     /// The clock readings for an outgoing message: this node's wall clock and, in a heartbeat, the offsets of the others.
     pub(crate) fn clocks_to_send(&self, message: &Message, now: Now) -> (u64, Vec<ClockReading>) {
@@ -306,13 +296,15 @@ impl Peer {
         }
     }
 
-    pub(crate) fn note_clocks(&mut self, reported: ClockReport<'_>, now: Now) {
-        let ClockReport {
-            from,
-            wall_ms,
-            echo_ns,
-            others,
-        } = reported;
+    /// Records the clock readings in a message. `echo_ns` is when this Peer sent the message that it answers; 0 if it is not a response.
+    pub(crate) fn note_clocks(
+        &mut self,
+        from: PeerId,
+        message: &RaftMessage,
+        echo_ns: u64,
+        now: Now,
+    ) {
+        let wall_ms = message.wall_ms;
         if wall_ms == 0 {
             return;
         }
@@ -321,7 +313,7 @@ impl Peer {
             0 => clocks.record_sent(from, wall_ms, now),
             sent_ns => clocks.record_between(from, wall_ms, sent_ns, now.monotonic_ns),
         }
-        clocks.record_reported(from, others, self.config.peer, now);
+        clocks.record_reported(from, &message.clocks, self.config.peer, now);
         // Do it at once: this message may have elected this Peer, which may then propose before the next tick.
         self.follow_clocks(now);
     }
