@@ -16,7 +16,7 @@ pub(crate) const TIMEOUT_MS: u64 = 60_000;
 type LastEntry = (u64, u64);
 
 /// The gap that the log may have.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TailGap {
     /// Nothing of a later term can be missing.
     pub(crate) term: u64,
@@ -40,13 +40,8 @@ impl TailGap {
         Self {
             term,
             number,
-            until: None,
-            unreported_ms: 0,
-            leaderless_ms: 0,
-            round: 0,
             round_ms: ROUND_MS,
-            heard: BTreeMap::new(),
-            is_settled: false,
+            ..Self::default()
         }
     }
 

@@ -48,7 +48,7 @@ const TIMEOUT_ROUNDS: u32 = 20;
 const REMIND_ROUNDS: u32 = 100;
 
 /// One node's state of the bootstrap.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Bootstrap {
     me: u64,
     /// The other initial members. They matter only until this node is admitted, and no membership change is applied before that.
@@ -76,12 +76,7 @@ impl Bootstrap {
             me: me.get(),
             others: members.filter(|store| *store != me.get()).collect(),
             state,
-            is_dirty: false,
-            heard: BTreeMap::new(),
-            outgoing: Vec::new(),
-            wait_ticks: 0,
-            rounds: 0,
-            refused_by: None,
+            ..Self::default()
         }
     }
 

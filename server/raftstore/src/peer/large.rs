@@ -153,12 +153,8 @@ impl Peer {
             self.large = InFlightLargeEntry::default();
             return;
         }
-        let tracker = self.raw.raft.mut_prs();
-        let members: Vec<u64> = tracker.iter().map(|(&id, _)| id).collect();
-        for member in members {
-            if let Some(progress) = tracker.get_mut(member) {
-                progress.recent_active = true;
-            }
+        for (_, progress) in self.raw.raft.mut_prs().iter_mut() {
+            progress.recent_active = true;
         }
     }
 }

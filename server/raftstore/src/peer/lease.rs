@@ -92,17 +92,11 @@ impl Echoes {
 
     /// The newest stamp that a majority of `voters` has echoed; `me` echoes `now_ns`. `None` for an empty set.
     pub(crate) fn quorum_ns(&self, voters: &[u64], me: PeerId, now_ns: u64) -> Option<u64> {
-        let mut stamps: Vec<u64> = voters
-            .iter()
-            .map(|&voter| {
-                let voter = PeerId(voter);
-                if voter == me {
-                    now_ns
-                } else {
-                    self.newest_ns.get(&voter).copied().unwrap_or(0)
-                }
-            })
-            .collect();
+        let stamp = |&voter: &u64| match PeerId(voter) == me {
+            true => now_ns,
+            false => self.newest_ns(PeerId(voter)).unwrap_or(0),
+        };
+        let mut stamps: Vec<u64> = voters.iter().map(stamp).collect();
         stamps.sort_unstable_by(|a, b| b.cmp(a));
         stamps.get(voters.len() / 2).copied()
     }

@@ -20,6 +20,7 @@ struct ReadIndexRound {
 }
 
 /// Reads that wait. All that arrive before a round starts share it.
+#[derive(Default)]
 pub(crate) struct PendingReads {
     /// Starts at a random value, because a response to a round of this node's previous process may still arrive.
     next_round: u64,
@@ -39,25 +40,15 @@ impl PendingReads {
     pub(crate) fn new(first_round: u64) -> Self {
         Self {
             next_round: first_round,
-            waiting: Vec::new(),
-            rounds: Vec::new(),
-            confirmed: VecDeque::new(),
+            ..Self::default()
         }
     }
 
     /// Releases the confirmed reads that wait for `index` or an earlier one.
     pub(crate) fn on_applied(&mut self, index: LogIndex) {
-        while self
-            .confirmed
-            .front()
-            .is_some_and(|(needed, _)| *needed <= index)
-        {
-            for callback in self
-                .confirmed
-                .pop_front()
-                .into_iter()
-                .flat_map(|(_, callbacks)| callbacks)
-            {
+        let due = self.confirmed.partition_point(|(at, _)| *at <= index);
+        for (_, callbacks) in self.confirmed.drain(..due) {
+            for callback in callbacks {
                 callback(Ok(()));
             }
         }
@@ -142,14 +133,10 @@ impl Peer {
 
     pub(crate) fn on_read_states(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let Some(id) = state
-                .request_ctx
-                .get(8..16)
-                .and_then(|id| id.try_into().ok())
-                .map(u64::from_be_bytes)
-            else {
+            let Some(id) = state.request_ctx.get(8..).and_then(<[u8]>::first_chunk) else {
                 continue;
             };
+            let id = u64::from_be_bytes(*id);
             if let Some(at) = self.reads.rounds.iter().position(|round| round.id == id) {
                 let rounds = &mut self.reads.rounds;
                 let callbacks = rounds
