@@ -86,8 +86,10 @@ impl Reach {
 pub(crate) struct KeyScope(Option<Slot>);
 
 impl KeyScope {
-    pub(crate) fn around(declared: &[&[u8]]) -> Self {
-        Self(declared.first().map(|key| slot_of(key)))
+    /// `None` without sharding: a script may then use any key.
+    pub(crate) fn around(declared: &[&[u8]], shard: &Shard) -> Option<Self> {
+        let scope = || Self(declared.first().map(|key| slot_of(key)));
+        shard.is_sharded().then(scope)
     }
 
     pub(crate) fn check(self, call: Call<'_>) -> CommandResult {

@@ -37,7 +37,7 @@ use storage::proto::command::Lack;
 use storage::random;
 use storage::skew::ClockSkew;
 
-use crate::call::{ApplyContext, Call, Ran, ReadEffects};
+use crate::call::{ApplyContext, Call, Ran, ReadEffects, answer};
 use crate::events::RegionEvent;
 use crate::request::reach::KeyScope;
 use crate::request::unix_time;
@@ -205,13 +205,11 @@ impl RunContext {
                 return Ok(Ran::MustWrite);
             }
             Ok(ScriptCall::Own(own)) => {
-                if let Err(error) = self.own(own, args, &mut out) {
-                    write_error(error, &mut out)?;
-                }
+                answer(&mut out, |out| self.own(own, args, out))?;
                 own.name()
             }
             Err(error) => {
-                write_error(error, &mut out)?;
+                answer(&mut out, |_| Err(error))?;
                 let name = Call::find(args).map(|call| call.command.spec.name);
                 self.called.refused(name, reply);
                 return Ok(Ran::Answered);
@@ -380,16 +378,6 @@ const WRITES: &str = "ERR Write commands are not allowed from read-only scripts.
 const DIVERGED: &str = "ERR Write commands not allowed after OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ between nodes. \
                         Read them first, and pass them to the script as arguments";
 
-fn write_error(error: CommandError, out: &mut Writer<'_>) -> storage::Result<()> {
-    match error {
-        CommandError::Reply(text) => {
-            out.error_bytes(&text);
-            Ok(())
-        }
-        CommandError::Storage(error) => Err(error),
-    }
-}
-
 /// A run that may only read.
 struct ReadOnlyRun<'v, 'm> {
     running: RunContext,
@@ -490,7 +478,7 @@ pub(crate) fn read(
     };
     let (given, found, is_kept, rights) = match prepare() {
         Ok(prepared) => prepared,
-        Err(error) => return write_error(error, out).map(|()| Ran::Answered),
+        Err(error) => return answer(out, |_| Err(error)).map(|()| Ran::Answered),
     };
     let run = Run {
         keys: given.keys,
@@ -505,11 +493,7 @@ pub(crate) fn read(
     let mut host = ReadOnlyRun {
         running: RunContext {
             rights,
-            fence: view
-                .dataset()
-                .shard()
-                .is_sharded()
-                .then(|| KeyScope::around(given.keys)),
+            fence: KeyScope::around(given.keys, view.dataset().shard()),
             caller: effects.caller.clone(),
             db: view.db(),
             databases: effects.databases,
@@ -687,11 +671,7 @@ pub(crate) fn apply(
     let mut host = Applying {
         running: RunContext {
             rights: Rights::of(program, &found)?,
-            fence: txn
-                .dataset()
-                .shard()
-                .is_sharded()
-                .then(|| KeyScope::around(given.keys)),
+            fence: KeyScope::around(given.keys, txn.dataset().shard()),
             caller: Caller::new(
                 around.users,
                 &around.applied_users.load().of_request(around.user),
