@@ -183,16 +183,11 @@ impl Backlog {
         let mut stream = self.stream.lock();
         let stream = stream.as_mut()?;
         let is_kept = stream.id.as_bytes() == id && (stream.start()..=stream.end).contains(&offset);
-        is_kept.then(|| {
-            self.reader(
-                stream,
-                client,
-                RedisReplica {
-                    sent: offset,
-                    ..replica
-                },
-            )
-        })
+        let replica = RedisReplica {
+            sent: offset,
+            ..replica
+        };
+        is_kept.then(|| self.reader(stream, client, replica))
     }
 
     fn reader(

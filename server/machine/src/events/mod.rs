@@ -263,15 +263,16 @@ impl EventQueue {
         }
     }
 
+    fn present_entry(&self) -> MessageOrigin {
+        MessageOrigin::InEntry(self.region, self.begun())
+    }
+
     /// Queues a marker if a move has committed. Call it before adding events: the entry may have brought their keys.
     fn note_move(&self, dataset: &Dataset) {
         let id = dataset.shard().last_commit();
         if id != self.last_commit.load(Ordering::Relaxed) {
             let source = RegionId(self.source.load(Ordering::Relaxed));
-            self.add(
-                MessageOrigin::InEntry(self.region, self.begun()),
-                [RegionEvent::Moved { id, source }],
-            );
+            self.add(self.present_entry(), [RegionEvent::Moved { id, source }]);
             self.last_commit.store(id, Ordering::Release);
         }
     }
@@ -281,10 +282,7 @@ impl EventQueue {
     pub(crate) fn gather_so_far(&self, txn: &mut Txn<'_>) {
         if txn.dataset().records_events() {
             self.note_move(txn.dataset());
-            self.add_events(
-                MessageOrigin::InEntry(self.region, self.begun()),
-                txn.take_events(),
-            );
+            self.add_events(self.present_entry(), txn.take_events());
         }
     }
 
@@ -294,10 +292,7 @@ impl EventQueue {
         let index = self.begun();
         self.note_move(dataset);
         if dataset.records_events() {
-            self.add_events(
-                MessageOrigin::InEntry(self.region, index),
-                dataset.take_events(),
-            );
+            self.add_events(self.present_entry(), dataset.take_events());
         }
         if let Some(history) = &self.history {
             history.finish(dataset.shard().last_commit());
@@ -350,10 +345,7 @@ impl EventQueue {
                 .take()
                 .filter(|(entry, _)| *entry == index);
             let behind = behind.map(|(_, positions)| RegionEvent::Behind(positions));
-            self.add(
-                MessageOrigin::InEntry(self.region, index),
-                behind.into_iter().chain(messages),
-            );
+            self.add(self.present_entry(), behind.into_iter().chain(messages));
         }
     }
 
