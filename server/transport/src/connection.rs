@@ -18,6 +18,7 @@ use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at, 
 use crate::auth::{AuthRole, LinkPurpose, ProcessId};
 use crate::counters::ByteCounters;
 use crate::frame::{Frame, FrameError, FrameKind, FrameReader};
+use crate::options::TransportOptions;
 use crate::outbox::SendBuffer;
 use crate::pulse::Pulse;
 use crate::socket::LinkSocket;
@@ -56,13 +57,6 @@ pub(crate) enum IoEvent {
     Woken,
     /// A ping interval went by.
     Tick,
-}
-
-/// The timing by which a link detects that its peer is gone.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Liveness {
-    pub(crate) ping_interval: Duration,
-    pub(crate) silence_limit: Duration,
 }
 
 /// The number of bytes that one socket operation wrote or read.
@@ -129,7 +123,8 @@ pub(crate) struct Connection {
     pub(crate) out: SendBuffer,
     wire: BufferedSocket,
     role: AuthRole,
-    liveness: Liveness,
+    ping_interval: Duration,
+    silence_limit: Duration,
     tick: Interval,
     last_tick: Instant,
     last_alive: Instant,
@@ -155,13 +150,10 @@ impl Connection {
         peer: StoreId,
         role: AuthRole,
         purpose: LinkPurpose,
-        liveness: Liveness,
+        options: &TransportOptions,
     ) -> Self {
-        let now = Instant::now();
-        let mut tick = interval_at(
-            beat::next_time(liveness.ping_interval),
-            liveness.ping_interval,
-        );
+        let (now, ping_interval) = (Instant::now(), options.ping_interval);
+        let mut tick = interval_at(beat::next_time(ping_interval), ping_interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self {
             peer,
@@ -173,7 +165,8 @@ impl Connection {
                 read_first: false,
             },
             role,
-            liveness,
+            ping_interval,
+            silence_limit: options.silence_limit,
             tick,
             last_tick: now,
             last_alive: now,
@@ -241,40 +234,40 @@ impl Connection {
 
     /// Whether two pings in a row are missing: the peer may be frozen or cut off.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.last_alive.elapsed() > 2 * self.liveness.ping_interval
+        self.last_alive.elapsed() > 2 * self.ping_interval
     }
 
     /// At a tick of the dialer: whether its previous ping is still unanswered.
     pub(crate) fn misses_pong(&self) -> bool {
-        self.last_alive.elapsed() > self.liveness.ping_interval * 3 / 2
+        self.last_alive.elapsed() > self.ping_interval * 3 / 2
     }
 
     /// The length of the current or recent silence, if two pings were missing; otherwise zero. This process may have been the frozen one.
     pub(crate) fn recent_silence(&self) -> Duration {
         let silence = self.silence_until(Instant::now()).or(self.last_silence);
-        let recent = silence.filter(|(_, end)| end.elapsed() < self.liveness.silence_limit);
+        let recent = silence.filter(|(_, end)| end.elapsed() < self.silence_limit);
         recent.map_or(Duration::ZERO, |(start, end)| end - start)
     }
 
     /// Whether the last bytes arrived right after such a silence, so that they may have been delayed for all of it.
     pub(crate) fn is_late(&self) -> bool {
         self.last_silence
-            .is_some_and(|(_, end)| self.last_read - end < self.liveness.ping_interval / 2)
+            .is_some_and(|(_, end)| self.last_read - end < self.ping_interval / 2)
     }
 
     fn silence_until(&self, now: Instant) -> Option<(Instant, Instant)> {
-        (now - self.last_read > 2 * self.liveness.ping_interval).then_some((self.last_read, now))
+        (now - self.last_read > 2 * self.ping_interval).then_some((self.last_read, now))
     }
 
     fn on_tick(&mut self, may_read: bool) -> Result<(), LinkError> {
         let now = Instant::now();
         // If this process was frozen, or is not reading, the peer's messages may be waiting unread.
-        if now - self.last_tick > 2 * self.liveness.ping_interval || !may_read {
+        if now - self.last_tick > 2 * self.ping_interval || !may_read {
             self.last_alive = now;
         }
         self.last_tick = now;
-        if now - self.last_alive > self.liveness.silence_limit {
-            return Err(LinkError::Silent(self.liveness.silence_limit));
+        if now - self.last_alive > self.silence_limit {
+            return Err(LinkError::Silent(self.silence_limit));
         }
         match self.role {
             AuthRole::Dialer => {

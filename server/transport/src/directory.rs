@@ -178,7 +178,7 @@ impl PeerLinks {
             options.raft_queue_messages,
             options.raft_queue_bytes,
         ));
-        let forward = Arc::new(ForwardLink::new(store, options.forward_limits()));
+        let forward = Arc::new(ForwardLink::new(store, options.clone()));
         context.tasks.spawn(link::keep(
             Arc::clone(context),
             Arc::clone(&remote),

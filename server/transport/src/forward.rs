@@ -26,6 +26,7 @@ use crate::counters;
 use crate::forward_wire::{push_request, request_bytes, take_response};
 use crate::frame::FrameKind;
 use crate::link::{LinkDriver, TransportContext};
+use crate::options::TransportOptions;
 
 /// More requests are encoded while fewer bytes than this are unwritten. A request that is not encoded yet can still be cancelled.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -65,38 +66,21 @@ pub enum ForwardError {
 /// The result of [`Transport::forward`](crate::Transport::forward).
 pub type ForwardResult = Result<RaftCmdResponse, ForwardError>;
 
-/// Bounds of one forwarding link.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ForwardLimits {
-    pub(crate) queued: usize,
-    pub(crate) queued_bytes: usize,
-    pub(crate) in_flight: usize,
-    pub(crate) timeout: Duration,
-}
-
 /// The asking side of one link.
 pub(crate) struct ForwardLink {
-    limits: ForwardLimits,
+    options: TransportOptions,
     queue: Mutex<ForwardQueue>,
     wake: Arc<Notify>,
     is_silent: AtomicBool,
     forwarded: Counter,
 }
 
+#[derive(Default)]
 struct ForwardQueue {
     requests: VecDeque<QueuedRequest>,
     bytes: usize,
-    phase: ForwardPhase,
-}
-
-/// Whether queueing makes sense.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ForwardPhase {
-    /// The first attempt is under way, or the link is up.
-    Accepting,
-    /// The last attempt failed or the link broke: requests are refused at once, so that their callers can look for
-    /// another leader.
-    Down,
+    /// The last attempt failed or the link broke. Requests are refused at once, so that their callers can look for another leader.
+    is_down: bool,
 }
 
 thread_local! {
@@ -180,15 +164,10 @@ impl Flights {
 }
 
 impl ForwardLink {
-    pub(crate) fn new(store: StoreId, limits: ForwardLimits) -> Self {
-        let queue = ForwardQueue {
-            requests: VecDeque::new(),
-            bytes: 0,
-            phase: ForwardPhase::Accepting,
-        };
+    pub(crate) fn new(store: StoreId, options: TransportOptions) -> Self {
         Self {
-            limits,
-            queue: Mutex::new(queue),
+            options,
+            queue: Mutex::default(),
             wake: Arc::default(),
             is_silent: AtomicBool::default(),
             forwarded: counters::forwarded(store),
@@ -237,12 +216,12 @@ impl ForwardLink {
             let reason = format!("a request of {bytes} bytes is too large to forward");
             return reply.send(Err(ForwardError::Refused { reason }));
         }
-        let deadline = Instant::now() + self.limits.timeout;
+        let deadline = Instant::now() + self.options.forward_timeout;
         let mut queue = self.queue.lock();
         let alone = queue.requests.is_empty();
-        let fits = queue.requests.len() < self.limits.queued
-            && queue.bytes + bytes <= self.limits.queued_bytes;
-        if queue.phase == ForwardPhase::Down || !(alone || fits) {
+        let fits = queue.requests.len() < self.options.forward_queued
+            && queue.bytes + bytes <= self.options.forward_queued_bytes;
+        if queue.is_down || !(alone || fits) {
             drop(queue);
             return reply.send(Err(ForwardError::NotSent));
         }
@@ -258,7 +237,7 @@ impl ForwardLink {
     /// Encodes queued requests, up to the size of one write and the limit of requests in flight.
     fn fill(&self, flights: &mut Flights, connection: &mut Connection) {
         while connection.out.remaining() < BATCH_BYTES
-            && flights.by_id.len().saturating_sub(flights.waiting) < self.limits.in_flight
+            && flights.by_id.len().saturating_sub(flights.waiting) < self.options.forward_in_flight
         {
             let queued = {
                 let mut queue = self.queue.lock();
@@ -320,18 +299,6 @@ impl ForwardLink {
             }
         }
     }
-
-    fn set_down(&self) {
-        let requests = {
-            let mut queue = self.queue.lock();
-            queue.phase = ForwardPhase::Down;
-            queue.bytes = 0;
-            std::mem::take(&mut queue.requests)
-        };
-        for queued in requests {
-            queued.reply.send(Err(ForwardError::NotSent));
-        }
-    }
 }
 
 /// Passes on all answers that have been read.
@@ -350,7 +317,7 @@ impl LinkDriver for ForwardLink {
     const PURPOSE: LinkPurpose = LinkPurpose::Forward;
 
     async fn drive(&self, context: &TransportContext, connection: &mut Connection) -> LinkError {
-        self.queue.lock().phase = ForwardPhase::Accepting;
+        self.queue.lock().is_down = false;
         let mut flights = Flights::default();
         let end = tokio::select! {
             end = self.run(&mut flights, connection) => end,
@@ -362,10 +329,18 @@ impl LinkDriver for ForwardLink {
     }
 
     fn down(&self, _context: &TransportContext) {
-        self.set_down();
+        self.closed();
     }
 
     fn closed(&self) {
-        self.set_down();
+        let requests = {
+            let mut queue = self.queue.lock();
+            queue.is_down = true;
+            queue.bytes = 0;
+            std::mem::take(&mut queue.requests)
+        };
+        for queued in requests {
+            queued.reply.send(Err(ForwardError::NotSent));
+        }
     }
 }

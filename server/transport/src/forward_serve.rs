@@ -123,12 +123,11 @@ async fn run(
     answers: &Arc<ResponseQueue>,
     open: &mut usize,
 ) -> Result<(), LinkError> {
-    let limits = context.options.forward_limits();
     loop {
         fill(answers, connection, open, BATCH_BYTES);
         // Stop reading requests from a peer that does not read its answers.
         let waiting_bytes = connection.out.remaining() + answers.queue.lock().bytes;
-        let may_read = waiting_bytes <= limits.queued_bytes;
+        let may_read = waiting_bytes <= context.options.forward_queued_bytes;
         let step = connection.step(&answers.wake, may_read).await?;
         if step == IoEvent::Tick && connection.is_quiet() {
             context.handler.out_of_reach(connection.peer);
@@ -146,7 +145,7 @@ fn accept_all(
     open: &mut usize,
 ) -> Result<(), LinkError> {
     // The peer keeps to the same limit. A peer that exceeds twice the limit gets `Busy`.
-    let most = context.options.forward_limits().in_flight * 2;
+    let most = context.options.forward_in_flight * 2;
     while let Some(frame) = connection.next(&[FrameKind::ForwardRequest, FrameKind::Ping])? {
         let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;
         *open += 1;

@@ -16,7 +16,7 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::auth::{AuthRole, LinkPurpose};
-use crate::connection::{Connection, LinkError, Liveness};
+use crate::connection::{Connection, LinkError};
 use crate::counters;
 use crate::directory::LinkDirectory;
 use crate::handshake::{self, HandshakeError, LinkIdentity};
@@ -66,13 +66,6 @@ impl TransportContext {
 
     pub(crate) fn is_closing(&self) -> bool {
         *self.shutdown.borrow()
-    }
-
-    pub(crate) fn liveness(&self) -> Liveness {
-        Liveness {
-            ping_interval: self.options.ping_interval,
-            silence_limit: self.options.silence_limit,
-        }
     }
 }
 
@@ -357,7 +350,7 @@ async fn dial_at(
         remote.store,
         AuthRole::Dialer,
         purpose,
-        context.liveness(),
+        &context.options,
     );
     Ok(match purpose {
         LinkPurpose::Raft => connection.with_pulse(Arc::clone(&remote.pulse), process),

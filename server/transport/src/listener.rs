@@ -119,13 +119,8 @@ impl Gate {
                 if let Err(error) = stream.set_nodelay() {
                     debug!("cannot set TCP_NODELAY: {error}");
                 }
-                let mut connection = Connection::new(
-                    stream,
-                    peer,
-                    AuthRole::Acceptor,
-                    purpose,
-                    context.liveness(),
-                );
+                let mut connection =
+                    Connection::new(stream, peer, AuthRole::Acceptor, purpose, &context.options);
                 self.serve_peer(&caller, &mut connection).await;
             }
             Err(HandshakeError::Left) => {

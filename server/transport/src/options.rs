@@ -12,8 +12,6 @@ use storage::ids::StoreId;
 use thiserror::Error;
 use tracing::warn;
 
-use crate::forward::ForwardLimits;
-
 /// A shorter secret can be guessed by an attacker who has recorded one handshake.
 const SECRET_ADVISED_BYTES: usize = 16;
 
@@ -108,17 +106,6 @@ impl Default for TransportOptions {
             snapshot_bytes_per_second: None,
             snapshot_timeout: Duration::from_secs(60),
             unauthenticated_connections: 64,
-        }
-    }
-}
-
-impl TransportOptions {
-    pub(crate) fn forward_limits(&self) -> ForwardLimits {
-        ForwardLimits {
-            queued: self.forward_queued,
-            queued_bytes: self.forward_queued_bytes,
-            in_flight: self.forward_in_flight,
-            timeout: self.forward_timeout,
         }
     }
 }
