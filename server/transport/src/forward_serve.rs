@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::os::notifier;
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use parking_lot::Mutex;
+use storage::proto::command::Request;
 use tokio::sync::Notify;
 
 use crate::connection::{Connection, IoEvent, LinkError};
@@ -60,17 +61,6 @@ impl ResponseQueue {
     }
 }
 
-/// The connection's end of the answer queue. Once it is dropped, answers are discarded.
-struct ResponseReceiver(Arc<ResponseQueue>);
-
-impl Drop for ResponseReceiver {
-    fn drop(&mut self) {
-        let mut queue = self.0.queue.lock();
-        queue.closed = true;
-        queue.answers.clear();
-    }
-}
-
 fn answer_bytes(result: &ForwardResult) -> usize {
     result.as_ref().map_or(0, response_bytes)
 }
@@ -103,103 +93,104 @@ impl Drop for Promise {
 
 /// Serves one connection until it ends.
 pub(crate) async fn serve(context: &TransportContext, connection: &mut Connection) -> LinkError {
-    let answers = Arc::new(ResponseQueue::default());
-    let _receiver = ResponseReceiver(Arc::clone(&answers));
-    let mut open = 0;
+    let mut serving = Serving {
+        context,
+        connection,
+        answers: Arc::default(),
+        open: 0,
+    };
     let end = tokio::select! {
-        end = run(context, connection, &answers, &mut open) => end,
+        end = serving.run() => end,
         () = context.closing() => {
-            fill(&answers, connection, &mut open, usize::MAX);
-            connection.finish(FINISH_LIMIT).await;
+            serving.fill(usize::MAX);
+            serving.connection.finish(FINISH_LIMIT).await;
             Err(LinkError::Shutdown)
         }
     };
     end.expect_err("a link runs until an error")
 }
 
-async fn run(
-    context: &TransportContext,
-    connection: &mut Connection,
-    answers: &Arc<ResponseQueue>,
-    open: &mut usize,
-) -> Result<(), LinkError> {
-    loop {
-        fill(answers, connection, open, BATCH_BYTES);
-        // Stop reading requests from a peer that does not read its answers.
-        let waiting_bytes = connection.out.remaining() + answers.queue.lock().bytes;
-        let may_read = waiting_bytes <= context.options.forward_queued_bytes;
-        let step = connection.step(&answers.wake, may_read).await?;
-        if step == IoEvent::Tick && connection.is_quiet() {
-            context.handler.out_of_reach(connection.peer);
-        }
-        if step == IoEvent::Read {
-            notifier::together(|| accept_all(context, connection, answers, open))?;
-        }
+/// A connection that is being served. Once this is dropped, answers are discarded.
+struct Serving<'s> {
+    context: &'s TransportContext,
+    connection: &'s mut Connection,
+    answers: Arc<ResponseQueue>,
+    /// Requests whose answers are not encoded yet.
+    open: usize,
+}
+
+impl Drop for Serving<'_> {
+    fn drop(&mut self) {
+        let mut queue = self.answers.queue.lock();
+        queue.closed = true;
+        queue.answers.clear();
     }
 }
 
-fn accept_all(
-    context: &TransportContext,
-    connection: &mut Connection,
-    answers: &Arc<ResponseQueue>,
-    open: &mut usize,
-) -> Result<(), LinkError> {
-    // The peer keeps to the same limit. A peer that exceeds twice the limit gets `Busy`.
-    let most = context.options.forward_in_flight * 2;
-    while let Some(frame) = connection.next(&[FrameKind::ForwardRequest, FrameKind::Ping])? {
-        let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;
-        *open += 1;
-        if has_room {
-            accept(context, answers, frame.payload, connection.is_late())?;
-        } else {
-            let (id, _) = take_request(frame.payload)?;
-            answers.push(id, Err(ForwardError::Busy));
+impl Serving<'_> {
+    async fn run(&mut self) -> Result<(), LinkError> {
+        loop {
+            self.fill(BATCH_BYTES);
+            // Stop reading requests from a peer that does not read its answers.
+            let waiting_bytes = self.connection.out.remaining() + self.answers.queue.lock().bytes;
+            let may_read = waiting_bytes <= self.context.options.forward_queued_bytes;
+            let step = self.connection.step(&self.answers.wake, may_read).await?;
+            if step == IoEvent::Tick && self.connection.is_quiet() {
+                self.context.handler.out_of_reach(self.connection.peer);
+            }
+            if step == IoEvent::Read {
+                notifier::together(|| self.accept_all())?;
+            }
         }
     }
-    Ok(())
-}
 
-fn accept(
-    context: &TransportContext,
-    answers: &Arc<ResponseQueue>,
-    payload: Bytes,
-    is_late: bool,
-) -> Result<(), LinkError> {
-    let (id, request) = take_request(payload)?;
-    let is_blocked = request.as_ref().is_some_and(|it| it.waiting.is_some());
-    if is_blocked {
-        answers.blocked.fetch_add(1, Ordering::Relaxed);
-    }
-    let promise = Promise {
-        id,
-        is_blocked,
-        answers: Arc::clone(answers),
-        kept: false,
-    };
-    match request {
-        Some(request) if is_late && !context.handler.takes_late(&request) => {
-            promise.keep(Err(ForwardError::Busy))
+    fn accept_all(&mut self) -> Result<(), LinkError> {
+        // The peer keeps to the same limit. A peer that exceeds twice the limit gets `Busy`.
+        let most = self.context.options.forward_in_flight * 2;
+        let expected = [FrameKind::ForwardRequest, FrameKind::Ping];
+        while let Some(frame) = self.connection.next(&expected)? {
+            let blocked = self.answers.blocked.load(Ordering::Relaxed);
+            let has_room = self.open.saturating_sub(blocked) < most;
+            self.open += 1;
+            let (id, request) = take_request(frame.payload)?;
+            if has_room {
+                self.accept(id, request);
+            } else {
+                self.answers.push(id, Err(ForwardError::Busy));
+            }
         }
-        Some(request) => context
-            .handler
-            .forwarded(request, Box::new(move |result| promise.keep(result))),
-        None => promise.keep(Err(ForwardError::Refused {
-            reason: "the request does not decode".to_owned(),
-        })),
+        Ok(())
     }
-    Ok(())
-}
 
-fn fill(
-    answers: &ResponseQueue,
-    connection: &mut Connection,
-    open: &mut usize,
-    up_to_bytes: usize,
-) {
-    while connection.out.remaining() < up_to_bytes
-        && let Some((id, result)) = answers.pop()
-    {
-        *open = open.saturating_sub(1);
-        push_response(&mut connection.out, id, result);
+    fn accept(&self, id: u64, request: Option<Request>) {
+        let is_blocked = request.as_ref().is_some_and(|it| it.waiting.is_some());
+        if is_blocked {
+            self.answers.blocked.fetch_add(1, Ordering::Relaxed);
+        }
+        let promise = Promise {
+            id,
+            is_blocked,
+            answers: Arc::clone(&self.answers),
+            kept: false,
+        };
+        let handler = &self.context.handler;
+        match request {
+            Some(request) if self.connection.is_late() && !handler.takes_late(&request) => {
+                promise.keep(Err(ForwardError::Busy))
+            }
+            Some(request) => handler.forwarded(request, Box::new(|result| promise.keep(result))),
+            None => promise.keep(Err(ForwardError::Refused {
+                reason: "the request does not decode".to_owned(),
+            })),
+        }
+    }
+
+    fn fill(&mut self, up_to_bytes: usize) {
+        while self.connection.out.remaining() < up_to_bytes
+            && let Some((id, result)) = self.answers.pop()
+        {
+            self.open = self.open.saturating_sub(1);
+            push_response(&mut self.connection.out, id, result);
+        }
     }
 }

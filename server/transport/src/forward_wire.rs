@@ -64,14 +64,10 @@ pub(crate) fn take_request(mut payload: Bytes) -> Result<(u64, Option<Request>),
 
 /// Appends an answer's frame. An answer too large for a frame becomes [`ForwardError::Unknown`]: it has been executed.
 pub(crate) fn push_response(out: &mut SendBuffer, id: u64, result: ForwardResult) {
-    let result = match result {
-        Ok(response) if response_bytes(&response) > FrameKind::ForwardResponse.max_bytes() => {
-            Err(ForwardError::Unknown)
-        }
-        other => other,
-    };
+    let max_bytes = FrameKind::ForwardResponse.max_bytes();
     let mut response = match result {
-        Ok(response) => response,
+        Ok(response) if response_bytes(&response) <= max_bytes => response,
+        Ok(_) => return push_error(out, id, &ForwardError::Unknown),
         Err(error) => return push_error(out, id, &error),
     };
     let replies = std::mem::take(&mut response.replies);
