@@ -34,9 +34,7 @@ pub struct ProcessId(u64);
 impl ProcessId {
     /// Draws the number for a node that starts now.
     pub fn draw() -> Result<Self, getrandom::Error> {
-        let mut number = [0; 8];
-        getrandom::fill(&mut number)?;
-        Ok(Self(u64::from_le_bytes(number)))
+        getrandom::u64().map(Self)
     }
 
     /// A new nonce of this process. 16 of its bytes are random, which is enough to prevent repeats.
@@ -60,23 +58,15 @@ impl ProcessId {
 /// HMAC-SHA256's output.
 pub(crate) type AuthProof = [u8; 32];
 
-/// What a connection is for. Each connection has one purpose, so that bulk data never delays a heartbeat.
+/// What a connection is for. Each connection has one purpose, so that bulk data never delays a heartbeat. The numbers are sent on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum LinkPurpose {
-    Raft,
-    Forward,
-    Snapshot,
+    Raft = 1,
+    Forward = 2,
+    Snapshot = 3,
 }
 
 impl LinkPurpose {
-    const fn byte(self) -> u8 {
-        match self {
-            Self::Raft => 1,
-            Self::Forward => 2,
-            Self::Snapshot => 3,
-        }
-    }
-
     const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             1 => Some(Self::Raft),
@@ -115,7 +105,7 @@ impl Hello {
         let mut out = &mut bytes[..];
         out.put_slice(MAGIC);
         out.put_u16_le(self.version);
-        out.put_u8(self.purpose.byte());
+        out.put_u8(self.purpose as u8);
         out.put_slice(&self.cluster_id);
         out.put_u64_le(self.from.get());
         out.put_u64_le(self.to.get());
@@ -207,14 +197,14 @@ pub(crate) fn verify(
 /// Why an acceptor turns a connection away. The byte goes first in a Refused frame, the text after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuthRefusal {
-    Malformed,
-    Version,
-    ClusterId,
-    UnknownStore,
-    OwnId,
-    WrongStore,
-    Secret,
-    Plain,
+    Malformed = 1,
+    Version = 2,
+    ClusterId = 3,
+    UnknownStore = 4,
+    OwnId = 5,
+    WrongStore = 6,
+    Secret = 7,
+    Plain = 8,
 }
 
 /// The code of the refusal that is sent to a node's second process. It is followed by a proof of [`AuthRole::Witness`] and the address of the
@@ -223,16 +213,7 @@ pub(crate) const TWIN_CODE: u8 = 9;
 
 impl AuthRefusal {
     pub(crate) const fn code(self) -> u8 {
-        match self {
-            Self::Malformed => 1,
-            Self::Version => 2,
-            Self::ClusterId => 3,
-            Self::UnknownStore => 4,
-            Self::OwnId => 5,
-            Self::WrongStore => 6,
-            Self::Secret => 7,
-            Self::Plain => 8,
-        }
+        self as u8
     }
 
     /// Says what to check; for the frame and for both logs.

@@ -121,7 +121,6 @@ impl LinkDirectory {
                 None => links.push(PeerLinks::start(context, store, addresses)),
             }
         }
-        links.sort_by_key(|links| links.remote.store);
         for gone in known.iter() {
             let store = gone.remote.store;
             if links.iter().all(|links| links.remote.store != store) {

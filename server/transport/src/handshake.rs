@@ -203,19 +203,6 @@ pub(crate) async fn dial<S: HandshakeIo>(
     secret: &[u8],
     to: StoreId,
     purpose: LinkPurpose,
-    limit: Duration,
-) -> Result<Option<ProcessId>, HandshakeError> {
-    timeout(limit, dial_unbounded(stream, identity, secret, to, purpose))
-        .await
-        .unwrap_or(Err(HandshakeError::TimedOut))
-}
-
-async fn dial_unbounded<S: HandshakeIo>(
-    stream: &mut S,
-    identity: &LinkIdentity,
-    secret: &[u8],
-    to: StoreId,
-    purpose: LinkPurpose,
 ) -> Result<Option<ProcessId>, HandshakeError> {
     let hello = Hello {
         version: PROTOCOL_VERSION,

@@ -354,10 +354,8 @@ impl Transport {
     /// Sends a request to another node and waits for its answer, at most about [`TransportOptions::forward_timeout`]. A caller that drops
     /// the future early must treat the outcome as unknown.
     pub async fn forward(&self, to: StoreId, request: Request) -> ForwardResult {
-        match self.links_to(to) {
-            Some(links) => links.forward.forward(request).await,
-            None => Err(ForwardError::NotSent),
-        }
+        let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
+        links.forward.forward(request).await
     }
 
     /// Forwards a client connection's request together with the requests of the other connections that are ready. The calling thread must
@@ -375,10 +373,8 @@ impl Transport {
 
     /// [`Self::forward`] for a blocked client: the answer may take any time.
     pub async fn forward_waiting(&self, to: StoreId, request: Request) -> ForwardResult {
-        match self.links_to(to) {
-            Some(links) => links.forward.forward_waiting(request).await,
-            None => Err(ForwardError::NotSent),
-        }
+        let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
+        links.forward.forward_waiting(request).await
     }
 
     /// All nodes to which this one has a link, or is dialing one.

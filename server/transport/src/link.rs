@@ -131,7 +131,7 @@ impl Dials {
 }
 
 /// Another node, and the state that the links to it share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RemoteNode {
     pub(crate) store: StoreId,
     addresses: Mutex<Addresses>,
@@ -207,15 +207,7 @@ impl RemoteNode {
                 list: addresses,
                 current: 0,
             }),
-            gone: watch::Sender::new(false),
-            connected: AtomicBool::new(false),
-            dials: Mutex::default(),
-            appeared: Notify::new(),
-            wants_tls: AtomicBool::new(false),
-            refused_secrets: AtomicUsize::new(0),
-            snapshot: SnapshotSends::default(),
-            pulse: Arc::default(),
-            doubted: Notify::new(),
+            ..Self::default()
         }
     }
 
@@ -330,9 +322,9 @@ async fn dial_at(
         &secret,
         remote.store,
         purpose,
-        context.options.handshake_timeout,
     );
-    let process = match greeted.await {
+    let greeted = timeout(context.options.handshake_timeout, greeted).await;
+    let process = match greeted.unwrap_or(Err(HandshakeError::TimedOut)) {
         Ok(process) => process,
         Err(error) => {
             if error.is_for_tls() {
@@ -533,11 +525,7 @@ impl Backoff {
 
 /// A random number in 0..1; 1 if the system has no randomness, which only costs the jitter.
 fn fraction() -> f64 {
-    let mut bytes = [0; 4];
-    match getrandom::fill(&mut bytes) {
-        Ok(()) => f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX),
-        Err(_) => 1.0,
-    }
+    getrandom::u32().map_or(1.0, |drawn| f64::from(drawn) / f64::from(u32::MAX))
 }
 
 /// Logs an outage without flooding: each new cause, its duration at intervals, and its end. Only the raft link reports it, because the
