@@ -64,9 +64,9 @@ use crate::time::clocks::Clocks;
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// How many election timeouts a deposed leader waits for the outcome of its proposals. The outcome is known once a new leader commits them,
-/// or other entries in their place. On a busy machine that takes several elections.
-const STALE_AFTER_ELECTIONS: u64 = 8;
+/// How long a deposed leader waits for the outcome of its proposals, in multiples of `election-timeout-min-ms` (the loyalty). The outcome is
+/// known once a new leader commits them, or other entries in their place. On a busy machine that takes several elections.
+const STALE_AFTER_LOYALTIES: u64 = 16;
 
 /// Entries that this Peer appended as a leader and that are not yet committed.
 pub(crate) struct UncommittedEntry {
@@ -651,8 +651,8 @@ impl Peer {
             if seen.leader == 0 {
                 self.election.on_step_down();
             }
-            let min_timeout_ns = STALE_AFTER_ELECTIONS * 2 * self.config.loyalty_ns();
-            self.stale_deadline_ns = Some(now.monotonic_ns + min_timeout_ns);
+            let wait_ns = STALE_AFTER_LOYALTIES * self.config.loyalty_ns();
+            self.stale_deadline_ns = Some(now.monotonic_ns + wait_ns);
         }
         self.reads.on_leader_change();
     }
