@@ -22,7 +22,7 @@ const MAX_APPEND_BYTES: u64 = 1 << 20;
 /// The most unanswered append messages to one follower.
 pub(crate) const MAX_INFLIGHT_APPENDS: usize = 256;
 
-/// Bytes of entries that a leader appends before a quorum has them; beyond it proposals are dropped and held.
+/// The most bytes of uncommitted entries on a leader. Beyond it, Raft drops proposals.
 const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 
 /// Bytes of committed entries that one Ready hands to the apply worker.

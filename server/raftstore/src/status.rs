@@ -13,7 +13,7 @@ use crate::membership::{Members, change_of_one};
 use crate::peer::{Peer, store_of};
 use crate::time::clocks::ClockApart;
 
-/// Election timeouts without an answer after which a Peer is called lost.
+/// Election timeouts without an answer after which a member counts as lost.
 const LOST_AFTER_ELECTIONS: u64 = 2;
 
 /// The role of this node's Peer.
@@ -229,8 +229,8 @@ impl Peer {
         }
     }
 
-    /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every election
-    /// timeout, so every member would seem lost for a moment.
+    /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every quorum
+    /// check, so every member would seem lost for a moment.
     pub(crate) fn answers(&self, id: u64) -> bool {
         let heard_ns = self.echoes.newest_ns(PeerId(id)).unwrap_or(0);
         let limit_ns = LOST_AFTER_ELECTIONS * self.config.min_timeout_ns();

@@ -38,6 +38,7 @@ pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
     /// Proposals wait while the log has reached this offset.
     end_offset: u64,
+    /// The time of the last tick.
     minded_ns: u64,
     /// When each held proposal began to wait, in queue order.
     waiting_ns: VecDeque<u64>,

@@ -201,9 +201,10 @@ impl Peer {
     }
 }
 
-/// The last known state of the data directory's file system.
+/// What a driver last learned about the disk.
 #[derive(Default)]
 pub(crate) struct Volume {
+    /// How often the free space had been measured.
     checks: u64,
     /// The kv engine is too far behind with compactions, so only deletions are accepted.
     is_behind: bool,

@@ -1,5 +1,5 @@
 //! The state of a Peer that may have lost the end of its log. It holds the answers of the leader, or of the other voters if there is no
-//! leader. The module `may_lack_tail` explains the rule.
+//! leader. The module `lost_tail` explains the rule.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,7 @@ type LastEntry = (u64, u64);
 pub(crate) struct TailGap {
     /// Nothing of a later term can be missing.
     pub(crate) term: u64,
+    /// A random number that tells this gap from earlier ones.
     pub(crate) number: u64,
     /// The term of the leader that reported an index, and that index. The gap closes when the log reaches it.
     pub(crate) until: Option<(u64, u64)>,

@@ -26,7 +26,6 @@
 //! | has led in `T` or later, and lost nothing since | its log has all that was committed in its term |
 //! | has the newest log of the reachable voters, and the wait for the others is over | see below |
 //! | runs a release that does not know this rule | it would go on without the rule anyway |
-//! | belongs to a release that does not know this rule | it would go on without it, as before |
 //!
 //! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
 //! gap are not a majority. In the second, there was no leader anywhere for [`TIMEOUT_MS`]. The Peer with the newest log should then lead,

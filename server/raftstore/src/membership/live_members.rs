@@ -30,7 +30,7 @@ pub(crate) struct LiveMembers {
     digest: u64,
     /// On a leader: the digest with which each member has answered last.
     digests: BTreeMap<StoreId, u64>,
-    /// The leader that sent it.
+    /// The leader that sent the list.
     sender: Option<StoreId>,
     /// This node is shutting down.
     pub(crate) is_stopping: bool,

@@ -586,7 +586,7 @@ impl Peer {
             || from.replica_id < self.replica_id_of(from.id)
     }
 
-    /// Whether messages from this Peer are accepted: it is a member, or its configuration is newer than the one here.
+    /// Whether messages of `from` are accepted: it is a member, or its configuration is newer than the one here.
     pub(crate) fn may_hear(&self, from: PeerId, conf_ver: u64) -> bool {
         let region = self.region();
         !self.knows_members()

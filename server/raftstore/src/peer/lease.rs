@@ -19,7 +19,7 @@ use storage::ids::PeerId;
 
 use crate::time::clock::monotonic_ns;
 
-/// The length of a lease, in percent of the shortest election timeout. The rest is a margin for clock drift.
+/// The length of a lease, in percent of [`crate::PeerConfig::loyalty_ns`]. The rest is a margin for clock drift.
 pub(crate) const LEASE_MARGIN_PERCENT: u64 = 85;
 
 /// Until when this node may answer reads of the Region on its own. Shared with every connection.
@@ -73,7 +73,7 @@ impl Lease {
     }
 }
 
-/// The newest stamp that each voter has echoed in the present term.
+/// The newest stamp that each member has echoed in the present term.
 #[derive(Debug, Default)]
 pub(crate) struct Echoes {
     newest_ns: BTreeMap<PeerId, u64>,

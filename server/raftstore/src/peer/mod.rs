@@ -68,7 +68,7 @@ const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 /// known once a new leader commits them, or other entries in their place. On a busy machine that takes several elections.
 const STALE_AFTER_LOYALTIES: u64 = 16;
 
-/// Entries that this Peer appended as a leader and that are not yet committed.
+/// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
 pub(crate) struct UncommittedEntry {
     pub(crate) index: LogIndex,
     pub(crate) term: Term,
@@ -131,7 +131,7 @@ pub struct Peer {
     seen: SeenLeadership,
     lease: Arc<Lease>,
     pub(crate) echoes: Echoes,
-    /// The term, the id and the newest stamp of the present leader.
+    /// The term, id and newest stamp of the leader that was heard last.
     heard: Option<(u64, u64, u64)>,
     /// Index of the first entry of the term that this Peer leads.
     term_start: Option<LogIndex>,
@@ -315,7 +315,7 @@ impl Peer {
             .map(store_of)
     }
 
-    /// Last index handed to and executed by the apply worker.
+    /// The last index that is known to be executed.
     pub fn applied(&self) -> LogIndex {
         self.applied
     }

@@ -24,7 +24,7 @@ use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
 use crate::time::clock::Now;
 
-/// The context of an entry whose commands may take long: see [`CommittedEntry::takes_long`].
+/// The context of an entry whose commands may take long: see [`crate::CommittedEntry::takes_long`].
 const TAKES_LONG: &[u8] = b"takes long";
 
 /// Bytes of an entry besides its requests: more than the header ever takes.
@@ -84,7 +84,7 @@ fn outcome(result: Result<RaftCmdResponse>) -> Outcome {
     }
 }
 
-/// What the store thread does on behalf of the Region itself.
+/// An entry that the leader proposes without a client.
 pub enum Upkeep {
     /// Remove expired keys.
     DeleteExpired(Vec<ExpiredKey>),
@@ -183,7 +183,7 @@ impl Peer {
     }
 
     fn propose_now(&mut self, proposals: Vec<Proposal>, now: Now) {
-        // Nearly always they become one entry.
+        // The proposals nearly always fit one entry.
         let mut coalesced = Coalesced {
             requests: Vec::with_capacity(proposals.len()),
             callbacks: Vec::with_capacity(proposals.len()),

@@ -147,7 +147,7 @@ impl Rest {
 }
 
 impl Peer {
-    /// Whether this leader's last tick sent its regular heartbeat. `None` if this Peer sends no heartbeats.
+    /// Whether this leader's last tick sent Raft's own heartbeat. `None` if this Peer sends no heartbeats.
     pub(crate) fn has_just_beaten(&self) -> Option<bool> {
         (self.is_leader() && !self.is_only_member()).then(|| self.raw.raft.heartbeat_elapsed() == 0)
     }

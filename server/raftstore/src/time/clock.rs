@@ -1,4 +1,4 @@
-//! The two clocks that the caller passes to the Raft core, which never reads a clock itself. `crate::time` derives the Region's time.
+//! The two clocks that a driver passes to its Peer, which never reads a clock itself. `crate::time` derives the Region's time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
