@@ -223,7 +223,7 @@ impl Machine {
         &self.pressure
     }
 
-    /// The Region's memory: readers share the lock, only the apply worker writes.
+    /// The Region's memory. Readers share the lock; writers use [`Self::change`].
     pub fn dataset(&self) -> &Arc<RwLock<Dataset>> {
         &self.dataset
     }

@@ -118,6 +118,7 @@ impl Failures {
     }
 }
 
+/// Whether a replication entry takes effect.
 fn counts(
     action: PrimaryAction,
     reported: &Primary,

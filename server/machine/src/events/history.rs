@@ -255,7 +255,7 @@ impl EventHistory {
         }
     }
 
-    /// Returns the records of whole entries later than `after`. With `skips` it returns no records, and reports them as missing.
+    /// Returns the records of whole entries later than `after`. With `skips` it returns none, and reports messages and changes as missing.
     pub fn read(&self, after: LogIndex, skips: bool) -> HistoryPage {
         let state = self.state.lock();
         let mut reading = HistoryPage {

@@ -50,7 +50,7 @@ use crate::script::runnable::{Runnable, named};
 /// The fuel of a script in an entry, below the level [`SCRIPT_WORK`].
 const FORMER_MOST_FUEL: u64 = 100_000_000;
 
-/// A long read that EVALSHA does not know yet runs again in an entry if it used at most an entry's fuel divided by this.
+/// A new script that ran as a long read runs again in an entry, for EVALSHA, if it used at most an entry's fuel divided by this.
 const RUN_AGAIN_UP_TO_ONE_IN: u64 = 10;
 
 /// The fuel of a read on a thread that serves other clients: tens of milliseconds. An entry always allows at least as much.
@@ -155,7 +155,7 @@ const OWN: [(&str, i32, ConnectionCommands); 8] = [
 /// The state of a script's run, as a read or in an entry.
 struct RunContext {
     rights: Rights,
-    /// Only in a sharded cluster.
+    /// The keys that it may use, in a sharded cluster.
     fence: Option<KeyScope>,
     caller: Caller,
     db: DbIndex,

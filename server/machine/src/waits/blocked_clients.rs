@@ -119,7 +119,7 @@ impl Execution<'_, '_> {
         waits.serve_readers(touches, self.txn.dataset(), self.txn.now_ms())
     }
 
-    /// Tries the blocked client at this position of the standby. True if it is served, now or earlier.
+    /// Tries the blocked client at this position of [`EntryWaiters`]. True if it is served, now or earlier.
     fn serve_early(&mut self, at: usize) -> storage::Result<bool> {
         let (blocked_client, None) = &self.standby.blocked_clients[at] else {
             return Ok(true);
