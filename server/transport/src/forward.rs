@@ -18,7 +18,7 @@ use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use thiserror::Error;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use crate::auth::LinkPurpose;
 use crate::connection::{Connection, IoEvent, LinkError};
