@@ -64,8 +64,8 @@ use crate::time::clocks::Clocks;
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// How long a deposed leader waits for the outcome of its proposals, in multiples of `election-timeout-min-ms` (the loyalty). The outcome is
-/// known once a new leader commits them, or other entries in their place. On a busy machine that takes several elections.
+/// How long a deposed leader waits for the outcome of its proposals, in multiples of `election-timeout-min-ms` (the loyalty). The outcome
+/// is known once a new leader commits them, or other entries in their place. On a busy machine that takes several elections.
 const STALE_AFTER_LOYALTIES: u64 = 16;
 
 /// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
