@@ -96,11 +96,11 @@ impl<'c> PipelineRunner<'c> {
                 None => out.null_array(),
             },
             Ok(Err(true)) => out.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
-            Err(failure) => failure::write(&failure, 1, &mut out),
+            Err(failure) => out.error(&failure::text(&failure)),
         }
         if self.out[mark..].starts_with(b"-") {
-            let error = self.out[mark..].to_vec();
-            shared.store.stats.add_error(Some(id), false, &error);
+            let error = &self.out[mark..];
+            shared.store.stats.add_error(Some(id), false, error);
         }
         self.count_wait(id, at, self.out.len() - mark, times);
     }

@@ -257,8 +257,7 @@ impl<'c> PipelineRunner<'c> {
                         let (level, what) = (entry.spec.level, entry.spec.name);
                         let asked = shared.regions.require(level, what);
                         if let Err(failure) = Box::pin(asked).await {
-                            let error = CommandError::reply(failure::text(&failure));
-                            self.refuse(shared, &args, &error);
+                            self.refuse(shared, &args, &failure.into());
                             self.settle_reply(mark);
                             at += 1;
                             continue;
@@ -419,15 +418,7 @@ impl<'c> PipelineRunner<'c> {
     ) -> usize {
         let mark = self.out.len();
         self.session.client.note_writing(false);
-        let response = ran.unwrap_or_else(|failure| {
-            let mut errors = BytesMut::new();
-            failure::write(
-                &failure,
-                ids.len(),
-                &mut Writer::new(&mut errors, self.session.protocol),
-            );
-            response_of(errors.freeze())
-        });
+        let response = ran.unwrap_or_else(|it| response_of(failure::replies(&it, ids.len())));
         let mut answered = 0;
         match ids {
             &[id] => {
@@ -629,11 +620,7 @@ impl<'c> PipelineRunner<'c> {
     ) {
         if let Err(error) = result {
             self.out.truncate(mark);
-            self.write_error(&error);
-            self.shared
-                .store
-                .stats
-                .add_error(Some(entry.id), false, &self.out[mark..]);
+            self.answer_error(Some(entry.id), false, &error);
         }
         self.batch_stats.push(entry.id, self.out.len() - mark);
         let batch = self.batch_stats.stop_clock(BatchKind::Other);
@@ -648,22 +635,22 @@ impl<'c> PipelineRunner<'c> {
             return;
         }
         self.log_if_denied(args);
-        let mark = self.out.len();
-        self.write_error(error);
-        let id = args
-            .first()
-            .and_then(|name| shared.registry.by_name(name))
-            .map(|entry| entry.id);
-        shared.store.stats.add_error(id, true, &self.out[mark..]);
+        let entry = args.first().and_then(|name| shared.registry.by_name(name));
+        self.answer_error(entry.map(|entry| entry.id), true, error);
         self.batch_stats.restart();
     }
 
-    pub(crate) fn write_error(&mut self, error: &CommandError) {
-        let mut out = Writer::new(self.out, self.session.protocol);
+    /// Writes an error reply, and counts it for the command `id`. `rejected` means that the command was not executed.
+    pub(crate) fn answer_error(&mut self, id: Option<usize>, rejected: bool, error: &CommandError) {
+        let mark = self.out.len();
         match error {
-            CommandError::Reply(text) => out.error_bytes(text),
+            CommandError::Reply(text) => {
+                Writer::new(self.out, self.session.protocol).error_bytes(text)
+            }
             CommandError::Storage(error) => unreadable(error),
         }
+        let stats = &self.shared.store.stats;
+        stats.add_error(id, rejected, &self.out[mark..]);
     }
 
     /// Drops the reply since `mark` if the client does not want it.

@@ -170,7 +170,7 @@ impl PipelineRunner<'_> {
         }
         if let Err(failure) = Box::pin(come_into_force(self.shared)).await {
             self.session.multi = Multi::Refused;
-            return Err(CommandError::reply(failure::text(&failure)));
+            return Err(failure.into());
         }
         let queue = MultiQueue::default();
         self.session.client.note_queue(Some(&queue));
@@ -191,19 +191,9 @@ impl PipelineRunner<'_> {
             let text = "ERR WATCH inside MULTI is not allowed";
             return Err(CommandError::reply(text));
         }
-        let watched = async {
-            come_into_force(self.shared).await?;
-            watch::begin(
-                &self.shared.regions,
-                self.session.db,
-                &mut self.session.watch,
-                keys,
-            )
-            .await
-        };
-        watched
-            .await
-            .map_err(|failure| CommandError::reply(failure::text(&failure)))?;
+        come_into_force(self.shared).await?;
+        let (regions, db) = (&self.shared.regions, self.session.db);
+        watch::begin(regions, db, &mut self.session.watch, keys).await?;
         self.ok()
     }
 
@@ -235,10 +225,8 @@ impl PipelineRunner<'_> {
                 return Ok(());
             }
             ExecResult::Failed(failure) => {
-                let error = CommandError::reply(failure::text(&failure));
-                let mark = self.out.len();
-                self.write_error(&error);
-                let reply = self.out[mark..].to_vec();
+                let reply = failure::replies(&failure, 1);
+                self.out.extend_from_slice(&reply);
                 let batch = self.batch_stats.stop_clock(BatchKind::Other);
                 others.iter().for_each(|ids| self.answer_whole(ids, &reply));
                 self.count_from(&batch, behind);
@@ -415,12 +403,7 @@ impl PipelineRunner<'_> {
         for queued in queue.iter() {
             let entry = &shared.registry.entries()[queued.id];
             if let Some(denial) = queued.denial {
-                let mark = self.out.len();
-                self.write_error(&denial.error_at_exec());
-                shared
-                    .store
-                    .stats
-                    .add_error(Some(entry.id), true, &self.out[mark..]);
+                self.answer_error(Some(entry.id), true, &denial.error_at_exec());
                 continue;
             }
             match entry.runs {

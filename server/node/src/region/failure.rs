@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use commands::budget::{self, TOO_LARGE_TO_LOAD};
 use commands::error::CommandError;
 use machine::framing;
-use resp::Writer;
+use resp::{Protocol, Writer};
 use storage::ids::StoreId;
 use transport::ForwardError;
 
@@ -151,12 +152,14 @@ pub fn to_forward_error(error: raftstore::Error) -> ForwardError {
     }
 }
 
-/// Writes the failure's error reply once for each command of a batch.
-pub fn write(failure: &Failure, commands: usize, out: &mut Writer<'_>) {
-    let text = text(failure);
+/// The failure's error reply, once for each command of a batch. Both protocols encode an error alike.
+pub fn replies(failure: &Failure, commands: usize) -> Bytes {
+    let (text, mut replies) = (text(failure), BytesMut::new());
+    let mut out = Writer::new(&mut replies, Protocol::Resp2);
     for _ in 0..commands {
         out.error(&text);
     }
+    replies.freeze()
 }
 
 /// The text of the error reply for a failure.
@@ -195,10 +198,8 @@ pub fn text(failure: &Failure) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Failure, Refusal, write};
-    use bytes::BytesMut;
+    use super::{Failure, Refusal, replies};
     use raftstore::Error;
-    use resp::{Protocol, Writer};
     use std::time::Duration;
     use transport::ForwardError;
 
@@ -213,9 +214,7 @@ mod tests {
     ];
 
     fn text(failure: &Failure) -> String {
-        let mut bytes = BytesMut::new();
-        write(failure, 1, &mut Writer::new(&mut bytes, Protocol::Resp2));
-        String::from_utf8(bytes.to_vec()).expect("ASCII")
+        String::from_utf8(replies(failure, 1).to_vec()).expect("ASCII")
     }
 
     #[test]
@@ -232,9 +231,8 @@ mod tests {
 
     #[test]
     fn every_command_of_a_batch_is_answered() {
-        let mut bytes = BytesMut::new();
         let failure = Failure::Refused(Refusal::NoLeader(Duration::from_secs(2)));
-        write(&failure, 3, &mut Writer::new(&mut bytes, Protocol::Resp3));
+        let bytes = replies(&failure, 3);
         assert_eq!(bytes.iter().filter(|byte| **byte == b'-').count(), 3);
     }
 }

@@ -378,14 +378,9 @@ impl BatchSplit {
 
     /// Adds an error to the answers, and returns its position.
     fn error(&mut self, failure: &Failure) -> (usize, Range<usize>) {
-        let mut error = BytesMut::new();
-        failure::write(
-            failure,
-            1,
-            &mut Writer::new(&mut error, machine::protocol(self.request.protocol)),
-        );
+        let error = failure::replies(failure, 1);
         let place = (self.answers.len(), 0..error.len());
-        self.answers.push(error.freeze());
+        self.answers.push(error);
         place
     }
 }

@@ -41,7 +41,6 @@ use base::session::Reads;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{LocalBoxFuture, join_all};
 use machine::{RequestKind, framing};
-use resp::Writer;
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -291,10 +290,7 @@ impl Regions {
             };
             match Box::pin(self.run(&single, reads)).await {
                 Ok(response) => replies.extend_from_slice(&response.replies),
-                Err(failure) => {
-                    let protocol = machine::protocol(batch.request.protocol);
-                    failure::write(&failure, 1, &mut Writer::new(&mut replies, protocol));
-                }
+                Err(failure) => replies.extend_from_slice(&failure::replies(&failure, 1)),
             }
         }
         replies.freeze()
