@@ -63,18 +63,6 @@ pub enum CommandHandler {
     Transaction(&'static TransactionCommand),
 }
 
-impl CommandHandler {
-    /// The command's specification.
-    pub fn spec(self) -> &'static Spec {
-        match self {
-            Self::Data(command) => &command.spec,
-            Self::Session(command) => &command.spec,
-            Self::Admin(command) => &command.spec,
-            Self::Transaction(command) => &command.spec,
-        }
-    }
-}
-
 /// A command or subcommand.
 pub struct RegistryEntry {
     /// Its specification.
@@ -123,76 +111,53 @@ impl Registry {
             slots: Vec::new(),
             renamed: Vec::new(),
         };
-        for row in FAMILIES.iter().flat_map(|family| family.iter()) {
-            registry.add(row, CommandHandler::Data);
-            registry.attach_all(row.spec.name, admin);
+        for row in FAMILIES.iter().copied().flatten() {
+            registry.add(row, CommandHandler::Data, admin);
         }
-        for row in session.iter().flat_map(|family| family.iter()) {
-            registry.add(row, CommandHandler::Session);
-            registry.attach_all(row.spec.name, admin);
+        for row in session.iter().copied().flatten() {
+            registry.add(row, CommandHandler::Session, admin);
         }
-        let admin = admin.iter().flat_map(|family| family.iter());
+        let admin = admin.iter().copied().flatten();
         for row in admin.filter(|row| !row.spec.name.contains('|')) {
-            registry.add(row, CommandHandler::Admin);
+            registry.add(row, CommandHandler::Admin, &[]);
         }
         for row in TRANSACTION_COMMANDS {
-            registry.add(row, CommandHandler::Transaction);
+            registry.add(row, CommandHandler::Transaction, &[]);
         }
         registry.index();
         registry
     }
 
+    /// Adds a command, then its own subcommands, then the rows of `admin` that are subcommands of it.
     fn add<H>(
         &mut self,
         row: &'static Command<H>,
         runs: impl Fn(&'static Command<H>) -> CommandHandler,
+        admin: &[&'static [AdminCommand]],
     ) {
         let id = self.entries.len();
-        let subcommands = id + 1..id + 1 + row.subcommands.len();
-        self.entries.push(RegistryEntry {
-            spec: &row.spec,
-            profile: Profile::of(&row.spec),
-            runs: runs(row),
-            id,
-            subcommands,
-        });
+        self.push(&row.spec, runs(row));
         for sub in row.subcommands {
-            let id = self.entries.len();
-            self.entries.push(RegistryEntry {
-                spec: &sub.spec,
-                profile: Profile::of(&sub.spec),
-                runs: runs(sub),
-                id,
-                subcommands: id..id,
-            });
+            self.push(&sub.spec, runs(sub));
         }
-    }
-
-    /// Adds the rows of `admin` that are subcommands of `container`, which was added last.
-    fn attach_all(&mut self, container: &str, admin: &[&'static [AdminCommand]]) {
-        for row in admin.iter().flat_map(|family| family.iter()) {
-            let place = row.spec.name.split_once('|');
-            if place.is_some_and(|(of, _)| of == container) {
-                self.attach(row);
+        for sub in admin.iter().copied().flatten() {
+            let names = sub.spec.name.split_once('|');
+            if names.is_some_and(|(container, _)| container == row.spec.name) {
+                self.push(&sub.spec, CommandHandler::Admin(sub));
             }
         }
+        self.entries[id].subcommands = id + 1..self.entries.len();
     }
 
-    /// Adds a subcommand to the container that was added last.
-    fn attach(&mut self, row: &'static AdminCommand) {
+    fn push(&mut self, spec: &'static Spec, runs: CommandHandler) {
         let id = self.entries.len();
         self.entries.push(RegistryEntry {
-            spec: &row.spec,
-            profile: Profile::of(&row.spec),
-            runs: CommandHandler::Admin(row),
+            spec,
+            profile: Profile::of(spec),
+            runs,
             id,
             subcommands: id..id,
         });
-        let containers = self.entries.iter_mut().rev();
-        let mut containers = containers.filter(|entry| !entry.spec.name.contains('|'));
-        if let Some(container) = containers.next() {
-            container.subcommands.end = id + 1;
-        }
     }
 
     fn index(&mut self) {
