@@ -3,8 +3,8 @@
 
 use base::session::{Multi, Session};
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{DataHandler, Flags};
-use machine::{Call, Reach};
+use commands::spec::Flags;
+use machine::Reach;
 use storage::proto::store::LinkState;
 
 use super::{pause, redirect};
@@ -90,16 +90,12 @@ fn permitted(
     }
     user.check(&entry.profile, args, session.next_db())
         .map_err(|denial| denial.error(user, &entry.profile))?;
-    if runs_script(entry) && shared.store.users.version() == 0 {
+    if entry.runs_script() && shared.store.users.version() == 0 {
         return Err(CommandError::reply(
             "TRYAGAIN scripts of this user can run when the users are replicated: start or update all nodes",
         ));
     }
     Ok(())
-}
-
-fn runs_script(entry: &RegistryEntry) -> bool {
-    matches!(entry.runs, CommandHandler::Data(command) if matches!(command.handler, DataHandler::Program(_)))
 }
 
 /// Whether this command passes `test`, or is the EXEC of one that does.
@@ -110,10 +106,8 @@ fn involves(
     session: &Session,
     test: impl Fn(&RegistryEntry) -> bool,
 ) -> bool {
-    match (entry.runs, &session.multi) {
-        (CommandHandler::Transaction(command), Multi::Queueing(queue))
-            if command.handler == Verb::Exec =>
-        {
+    match &session.multi {
+        Multi::Queueing(queue) if entry.is(Verb::Exec) => {
             let entries = shared.registry.entries();
             queue.iter().any(|queued| test(&entries[queued.id]))
         }
@@ -130,29 +124,19 @@ fn check_atomic(
     session: &Session,
     args: &[&[u8]],
 ) -> CommandResult {
-    match (entry.runs, &session.multi) {
-        (CommandHandler::Data(command), Multi::Queueing(_)) if shared.regions.is_sharded() => {
-            Reach::of(Call {
-                command,
-                args,
-                first,
-            })
-            .within(None)
-            .map(drop)
-            .map_err(CommandError::reply)
-        }
-        _ => Ok(()),
+    if matches!(session.multi, Multi::Queueing(_))
+        && shared.regions.is_sharded()
+        && let Some(call) = entry.call(args, first)
+    {
+        Reach::of(call).within(None).map_err(CommandError::reply)?;
     }
+    Ok(())
 }
 
 fn memory(entry: &RegistryEntry, first: usize, shared: &Shared, args: &[&[u8]]) -> CommandResult {
-    let is_full = || match entry.runs {
-        CommandHandler::Data(command) => shared.regions.is_out_of_memory_for(Call {
-            command,
-            args,
-            first,
-        }),
-        _ => shared.regions.any(Region::is_out_of_memory),
+    let is_full = || match entry.call(args, first) {
+        Some(call) => shared.regions.is_out_of_memory_for(call),
+        None => shared.regions.any(Region::is_out_of_memory),
     };
     if entry.spec.flags.has(Flags::DENYOOM) && is_full() {
         Err(CommandError::OUT_OF_MEMORY)
@@ -207,7 +191,7 @@ fn unsupervised(
 #[inline]
 fn fresh(entry: &RegistryEntry, shared: &Shared, session: &Session) -> CommandResult {
     let needs_link = |entry: &RegistryEntry| {
-        runs_script(entry)
+        entry.runs_script()
             || !(entry.spec.flags.has(Flags::STALE) || entry.spec.name.starts_with("raft."))
     };
     if shared.regions.root().has_primary()
@@ -234,9 +218,7 @@ fn writable(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
 /// A node that was removed reaches no subscriber of the cluster.
 #[inline]
 fn heard(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
-    let publishes =
-        matches!(entry.runs, CommandHandler::Admin(command) if command.traits.publishes);
-    if publishes && shared.store.transport().is_some_and(|it| it.is_expelled()) {
+    if entry.publishes() && shared.store.transport().is_some_and(|it| it.is_expelled()) {
         Err(Failure::Refused(Refusal::NoMember).into())
     } else {
         Ok(())

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{Ordering, fence};
 
 use base::session::{Multi, Session};
-use commands::spec::{DataHandler, Flags};
+use commands::spec::Flags;
 use machine::{counts_as_write, declares_no_writes};
 
 use super::hang_up::hang_up;
@@ -69,11 +69,10 @@ pub(super) fn holds(
 /// Whether a command reads or changes data, or counts as one that does.
 pub(super) fn concerns_data(entry: &RegistryEntry) -> bool {
     let flags = entry.spec.flags;
-    match entry.runs {
-        CommandHandler::Data(command) if matches!(command.handler, DataHandler::Program(_)) => true,
-        CommandHandler::Admin(command) if command.traits.publishes => true,
-        _ => flags.has(Flags::READONLY) || flags.has(Flags::WRITE),
-    }
+    entry.runs_script()
+        || entry.publishes()
+        || flags.has(Flags::READONLY)
+        || flags.has(Flags::WRITE)
 }
 
 /// Whether a command counts as a write. EXEC does if one of its commands does. So does one that publishes, as in Redis.
@@ -83,18 +82,14 @@ fn may_change(shared: &Shared, session: &Session, entry: &RegistryEntry, args: &
             let dataset = shared.regions.root().memory();
             declares_no_writes(&dataset, program, args[1])
         }),
-        CommandHandler::Transaction(command) if command.handler == Verb::Exec => {
-            match &session.multi {
-                Multi::Queueing(queue) => queue.iter().any(|queued| {
-                    let entry = &shared.registry.entries()[queued.id];
-                    may_change(shared, session, entry, &queued.args)
-                }),
-                Multi::No | Multi::Refused => false,
-            }
-        }
-        CommandHandler::Admin(command) => {
-            command.traits.publishes || entry.spec.flags.has(Flags::WRITE)
-        }
+        _ if entry.is(Verb::Exec) => match &session.multi {
+            Multi::Queueing(queue) => queue.iter().any(|queued| {
+                let entry = &shared.registry.entries()[queued.id];
+                may_change(shared, session, entry, &queued.args)
+            }),
+            Multi::No | Multi::Refused => false,
+        },
+        CommandHandler::Admin(_) => entry.publishes() || entry.spec.flags.has(Flags::WRITE),
         _ => false,
     }
 }

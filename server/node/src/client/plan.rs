@@ -36,32 +36,19 @@ pub(super) fn plan(
     let mut commands = 0;
     for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
         let entry = &shared.registry.entries()[queued.id];
-        match entry.runs {
-            CommandHandler::Data(command) => {
-                builder.push(Call {
-                    command,
-                    args: &queued.args,
-                    first: queued.first,
-                });
-                commands += 1;
-            }
-            CommandHandler::Session(_) => {
-                if let Some(db) = selects(shared, entry, &queued.args) {
-                    let db = db.get().into();
-                    transaction.selected.push(Selected { from: commands, db });
-                }
-            }
-            CommandHandler::Admin(command)
-                if command.traits.publishes && session.publishes_in_entry =>
-            {
-                transaction.published.push(Published {
-                    before: commands,
-                    is_sharded: !command.spec.keys.is_none(),
-                    channel: Bytes::copy_from_slice(queued.args[1]),
-                    text: Bytes::copy_from_slice(queued.args[2]),
-                });
-            }
-            _ => {}
+        if let Some(call) = entry.call(&queued.args, queued.first) {
+            builder.push(call);
+            commands += 1;
+        } else if let Some(db) = selects(shared, entry, &queued.args) {
+            let db = db.get().into();
+            transaction.selected.push(Selected { from: commands, db });
+        } else if entry.publishes() && session.publishes_in_entry {
+            transaction.published.push(Published {
+                before: commands,
+                is_sharded: !entry.spec.keys.is_none(),
+                channel: Bytes::copy_from_slice(queued.args[1]),
+                text: Bytes::copy_from_slice(queued.args[2]),
+            });
         }
     }
     let publishes = !transaction.published.is_empty();
@@ -88,13 +75,8 @@ pub(super) fn plan(
 pub(super) fn selects(shared: &Shared, entry: &RegistryEntry, args: &[&[u8]]) -> Option<DbIndex> {
     let is_select =
         matches!(entry.runs, CommandHandler::Session(command) if command.traits.selects);
-    let exists = || {
-        shared
-            .store
-            .databases
-            .check(entry.spec.databases, args)
-            .is_ok()
-    };
+    let databases = &shared.store.databases;
+    let exists = || databases.check(entry.spec.databases, args).is_ok();
     (is_select && !shared.store.cluster_enabled && exists())
         .then(|| db_index(&mut Args::new(args)).ok())?
 }

@@ -33,7 +33,7 @@ impl PipelineRunner<'_> {
 
     /// If `next` is EXEC: decides how its messages are published, and finds the start of its subscriptions.
     pub(super) async fn prepare_exec(&mut self, next: &Dispatch<'_, '_>) {
-        let is_exec = matches!(next, Dispatch::Transaction(_, it, _) if it.handler == Verb::Exec);
+        let is_exec = matches!(next, Dispatch::Transaction(_, Verb::Exec, _));
         let (Multi::Queueing(queue), true) = (&self.session.multi, is_exec) else {
             return;
         };

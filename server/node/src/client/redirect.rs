@@ -57,9 +57,7 @@ fn check_slot(
             exists_in_cluster(shared, command, args)?;
             reads_here(session, command, args)
         }
-        CommandHandler::Transaction(command) if command.handler == Verb::Watch => {
-            session.reads.are_local() && has_all_slots(shared)
-        }
+        _ if entry.is(Verb::Watch) => session.reads.are_local() && has_all_slots(shared),
         // As in Redis, any node takes SUNSUBSCRIBE.
         _ if matches!(entry.spec.name, "ssubscribe" | "spublish") => has_all_slots(shared),
         _ => return Ok(()),

@@ -32,7 +32,7 @@ use crate::region::failure::{self, Failure};
 use crate::region::{ReadLoads, Region};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
-use crate::services::registry::{CommandHandler, RegistryEntry, TransactionCommand};
+use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
 use crate::store::pause::PauseMode;
 use crate::store::unreadable;
@@ -128,11 +128,7 @@ pub(crate) enum Dispatch<'r, 'p> {
         RequestArgs<'p>,
     ),
     Admin(&'r RegistryEntry, &'static AdminCommand, RequestArgs<'p>),
-    Transaction(
-        &'r RegistryEntry,
-        &'static TransactionCommand,
-        RequestArgs<'p>,
-    ),
+    Transaction(&'r RegistryEntry, Verb, RequestArgs<'p>),
     Refused(CommandError, RequestArgs<'p>),
     /// It waits while a pause of this mode lasts.
     Paused(&'r RegistryEntry, PauseMode),
@@ -285,9 +281,8 @@ impl<'c> PipelineRunner<'c> {
                 Dispatch::Admin(entry, command, args) => {
                     Box::pin(self.run_admin(entry, command, &args)).await
                 }
-                Dispatch::Transaction(entry, command, args) => {
-                    self.run_transaction(entry, command.handler, &args, at)
-                        .await;
+                Dispatch::Transaction(entry, verb, args) => {
+                    self.run_transaction(entry, verb, &args, at).await;
                 }
                 Dispatch::Refused(error, args) => self.refuse_at_gate(&args, error),
                 // It has waited above.
@@ -695,7 +690,7 @@ pub(crate) fn gate<'r, 'p>(
         }
         CommandHandler::Session(command) => Dispatch::Session(entry, command, first, args),
         CommandHandler::Admin(command) => Dispatch::Admin(entry, command, args),
-        CommandHandler::Transaction(command) => Dispatch::Transaction(entry, command, args),
+        CommandHandler::Transaction(command) => Dispatch::Transaction(entry, command.handler, args),
     }
 }
 

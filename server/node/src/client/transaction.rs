@@ -77,10 +77,8 @@ impl PipelineRunner<'_> {
     pub(super) async fn in_multi(&mut self, next: Dispatch<'_, '_>, at: usize) -> usize {
         let refused = matches!(self.session.multi, Multi::Refused);
         let (entry, first, args) = match next {
-            Dispatch::Transaction(entry, command, args) if command.handler != Verb::Unwatch => {
-                return self
-                    .run_transaction(entry, command.handler, &args, at)
-                    .await;
+            Dispatch::Transaction(entry, verb, args) if verb != Verb::Unwatch => {
+                return self.run_transaction(entry, verb, &args, at).await;
             }
             Dispatch::Session(entry, command, first, args) if command.traits.never_waits => {
                 self.run_session(entry, command, first, &args);
@@ -136,10 +134,8 @@ impl PipelineRunner<'_> {
 
     /// Refuses a command. After MULTI this breaks the transaction, and a refused EXEC discards it.
     pub(super) fn refuse_at_gate(&mut self, args: &[&[u8]], error: CommandError) {
-        let ends = self.shared.registry.by_name(args[0]).is_some_and(|entry| {
-            matches!(entry.runs, CommandHandler::Transaction(command) if command.handler == Verb::Exec)
-        });
-        if ends {
+        let entry = self.shared.registry.by_name(args[0]);
+        if entry.is_some_and(|entry| entry.is(Verb::Exec)) {
             self.leave();
             let text = error.to_string();
             let reason = text.strip_prefix("ERR ").unwrap_or(&text);
@@ -316,7 +312,7 @@ impl PipelineRunner<'_> {
             at < self.pipeline.len()
                 && matches!(
                     gate(self.shared, self.session, self.pipeline.args(at)),
-                    Dispatch::Transaction(_, command, _) if command.handler == verb
+                    Dispatch::Transaction(_, found, _) if found == verb
                 )
         };
         let is_short = self.shared.regions.any(Region::is_out_of_memory)

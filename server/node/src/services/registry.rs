@@ -3,7 +3,8 @@
 use base::acl::Profile;
 use commands::FAMILIES;
 use commands::key_specs::INSPECT;
-use commands::spec::{Command, DataCommand, Flags, Group, Spec};
+use commands::spec::{Command, DataCommand, DataHandler, Flags, Group, Spec};
+use machine::Call;
 
 use super::{AdminCommand, SessionCommand};
 
@@ -75,6 +76,39 @@ pub struct RegistryEntry {
     pub id: usize,
     /// The ids of its subcommands, if it is a container.
     pub subcommands: std::ops::Range<usize>,
+}
+
+impl RegistryEntry {
+    /// Whether it is this transaction command.
+    #[inline]
+    pub fn is(&self, verb: Verb) -> bool {
+        matches!(self.runs, CommandHandler::Transaction(command) if command.handler == verb)
+    }
+
+    /// Whether it runs a script or function.
+    #[inline]
+    pub fn runs_script(&self) -> bool {
+        matches!(self.runs, CommandHandler::Data(command) if matches!(command.handler, DataHandler::Program(_)))
+    }
+
+    /// Whether it is PUBLISH or SPUBLISH.
+    #[inline]
+    pub fn publishes(&self) -> bool {
+        matches!(self.runs, CommandHandler::Admin(command) if command.traits.publishes)
+    }
+
+    /// Its call with these arguments, if it is a data command. `first` is the position of the first argument after the name.
+    #[inline]
+    pub fn call<'a>(&self, args: &'a [&'a [u8]], first: usize) -> Option<Call<'a>> {
+        match self.runs {
+            CommandHandler::Data(command) => Some(Call {
+                command,
+                args,
+                first,
+            }),
+            _ => None,
+        }
+    }
 }
 
 /// The result of a lookup.
