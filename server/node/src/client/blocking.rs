@@ -54,7 +54,8 @@ enum Ending {
 
 impl<'c> PipelineRunner<'c> {
     /// Runs a command that may wait.
-    pub(super) async fn run_blocking(&mut self, shared: &Shared, at: usize, first: Passed<'_, 'c>) {
+    pub(super) async fn run_blocking(&mut self, at: usize, first: Passed<'_, 'c>) {
+        let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
         client.note_command(id);
@@ -91,7 +92,7 @@ impl<'c> PipelineRunner<'c> {
             Ok(Err(false)) => match revoked(shared, self.session, &first) {
                 Some(error) => {
                     users::follow(shared, self.session, false);
-                    return self.refuse(shared, &first.args, &error);
+                    return self.refuse(&first.args, &error);
                 }
                 None => out.null_array(),
             },

@@ -11,7 +11,6 @@ use storage::dataset::{UnreadKey, WARM_KEYS};
 
 use super::runner::{Dispatch, FLUSH_BYTES, Passed, PipelineRunner, Row, gate};
 use crate::region::{CommandReader, OnDisk, Region};
-use crate::services::Shared;
 use crate::store::unreadable;
 
 /// Commands that run under one acquisition of the shared lock.
@@ -45,17 +44,16 @@ struct RanReads {
 
 impl<'c> PipelineRunner<'c> {
     /// Runs `first`, which is at `from`, and the reads behind it.
-    pub(super) fn run_reads<'r>(
+    pub(super) fn run_reads(
         &mut self,
-        shared: &'r Shared,
         region: &Region,
-        first: Passed<'r, 'c>,
+        first: Passed<'c, 'c>,
         from: usize,
         on_disk: OnDisk<'_>,
-    ) -> ReadProgress<'r, 'c> {
+    ) -> ReadProgress<'c, 'c> {
         let (mark, mut reads) = (self.out.len(), smallvec![first]);
         let leased = region.under_lease(|| {
-            self.add_reads(shared, &mut reads, from);
+            self.add_reads(&mut reads, from);
             let mut reader = self.reader(region, self.session.no_touch(), on_disk);
             (self.read_memory(region, &mut reader, &reads), reader)
         });
@@ -80,7 +78,7 @@ impl<'c> PipelineRunner<'c> {
         reader.finish();
         for (nth, error) in ran.errors {
             let id = reads.get(nth).map(|read| read.entry.id);
-            shared.store.stats.add_error(id, false, &error);
+            self.shared.store.stats.add_error(id, false, &error);
         }
         if !reads.is_empty() {
             let batch = self.batch_stats.stop_clock(BatchKind::Read);
@@ -96,7 +94,7 @@ impl<'c> PipelineRunner<'c> {
     }
 
     /// Adds the reads after the one at `from`, as many as run under one lock. This includes writes that may turn out to change nothing.
-    fn add_reads<'r>(&self, shared: &'r Shared, reads: &mut Row<'r, 'c>, from: usize) {
+    fn add_reads(&self, reads: &mut Row<'c, 'c>, from: usize) {
         // A suppressed reply must be kept apart from the next one. And CLIENT CACHING applies to one command only.
         if !matches!(self.session.reply, ReplyMode::On | ReplyMode::Off)
             || self.session.tracks.has_chosen
@@ -106,7 +104,8 @@ impl<'c> PipelineRunner<'c> {
         let behind = from + 1..self.pipeline.len().min(from + READS_PER_LOCK);
         reads.reserve_exact(behind.len());
         for at in behind {
-            let Dispatch::Data(next) = gate(shared, self.session, self.pipeline.args(at)) else {
+            let Dispatch::Data(next) = gate(self.shared, self.session, self.pipeline.args(at))
+            else {
                 break;
             };
             // A command that counts keys does not run together with reads, which may meet expired keys.
@@ -196,8 +195,8 @@ impl<'c> PipelineRunner<'c> {
 
     /// Whether a script quickly ends or begins to write. An unknown script is tried. The effects of the commands before it do not matter
     /// here.
-    pub(super) fn is_quick(&self, shared: &Shared, script: &Passed<'_, '_>) -> bool {
-        let name = script.args[1];
+    pub(super) fn is_quick(&self, script: &Passed<'_, '_>) -> bool {
+        let (shared, name) = (self.shared, script.args[1]);
         if shared.known_scripts.has(name) {
             return true;
         }

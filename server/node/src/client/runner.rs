@@ -208,17 +208,15 @@ impl<'c> PipelineRunner<'c> {
                         // Send the earlier replies before blocking.
                         break;
                     }
-                    Box::pin(self.run_blocking(shared, at, first)).await;
+                    Box::pin(self.run_blocking(at, first)).await;
                 }
                 Dispatch::Data(ref first) if first.must_write() || self.skips_probe(first, at) => {
-                    at = self
-                        .run_batch(shared, at, std::slice::from_ref(first))
-                        .await;
+                    at = self.run_batch(at, std::slice::from_ref(first)).await;
                     continue;
                 }
                 Dispatch::Data(first) => {
                     let Some(region) = shared.regions.of_call(first.call()) else {
-                        at = self.run_batch(shared, at, &[first]).await;
+                        at = self.run_batch(at, &[first]).await;
                         continue;
                     };
                     if first.counts_keys() {
@@ -229,7 +227,7 @@ impl<'c> PipelineRunner<'c> {
                         rest,
                         cold,
                         takes_long,
-                    } = self.run_reads(shared, &region, first, at, loads.on_disk(true));
+                    } = self.run_reads(&region, first, at, loads.on_disk(true));
                     at += reads;
                     if reads > 0 || cold.is_none() {
                         loads.next_read();
@@ -242,9 +240,9 @@ impl<'c> PipelineRunner<'c> {
                         // Send the finished replies before the long read.
                         break;
                     } else if takes_long {
-                        at = Box::pin(self.run_long(shared, at, rest)).await;
+                        at = Box::pin(self.run_long(at, &rest[0])).await;
                     } else if !rest.is_empty() {
-                        at = self.run_batch(shared, at, &rest).await;
+                        at = self.run_batch(at, &rest).await;
                     }
                     continue;
                 }
@@ -253,7 +251,7 @@ impl<'c> PipelineRunner<'c> {
                         let (level, what) = (entry.spec.level, entry.spec.name);
                         let asked = shared.regions.require(level, what);
                         if let Err(failure) = Box::pin(asked).await {
-                            self.refuse(shared, &args, &failure.into());
+                            self.refuse(&args, &failure.into());
                             self.settle_reply(mark);
                             at += 1;
                             continue;
@@ -349,22 +347,18 @@ impl<'c> PipelineRunner<'c> {
 
     /// Runs consecutive data commands as one batch, on whichever node must run it. Returns the next position. The first commands, `passed`,
     /// have passed the gates already.
-    async fn run_batch(
-        &mut self,
-        shared: &Shared,
-        from: usize,
-        passed: &[Passed<'_, 'c>],
-    ) -> usize {
+    async fn run_batch(&mut self, from: usize, passed: &[Passed<'_, 'c>]) -> usize {
+        let shared = self.shared;
         if let Some(value) = upload::position(shared, passed[0].call()) {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
         }
         let mut ids = SmallVec::new();
-        let builder = self.batch(shared, from, passed, &mut ids);
+        let builder = self.batch(from, passed, &mut ids);
         let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
         batch.request.may_stop_early = true;
         if let Err(error) = builder::check_size(shared, &batch) {
             let mark = self.out.len();
-            self.refuse(shared, &passed[0].args, &error);
+            self.refuse(&passed[0].args, &error);
             self.settle_reply(mark);
             return from + 1;
         }
@@ -450,32 +444,21 @@ impl<'c> PipelineRunner<'c> {
         Box::pin(self.shared.regions.read_script_here(batch)).await
     }
 
-    /// Runs the first command of `passed`, which is a long read. Returns the next position.
-    async fn run_long(
-        &mut self,
-        shared: &Arc<Shared>,
-        at: usize,
-        mut passed: Row<'_, 'c>,
-    ) -> usize {
-        passed.truncate(1);
-        let Some(first) = passed.first() else {
-            return at;
-        };
+    /// Runs `first`, which is a long read. Returns the next position.
+    async fn run_long(&mut self, at: usize, first: &Passed<'_, 'c>) -> usize {
+        let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let mut builder = BatchBuilder::on(shared, 1);
         builder.push(first.call());
-        let command_batch = builder.finish(self.session);
+        let batch = builder.finish(self.session);
         if !first.call().runs_script() {
             self.show_requests(at..at + 1);
-            let ran = shared
-                .regions
-                .run(&command_batch, self.session.reads())
-                .await;
+            let ran = shared.regions.run(&batch, self.session.reads()).await;
             return self.finish_batch(ran, &[id], true, at);
         }
-        let Some(reply) = shared.regions.read_long_script(&command_batch).await else {
+        let Some(reply) = shared.regions.read_long_script(&batch).await else {
             // The script has something to write, or this node no longer leads.
-            return self.run_batch(shared, at, &passed).await;
+            return self.run_batch(at, std::slice::from_ref(first)).await;
         };
         self.show_requests(at..at + 1);
         self.out.extend_from_slice(&reply);
@@ -489,11 +472,11 @@ impl<'c> PipelineRunner<'c> {
     /// The commands from `from` on that go into one batch. Their ids are added to `ids`.
     fn batch(
         &self,
-        shared: &Shared,
         from: usize,
         passed: &[Passed<'_, 'c>],
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
     ) -> BatchBuilder {
+        let shared = self.shared;
         let mut builder = BatchBuilder::on(shared, self.pipeline.len() - from);
         // SCRIPT and FUNCTION can change which code the later scripts name.
         let mut names_change = false;
@@ -508,26 +491,7 @@ impl<'c> PipelineRunner<'c> {
                     next
                 }
             };
-            // A suppressed reply must be kept apart from the next one.
-            let mut alone = self.session.reply == ReplyMode::Skip && at > from;
-            // CLIENT CACHING applies only to the first command.
-            alone |= self.session.tracks.has_chosen && at > from;
-            // A script that may never end must not enter the log with other commands.
-            alone |= next.call().runs_script()
-                && at > from
-                && (names_change || !self.is_quick(shared, next));
-            // An earlier command may free the memory that the script needs.
-            alone |= at > from
-                && next.call().runs_script()
-                && shared.regions.any(Region::is_out_of_memory);
-            // After a stale read, the users may not be current.
-            alone |= at > from
-                && matches!(self.session.reads(), Reads::Stale(_))
-                && next.call().writes()
-                && !users::are_current(self.shared);
-            // A blocking command runs alone.
-            alone |= at > from && next.timeout_ms().is_some();
-            if alone
+            if (at > from && self.needs_new_batch(next, names_change))
                 || builder.is_full_for(&next.args)
                 || builder.exceeds(self.session.window, next.call())
             {
@@ -550,6 +514,26 @@ impl<'c> PipelineRunner<'c> {
         builder
     }
 
+    /// Whether a command must not join the commands before it. With `names_change`, one of them is SCRIPT or FUNCTION.
+    #[inline]
+    fn needs_new_batch(&self, next: &Passed<'_, '_>, names_change: bool) -> bool {
+        let (session, call) = (&self.session, next.call());
+        // A suppressed reply must be kept apart from the next one.
+        let mut ends = session.reply == ReplyMode::Skip;
+        // CLIENT CACHING applies only to the first command.
+        ends |= session.tracks.has_chosen;
+        // A script that may never end must not enter the log with other commands.
+        ends |= call.runs_script() && (names_change || !self.is_quick(next));
+        // An earlier command may free the memory that the script needs.
+        ends |= call.runs_script() && self.shared.regions.any(Region::is_out_of_memory);
+        // After a stale read, the users may not be current.
+        ends |= matches!(session.reads(), Reads::Stale(_))
+            && call.writes()
+            && !users::are_current(self.shared);
+        // A blocking command runs alone.
+        ends || next.timeout_ms().is_some()
+    }
+
     pub(crate) fn run_session(
         &mut self,
         entry: &RegistryEntry,
@@ -559,11 +543,7 @@ impl<'c> PipelineRunner<'c> {
     ) {
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
-        let mut cursor = if first == 2 {
-            Args::of_subcommand(args)
-        } else {
-            Args::new(args)
-        };
+        let mut cursor = Args::behind(args, first - 1);
         let mut out = Writer::new(self.out, self.session.protocol);
         let result = (command.handler)(self.session, self.shared, &mut cursor, &mut out);
         self.show(entry, args);
@@ -622,7 +602,7 @@ impl<'c> PipelineRunner<'c> {
         self.count(&batch, request_bytes(args), &|_| args.into());
     }
 
-    pub(crate) fn refuse(&mut self, shared: &Shared, args: &[&[u8]], error: &CommandError) {
+    pub(crate) fn refuse(&mut self, args: &[&[u8]], error: &CommandError) {
         if browser::is_http(args) {
             browser::warn(&self.session.client);
             self.out.clear();
@@ -630,7 +610,9 @@ impl<'c> PipelineRunner<'c> {
             return;
         }
         self.log_if_denied(args);
-        let entry = args.first().and_then(|name| shared.registry.by_name(name));
+        let entry = args
+            .first()
+            .and_then(|name| self.shared.registry.by_name(name));
         self.answer_error(entry.map(|entry| entry.id), true, error);
         self.batch_stats.restart();
     }

@@ -140,12 +140,12 @@ impl PipelineRunner<'_> {
             let text = error.to_string();
             let reason = text.strip_prefix("ERR ").unwrap_or(&text);
             let text = format!("EXECABORT Transaction discarded because of: {reason}");
-            return self.refuse(self.shared, args, &CommandError::reply(text));
+            return self.refuse(args, &CommandError::reply(text));
         }
         if let Multi::Queueing(queue) = &mut self.session.multi {
             queue.is_broken = true;
         }
-        self.refuse(self.shared, args, &error);
+        self.refuse(args, &error);
     }
 
     /// Forgets the queue and the watched keys.
