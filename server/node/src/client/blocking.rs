@@ -32,7 +32,6 @@ use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
 use super::runner::{Passed, PipelineRunner, note_sent};
-use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
 use crate::services::{Shared, users};
 
@@ -224,7 +223,7 @@ impl WaitingConnection<'_> {
         if may_read && self.is_accepted(stream, &response.replies).await {
             return WaitCleanup::Sent(response.replies.len());
         }
-        let taken = self.one(first.call()).request;
+        let taken = BatchBuilder::one(first.call(), self.session).request;
         self.shared.regions.put_back(&taken, &response).await;
         WaitCleanup::Close
     }
@@ -273,10 +272,9 @@ impl WaitingConnection<'_> {
         let (of_last, of_next): (Vec<_>, Vec<_>) =
             ids.iter().partition(|(at, _)| args[*at] == b"+");
         of_next.iter().for_each(|(at, id)| args[*at] = id);
-        let mut batch = self.one(Call {
-            args: &args,
-            ..first.call()
-        });
+        let call = first.call();
+        let batch_of = |args: &[&[u8]]| BatchBuilder::one(Call { args, ..call }, self.session);
+        let mut batch = batch_of(&args);
         if batch.reads_only() {
             let response = shared.regions.run(&batch, self.session.reads()).await?;
             if !is_nothing(&response.replies) {
@@ -284,10 +282,7 @@ impl WaitingConnection<'_> {
             }
             // A stream without a last entry is waited for as with `$`.
             of_last.iter().for_each(|(at, id)| args[*at] = id);
-            batch = self.one(Call {
-                args: &args,
-                ..first.call()
-            });
+            batch = batch_of(&args);
         }
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
         let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
@@ -309,12 +304,6 @@ impl WaitingConnection<'_> {
         Ok(Some(response))
     }
 
-    fn one(&self, call: Call<'_>) -> CommandBatch {
-        let mut builder = BatchBuilder::expecting(1, false);
-        builder.push(call);
-        builder.finish(self.session)
-    }
-
     /// The newest ids of the streams that XREAD reads from `$` or `+`, with their places among the arguments.
     async fn last_ids(
         &self,
@@ -332,12 +321,8 @@ impl WaitingConnection<'_> {
             let Some(call) = Call::find(&asked) else {
                 continue;
             };
-            let batch = self.one(call);
-            let info = self
-                .shared
-                .regions
-                .run(&batch, self.session.reads())
-                .await?;
+            let (regions, batch) = (&self.shared.regions, BatchBuilder::one(call, self.session));
+            let info = regions.run(&batch, self.session.reads()).await?;
             ids.push((id_at, last_id(&info.replies)));
         }
         Ok(ids)

@@ -49,6 +49,7 @@ fn room(bytes: usize) -> BytesMut {
 }
 
 /// Gathers a batch.
+#[derive(Default)]
 pub(super) struct BatchBuilder {
     framed: BytesMut,
     /// The most commands that may be added.
@@ -60,6 +61,7 @@ pub(super) struct BatchBuilder {
     is_sharded: bool,
     may_be_cold: bool,
     takes_long: bool,
+    /// On a single node, no other node waits for the thread that executes a script, and most scripts are quick.
     is_alone: bool,
     lacks_replicas: bool,
     databases: DbCount,
@@ -69,24 +71,14 @@ pub(super) struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A builder for up to `commands` commands. On a single node (`is_alone`), no other node waits for the thread that executes a script,
-    /// and most scripts are quick.
-    pub(super) fn expecting(commands: usize, is_alone: bool) -> Self {
-        Self {
-            framed: BytesMut::new(),
-            expected: commands,
-            properties: BatchProperties::default(),
-            arguments: 0,
-            in_window: 0,
-            is_sharded: false,
-            may_be_cold: false,
-            takes_long: false,
-            is_alone,
-            lacks_replicas: false,
-            databases: DbCount::default(),
-            sends_databases: false,
-            needs_level: level::FIRST,
-        }
+    /// The batch of one blocking command, or one part of an upload. They need none of the node's state that [`Self::on`] adds.
+    pub(super) fn one(call: Call<'_>, session: &Session) -> CommandBatch {
+        let mut builder = Self {
+            expected: 1,
+            ..Self::default()
+        };
+        builder.push(call);
+        builder.finish(session)
     }
 
     /// A builder for up to `commands` commands, with this node's current state.
@@ -96,10 +88,9 @@ impl BatchBuilder {
             is_sharded: shared.regions.is_sharded(),
             lacks_replicas: good_replicas::are_too_few(shared),
             databases: shared.store.databases,
-            ..Self::expecting(
-                commands,
-                !shared.regions.is_sharded() && shared.regions.root().is_alone(),
-            )
+            is_alone: !shared.regions.is_sharded() && shared.regions.root().is_alone(),
+            expected: commands,
+            ..Self::default()
         }
     }
 

@@ -9,7 +9,6 @@ use storage::level::UPLOADS;
 use storage::proto::command::{RaftCmdResponse, Upload};
 
 use super::builder::BatchBuilder;
-use crate::region::batch::CommandBatch;
 use crate::region::failure::Failure;
 use crate::services::Shared;
 
@@ -36,11 +35,13 @@ pub(super) async fn run(
     call: Call<'_>,
     at: usize,
 ) -> Result<RaftCmdResponse, Failure> {
-    let send = async |args: &[&[u8]], upload| {
-        shared
-            .regions
-            .run(&batch(session, call, args, upload), Reads::Leader)
-            .await
+    let send = async |args: &[&[u8]], upload: Option<Upload>| {
+        let mut batch = BatchBuilder::one(Call { args, ..call }, session);
+        batch.request.needs_level = batch.request.needs_level.max(UPLOADS.0);
+        // With GET it answers the old value, which is likely to be large too.
+        batch.request.takes_long = true;
+        batch.request.upload = upload.map(Box::new);
+        shared.regions.run(&batch, Reads::Leader).await
     };
     let mut upload = Upload {
         id: shared.store.random(),
@@ -62,20 +63,4 @@ pub(super) async fn run(
         lost if lost.replies.is_empty() => send(call.args, None).await,
         response => Ok(response),
     }
-}
-
-fn batch(
-    session: &Session,
-    call: Call<'_>,
-    args: &[&[u8]],
-    upload: Option<Upload>,
-) -> CommandBatch {
-    let mut builder = BatchBuilder::expecting(1, false);
-    builder.push(Call { args, ..call });
-    let mut batch = builder.finish(session);
-    batch.request.needs_level = batch.request.needs_level.max(UPLOADS.0);
-    // With GET it answers the old value, which is likely to be large too.
-    batch.request.takes_long = true;
-    batch.request.upload = upload.map(Box::new);
-    batch
 }
