@@ -4,37 +4,26 @@
 //! wakes only when the other end closes.
 
 use std::collections::HashMap;
-use std::future::poll_fn;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
-use std::task::{Poll, Waker};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use parking_lot::Mutex;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tokio::sync::oneshot;
 
 /// The most events that one epoll call returns.
 const EVENTS: usize = 256;
 
-/// A connection that waits for its client's hang-up.
-#[derive(Default)]
-struct Watched {
-    waker: Option<Waker>,
-    is_gone: bool,
-}
-
 struct HangUpWatcher {
     epoll: OwnedFd,
-    watched: Mutex<Numbered>,
-}
-
-/// Numbers are never reused, so a late event cannot reach another connection.
-#[derive(Default)]
-struct Numbered {
-    last: u64,
-    by_number: HashMap<u64, Watched>,
+    /// Numbers are never reused, so a late event cannot reach another connection.
+    next_number: AtomicU64,
+    /// The connections that wait for their client's hang-up, by number.
+    watched: Mutex<HashMap<u64, oneshot::Sender<()>>>,
 }
 
 /// The process's watcher. The first call creates it and starts its thread.
@@ -49,6 +38,7 @@ fn watcher() -> io::Result<&'static HangUpWatcher> {
         is_new = true;
         HangUpWatcher {
             epoll,
+            next_number: AtomicU64::new(1),
             watched: Mutex::default(),
         }
     });
@@ -71,26 +61,20 @@ impl HangUpWatcher {
             }
             let mut watched = self.watched.lock();
             for event in &events {
-                let Some(gone) = watched.by_number.get_mut(&event.data.u64()) else {
-                    continue;
-                };
-                gone.is_gone = true;
-                if let Some(waker) = gone.waker.take() {
-                    waker.wake();
+                if let Some(notify) = watched.remove(&event.data.u64()) {
+                    // The connection may have just stopped waiting.
+                    let _ = notify.send(());
                 }
             }
         }
     }
 
-    fn watch<'s>(&'static self, socket: BorrowedFd<'s>) -> io::Result<HangUpGuard<'s>> {
-        let number = {
-            let mut watched = self.watched.lock();
-            watched.last += 1;
-            let number = watched.last;
-            watched.by_number.insert(number, Watched::default());
-            number
-        };
-        let watch = HangUpGuard {
+    /// Ready when the other end of `socket` has closed.
+    async fn until_closed(&'static self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let (notify, closed) = oneshot::channel();
+        self.watched.lock().insert(number, notify);
+        let _guard = HangUpGuard {
             watcher: self,
             socket,
             number,
@@ -98,7 +82,9 @@ impl HangUpWatcher {
         // Once is enough.
         let flags = EventFlags::RDHUP | EventFlags::ONESHOT;
         epoll::add(&self.epoll, socket, EventData::new_u64(number), flags)?;
-        Ok(watch)
+        // This cannot fail: only the guard drops the sender unused.
+        let _ = closed.await;
+        Ok(())
     }
 }
 
@@ -109,25 +95,9 @@ struct HangUpGuard<'s> {
     number: u64,
 }
 
-impl HangUpGuard<'_> {
-    async fn gone(&self) {
-        poll_fn(|context| {
-            let mut watched = self.watcher.watched.lock();
-            match watched.by_number.get_mut(&self.number) {
-                Some(own) if !own.is_gone => {
-                    own.waker = Some(context.waker().clone());
-                    Poll::Pending
-                }
-                _ => Poll::Ready(()),
-            }
-        })
-        .await;
-    }
-}
-
 impl Drop for HangUpGuard<'_> {
     fn drop(&mut self) {
-        self.watcher.watched.lock().by_number.remove(&self.number);
+        self.watcher.watched.lock().remove(&self.number);
         // An error: it could not be added.
         let _ = epoll::delete(&self.watcher.epoll, self.socket);
     }
@@ -135,12 +105,9 @@ impl Drop for HangUpGuard<'_> {
 
 /// Ready when the client has closed its end: nobody will hear an answer.
 pub(super) async fn hang_up(socket: BorrowedFd<'_>) {
-    match watcher().and_then(|watcher| watcher.watch(socket)) {
-        Ok(watch) => watch.gone().await,
-        Err(error) => {
-            tracing::warn!("a client that hangs up while it waits is not noticed: {error}");
-            std::future::pending().await
-        }
+    if let Err(error) = async { watcher()?.until_closed(socket).await }.await {
+        tracing::warn!("a client that hangs up while it waits is not noticed: {error}");
+        std::future::pending().await
     }
 }
 
