@@ -132,21 +132,11 @@ impl Regions {
         })
     }
 
-    /// Repeats a question until the Root's leader answers it, for `election-hold-ms` at most.
-    pub async fn retry_at_root_leader<T, F: Future<Output = Result<T, Failure>>>(
-        &self,
-        reads_only: bool,
-        attempt: impl Fn(Option<StoreId>) -> F,
-    ) -> Result<T, Failure> {
-        self.retry_at_leader(&self.to_root, reads_only, attempt)
-            .await
-    }
-
-    /// Repeats a question until the leader of any Region answers it. [`Failure::Elsewhere`] if the Region has another route by now.
-    pub(super) async fn retry_at_leader<T, F: Future<Output = Result<T, Failure>>>(
+    /// Repeats a question until a Region's leader answers it, for `election-hold-ms` at most. The question must be safe to ask twice.
+    /// [`Failure::Elsewhere`] if the Region has another route by now.
+    pub(crate) async fn retry_at_leader<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         target: &Target,
-        reads_only: bool,
         attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
         let mut retry = LeaderRetry::default();
@@ -157,10 +147,10 @@ impl Regions {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
-            if self.is_outdated(target) && (reads_only || failure != Failure::Unknown) {
+            if self.is_outdated(target) {
                 return Err(Failure::Elsewhere);
             }
-            let delay = retry.fail(failure, reads_only, self)?;
+            let delay = retry.fail(failure, true, self)?;
             self.wait_for_leader(target, leader, delay).await;
         }
     }

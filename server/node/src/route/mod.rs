@@ -199,7 +199,7 @@ impl Regions {
     /// Like [`Self::catch_up`], for one Region.
     pub async fn catch_up_in(&self, region: &Arc<Region>) -> Result<(), Failure> {
         let target = Target::Replica(Arc::clone(region));
-        self.retry_at_leader(&target, true, |_| async { Ok(region.barrier().await?) })
+        self.retry_at_leader(&target, |_| async { Ok(region.barrier().await?) })
             .await
     }
 

@@ -64,7 +64,7 @@ impl Regions {
             let asked = question.call(&self.store, leader);
             target.answer_of(leader, asked).await
         };
-        self.retry_at_leader(target, true, attempt).await
+        self.retry_at_leader(target, attempt).await
     }
 
     /// Returns an index that covers every write acknowledged in a Region. Its leader is known afterwards. With `syncs`, all replicas are

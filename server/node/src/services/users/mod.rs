@@ -94,10 +94,9 @@ fn has_lease(shared: &Arc<Shared>) -> bool {
 
 /// Makes the users current. Waits through an election, as a data command does.
 pub async fn confirm(shared: &Shared) -> CommandResult {
-    let fetched = shared
-        .regions
-        .retry_at_root_leader(true, async |leader| fetch(shared, leader).await);
-    Ok(fetched.await?)
+    let root = Target::Replica(Arc::clone(shared.regions.root()));
+    let attempt = |leader| fetch(shared, leader);
+    Ok(shared.regions.retry_at_leader(&root, attempt).await?)
 }
 
 /// Makes the users current if the leader answers at once.
