@@ -123,6 +123,15 @@ impl CommandBatch {
         !self.properties.writes
     }
 
+    /// Whether the batch has several transactions, or several commands outside a transaction.
+    #[inline]
+    pub fn has_several(&self) -> bool {
+        match &self.request.transaction {
+            Some(transaction) => !transaction.next.is_empty(),
+            None => self.properties.commands > 1,
+        }
+    }
+
     /// Whether the batch is a single script, which may turn out to only read.
     pub fn is_one_script(&self) -> bool {
         self.properties.commands == 1
@@ -155,6 +164,11 @@ pub fn response_of(replies: Bytes) -> RaftCmdResponse {
         replies,
         ..RaftCmdResponse::default()
     }
+}
+
+/// The arguments of the first of these framed commands. Empty if there is none.
+pub fn first_command(commands: &[u8]) -> framing::Arguments<'_> {
+    framing::iter(commands).flatten().next().unwrap_or_default()
 }
 
 /// The level that a command needs: see [`storage::level`].

@@ -81,28 +81,17 @@ impl Region {
     }
 
     /// Like [`Self::read`], without waiting. `None` unless the lease holds, the lock is free, and the reads are quick and in memory.
-    pub fn read_at_once(
-        &self,
-        CommandBatch {
-            request,
-            properties,
-        }: &CommandBatch,
-    ) -> Option<Bytes> {
+    pub fn read_at_once(&self, batch: &CommandBatch) -> Option<Bytes> {
+        let request = &batch.request;
         if request.takes_long
             || self.may_be_cold()
-            || (properties.counts_keys && !self.lazy_expiry.is_idle())
+            || (batch.properties.counts_keys && !self.lazy_expiry.is_idle())
         {
             return None;
         }
         let lock = || self.machine.dataset().try_read();
-        let read = || {
-            run(
-                lock,
-                request,
-                self.deferring(request, OnDisk::REFUSED, true),
-                BytesMut::new(),
-            )
-        };
+        let reader = || self.deferring(request, OnDisk::REFUSED, true);
+        let read = || run(lock, request, reader(), BytesMut::new());
         self.under_lease(read)?.unwrap_or_else(unreadable)?.ok()
     }
 

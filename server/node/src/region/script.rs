@@ -9,11 +9,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
-use machine::{Call, LongReadPolicy, Ran, framing};
+use machine::{Call, LongReadPolicy, Ran};
 use raftstore::{Error, Result};
 use resp::Writer;
 use storage::proto::command::Request;
 
+use super::batch::first_command;
 use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
@@ -73,10 +74,7 @@ fn run(
     request: &Request,
     long_read_policy: Option<LongReadPolicy<'_>>,
 ) -> (Ran, Bytes) {
-    let args = framing::iter(&request.commands)
-        .flatten()
-        .next()
-        .unwrap_or_default();
+    let args = first_command(&request.commands);
     let Some(call) = Call::find(&args) else {
         return (Ran::MustWrite, Bytes::new());
     };

@@ -69,14 +69,12 @@ impl Region {
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     pub async fn wait(
         self: &Arc<Self>,
-        CommandBatch {
-            mut request,
-            properties,
-        }: CommandBatch,
+        mut batch: CommandBatch,
         wait: WaitTimes,
         released: impl Future<Output = ()>,
     ) -> Served {
-        let header = header_of(&mut request);
+        let (request, properties) = (&mut batch.request, batch.properties);
+        let header = header_of(request);
         let mut leaders = self.router.subscribe_leader();
         if *leaders.borrow_and_update() != Some(self.store.id) {
             return Err(AGAIN);
@@ -84,10 +82,10 @@ impl Region {
         let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
-            if !dataset.shard().accepts(&request) {
+            if !dataset.shard().accepts(request) {
                 return Err(Failure::Elsewhere);
             }
-            let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
+            let ready = waits::ready(&dataset, self.store.time.now_ms(), request)
                 .unwrap_or_else(unreadable);
             // Only a newly arrived client gets an error. And a read needs no log entry.
             let runs_now = is_refused
@@ -107,15 +105,7 @@ impl Region {
             })
         };
         let Some((mut waiting, pop)) = entered else {
-            let response = self
-                .run_now(
-                    CommandBatch {
-                        request,
-                        properties,
-                    },
-                    header,
-                )
-                .await?;
+            let response = self.run_now(batch, header).await?;
             // If nothing was found, another client was faster, or the level has just risen.
             let found = !waits::is_nothing(&response.replies);
             return found.then_some(Some(response)).ok_or(AGAIN);
@@ -130,7 +120,7 @@ impl Region {
             tokio::select! {
                 _ = leaders.wait_for(|leader| *leader != Some(self.store.id)) => {}
                 // The next attempt learns where the slot goes.
-                _ = shards.wait_for(|shard| !shard.accepts(&request)) => {}
+                _ = shards.wait_for(|shard| !shard.accepts(&batch.request)) => {}
             }
         };
         let (mut released, mut lost) = (pin!(released), pin!(lost));
@@ -192,11 +182,8 @@ impl Region {
         if batch.reads_only() {
             return self.read(&batch).await.map(response_of);
         }
-        let CommandBatch {
-            request,
-            properties,
-        } = batch;
-        let submit = |callback| self.submit(properties, Proposal::new(header, request, callback));
+        let proposal = |callback| Proposal::new(header, batch.request, callback);
+        let submit = |callback| self.submit(batch.properties, proposal(callback));
         ResponseFuture::of(Error::StaleCommand, submit).await
     }
 

@@ -9,7 +9,6 @@ use bytes::{Bytes, BytesMut};
 use commands::scan;
 use commands::spread::Cover;
 use futures_util::future::join_all;
-use machine::framing;
 use resp::Writer;
 use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
 use storage::ids::{RegionId, Slot};
@@ -21,7 +20,7 @@ use super::flush::{self, Flush};
 use super::sender::SlotRetry;
 use super::share::ALL_SLOTS;
 use super::{Regions, RouteResult, replies};
-use crate::region::batch::{CommandBatch, response_of};
+use crate::region::batch::{CommandBatch, first_command, response_of};
 use crate::region::failure::Failure;
 
 /// Why a command has no proper reply.
@@ -129,10 +128,7 @@ impl Broadcast<'_> {
 
     /// Scans the slot ranges in order, so a cursor means the same whichever Regions have the slots.
     async fn scan(&mut self, out: &mut Writer<'_>) -> Result<(), BroadcastError> {
-        let args = framing::iter(&self.batch.request.commands)
-            .flatten()
-            .next()
-            .unwrap_or_default();
+        let args = first_command(&self.batch.request.commands);
         let (mut keys, mut is_first) = (Vec::new(), true);
         // A wrong cursor has no position. It gets its error below.
         let cursor = scan::cursor(args[1]).unwrap_or(u64::MAX);

@@ -25,8 +25,7 @@ use storage::shard::Owners;
 use super::routed_command::{self, RoutedCommand};
 use super::sender::{NodeView, SlotRetry};
 use super::{RouteResult, replies};
-use crate::region::batch::ENOUGH_REPLY_BYTES;
-use crate::region::batch::{BatchProperties, CommandBatch};
+use crate::region::batch::{BatchProperties, CommandBatch, ENOUGH_REPLY_BYTES, first_command};
 use crate::region::failure::{self, Failure, Refusal};
 
 /// The caller's next action for a batch.
@@ -208,10 +207,7 @@ impl BatchSplit {
 
     /// The arguments of a single command.
     fn args(&self, command: usize) -> framing::Arguments<'_> {
-        framing::iter(self.commands(command))
-            .flatten()
-            .next()
-            .unwrap_or_default()
+        first_command(self.commands(command))
     }
 
     fn begin_fan_out(&mut self) {

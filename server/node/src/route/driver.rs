@@ -158,10 +158,7 @@ impl Regions {
     /// Answers a stale read from this node's replica, or brings the Region what a script or a transaction needs.
     async fn prepare(&self, sender: &mut Sender<'_>, reads: Reads) -> Result<Event, Failure> {
         let (target, batch) = (sender.route(), sender.batch());
-        let CommandBatch {
-            request,
-            properties,
-        } = batch;
+        let (request, properties) = (&batch.request, batch.properties);
         let is_addressed = request.region != 0;
         if is_addressed && (properties.runs_script || properties.finds_scripts) {
             let brought = self.bring_scripts(target, request).await;

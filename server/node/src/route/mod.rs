@@ -298,17 +298,11 @@ impl Regions {
 }
 
 /// Whether a batch may have been refused for some of its commands, while others can be executed.
-fn is_of_some_commands(
-    refusal: &Refusal,
-    CommandBatch {
-        request,
-        properties,
-    }: &CommandBatch,
-) -> bool {
-    let is_divisible = properties.commands > 1 && request.transaction.is_none();
+fn is_of_some_commands(refusal: &Refusal, batch: &CommandBatch) -> bool {
+    let is_divisible = batch.has_several() && batch.request.transaction.is_none();
     match refusal {
         Refusal::OutOfMemory | Refusal::DiskFull | Refusal::TooLargeToLoad => is_divisible,
-        Refusal::Remote(_) => is_divisible && request.needs_level > 0,
+        Refusal::Remote(_) => is_divisible && batch.request.needs_level > 0,
         _ => false,
     }
 }

@@ -76,16 +76,12 @@ fn together(one: Reach, other: Reach) -> Reach {
 }
 
 /// The only command or transaction of a batch. `None` if the batch has several.
-pub(super) fn only(
-    CommandBatch {
-        request,
-        properties,
-    }: &CommandBatch,
-) -> Option<RoutedCommand> {
-    let transaction = request.transaction.as_deref();
-    if transaction.map_or(properties.commands > 1, |it| !it.next.is_empty()) {
+pub(super) fn only(batch: &CommandBatch) -> Option<RoutedCommand> {
+    if batch.has_several() {
         return None;
     }
+    let request = &batch.request;
+    let transaction = request.transaction.as_deref();
     let mut command = RoutedCommand::at(0);
     framing::iter(&request.commands).for_each(|args| command.push(args, transaction.is_some()));
     let watched = transaction
@@ -93,7 +89,7 @@ pub(super) fn only(
         .flat_map(|it| &it.watched)
         .map(|it| Reach::Slot(slot_of(&it.key)));
     Some(RoutedCommand {
-        properties: *properties,
+        properties: batch.properties,
         reach: watched.fold(command.reach, together),
         ..command
     })

@@ -49,7 +49,7 @@ impl Regions {
             return reply(Ok(refusal(region, &request)));
         }
         let (arrived_ns, db) = (monotonic_ns(), request.db);
-        let mut properties = match BatchProperties::of(&request) {
+        let properties = match BatchProperties::of(&request) {
             Ok(properties) => properties,
             Err(reason) if Level(request.needs_level) <= region.level() => {
                 return reply(Err(ForwardError::Refused { reason }));
@@ -71,33 +71,21 @@ impl Regions {
             });
             return;
         }
-        if let Some(waiting) = request.waiting {
+        let mut batch = CommandBatch {
+            request,
+            properties,
+        };
+        if let Some(waiting) = batch.request.waiting {
             let (region, wait) = (Arc::clone(region), WaitTimes::of_message(&waiting));
-            let served = async move {
-                reply(
-                    serve_wait(
-                        &region,
-                        CommandBatch {
-                            request,
-                            properties,
-                        },
-                        wait,
-                    )
-                    .await,
-                )
-            };
+            let served = async move { reply(serve_wait(&region, batch, wait).await) };
             self.store.background.spawn(served);
             return;
         }
         // A request above the current level takes the write path, which refuses it.
-        properties.writes |= Level(request.needs_level) > region.level();
-        let batch = CommandBatch {
-            request,
-            properties,
-        };
+        batch.properties.writes |= Level(batch.request.needs_level) > region.level();
         // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
-            properties.writes && batch.is_one_script() && !batch.request.keeps_copies;
+            !batch.reads_only() && batch.is_one_script() && !batch.request.keeps_copies;
         if region.is_out_of_memory() && is_refused_when_full(&batch) {
             reply(Err(ForwardError::OutOfMemory));
         } else if region.is_low_on_disk() && properties.needs_memory {
@@ -111,7 +99,7 @@ impl Regions {
                     Err(error) => reply(Err(to_forward_error(error))),
                 }
             });
-        } else if properties.writes {
+        } else if !batch.reads_only() {
             submit(region, batch, arrived_ns, reply);
         } else if !region.leads() {
             reply(Err(ForwardError::NotLeader {
@@ -146,28 +134,11 @@ impl Regions {
 
 /// Whether a leader with full memory refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
 /// pipeline need that too, because an earlier command may free memory.
-fn is_refused_when_full(
-    CommandBatch {
-        request,
-        properties,
-    }: &CommandBatch,
-) -> bool {
-    let has_several = match &request.transaction {
-        Some(transaction) => !transaction.next.is_empty(),
-        None => properties.commands > 1,
-    };
-    properties.needs_memory || (has_several && properties.runs_script)
+fn is_refused_when_full(batch: &CommandBatch) -> bool {
+    batch.properties.needs_memory || (batch.has_several() && batch.properties.runs_script)
 }
 
-fn submit(
-    region: &Arc<Region>,
-    CommandBatch {
-        mut request,
-        properties,
-    }: CommandBatch,
-    arrived_ns: u64,
-    reply: ForwardReply,
-) {
+fn submit(region: &Arc<Region>, batch: CommandBatch, arrived_ns: u64, reply: ForwardReply) {
     let callback = Box::new(move |mut result: raftstore::Result<RaftCmdResponse>| {
         if let Some(times) = result.as_mut().ok().and_then(|it| it.times.as_mut()) {
             // This clock means nothing to the other node.
@@ -175,8 +146,9 @@ fn submit(
         }
         reply(result.map_err(to_forward_error));
     });
+    let mut request = batch.request;
     let header = header_of(&mut request);
-    region.submit(properties, Proposal::new(header, request, callback));
+    region.submit(batch.properties, Proposal::new(header, request, callback));
 }
 
 async fn serve_wait(
