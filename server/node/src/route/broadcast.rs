@@ -18,7 +18,7 @@ use storage::shard::{Owners, Slots};
 
 use super::flush::{self, Flush};
 use super::sender::SlotRetry;
-use super::share::ALL_SLOTS;
+use super::share::{ALL_SLOTS, regions_with_slots};
 use super::{Regions, RouteResult, replies};
 use crate::region::batch::{CommandBatch, first_command, response_of};
 use crate::region::failure::Failure;
@@ -59,19 +59,16 @@ impl Regions {
             }
             _ => Slots::of(&[SlotRange::ALL]),
         };
-        let retry = SlotRetry::new(self);
-        let (mut broadcast, mut reply) = (
-            Broadcast {
-                regions: self,
-                batch,
-                reads,
-                retry,
-                left,
-            },
-            BytesMut::new(),
-        );
+        let mut broadcast = Broadcast {
+            regions: self,
+            batch,
+            reads,
+            retry: SlotRetry::new(self),
+            left,
+        };
+        let mut reply = BytesMut::new();
         let out = &mut Writer::new(&mut reply, machine::protocol(batch.request.protocol));
-        let toured = match cover {
+        let outcome = match cover {
             Cover::Keys => broadcast.keys(out).await,
             Cover::Scan => broadcast.scan(out).await,
             Cover::Size => broadcast
@@ -81,7 +78,7 @@ impl Regions {
             Cover::Random => broadcast.random_key(out).await,
             Cover::Flush => return Ok(response_of(self.flush(batch).await)),
         };
-        match toured {
+        match outcome {
             Ok(()) => Ok(response_of(reply.freeze())),
             Err(BroadcastError::Error(error)) => Ok(response_of(error)),
             Err(BroadcastError::Failed(failure)) => Err(failure),
@@ -117,10 +114,7 @@ impl Broadcast<'_> {
                 continue;
             };
             count += keys_among(&found, &slots).map(|key| out.raw(key)).count();
-            slots
-                .ranges()
-                .into_iter()
-                .for_each(|range| self.left.remove(range));
+            self.left = self.left.without(&slots);
         }
         out.array_since(start, count);
         Ok(())
@@ -195,55 +189,31 @@ impl Broadcast<'_> {
 
     /// The Region of a slot, and the slots from there on that it has without a gap.
     fn stretch_from(&self, slot: Slot) -> (RegionId, SlotRange) {
-        let owner = self.retry.owners.of(slot);
-        let later = self
-            .retry
-            .owners
+        let owners = &self.retry.owners;
+        let (owner, first) = (owners.of(slot), slot.get().into());
+        let later = owners
             .ranges()
             .iter()
             .skip_while(|it| it.first < owner.first);
-        let last = later
-            .take_while(|it| it.region == owner.region)
-            .last()
-            .unwrap_or(&owner)
-            .last;
-        (
-            RegionId(owner.region),
-            SlotRange {
-                first: slot.get().into(),
-                last,
-            },
-        )
+        let adjacent = later.take_while(|it| it.region == owner.region);
+        let last = adjacent.last().unwrap_or(&owner).last;
+        (RegionId(owner.region), SlotRange { first, last })
     }
 
     /// The number of keys in each Region. If one has other slots than expected, all are asked again.
     async fn sizes(&mut self) -> Result<BTreeMap<RegionId, usize>, BroadcastError> {
         let batch = self.batch.only(&[b"DBSIZE"]);
         loop {
-            let mut regions: Vec<_> = self
-                .retry
-                .owners
-                .ranges()
-                .iter()
-                .map(|it| RegionId(it.region))
-                .collect();
-            regions.sort_unstable();
-            regions.dedup();
+            let mut regions = regions_with_slots(&self.retry.owners);
             regions.retain(|id| {
                 !self.regions.store.cluster_enabled
                     || self.regions.get(*id).is_some_and(|it| it.leads())
             });
-            let answers = join_all(
-                regions
-                    .iter()
-                    .map(|region| self.ask(whole(&batch, *region, &self.retry.owners))),
-            )
-            .await;
+            let ask = |region: &RegionId| self.ask(whole(&batch, *region, &self.retry.owners));
+            let answers = join_all(regions.iter().map(ask)).await;
             if let Some(sizes) = answers.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
-                return Ok(regions
-                    .into_iter()
-                    .zip(sizes.iter().map(|size| replies::count(size).unwrap_or(0)))
-                    .collect());
+                let sizes = sizes.iter().map(|size| replies::count(size).unwrap_or(0));
+                return Ok(regions.into_iter().zip(sizes).collect());
             }
             self.regions.wait_for_slots(&mut self.retry).await?;
         }

@@ -22,7 +22,7 @@ use storage::proto::remote::SyncedCatalog;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Catalog, Empty};
 
-use super::{Regions, RouteResult, Target};
+use super::{Regions, RouteResult, Target, ok_if_ended};
 use crate::region::Region;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::Failure;
@@ -88,9 +88,7 @@ impl Regions {
         };
         let sent = join_all(regions.iter().map(|it| self.with_target(it.id(), send))).await;
         // A Region that has ended needs no catalog.
-        sent.into_iter()
-            .filter(|it| *it != Err(Failure::Elsewhere))
-            .collect()
+        sent.into_iter().try_for_each(ok_if_ended)
     }
 
     /// Brings a replica the catalog that another node has `synced`, or a newer one.
@@ -251,17 +249,9 @@ pub(super) fn digests_of(call: Call<'_>) -> impl Iterator<Item = Digest> {
 /// The script with a digest, if a replica has it. Without a digest, all that EVAL has left there.
 pub(super) fn sources_in(region: &Region, digest: Option<Digest>) -> Vec<Bytes> {
     let dataset = region.memory();
+    let programs = dataset.programs();
     match digest {
-        Some(digest) => Vec::from_iter(
-            dataset
-                .programs()
-                .script(&digest)
-                .map(|it| it.source.clone()),
-        ),
-        None => dataset
-            .programs()
-            .cached()
-            .map(|(_, source)| source.clone())
-            .collect(),
+        Some(digest) => Vec::from_iter(programs.script(&digest).map(|it| it.source.clone())),
+        None => Vec::from_iter(programs.cached().map(|(_, source)| source.clone())),
     }
 }

@@ -182,18 +182,9 @@ impl Regions {
             return Ok(());
         }
         let others = self.others_in_use().await?;
-        let caught_up = join_all(
-            others
-                .iter()
-                .filter_map(Target::replica)
-                .map(|region| self.catch_up_in(region)),
-        )
-        .await;
-        // Ignore a replica that has ended or is leaving.
-        caught_up
-            .into_iter()
-            .filter(|it| *it != Err(Failure::Elsewhere))
-            .collect()
+        let replicas = others.iter().filter_map(Target::replica);
+        let caught_up = join_all(replicas.map(|region| self.catch_up_in(region))).await;
+        caught_up.into_iter().try_for_each(ok_if_ended)
     }
 
     /// Like [`Self::catch_up`], for one Region.
@@ -294,6 +285,14 @@ impl Regions {
             }
         }
         replies.freeze()
+    }
+}
+
+/// Counts it as success if the Region has ended, or its replica is leaving this node.
+fn ok_if_ended(result: Result<(), Failure>) -> Result<(), Failure> {
+    match result {
+        Err(Failure::Elsewhere) => Ok(()),
+        result => result,
     }
 }
 

@@ -15,19 +15,19 @@ pub(crate) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The elements of an encoded array.
 pub(crate) fn of_array(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let header = encoded.iter().position(|byte| *byte == b'\n');
-    iter(&encoded[header.map_or(0, |end| end + 1)..])
+    iter(after_header(encoded))
 }
 
 /// The bytes of an encoded string.
 pub(super) fn bulk(encoded: &[u8]) -> &[u8] {
-    let start = encoded
-        .iter()
-        .position(|byte| *byte == b'\n')
-        .map_or(0, |end| end + 1);
-    encoded
-        .get(start..encoded.len().saturating_sub(2))
-        .unwrap_or_default()
+    let rest = after_header(encoded);
+    &rest[..rest.len().saturating_sub(2)]
+}
+
+/// The bytes after the first line, which holds the type and the length.
+fn after_header(encoded: &[u8]) -> &[u8] {
+    let end = encoded.iter().position(|byte| *byte == b'\n');
+    &encoded[end.map_or(0, |end| end + 1)..]
 }
 
 /// The number of an encoded integer that is not negative.

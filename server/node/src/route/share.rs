@@ -27,9 +27,9 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::shard::{Owner, SlotRange};
-use storage::shard::Slots;
+use storage::shard::{Owners, Slots};
 
-use super::{Regions, Target};
+use super::{Regions, Target, ok_if_ended};
 use crate::region::Region;
 use crate::region::failure::Failure;
 
@@ -116,14 +116,20 @@ fn is_of_share(cursor: u64) -> bool {
     (ALL_SLOTS..1 << 53).contains(&cursor)
 }
 
+/// The Regions that have slots, ascending.
+pub(super) fn regions_with_slots(owners: &Owners) -> BTreeSet<RegionId> {
+    owners
+        .ranges()
+        .iter()
+        .map(|it| RegionId(it.region))
+        .collect()
+}
+
 impl Regions {
     /// The routes to the Regions that have slots.
     pub fn serving(&self) -> Vec<Target> {
-        let owners = self.owners();
-        let ids: BTreeSet<_> = owners.ranges().iter().map(|it| it.region).collect();
-        ids.into_iter()
-            .filter_map(|id| self.target(RegionId(id)))
-            .collect()
+        let ids = regions_with_slots(&self.owners()).into_iter();
+        ids.filter_map(|id| self.target(id)).collect()
     }
 
     /// The leader of a Region, unless it seems to have died. Clients that are sent there use up their retries before the election ends.
@@ -149,10 +155,7 @@ impl Regions {
                 Target::Remote(remote) => self.confirm(remote, false).await.map(drop),
             }
         };
-        match self.with_target(id, confirm).await {
-            Err(Failure::Elsewhere) => Ok(()),
-            outcome => outcome,
-        }
+        ok_if_ended(self.with_target(id, confirm).await)
     }
 
     /// This node's share, after all leaders are confirmed. Fails if a Region has no leader: no node would return its keys.

@@ -67,19 +67,18 @@ pub async fn begin(
             (Some(SessionWatch::RemoteWatch(remote_watch)), _) if !remote_watch.keys.is_empty() => {
                 remote_watch
             }
-            (Some(SessionWatch::Here(here)), _) => {
-                return keep(
-                    watch,
-                    begin_here(regions, &target, db, Some(here), keys, response).await,
-                );
+            (None | Some(SessionWatch::RemoteWatch(_)), Target::Remote(_)) => {
+                remote::new(regions, &target, &response)
             }
-            (_, Target::Replica(_)) => {
-                return keep(
-                    watch,
-                    begin_here(regions, &target, db, None, keys, response).await,
-                );
+            (earlier, _) => {
+                let here = match earlier {
+                    Some(SessionWatch::Here(here)) => Some(here),
+                    _ => None,
+                };
+                let (here, outcome) = begin_here(regions, &target, db, here, keys, response).await;
+                *watch = here.map(SessionWatch::Here);
+                return outcome;
             }
-            (_, Target::Remote(_)) => remote::new(regions, &target, &response),
         };
         let is_lost = remote_watch.region != target.id() || tries > MOST_TRIES;
         if is_lost {
@@ -94,15 +93,8 @@ pub async fn begin(
     Ok(())
 }
 
-/// A watch, and whether WATCH has succeeded. After a failure the watch counts as changed.
-type Begun = (Option<dataset::Watch>, Result<(), Failure>);
-
-fn keep(place: &mut Option<SessionWatch>, (watch, outcome): Begun) -> Result<(), Failure> {
-    *place = watch.map(SessionWatch::Here);
-    outcome
-}
-
-/// Watches keys in this node's replica of their Region, from the entry that the leader has reported.
+/// Watches keys in this node's replica of their Region, from the entry that the leader has reported. Returns the watch, and whether
+/// WATCH has succeeded. After a failure the watch counts as changed.
 async fn begin_here(
     regions: &Regions,
     target: &Target,
@@ -110,7 +102,7 @@ async fn begin_here(
     mut watch: Option<dataset::Watch>,
     keys: &[&[u8]],
     response: Transaction,
-) -> Begun {
+) -> (Option<dataset::Watch>, Result<(), Failure>) {
     let Target::Replica(region) = target else {
         // The replica that follows the earlier keys leaves.
         return (watch.inspect(dataset::Watch::count_as_changed), Ok(()));
