@@ -87,11 +87,6 @@ impl<S> ReadAhead<S> {
         }
     }
 
-    /// The underlying stream.
-    pub(crate) fn inner(&self) -> &S {
-        &self.stream
-    }
-
     /// Returns the underlying stream, and drops the backlog.
     pub fn into_inner(self) -> S {
         self.stream
@@ -104,17 +99,6 @@ impl<S> ReadAhead<S> {
 }
 
 impl<S: AsyncRead + Unpin> ReadAhead<S> {
-    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read. Unread input would keep the
-    /// client's close from arriving.
-    pub(crate) fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd> {
-        if self.end.is_some() {
-            return Poll::Ready(InputEnd::HungUp);
-        }
-        // The command has passed the gates.
-        self.is_authenticated = true;
-        self.poll_fill(context).map(|()| InputEnd::Full)
-    }
-
     /// Passes on the result of a write or a flush, and reads while it is pending.
     #[inline]
     fn read_while_pending<T>(
@@ -319,18 +303,24 @@ impl Socket for TlsStream<TcpStream> {
 
 impl<S: Socket> Socket for ReadAhead<S> {
     fn socket(&self) -> BorrowedFd<'_> {
-        self.inner().socket()
+        self.stream.socket()
     }
 }
 
 /// The stream of a connection, as its commands see it.
 pub trait ClientStream: Socket {
-    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read.
+    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read. Unread input would keep the
+    /// client's close from arriving.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd>;
 }
 
 impl<S: Socket> ClientStream for ReadAhead<S> {
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd> {
-        ReadAhead::poll_end(self, context)
+        if self.end.is_some() {
+            return Poll::Ready(InputEnd::HungUp);
+        }
+        // The command has passed the gates.
+        self.is_authenticated = true;
+        self.poll_fill(context).map(|()| InputEnd::Full)
     }
 }

@@ -49,14 +49,13 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
             from = SweepCursor::default();
             continue;
         }
-        let region = Arc::clone(region);
         // The scan blocks on the disk, so it must not run on a runtime's thread.
-        let swept = Arc::clone(&region);
+        let swept = Arc::clone(region);
         let done = tokio::task::spawn_blocking(move || slice(&swept, from)).await;
         let (next, partly) = done.unwrap_or_default();
         from = next.unwrap_or_default();
         for key in partly {
-            remove_fields(&region, key).await;
+            remove_fields(region, key).await;
         }
     }
 }

@@ -6,27 +6,17 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use machine::{Call, framing};
 use storage::proto::command::Request;
-use tokio::sync::Semaphore;
 
 use super::read::{self, ReadProof};
 use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
-/// Long reads that run at once; further ones wait. Each takes a core, and memory for its reply.
-const AT_ONCE: usize = 4;
+/// Long reads of a Region that run at once; further ones wait. Each takes a core, and memory for its reply.
+pub(super) const AT_ONCE: usize = 4;
 
 /// The first size of a reply's buffer. A block of this size has a mapping of its own: only what is written becomes resident, and growing
 /// leaves no smaller blocks behind.
 const REPLY_BYTES: usize = 8 << 20;
-
-/// Bounds the long reads of a Region.
-pub(super) struct LongReads(Arc<Semaphore>);
-
-impl Default for LongReads {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(AT_ONCE)))
-    }
-}
 
 /// Why a long read has no reply.
 pub(super) enum NoReply {
@@ -58,7 +48,7 @@ pub(super) async fn run(
     if !fits_a_read_snapshot(request) {
         return Some(Err(NoReply::NeedsLock));
     }
-    let turn = Arc::clone(&region.long_reads.0).acquire_owned().await;
+    let turn = Arc::clone(&region.long_reads).acquire_owned().await;
     let (region, request) = (Arc::clone(region), request.clone());
     let ran = tokio::task::spawn_blocking(move || {
         // The read goes on when its client is gone.

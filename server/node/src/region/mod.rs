@@ -52,7 +52,7 @@ use machine::Machine;
 use raftstore::RaftRouter;
 use storage::engine::Engines;
 use storage::ids::RegionId;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::store::{Store, pause};
 
@@ -74,7 +74,7 @@ pub struct Region {
     freshness: Arc<freshness::Freshness>,
     lazy_expiry: Arc<lazy_expiry::LazyExpiry>,
     load_turn: loading::LoadTurn,
-    long_reads: long_reads::LongReads,
+    long_reads: Arc<Semaphore>,
     long_writes: long_writes::LongWrites,
     uses: uses::Uses,
 
@@ -107,16 +107,12 @@ impl Region {
             freshness: Arc::default(),
             lazy_expiry: Arc::default(),
             load_turn: Default::default(),
-            long_reads: Default::default(),
+            long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
             long_writes: Default::default(),
             uses: Default::default(),
         });
-        store
-            .background
-            .spawn(Arc::clone(&region).until_ended(wait::serve_due(Arc::clone(&region))));
-        store
-            .background
-            .spawn(Arc::clone(&region).until_ended(uses::serve(Arc::clone(&region))));
+        region.spawn(wait::serve_due(Arc::clone(&region)));
+        region.spawn(uses::serve(Arc::clone(&region)));
         region
     }
 }

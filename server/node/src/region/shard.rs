@@ -228,6 +228,12 @@ impl Region {
             .await;
     }
 
+    /// Runs `work` on the node's main thread, until it is done or the Region is removed.
+    pub(crate) fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+        let work = Arc::clone(self).until_ended(work);
+        self.store.background.spawn(work);
+    }
+
     /// Runs `work` until it is done, or the Region is removed.
     pub async fn until_ended<T>(self: Arc<Self>, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {

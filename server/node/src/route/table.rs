@@ -119,16 +119,14 @@ impl Regions {
         });
         let (regions, mut changes) = (self.clone(), region.subscribe_shard());
         self.follow_shard(&region.shard());
-        self.store.background.spawn(
-            Arc::clone(&region).until_ended(self.clone().follow_leaders(Arc::clone(&region))),
-        );
-        self.store.background.spawn(region.until_ended(async move {
+        region.spawn(self.clone().follow_leaders(Arc::clone(&region)));
+        region.spawn(async move {
             while changes.changed().await.is_ok() {
                 let shard = Arc::clone(&changes.borrow_and_update());
                 regions.follow_shard(&shard);
                 regions.note_change();
             }
-        }));
+        });
     }
 
     fn follow_shard(&self, shard: &Shard) {

@@ -46,6 +46,7 @@ mod starts;
 mod wire;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use base::notify::pubsub::{Broker, PubSubMessage, Space};
@@ -74,7 +75,8 @@ pub struct PubSub {
     liveness: liveness::PeerLiveness,
     arrivals: arrivals::ArrivalQueue,
     order: order::DeliveryOrder,
-    starts: starts::Starts,
+    /// No leader has told where the last subscription begins. Further ones do not wait for Regions whose leader is not known.
+    last_start_is_open: AtomicBool,
 }
 
 /// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes.

@@ -10,7 +10,7 @@
 //! is asked.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::notify::pubsub::{MessageOrigin, StartSpan, SubscriptionStart};
@@ -32,13 +32,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time between two attempts for the subscriptions that were confirmed without a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The state of the search for where subscriptions begin.
-#[derive(Debug, Default)]
-pub(super) struct Starts {
-    /// The last start was left open. Further subscriptions do not wait for Regions whose leader is not known.
-    is_unanswered: AtomicBool,
-}
 
 /// The response of a Region's leader. Its numbers are sent in this order. A cluster that was never sharded sends only the first.
 struct Newest {
@@ -96,8 +89,8 @@ impl Newest {
 /// The start of a subscription that is confirmed after this call.
 pub async fn start(shared: &Shared) -> SubscriptionStart {
     feeds::prepare(shared, Some(FeedListener::Subscriber)).await;
-    let is_unanswered = &shared.pubsub.starts.is_unanswered;
-    let is_patient = !is_unanswered.load(Ordering::Relaxed);
+    let was_open = &shared.pubsub.last_start_is_open;
+    let is_patient = !was_open.load(Ordering::Relaxed);
     let committed = |region: &Region| region.status().commit_index;
     let (mut start, regions) = match find(shared, FIRST_REGION, is_patient).await {
         Some(root) => (
@@ -133,7 +126,7 @@ pub async fn start(shared: &Shared) -> SubscriptionStart {
             newest.map_or_else(open, |newest| StartSpan::after(newest.entry)),
         );
     }
-    is_unanswered.store(start.is_open(), Ordering::Relaxed);
+    was_open.store(start.is_open(), Ordering::Relaxed);
     start
 }
 
