@@ -52,10 +52,8 @@ pub(super) async fn within(region: &Region, bound: Duration) -> bool {
     }
     let shown = async {
         loop {
+            // It hears `notify_waiters` from now on, so an end during the check is not missed.
             let ended = freshness.ended.notified();
-            tokio::pin!(ended);
-            // Registers before the check, so that an end in between is not missed.
-            ended.as_mut().enable();
             if freshness.is_within(bound) {
                 return;
             }

@@ -120,18 +120,10 @@ impl LazyExpiry {
         let last = self.under_way.lock().last;
         let all_ended = async {
             loop {
+                // It hears `notify_waiters` from now on, so an end during the check is not missed.
                 let finished = self.finished.notified();
-                tokio::pin!(finished);
-                // Registers before the check, so that an end in between is not missed.
-                finished.as_mut().enable();
-                if self
-                    .under_way
-                    .lock()
-                    .proposals
-                    .range(..=last)
-                    .next()
-                    .is_none()
-                {
+                let oldest = self.under_way.lock().proposals.first().copied();
+                if oldest.is_none_or(|oldest| oldest > last) {
                     return;
                 }
                 finished.await;

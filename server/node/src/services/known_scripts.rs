@@ -1,6 +1,5 @@
 //! The scripts that may share an entry with other commands.
 
-use std::hash::Hasher;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use siphasher::sip::SipHasher13;
@@ -21,9 +20,7 @@ impl Default for Known {
 impl Known {
     /// Returns the table slot and the hash for the name of a script or function.
     fn mark(&self, name: &[u8]) -> (&AtomicU64, u64) {
-        let mut hasher = SipHasher13::new();
-        hasher.write(name);
-        let hash = hasher.finish() | 1;
+        let hash = SipHasher13::new().hash(name) | 1;
         (&self.0[(hash >> 32) as usize % KNOWN], hash)
     }
 

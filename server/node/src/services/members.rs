@@ -6,7 +6,6 @@
 //! or with a leader of an older version, goes by its own links.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use base::config::Settings;
@@ -259,13 +258,8 @@ pub fn name(shared: &Shared, kind: &str, id: u64) -> String {
     hash.update(kind);
     hash.update(id.to_be_bytes());
     let digest = hash.finalize();
-    digest
-        .iter()
-        .take(20)
-        .fold(String::new(), |mut name, byte| {
-            let _ = write!(name, "{byte:02x}"); // writing to a String does not fail
-            name
-        })
+    let bytes = digest.iter().take(20);
+    bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// `host:port` of a node for clients, as redirects have it: no brackets around an IPv6 address.

@@ -66,19 +66,14 @@ pub fn entries(region: &Region, span: Span) -> storage::Result<Entries> {
     if span.first < region.status().first_index.get() {
         entries.clear();
     }
-    // Changes of members mean nothing to a restored cluster.
-    let opened = entries
-        .into_iter()
-        .map(|entry| match entry.get_entry_type() {
-            EntryType::EntryNormal => RawEntry {
-                term: entry.term,
-                data: entry.data,
-            },
-            _ => RawEntry {
-                term: entry.term,
-                data: Bytes::new(),
-            },
-        });
+    let opened = entries.into_iter().map(|entry| RawEntry {
+        term: entry.term,
+        data: match entry.get_entry_type() {
+            EntryType::EntryNormal => entry.data,
+            // Changes of members mean nothing to a restored cluster.
+            _ => Bytes::new(),
+        },
+    });
     Ok(Entries {
         entries: opened.collect(),
     })

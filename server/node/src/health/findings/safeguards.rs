@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base::os::logging::list;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::insight::Finding;
 
@@ -69,10 +70,9 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
                 .filter(|db| !dataset.view(DbIndex(*db), 0).is_empty()),
         );
     }
-    let used: Vec<_> = used.into_iter().map(|db| db.to_string()).collect();
     (!used.is_empty()).then(|| {
         finding(
-            format!("There are keys in databases that this node's clients cannot select: {}.", used.join(", ")),
+            format!("There are keys in databases that this node's clients cannot select: {}.", list(&used)),
             "Restart the node with a higher value of databases. Then use the keys, or delete them with FLUSHDB.",
         )
     })

@@ -3,6 +3,7 @@
 use base::config::directives::Directive;
 use base::config::kind::{DirectiveKind, format_memory};
 use base::config::lines;
+use base::os::logging::named;
 use storage::proto::insight::Finding;
 
 use super::finding;
@@ -17,21 +18,17 @@ pub(super) fn of_settings(shared: &Shared) -> Vec<Finding> {
     differences(shared).iter().map(describe).collect()
 }
 
-fn describe(
-    Difference {
-        row,
-        values,
-        of_cluster,
-    }: &Difference,
-) -> Finding {
-    let name = row.name;
-    let places = values.iter().map(|(value, stores)| {
-        let nodes = if stores.len() == 1 { "node" } else { "nodes" };
-        let ids: Vec<_> = stores.iter().map(ToString::to_string).collect();
-        format!("{} on {nodes} {}", shown(row, value), ids.join(", "))
-    });
+fn describe(difference: &Difference) -> Finding {
+    let (row, name) = (difference.row, difference.row.name);
+    let values = difference.values.iter();
+    let places =
+        values.map(|(value, ids)| format!("{} on {}", shown(row, value), named("node", ids)));
     let places = places.collect::<Vec<_>>().join(" and ");
-    match of_cluster.as_ref().map(|value| shown(row, value)) {
+    match difference
+        .of_cluster
+        .as_ref()
+        .map(|value| shown(row, value))
+    {
         Some(value) => finding(
             format!(
                 "{name} is set to {value} for the cluster, but after CONFIG SET it is {places}."

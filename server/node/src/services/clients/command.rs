@@ -2,13 +2,14 @@
 
 use std::fmt::Write;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use machine::framing;
 use prost::Message;
+use raftstore::clock::wall_ms;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::store::Pause;
@@ -124,10 +125,7 @@ fn length(milliseconds: &[u8]) -> CommandResult<Duration> {
     ))?;
     let length_ms =
         u64::try_from(length_ms).map_err(|_| CommandError::reply("ERR timeout is negative"))?;
-    let now_ms = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |now| now.as_millis() as u64);
-    if length_ms > i64::MAX as u64 - now_ms {
+    if length_ms > i64::MAX as u64 - wall_ms() {
         return Err(CommandError::reply("ERR timeout is out of range"));
     }
     Ok(Duration::from_millis(length_ms))

@@ -14,10 +14,6 @@ pub fn of(client: &Client, shared: &Shared) -> String {
     let (buffers, traffic) = (client.buffers(), &client.traffic);
     // All subscribers share the bytes of a message.
     let shared_bytes = client.mailbox.waiting_bytes().min(buffers.output);
-    let redirect = match shared.store.tracking.options(client.id) {
-        Some((options, _)) => options.redirect.map_or(0, |target| target.client as i64),
-        None => -1,
-    };
     let command = client
         .last_command()
         .and_then(|id| shared.registry.entries().get(id))
@@ -51,7 +47,7 @@ pub fn of(client: &Client, shared: &Shared) -> String {
         ("events", &if buffers.output > 0 { "rw" } else { "r" }),
         ("cmd", &command),
         ("user", &String::from_utf8_lossy(&names.user)),
-        ("redir", &redirect),
+        ("redir", &redirect(client, shared)),
         ("resp", &client.protocol()),
         ("lib-name", &names.library),
         ("lib-ver", &names.library_version),
@@ -69,6 +65,14 @@ pub fn of(client: &Client, shared: &Shared) -> String {
     fields
         .map(|(name, value)| format!("{name}={value}"))
         .join(" ")
+}
+
+/// The field `redir`, and the reply of CLIENT GETREDIR: -1 without tracking, 0 without redirection.
+pub(crate) fn redirect(client: &Client, shared: &Shared) -> i64 {
+    match shared.store.tracking.options(client.id) {
+        Some((options, _)) => options.redirect.map_or(0, |target| target.client as i64),
+        None => -1,
+    }
 }
 
 /// The field `capa`.

@@ -10,6 +10,7 @@ use commands::error::{CommandError, CommandResult};
 use resp::Writer;
 
 use crate::services::Shared;
+use crate::services::clients::line;
 
 /// Memory of a prefix, besides its own bytes.
 const PREFIX_BYTES: usize = 64;
@@ -216,14 +217,6 @@ pub(super) fn caching(
     Ok(())
 }
 
-/// The reply of GETREDIR: -1 without tracking, 0 without redirection.
-fn redirect(session: &Session, shared: &Shared) -> i64 {
-    let options = shared.store.tracking.options(session.client.id);
-    options.map_or(-1, |(options, _)| {
-        options.redirect.map_or(0, |target| target.client as i64)
-    })
-}
-
 /// CLIENT GETREDIR
 pub(super) fn getredir(
     session: &mut Session,
@@ -231,7 +224,7 @@ pub(super) fn getredir(
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    out.integer(redirect(session, shared));
+    out.integer(line::redirect(&session.client, shared));
     Ok(())
 }
 
@@ -265,7 +258,7 @@ pub(super) fn trackinginfo(
     out.set(flags.len());
     flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
     out.bulk(b"redirect");
-    out.integer(redirect(session, shared));
+    out.integer(line::redirect(&session.client, shared));
     out.bulk(b"prefixes");
     let prefixes = options
         .map(|(options, _)| options.prefixes)
