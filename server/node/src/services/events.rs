@@ -135,15 +135,15 @@ fn deliver_event(
     let misses = misses.filter(|_| {
         event.kind == MISSED && shared.store.transport().is_some() && !shared.is_one_of_masters()
     });
-    for mut reported in messages(shared.store.config.load().key_events, event, origin) {
-        pubsub::deliver(shared, &reported.message());
+    for mut message in messages(shared.store.config.load().key_events, event, origin) {
+        pubsub::deliver(shared, &message.message());
         let Some(misses) = misses else {
             continue;
         };
         if let MessageOrigin::InEntry(..) = origin {
-            reported.origin = MessageOrigin::At(Instant::now());
+            message.origin = MessageOrigin::At(Instant::now());
         }
-        if misses.try_send(reported).is_err() {
+        if misses.try_send(message).is_err() {
             pubsub::others_have_missed(shared);
         }
     }

@@ -34,9 +34,9 @@ impl HostedWatches {
         &self,
         from: StoreId,
         region: &Region,
-        add_remote_watch: RemoteWatchRequest,
+        request: RemoteWatchRequest,
     ) -> WatchState {
-        let (dataset, since) = (region.memory(), LogIndex(add_remote_watch.since));
+        let (dataset, since) = (region.memory(), LogIndex(request.since));
         if !dataset.remembers_changes_since(since) {
             return WatchState {
                 unchanged_up_to: None,
@@ -44,16 +44,16 @@ impl HostedWatches {
             };
         }
         let mut all = self.0.lock();
-        let mut watch = all.remove(&(from, add_remote_watch.id));
-        if watch.is_some() || !add_remote_watch.goes_on {
-            dataset.watch(add_remote_watch.keys, since, &mut watch);
+        let mut watch = all.remove(&(from, request.id));
+        if watch.is_some() || !request.goes_on {
+            dataset.watch(request.keys, since, &mut watch);
         }
         let Some(mut watch) = watch else {
             return WatchState::default();
         };
-        watch.last_commit = add_remote_watch.last_commit;
+        watch.last_commit = request.last_commit;
         let unchanged_up_to = dataset.unchanged_up_to(&watch).map(LogIndex::get);
-        all.insert((from, add_remote_watch.id), watch);
+        all.insert((from, request.id), watch);
         WatchState {
             unchanged_up_to,
             is_late: false,
@@ -123,14 +123,14 @@ pub(super) async fn add(
     response: &Transaction,
 ) -> bool {
     let goes_on = !watch.keys.is_empty();
-    let add_remote_watch = RemoteWatchRequest {
+    let request = RemoteWatchRequest {
         id: watch.id,
         goes_on,
         keys: response.watched.clone(),
         since: response.unchanged_up_to,
         last_commit: watch.last_commit,
     };
-    let question = add_watch(watch.region, add_remote_watch);
+    let question = add_watch(watch.region, request);
     let state = match question.call(&regions.store, watch.host).await {
         Ok(state) if !state.is_late => state,
         Err(_) if goes_on => WatchState::default(),

@@ -56,13 +56,13 @@ async fn hold_all_back(
     length: Duration,
     unnotified: &[StoreId],
 ) -> bool {
-    let try_notify = |store: &StoreId| !unnotified.contains(store);
+    let is_notified = |store: &StoreId| !unnotified.contains(store);
     // If the unreachable node was the leader, wait for a new one. If none is elected, the responses will show it.
     let mut leaders = shared.regions.root().subscribe_leader();
-    let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(try_notify));
+    let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(is_notified));
     let _ = tokio::time::timeout(TIMEOUT, found).await;
     let mut notified = shared.store.others();
-    notified.retain(|store| try_notify(store));
+    notified.retain(|store| is_notified(store));
     pause::begin(&shared.store, mode, length, unnotified, ANY_VERSION);
     let mut words = vec![length.as_millis().to_string(), mode.name().to_owned()];
     words.extend(unnotified.iter().map(StoreId::to_string));

@@ -131,10 +131,8 @@ impl Feed<'_> {
     /// Asks all replicas to keep the records that this node needs. Renews the request well before it expires.
     fn request_retention(&mut self, needs: Needs) {
         let placement = self.remote.placement();
-        let holds = |(at, retention_requested, replicas): &(Instant, Needs, Arc<Placement>)| {
-            at.elapsed() < RETENTION_LASTS / 10
-                && *retention_requested == needs
-                && *replicas == placement
+        let holds = |(at, requested, replicas): &(Instant, Needs, Arc<Placement>)| {
+            at.elapsed() < RETENTION_LASTS / 10 && *requested == needs && *replicas == placement
         };
         if !(needs.changes || needs.key_events.is_any())
             || self.retention_requested.as_ref().is_some_and(holds)
