@@ -39,7 +39,7 @@ use crate::services::{Shared, users};
 /// which is the timeout that Django Channels asks for.
 const PUNCTUALITY: f64 = 0.999;
 
-/// How long a client that has closed its end gets to refuse a reply: more than a round trip within one part of the world.
+/// How long to wait for a TCP reset after a reply to a half-closed client: more than a round trip within a continent.
 const RESET_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a wait ends before its timeout.
@@ -185,7 +185,7 @@ impl WaitingConnection<'_> {
         if let InputEnd::HungUp = poll_fn(|context| stream.poll_end(context)).await {
             return Ending::Gently;
         }
-        // A client whose commands find something is only slowed.
+        // If the command is served meanwhile, the client stays.
         sleep(CLOSE_AFTER).await;
         let client = &self.session.client;
         let (id, address) = (client.id, &client.address.remote);
@@ -228,7 +228,7 @@ impl WaitingConnection<'_> {
         WaitCleanup::Close
     }
 
-    /// Sends a reply to a client that has closed its end. False if it refuses the reply.
+    /// Sends a reply to a client that has closed its end. False if it resets the connection.
     async fn is_accepted(&self, stream: &mut dyn ClientStream, reply: &[u8]) -> bool {
         let sent = tokio::select! {
             biased;

@@ -119,7 +119,7 @@ impl BatchBuilder {
         self.properties.commands > 0 && (is_too_slow || is_too_long)
     }
 
-    /// An entry stops when its writes' replies are large. But with several Regions, the connection may need all replies before sending any.
+    /// Reads count. Writes do not, because an entry stops at large replies. But with several Regions, writes that add no data count too.
     #[inline]
     fn counts_for_window(&self, call: Call<'_>) -> bool {
         !call.writes() || (self.is_sharded && !call.command.spec.flags.has(Flags::DENYOOM))
@@ -183,7 +183,7 @@ pub(super) fn check_size(shared: &Shared, batch: &CommandBatch) -> CommandResult
 }
 
 /// Separates the commands that run without the lock from the writes of their pipeline. Otherwise a long read would run in the writes'
-/// entry, and the speculative execution of a command that stores would miss the writes.
+/// entry, and the speculative execution of SUNIONSTORE or the like would miss the writes.
 pub(super) struct LongFinder {
     is_on: bool,
 }

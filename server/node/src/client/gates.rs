@@ -61,7 +61,7 @@ fn exists<'r>(registry: &'r Registry, args: &[&[u8]]) -> CommandResult<(&'r Regi
 }
 
 fn arity(entry: &RegistryEntry, args: &[&[u8]]) -> CommandResult {
-    // The arity of a container says whether it is a command without a subcommand too, as COMMAND is.
+    // A container's arity also decides whether it runs without a subcommand, as COMMAND does.
     if entry.spec.accepts(args.len()) {
         Ok(())
     } else {
@@ -215,7 +215,7 @@ fn writable(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     }
 }
 
-/// A node that was removed reaches no subscriber of the cluster.
+/// Refuses PUBLISH on a removed node, which reaches no other node.
 #[inline]
 fn heard(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     if entry.publishes() && shared.store.transport().is_some_and(|it| it.is_expelled()) {
@@ -265,7 +265,7 @@ fn monitoring(entry: &RegistryEntry, session: &Session) -> CommandResult {
     Ok(())
 }
 
-/// Commands that do not make the data larger may run: deleting is how a user makes room. Redis refuses all writes when it cannot
+/// A full disk refuses only commands that may add data, so that a user can delete keys. Redis refuses all writes when it cannot
 /// persist, because it does not know why.
 fn disk(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_low_on_disk) {

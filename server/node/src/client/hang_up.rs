@@ -98,12 +98,12 @@ struct HangUpGuard<'s> {
 impl Drop for HangUpGuard<'_> {
     fn drop(&mut self) {
         self.watcher.watched.lock().remove(&self.number);
-        // An error: it could not be added.
+        // It fails if the socket was never added.
         let _ = epoll::delete(&self.watcher.epoll, self.socket);
     }
 }
 
-/// Ready when the client has closed its end: nobody will hear an answer.
+/// Ready when the client has closed its end.
 pub(super) async fn hang_up(socket: BorrowedFd<'_>) {
     if let Err(error) = async { watcher()?.until_closed(socket).await }.await {
         tracing::warn!("a client that hangs up while it waits is not noticed: {error}");

@@ -65,7 +65,7 @@ impl PipelineRunner<'_> {
         client.note_writing(false);
         client.note_watch(self.session.watch.as_ref());
         self.show(entry, args);
-        // Whole transactions behind this one.
+        // The transactions that shared its request.
         self.show_requests(at + 1..next);
         // The time of EXEC includes that of its commands.
         self.batch_stats.started_ns = started_ns;
@@ -325,7 +325,7 @@ impl PipelineRunner<'_> {
         let mut commands = Vec::new();
         for at in at + 1..self.pipeline.len() {
             match gate(self.shared, self.session, self.pipeline.args(at)) {
-                // It is refused when it is queued.
+                // The gates will refuse it after MULTI.
                 Dispatch::Data(data)
                     if self.shared.regions.is_sharded()
                         && Reach::of(data.call()).within(None).is_err() =>

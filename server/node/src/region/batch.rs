@@ -47,7 +47,7 @@ pub struct BatchProperties {
 }
 
 impl BatchProperties {
-    /// The facts of a request for the log that has no data commands.
+    /// The properties of a request for the log that has no data commands.
     pub const ADMIN: Self = Self {
         commands: 0,
         writes: true,
@@ -58,7 +58,7 @@ impl BatchProperties {
         is_of_one_key: false,
     };
 
-    /// The facts of another node's request. Returns the reason for a refusal if it holds anything but data commands.
+    /// The properties of another node's request. Returns the reason for a refusal if it holds anything but data commands.
     pub fn of(request: &Request) -> std::result::Result<Self, String> {
         let mut properties = Self {
             writes: transaction::publishes(request),
@@ -72,7 +72,7 @@ impl BatchProperties {
         Ok(properties)
     }
 
-    /// Adds the facts of further commands.
+    /// Adds the properties of further commands.
     pub fn extend(&mut self, more: Self) {
         *self = Self {
             commands: self.commands + more.commands,
@@ -85,7 +85,7 @@ impl BatchProperties {
         };
     }
 
-    /// Adds the facts of one command.
+    /// Adds the properties of one command.
     #[inline]
     pub fn add(&mut self, call: Call<'_>) {
         self.commands += 1;

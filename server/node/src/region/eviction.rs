@@ -186,7 +186,7 @@ impl Evictor {
     /// Deletes some keys if memory is full; false if it is not, or nothing may be deleted.
     pub async fn make_room(&mut self, region: &Region) -> bool {
         if region.store.pause.mode().is_some() {
-            // Writes of other nodes' clients do not wait for it.
+            // A pause stops eviction, so writes must not wait for it.
             region.machine.pressure().give_up();
             return false;
         }

@@ -9,8 +9,8 @@ use std::cell::{Cell, RefCell};
 
 use raftstore::{GatheredProposals, Proposal, RaftRouter};
 
-/// At this many bytes of commands (about a hundred small ones), proposals go to the store thread without waiting for more. It then pays
-/// that one thread persists while the other parses, unless nothing waits for the disk. If this thread becomes idle with fewer bytes, and
+/// At this many bytes of commands (about a hundred small ones), proposals go to the store thread without waiting for more. It is then
+/// faster to persist and parse in parallel, unless writes need no fsync. If this thread becomes idle with fewer bytes, and
 /// this node is the only voter, it persists and executes them itself.
 const ENOUGH_BYTES: usize = 16 << 10;
 

@@ -29,7 +29,7 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct LazyExpiry {
     under_way: Mutex<UnderWay>,
-    /// Their number, readable without the lock.
+    /// The number of proposals, readable without the lock.
     count: AtomicUsize,
     finished: Notify,
 }

@@ -179,7 +179,7 @@ fn read_ahead(
     let (db, key) = (unread.db, &unread.key);
     let most_bytes = machine.dataset().read().read_load_max_bytes();
     match measured {
-        // A script finds that out for itself, and gets the error for one call.
+        // Too large. A script meets that limit itself, and only its one call fails.
         Some(bytes) if bytes > most_bytes => Ok(PreloadState::given_up()),
         Some(_) => load(machine, db, key),
         // Measuring takes nearly as long as loading. A read's loads fit together if each takes only its share.

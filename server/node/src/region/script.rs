@@ -42,7 +42,7 @@ impl Region {
     }
 }
 
-/// A thread of its own may wait for the disk.
+/// Loads collections under the lock. Only for a script on its own thread.
 pub(super) const LOADING: OnDisk<'static> = OnDisk {
     refuse: false,
     ..OnDisk::REFUSED

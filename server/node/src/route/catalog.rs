@@ -91,7 +91,7 @@ impl Regions {
         sent.into_iter().try_for_each(ok_if_ended)
     }
 
-    /// Brings a replica the catalog that another node has `synced`, or a newer one.
+    /// Gives a Region the catalog version that another node has `synced`, or a newer one.
     pub(super) async fn take_catalog(
         &self,
         region: Arc<Region>,

@@ -1,6 +1,6 @@
 //! FLUSHALL and FLUSHDB in a sharded cluster: every slot is flushed exactly once. No I/O happens here, so the simulation drives it too.
 //!
-//! A Region cannot spare some of its slots. So the flush stops all moves first, and a Region flushes only if it has exactly the slots that
+//! A Region can only flush all its slots. So the flush stops all moves first, and a Region flushes only if it has exactly the slots that
 //! are left for it.
 
 use std::collections::VecDeque;
@@ -37,7 +37,7 @@ pub enum FlushAction {
 }
 
 enum Phase {
-    /// The balancer is to plan no further moves.
+    /// The balancer must be told to plan no moves.
     Rest,
     /// These moves are still to be aborted: their source and their id.
     Abort(VecDeque<(RegionId, u64)>),
@@ -123,7 +123,7 @@ impl<'s> Flush<'s> {
         let owners = &self.retry.owners;
         let part = |(region, left): (RegionId, Slots)| match owners.slots_of(region) == left {
             true => Ok(whole(self.batch, region, owners)),
-            // The balancer has rested too briefly: this Region has slots that are flushed already.
+            // A move has given this Region slots that are flushed already.
             false => Err(Failure::Elsewhere),
         };
         let parts = by_region(owners, &self.left).into_iter().map(part);

@@ -93,7 +93,7 @@ impl Regions {
         regions
     }
 
-    /// Whether this node was removed from the cluster, as it knows itself or was told.
+    /// Whether this node was removed from the cluster, as its log or another node says.
     pub fn was_removed(&self) -> bool {
         self.root.members().excludes(self.store.id)
             || self.store.transport().is_some_and(|it| it.is_expelled())
@@ -110,7 +110,7 @@ impl Regions {
         self.run_routed(batch, reads).await
     }
 
-    /// Boxed, so that the future of a plain write stays in the cache, and the crates above do not compile routing again.
+    /// Boxed, so that the future of a plain write stays small, and the crates above do not compile routing again.
     fn run_routed<'r>(
         &'r self,
         batch: &'r CommandBatch,
@@ -296,7 +296,7 @@ fn ok_if_ended(result: Result<(), Failure>) -> Result<(), Failure> {
     }
 }
 
-/// Whether a batch may have been refused for some of its commands, while others can be executed.
+/// Whether only some commands of a batch may have caused its refusal.
 fn is_of_some_commands(refusal: &Refusal, batch: &CommandBatch) -> bool {
     let is_divisible = batch.has_several() && batch.request.transaction.is_none();
     match refusal {

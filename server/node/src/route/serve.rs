@@ -21,8 +21,8 @@ use crate::region::batch::{BatchProperties, CommandBatch};
 use crate::region::failure::{Failure, to_forward_error};
 use crate::region::{Region, WaitTimes, header_of};
 
-/// How long a write is held back during a pause, before it is sent again. The other node waits longer for an answer, and gives up after
-/// tries that are shorter than its `election-hold-ms`.
+/// How long a write is held back during a pause, before it is sent again. Attempts that are shorter than the other node's
+/// `election-hold-ms` would count as an election, and make it give up.
 const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
 impl Regions {

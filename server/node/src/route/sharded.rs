@@ -20,7 +20,7 @@ use crate::region::Region;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{Failure, Refusal};
 
-/// One for each Region of a pipeline.
+/// A list with one item for each Region of a pipeline.
 type Few<T> = SmallVec<[T; 4]>;
 
 impl Regions {
@@ -95,7 +95,7 @@ impl Regions {
         self.read_in_owner(batch, read).await.ok()?
     }
 
-    /// Repeats `read` with the Region of a batch's only command, until that is the right one. It needs no leader.
+    /// Runs `read` in the Region of a batch's only command, and again if the slot has moved. It needs no leader.
     async fn read_in_owner<T>(
         &self,
         batch: &CommandBatch,

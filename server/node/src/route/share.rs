@@ -33,7 +33,7 @@ use super::{Regions, Target, ok_if_ended};
 use crate::region::Region;
 use crate::region::failure::Failure;
 
-/// The cursor that begins a scan of all slots, and its digits. It is the first one above all positions.
+/// The cursor that begins a scan of all slots, as a number and as text. It lies just above all positions.
 pub(super) const ALL_SLOTS: u64 = 1 << 46;
 const ALL_SLOTS_TEXT: &[u8] = b"70368744177664";
 

@@ -71,7 +71,7 @@ impl Target {
         }
     }
 
-    /// Ready when another node is known to lead. A `leader` that is frozen or cut off says nothing, and its link breaks seconds later.
+    /// Ready when another node is known to lead. The link to a frozen or cut-off `leader` breaks only seconds later.
     pub(super) async fn until_successor(&self, leader: StoreId) {
         let is_other = |now: &Option<StoreId>| now.is_some_and(|it| it != leader);
         match self {

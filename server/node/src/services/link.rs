@@ -54,7 +54,7 @@ impl PrimaryLink {
 
     /// Copies the record unless the Region's lock is taken.
     pub fn check(&self, region: &Region) {
-        // The next call shares this lock.
+        // While this shared lock is held, `link` cannot block.
         if let Some(_free) = region.try_memory(Duration::ZERO) {
             self.note(region.id(), region.link());
         }

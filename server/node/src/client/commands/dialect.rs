@@ -50,7 +50,7 @@ fn readwrite(
     Ok(())
 }
 
-/// ASKING: no slot is ever on its way to another node, so the next command is treated as any other.
+/// ASKING: it has no effect, because no node ever replies with ASK.
 fn asking(
     _: &mut Session,
     shared: &Shared,

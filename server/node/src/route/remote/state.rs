@@ -22,7 +22,7 @@ pub struct RemoteRegion {
     is_taken_here: AtomicBool,
     /// The newest known leadership.
     leadership: watch::Sender<Leadership>,
-    /// An entry that a replica has executed.
+    /// The highest index that a replica is known to have executed.
     executed: AtomicU64,
     /// The nodes that are being asked for the leader.
     pub(super) asked: Mutex<BTreeSet<StoreId>>,

@@ -290,7 +290,7 @@ impl<R: Route> Forwarded<R> {
         }
     }
 
-    /// A write waits on until its replica has applied the entries that it has by now. The write may be a long script, or stand behind one.
+    /// A write keeps waiting until this node has applied the entries that were in its log at the timeout. A long script may delay that.
     fn timed_out(&mut self, node: &impl NodeView<Route = R>) -> ControlFlow<RouteResult> {
         let unanswered = self.unanswered.as_mut().expect("only then is time limited");
         if self.blocked.is_some() {

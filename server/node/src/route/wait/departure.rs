@@ -26,7 +26,7 @@ impl Drop for Permit<'_> {
 }
 
 impl Regions {
-    /// Whether only the Root is left to remove this node.
+    /// Whether this node is the next to be removed, and has no placed replica left.
     pub(super) fn departs(&self) -> bool {
         let (shard, own) = (self.root.shard(), self.store.id);
         let map = shard.map();

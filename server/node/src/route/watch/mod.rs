@@ -10,7 +10,7 @@
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
 //! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
 //!
-//! Without a replica, the client's node leaves all this to another node, as a remote watch (`remote_watch`).
+//! Without a replica, the client's node leaves all this to another node, as a remote watch (`remote`).
 
 mod remote;
 

@@ -44,7 +44,7 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
     let (mut keeper, mut evictor) = (CacheState::default(), Evictor::default());
     let mut leads = false;
     loop {
-        // Still a leader while its lease lapses. A follower would drop keys from memory, and dropped keys do not count for the limit.
+        // A lapsed lease does not end this role. A follower drops keys from memory, and dropped keys do not count for the limit.
         leads = region.has_leader_duties() || (leads && region.leads());
         let is_known = match region.id() {
             FIRST_REGION => keeper.update_cache_status(shared, leads).await,

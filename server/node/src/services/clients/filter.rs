@@ -283,7 +283,7 @@ fn letters(name: &str, value: &[u8], what: &str, known: &str) -> CommandResult<S
     )))
 }
 
-/// Redis's classes of clients. There are no masters among them: nodes and REPLICAOF have links of their own.
+/// Redis's classes of clients. No client here is a master: nodes and REPLICAOF have their own links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     Normal,

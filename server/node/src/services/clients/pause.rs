@@ -160,7 +160,7 @@ pub(super) async fn settled(shared: &Shared) {
     let writing: Vec<Arc<Client>> = clients.filter(|client| client.is_writing()).collect();
     for region in shared.regions.each() {
         if !writing.is_empty() && region.status().slowed_to.is_some() {
-            // An entry without commands takes the delayed writes along.
+            // An empty entry makes the leader propose the slowed writes now.
             drop(region.propose(Request::default()));
         }
     }

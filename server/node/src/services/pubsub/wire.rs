@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `publish`, `spublish` channel text | how many clients it has reached |
 //! | `behind` index \[region\] | nothing: the following messages are delivered after this entry's; by default an entry of the Root |
-//! | `from` store | nothing: they come from this node of a sharded cluster |
+//! | `from` node | nothing: they come from this node of a sharded cluster |
 //! | `age` microseconds | nothing: the next message was published this long ago |
 //! | `receivers` space channel | how many clients a message would reach |
 //! | `newest` | the index of an entry at least as new as all answered ones, in the request's Region; more in a sharded cluster (`starts`) |

@@ -146,7 +146,7 @@ async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> 
         .await
 }
 
-/// Waits until this node has all acknowledged changes, using its replica of a Region.
+/// Waits until this node's replica of a Region has all acknowledged changes of users.
 async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Error> {
     let region = shared
         .regions
