@@ -14,7 +14,7 @@ use node::services::{AdminCall, AdminCommand, AdminHandler, Shared, users};
 use resp::Writer;
 
 use super::ANY_TIME;
-use super::answer::{self, encode, subcommand_now};
+use super::answer::{self, subcommand_now};
 
 const ANYBODY: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 const OPERATORS: Flags = ANYBODY.with(Flags::ADMIN);
@@ -84,10 +84,7 @@ async fn deluser(call: AdminCall) -> CommandResult<BytesMut> {
         call.client_id,
         names.join(&b' ').escape_ascii()
     );
-    encode(&call, |out| {
-        out.integer(removed as i64);
-        Ok(())
-    })
+    answer::integer(&call, removed as u64)
 }
 
 /// ACL DRYRUN username command [arg ...]
@@ -262,7 +259,7 @@ async fn load(call: AdminCall) -> CommandResult<BytesMut> {
     };
     users::change(&call.shared, replace).await?;
     tracing::info!("ACL LOAD by client {}", call.client_id);
-    ok(&call)
+    answer::ok(&call)
 }
 
 /// ACL LOG [count | RESET]
@@ -308,7 +305,7 @@ async fn setuser(call: AdminCall) -> CommandResult<BytesMut> {
         call.client_id,
         args[2].escape_ascii()
     );
-    ok(&call)
+    answer::ok(&call)
 }
 
 async fn set(shared: &Shared, name: &[u8], rules: &[&[u8]]) -> CommandResult {
@@ -381,11 +378,4 @@ fn write_all(texts: impl Iterator<Item = impl AsRef<[u8]>>, out: &mut Writer<'_>
     let texts: Vec<_> = texts.collect();
     out.array(texts.len());
     texts.iter().for_each(|text| out.bulk(text.as_ref()));
-}
-
-fn ok(call: &AdminCall) -> CommandResult<BytesMut> {
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
 }

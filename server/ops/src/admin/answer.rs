@@ -12,7 +12,7 @@ pub fn now(
     write: impl FnOnce(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
 ) -> AdminFuture {
     let slices = call.slices();
-    let reply = encode(&call, |out| write(&call, &mut Args::new(&slices), out));
+    let reply = try_encode(&call, |out| write(&call, &mut Args::new(&slices), out));
     Box::pin(std::future::ready(reply))
 }
 
@@ -22,14 +22,31 @@ pub fn subcommand_now(
     write: impl FnOnce(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
 ) -> AdminFuture {
     let slices = call.slices();
-    let reply = encode(&call, |out| {
+    let reply = try_encode(&call, |out| {
         write(&call, &mut Args::of_subcommand(&slices), out)
     });
     Box::pin(std::future::ready(reply))
 }
 
-/// Encodes one reply for the protocol of the call.
-pub fn encode(
+/// The reply `OK`.
+pub fn ok(call: &AdminCall) -> CommandResult<BytesMut> {
+    encode(call, |out| out.ok())
+}
+
+/// An integer reply.
+pub fn integer(call: &AdminCall, number: u64) -> CommandResult<BytesMut> {
+    encode(call, |out| out.integer(number as i64))
+}
+
+/// Encodes one reply for the protocol of the call, as a handler's result.
+pub fn encode(call: &AdminCall, write: impl FnOnce(&mut Writer<'_>)) -> CommandResult<BytesMut> {
+    let mut reply = BytesMut::new();
+    write(&mut Writer::new(&mut reply, call.protocol));
+    Ok(reply)
+}
+
+/// Like [`encode`], if `write` may fail.
+pub fn try_encode(
     call: &AdminCall,
     write: impl FnOnce(&mut Writer<'_>) -> CommandResult,
 ) -> CommandResult<BytesMut> {

@@ -8,7 +8,7 @@ use node::services::clients::{self, ClientCommand, ClientFilter, ClientsCommand}
 use node::services::{AdminCall, AdminCommand, Shared};
 use storage::level::REDIS_8;
 
-use super::answer::encode;
+use super::answer::{self, encode};
 
 /// Rows of the container CLIENT, whose other subcommands run on their connection.
 pub static SUBCOMMANDS: &[AdminCommand] = &[
@@ -59,17 +59,14 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         ClientCommand::List(filter) => {
             check_users(&call.shared, &filter)?;
             let lines = clients::list(asked, &filter).await;
-            return encode(&call, |out| {
-                out.verbatim("txt", lines.as_bytes());
-                Ok(())
-            });
+            return encode(&call, |out| out.verbatim("txt", lines.as_bytes()));
         }
         ClientCommand::Kill(filter) => {
             check_users(&call.shared, &filter)?;
             let closed = clients::kill(asked, &filter).await;
             // CLIENT KILL ip:port returns no count.
             if args.len() > 3 {
-                return integer(&call, closed);
+                return answer::integer(&call, closed);
             }
             if closed == 0 {
                 return Err(CommandError::reply("ERR No such client"));
@@ -77,17 +74,14 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         }
         ClientCommand::Unblock { id, with_error } => {
             let is_released = clients::unblock(asked, id, with_error).await;
-            return integer(&call, is_released.into());
+            return answer::integer(&call, is_released.into());
         }
         ClientCommand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
         ClientCommand::Unpause => clients::unpause(asked).await?,
         // There is no such row.
         ClientCommand::HoldBack(..) | ClientCommand::Learn => return Err(CommandError::SYNTAX),
     }
-    encode(&call, |out| {
-        out.ok();
-        Ok(())
-    })
+    answer::ok(&call)
 }
 
 fn check_users(shared: &Shared, filter: &ClientFilter) -> CommandResult {
@@ -96,11 +90,4 @@ fn check_users(shared: &Shared, filter: &ClientFilter) -> CommandResult {
         Some(user) => Err(CommandError::quoting([b"ERR No such user '", user, b"'"])),
         None => Ok(()),
     }
-}
-
-fn integer(call: &AdminCall, number: u64) -> CommandResult<BytesMut> {
-    encode(call, |out| {
-        out.integer(number as i64);
-        Ok(())
-    })
 }

@@ -130,7 +130,6 @@ async fn stages(call: AdminCall) -> CommandResult<BytesMut> {
                 }
             });
         }
-        Ok(())
     })
 }
 

@@ -16,7 +16,7 @@ use resp::{Protocol, Writer};
 use storage::dataset::slot_of;
 use storage::skew::ClockSkew;
 
-use super::answer::{self, encode};
+use super::answer::{self, encode, try_encode};
 use super::settle::Whole;
 use super::{populate, settle};
 
@@ -49,22 +49,19 @@ fn debug(call: AdminCall) -> AdminFuture {
             (b"set-active-expire", [enabled]) => set_active_expire(&call, enabled),
             (b"log", [message]) => {
                 tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(message));
-                ok(&call)
+                answer::ok(&call)
             }
             (b"quicklist-packed-threshold", [size]) => packed_threshold(&call, size),
-            (b"protocol", [kind]) => encode(&call, |out| protocol(kind, out)),
+            (b"protocol", [kind]) => try_encode(&call, |out| protocol(kind, out)),
             (b"reload", options) => reload(&call, options).await,
             (b"loadaof", []) => reload(&call, &[]).await,
             (b"populate", args @ ([_] | [_, _] | [_, _, _])) => {
                 populate::populate(&call, args).await?;
-                ok(&call)
+                answer::ok(&call)
             }
             (b"error", [text]) => Err(CommandError::quoting([text])),
             (b"digest", []) => digest(&call).await,
-            (b"help", []) => encode(&call, |out| {
-                help(out);
-                Ok(())
-            }),
+            (b"help", []) => encode(&call, |out| help(out)),
             (name, _) => match of_data(name, args.len()) {
                 Some(command) => read(&call, command).await,
                 None => Err(CommandError::wrong_subcommand("DEBUG", args[1])),
@@ -81,13 +78,6 @@ fn is_allowed(call: &AdminCall) -> bool {
     }
 }
 
-fn ok(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
-}
-
 /// DEBUG SLEEP seconds: holds up this connection, and no other.
 async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<bytes::BytesMut> {
     // Redis reads what is not a number as 0.
@@ -100,7 +90,7 @@ async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<bytes::BytesMu
         seconds.clamp(0.0, MAX_SLEEP_SECONDS),
     ))
     .await;
-    ok(call)
+    answer::ok(call)
 }
 
 /// DEBUG SET-ACTIVE-EXPIRE 0|1: whether this node, while it leads, removes expired keys on its own.
@@ -110,7 +100,7 @@ fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<bytes::B
         .store
         .active_expire
         .store(enabled, Ordering::Relaxed);
-    ok(call)
+    answer::ok(call)
 }
 
 /// DEBUG QUICKLIST-PACKED-THRESHOLD size: in Redis, the size from which a list element gets a list node of its own. Here every element
@@ -123,7 +113,7 @@ fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<bytes::Bytes
             "ERR argument must be a memory value bigger than 1 and smaller than 4gb",
         ));
     }
-    ok(call)
+    answer::ok(call)
 }
 
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE], DEBUG LOADAOF: writes a checkpoint and drops the data from memory, so the next reads come from
@@ -150,16 +140,13 @@ async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::Byt
         dropped += region.tune(|dataset| dataset.drop_all_clean())?;
     }
     tracing::info!("DEBUG RELOAD: {dropped} objects dropped from memory");
-    ok(call)
+    answer::ok(call)
 }
 
 /// DEBUG DIGEST: a digest of all databases; equal on nodes at the same log index.
 async fn digest(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
     let digest = Whole::read(&call.shared, |whole| whole.digest()).await?;
-    encode(call, |out| {
-        out.simple(&format!("{digest:040x}"));
-        Ok(())
-    })
+    encode(call, |out| out.simple(&format!("{digest:040x}")))
 }
 
 /// Finds a subcommand that reads data.
@@ -179,7 +166,7 @@ async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<
         Whole::read_slot(&call.shared, slot_of(key), |dataset| {
             let view = dataset.view(call.db, store.time.now_ms());
             let context = ReadContext::new(view, store.random(), ClockSkew::default());
-            encode(call, |out| {
+            try_encode(call, |out| {
                 handler(&context, &mut Args::of_subcommand(args), out)
             })
         })
@@ -198,7 +185,6 @@ async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<
         for reply in &replies {
             out.raw(reply.strip_prefix(b"*1\r\n").unwrap_or(reply));
         }
-        Ok(())
     })
 }
 

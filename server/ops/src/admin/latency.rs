@@ -146,10 +146,7 @@ async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
     if call.shared.store.config.load().insight.latency_threshold_ms == 0 {
         text += "\nSpikes of events are not kept. To keep them: CONFIG SET latency-monitor-threshold 20\n";
     }
-    encode(&call, |out| {
-        out.verbatim("txt", text.as_bytes());
-        Ok(())
-    })
+    encode(&call, |out| out.verbatim("txt", text.as_bytes()))
 }
 
 /// LATENCY HISTOGRAM [command ...]: a container stands for its subcommands.

@@ -75,10 +75,7 @@ fn migrate(call: AdminCall) -> AdminFuture {
                 status = "OK";
             }
         }
-        encode(&call, |out| {
-            out.simple(status);
-            Ok(())
-        })
+        encode(&call, |out| out.simple(status))
     })
 }
 

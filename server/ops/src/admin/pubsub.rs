@@ -3,7 +3,6 @@
 //! With `cluster-enabled`, PUBSUB reports only this node, because Redis Cluster clients add up the replies of the nodes.
 
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
-use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::key_specs::CHANNEL;
@@ -60,10 +59,7 @@ fn publish(space: Space, call: AdminCall) -> AdminFuture {
             true => pubsub::receivers(&call.shared, &message).await,
             false => pubsub::publish(&call.shared, &[message]).await[0],
         };
-        encode(&call, |out| {
-            out.integer(receivers as i64);
-            Ok(())
-        })
+        answer::integer(&call, receivers)
     })
 }
 
@@ -78,7 +74,6 @@ fn names(space: Space, call: AdminCall) -> AdminFuture {
         encode(&call, |out| {
             out.array(names.len());
             names.iter().for_each(|name| out.bulk(name));
-            Ok(())
         })
     })
 }
@@ -111,7 +106,6 @@ fn numbers(space: Space, call: AdminCall) -> AdminFuture {
                 out.bulk(name);
                 out.integer(subscribers as i64);
             }
-            Ok(())
         })
     })
 }
@@ -120,9 +114,7 @@ fn numbers(space: Space, call: AdminCall) -> AdminFuture {
 fn numpat(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let patterns = subscribed(&call, Space::Patterns, None).await;
-        let mut reply = BytesMut::new();
-        Writer::new(&mut reply, call.protocol).integer(patterns.len() as i64);
-        Ok(reply)
+        answer::integer(&call, patterns.len() as u64)
     })
 }
 

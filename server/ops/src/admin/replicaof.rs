@@ -19,7 +19,7 @@ use storage::proto::shard::{Address, Master, Source};
 use storage::proto::store::Primary;
 use tokio::time::{sleep, timeout};
 
-use super::answer::encode;
+use super::answer::{self, encode};
 use crate::sharding::balancer;
 use crate::transfer::replicaof::cluster::{self, ClusterSurvey, NoCluster};
 use crate::transfer::replicaof::switch::{self, SwitchOptions};
@@ -94,12 +94,9 @@ fn replicaof(call: AdminCall) -> AdminFuture {
         }
         // A node that stays behind refuses writes until it has caught up.
         let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
-        encode(&call, |out| {
-            match follows && !is_news {
-                true => out.simple("OK Already connected to specified master"),
-                false => out.ok(),
-            }
-            Ok(())
+        encode(&call, |out| match follows && !is_news {
+            true => out.simple("OK Already connected to specified master"),
+            false => out.ok(),
         })
     })
 }
@@ -231,10 +228,7 @@ fn raft_switch(call: AdminCall) -> AdminFuture {
         shared.regions.require(EXACT_LINK, "switches").await?;
         switch::run(shared, options).await?;
         let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
-        encode(&call, |out| {
-            out.ok();
-            Ok(())
-        })
+        answer::ok(&call)
     })
 }
 

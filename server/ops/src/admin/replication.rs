@@ -14,7 +14,7 @@ use resp::Writer;
 use storage::proto::store::LinkState;
 use tokio::time::Instant;
 
-use super::answer::{encode, now};
+use super::answer::{self, encode, now};
 use super::copies::{POLL_INTERVAL, WrittenPositions, ask_all, is_left};
 use super::replicas::Replicas;
 
@@ -154,10 +154,7 @@ fn wait(call: AdminCall) -> AdminFuture {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        encode(&call, |out| {
-            out.integer(held as i64);
-            Ok(())
-        })
+        answer::integer(&call, held)
     })
 }
 
@@ -188,7 +185,6 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
             out.array(2);
             out.integer(found.0 as i64);
             out.integer(found.1 as i64);
-            Ok(())
         })
     })
 }

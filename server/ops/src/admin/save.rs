@@ -26,7 +26,7 @@ use storage::rdb::Dialect;
 use storage::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use tokio::sync::oneshot;
 
-use super::answer::{encode, now};
+use super::answer::{self, encode, now};
 use super::settle;
 use crate::transfer::dump_file;
 
@@ -67,10 +67,7 @@ fn save(call: AdminCall) -> AdminFuture {
         let result = wait.await;
         let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
         result.map_err(|error| CommandError::reply(format!("ERR {error}")))?;
-        encode(&call, |out| {
-            out.ok();
-            Ok(())
-        })
+        answer::ok(&call)
     })
 }
 
@@ -101,10 +98,7 @@ fn bgsave(call: AdminCall) -> AdminFuture {
                 tracing::warn!("BGSAVE did not begin: {error}");
             }
         });
-        encode(&call, |out| {
-            out.simple("Background saving started");
-            Ok(())
-        })
+        encode(&call, |out| out.simple("Background saving started"))
     })
 }
 
@@ -119,8 +113,7 @@ fn bgrewriteaof(call: AdminCall) -> AdminFuture {
             }
         });
         encode(&call, |out| {
-            out.simple("Background append only file rewriting started");
-            Ok(())
+            out.simple("Background append only file rewriting started")
         })
     })
 }

@@ -24,10 +24,7 @@ pub(super) async fn count(call: AdminCall) -> CommandResult<BytesMut> {
     let slot = slot(Args::of_subcommand(&call.slices()).int()?)
         .ok_or(CommandError::reply("ERR Invalid slot"))?;
     let found = counts(&call.shared, slot..=slot).await?;
-    encode(&call, |out| {
-        out.integer(found.first().map_or(0, |(_, keys)| *keys as i64));
-        Ok(())
-    })
+    answer::integer(&call, found.first().map_or(0, |(_, keys)| *keys))
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
@@ -51,7 +48,6 @@ pub(super) async fn get(call: AdminCall) -> CommandResult<BytesMut> {
     encode(&call, |out| {
         out.array(keys.len());
         keys.iter().for_each(|key| out.bulk(key));
-        Ok(())
     })
 }
 
@@ -82,7 +78,6 @@ pub(super) async fn stats(call: AdminCall) -> CommandResult<BytesMut> {
             out.integer(slot.get().into());
             answer::map(out, |fields| fields.number("key-count", keys));
         }
-        Ok(())
     })
 }
 

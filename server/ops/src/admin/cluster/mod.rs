@@ -19,7 +19,7 @@ use storage::dataset::slot_of;
 use storage::ids::FIRST_REGION;
 
 use self::layout::ClusterLayout;
-use super::answer::{self, encode, subcommand_now};
+use super::answer::{self, subcommand_now, try_encode};
 
 const AT_LOADING: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
@@ -84,7 +84,7 @@ fn described(call: AdminCall, write: Describe) -> AdminFuture {
         enabled(&call)?;
         let layout = ClusterLayout::with_leaders(&call.shared, call.is_tls).await;
         let slices = call.slices();
-        encode(&call, |out| {
+        try_encode(&call, |out| {
             write(&call, &layout, &mut Args::of_subcommand(&slices), out)
         })
     })

@@ -9,7 +9,7 @@ use commands::error::{CommandError, CommandResult};
 use node::services::{AdminCall, AdminFuture};
 use tokio::sync::oneshot;
 
-use crate::admin::answer::encode;
+use crate::admin::answer;
 use crate::transfer::import::unfinished::Trigger;
 use crate::transfer::import::{self, ImportRequest};
 
@@ -53,10 +53,7 @@ pub(super) fn import(call: AdminCall) -> AdminFuture {
         let result = wait.await;
         let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
         result.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
-        encode(&call, |out| {
-            out.ok();
-            Ok(())
-        })
+        answer::ok(&call)
     })
 }
 

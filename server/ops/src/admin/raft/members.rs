@@ -18,7 +18,7 @@ use storage::proto::store::StoreAddress;
 use tokio::time::timeout;
 use transport::joining;
 
-use super::super::answer::encode;
+use super::super::answer::{self, encode};
 use super::{ReplyFormat, hand_over, node_id, outlook, recover, successor, text_reply};
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
@@ -123,7 +123,6 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<bytes::By
         for member in &members {
             out.bulk(member.to_string().as_bytes());
         }
-        Ok(())
     })
 }
 
@@ -175,10 +174,7 @@ fn listed(members: &Members) -> Vec<PeerAddress> {
 /// A leader hands over before it is removed.
 async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesMut> {
     if leaves_all_regions(&call.shared, store).await? {
-        return encode(call, |out| {
-            out.ok();
-            Ok(())
-        });
+        return answer::ok(call);
     }
     let status = call.shared.regions.root().status();
     if status.leader == Some(store) {
@@ -201,10 +197,7 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesM
     if changed != Err(Failure::Unknown) || !is_removed(&call.shared, store).await {
         changed.map_err(|failure| refusal(&failure))?;
     }
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
+    answer::ok(call)
 }
 
 /// Removes a node from a sharded cluster, and waits for that: see [`crate::cluster::follow_root`]. False if only the Root is concerned.
@@ -358,10 +351,7 @@ fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<bytes::BytesMu
         Some(wanted) if !wanted.eq_ignore_ascii_case(id.as_bytes()) => Err(CommandError::reply(
             format!("ERR this node is a cluster since its first start, whose id is {id}"),
         )),
-        _ => encode(call, |out| {
-            out.simple(&format!("OK {id}"));
-            Ok(())
-        }),
+        _ => encode(call, |out| out.simple(&format!("OK {id}"))),
     }
 }
 

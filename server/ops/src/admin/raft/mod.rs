@@ -26,7 +26,7 @@ use resp::Writer;
 use storage::ids::StoreId;
 use tokio::time::timeout;
 
-use super::answer::{encode, now};
+use super::answer::{self, encode, now};
 use super::settle::Whole;
 use super::{info, settle};
 
@@ -68,10 +68,7 @@ fn backup(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let made = crate::transfer::backup::make_now(&call.shared).await;
         let time = made.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
-        encode(&call, |out| {
-            out.bulk(time.as_bytes());
-            Ok(())
-        })
+        encode(&call, |out| out.bulk(time.as_bytes()))
     })
 }
 
@@ -150,10 +147,7 @@ fn transfer_leader(call: AdminCall) -> AdminFuture {
             return text_reply(&call, form, &text);
         }
         hand_over(&call.shared, to).await?;
-        encode(&call, |out| {
-            out.ok();
-            Ok(())
-        })
+        answer::ok(&call)
     })
 }
 
@@ -180,10 +174,7 @@ pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
 
 /// A reply for people.
 fn text_reply(call: &AdminCall, form: ReplyFormat, text: &str) -> CommandResult<bytes::BytesMut> {
-    encode(call, |out| {
-        form.write(text, out);
-        Ok(())
-    })
+    encode(call, |out| form.write(text, out))
 }
 
 /// The node that takes over.
@@ -221,10 +212,7 @@ fn node_id(number: i64) -> CommandResult<StoreId> {
 fn snapshot(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         settle::checkpoint(&call.shared).await?;
-        encode(&call, |out| {
-            out.ok();
-            Ok(())
-        })
+        answer::ok(&call)
     })
 }
 
@@ -245,7 +233,6 @@ fn digest(call: AdminCall) -> AdminFuture {
             out.array(2);
             out.integer(index as i64);
             out.bulk(format!("{digest:040x}").as_bytes());
-            Ok(())
         })
     })
 }

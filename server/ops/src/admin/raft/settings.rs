@@ -46,7 +46,6 @@ pub(super) async fn get(call: &AdminCall, patterns: &[&[u8]]) -> CommandResult<B
                 }
             }
         });
-        Ok(())
     })
 }
 
@@ -77,8 +76,5 @@ async fn change(call: &AdminCall, changes: Vec<SettingChange>) -> CommandResult<
     settings::change(&call.shared, changes).await?;
     let (client, names) = (call.client_id, names.join(", "));
     tracing::info!("client {client} has changed settings of the cluster: {names}");
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
+    answer::ok(call)
 }

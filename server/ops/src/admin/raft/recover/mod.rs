@@ -15,7 +15,7 @@ use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::shard::survivor;
 
-use super::super::answer::encode;
+use super::super::answer::{self, encode};
 use super::{ReplyFormat, text_reply};
 use crate::cluster::next_start::{self, NextStart};
 
@@ -58,10 +58,7 @@ async fn recover_region(
     }
     let done = rescue.carry_out().await?;
     tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
-    encode(call, |out| {
-        out.simple(&format!("OK {done}"));
-        Ok(())
-    })
+    encode(call, |out| out.simple(&format!("OK {done}")))
 }
 
 /// Restarts this node as a single-node cluster. With `outlook`, it only describes the effect.
@@ -125,10 +122,7 @@ pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<Bytes
         ))
     })?;
     call.shared.store.stop.send_replace(StopMode::Restart);
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
+    answer::ok(call)
 }
 
 /// The expected effect of a recovery.

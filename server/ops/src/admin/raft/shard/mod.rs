@@ -84,10 +84,7 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
         (b"resume", 0) => pause(shared, false).await?,
         (b"move", 2) => pin(shared, &mut args).await?,
         (b"help", 0) => {
-            return encode(call, |out| {
-                answer::help("RAFT.SHARD", HELP, out);
-                Ok(())
-            });
+            return encode(call, |out| answer::help("RAFT.SHARD", HELP, out));
         }
         _ => return Err(CommandError::wrong_subcommand("RAFT.SHARD", slices[1])),
     }
@@ -97,10 +94,7 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
         words.escape_ascii(),
         call.client_id
     );
-    encode(call, |out| {
-        out.ok();
-        Ok(())
-    })
+    answer::ok(call)
 }
 
 /// Takes the optional last argument TEXT of a subcommand that changes nothing.
