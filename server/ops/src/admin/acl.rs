@@ -8,13 +8,13 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::docs;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::services::registry::Lookup;
-use node::services::{AdminCall, AdminCommand, AdminHandler, Shared, users};
+use node::services::{AdminCall, AdminCommand, Shared, users};
 use resp::Writer;
 
-use super::ANY_TIME;
 use super::answer::{self, subcommand_now};
+use super::{ANY_TIME, row};
 
 const ANYBODY: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 const OPERATORS: Flags = ANYBODY.with(Flags::ADMIN);
@@ -42,10 +42,6 @@ pub static COMMANDS: &[AdminCommand] = &[row("acl", -2, |call| subcommand_now(ca
         row("acl|users", 2, |call| subcommand_now(call, names)).flags(OPERATORS),
         row("acl|whoami", 2, |call| subcommand_now(call, whoami)).flags(ANYBODY),
     ])];
-
-const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
-    AdminCommand::new(name, arity, Group::Server, handler)
-}
 
 /// ACL CAT [category]
 fn cat(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

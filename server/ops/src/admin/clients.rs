@@ -8,6 +8,7 @@ use node::services::clients::{self, ClientCommand, ClientFilter, ClientsCommand}
 use node::services::{AdminCall, AdminCommand, Shared};
 use storage::level::REDIS_8;
 
+use super::ANY_TIME;
 use super::answer::{self, encode};
 
 /// Rows of the container CLIENT, whose other subcommands run on their connection.
@@ -23,12 +24,7 @@ const fn row(name: &'static str, arity: i32) -> AdminCommand {
     AdminCommand::new(name, arity, Group::Connection, |call| {
         Box::pin(run_at_level(call))
     })
-    .flags(
-        Flags::ADMIN
-            .with(Flags::LOADING)
-            .with(Flags::STALE)
-            .with(Flags::NOSCRIPT),
-    )
+    .flags(ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT))
 }
 
 /// Valkey's filters wait for their level. An older node would refuse them, and its clients would be missed.

@@ -7,13 +7,13 @@ use base::insight::{CommandLog, STAGES};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::health::report::Reports;
-use node::services::{AdminCall, AdminCommand, AdminHandler};
+use node::services::{AdminCall, AdminCommand};
 use resp::Writer;
 
-use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
+use super::{ANY_TIME, row};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN);
 
@@ -35,10 +35,6 @@ pub static COMMANDS: &[AdminCommand] = &[
         row("slowlog|help", 2, |call| subcommand_now(call, slow_help)).flags(ANY_TIME),
     ]),
 ];
-
-const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
-    AdminCommand::new(name, arity, Group::Server, handler)
-}
 
 /// The log that the last argument names. SLOWLOG has no such argument.
 fn log<'c>(call: &'c AdminCall, args: &mut Args<'_>) -> CommandResult<&'c CommandLog> {

@@ -3,41 +3,32 @@
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::services::{AdminCall, AdminCommand};
 use resp::Writer;
 
-use super::ANY_TIME;
 use super::answer::{self, subcommand_now};
+use super::{ANY_TIME, row};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
 /// CONFIG and its subcommands.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("config", -2, Group::Server, |call| {
-    subcommand_now(call, config_help)
-})
-.subcommands(&[
-    AdminCommand::new("config|get", -3, Group::Server, |call| {
-        subcommand_now(call, config_get)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("config|set", -4, Group::Server, |call| {
-        Box::pin(set_with_users(call))
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("config|resetstat", 2, Group::Server, |call| {
-        subcommand_now(call, config_resetstat)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("config|rewrite", 2, Group::Server, |call| {
-        subcommand_now(call, config_rewrite)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("config|help", 2, Group::Server, |call| {
-        subcommand_now(call, config_help)
-    })
-    .flags(ANY_TIME),
-])];
+pub static COMMANDS: &[AdminCommand] =
+    &[
+        row("config", -2, |call| subcommand_now(call, config_help)).subcommands(&[
+            row("config|get", -3, |call| subcommand_now(call, config_get)).flags(OPERATORS),
+            row("config|set", -4, |call| Box::pin(set_with_users(call))).flags(OPERATORS),
+            row("config|resetstat", 2, |call| {
+                subcommand_now(call, config_resetstat)
+            })
+            .flags(OPERATORS),
+            row("config|rewrite", 2, |call| {
+                subcommand_now(call, config_rewrite)
+            })
+            .flags(OPERATORS),
+            row("config|help", 2, |call| subcommand_now(call, config_help)).flags(ANY_TIME),
+        ]),
+    ];
 
 /// CONFIG GET pattern [pattern ...]
 fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

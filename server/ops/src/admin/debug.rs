@@ -5,69 +5,63 @@ use std::time::Duration;
 
 use base::config::kind::memory_bytes;
 use base::config::settings::DebugAccess;
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::key::DEBUG as OF_DATA;
 use commands::number::parse_i64;
-use commands::spec::{DataCommand, DataHandler, Flags, Group};
-use node::services::{AdminCall, AdminCommand, AdminFuture};
+use commands::spec::{DataCommand, DataHandler, Flags};
+use node::services::{AdminCall, AdminCommand};
 use resp::{Protocol, Writer};
 use storage::dataset::slot_of;
 use storage::skew::ClockSkew;
 
 use super::answer::{self, encode, try_encode};
 use super::settle::Whole;
-use super::{populate, settle};
+use super::{ANY_TIME, populate, row, settle};
 
 /// Longest DEBUG SLEEP, so that no number of seconds overflows.
 const MAX_SLEEP_SECONDS: f64 = 86_400.0;
 
 /// The DEBUG command.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("debug", -2, Group::Server, debug)
-    .flags(
-        Flags::ADMIN
-            .with(Flags::NOSCRIPT)
-            .with(Flags::LOADING)
-            .with(Flags::STALE),
-    )];
+pub static COMMANDS: &[AdminCommand] = &[row("debug", -2, |call| Box::pin(debug(call)))
+    .flags(ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT))];
 
 /// DEBUG subcommand [argument ...]
-fn debug(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        if !is_allowed(&call) {
-            return Err(CommandError::reply(
-                "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
-                 from a local connection, otherwise you need to set this option in the configuration file, and then \
-                 restart the server.",
-            ));
+async fn debug(call: AdminCall) -> CommandResult<BytesMut> {
+    if !is_allowed(&call) {
+        return Err(CommandError::reply(
+            "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
+             from a local connection, otherwise you need to set this option in the configuration file, and then \
+             restart the server.",
+        ));
+    }
+    let args = call.slices();
+    let name = args[1].to_ascii_lowercase();
+    match (name.as_slice(), &args[2..]) {
+        (b"sleep", [seconds]) => sleep(&call, seconds).await,
+        (b"set-active-expire", [enabled]) => set_active_expire(&call, enabled),
+        (b"log", [message]) => {
+            tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(message));
+            answer::ok(&call)
         }
-        let args = call.slices();
-        let name = args[1].to_ascii_lowercase();
-        match (name.as_slice(), &args[2..]) {
-            (b"sleep", [seconds]) => sleep(&call, seconds).await,
-            (b"set-active-expire", [enabled]) => set_active_expire(&call, enabled),
-            (b"log", [message]) => {
-                tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(message));
-                answer::ok(&call)
-            }
-            (b"quicklist-packed-threshold", [size]) => packed_threshold(&call, size),
-            (b"protocol", [kind]) => try_encode(&call, |out| protocol(kind, out)),
-            (b"reload", options) => reload(&call, options).await,
-            (b"loadaof", []) => reload(&call, &[]).await,
-            (b"populate", args @ ([_] | [_, _] | [_, _, _])) => {
-                populate::populate(&call, args).await?;
-                answer::ok(&call)
-            }
-            (b"error", [text]) => Err(CommandError::quoting([text])),
-            (b"digest", []) => digest(&call).await,
-            (b"help", []) => encode(&call, |out| help(out)),
-            (name, _) => match of_data(name, args.len()) {
-                Some(command) => read(&call, command).await,
-                None => Err(CommandError::wrong_subcommand("DEBUG", args[1])),
-            },
+        (b"quicklist-packed-threshold", [size]) => packed_threshold(&call, size),
+        (b"protocol", [kind]) => try_encode(&call, |out| protocol(kind, out)),
+        (b"reload", options) => reload(&call, options).await,
+        (b"loadaof", []) => reload(&call, &[]).await,
+        (b"populate", args @ ([_] | [_, _] | [_, _, _])) => {
+            populate::populate(&call, args).await?;
+            answer::ok(&call)
         }
-    })
+        (b"error", [text]) => Err(CommandError::quoting([text])),
+        (b"digest", []) => digest(&call).await,
+        (b"help", []) => encode(&call, |out| help(out)),
+        (name, _) => match of_data(name, args.len()) {
+            Some(command) => read(&call, command).await,
+            None => Err(CommandError::wrong_subcommand("DEBUG", args[1])),
+        },
+    }
 }
 
 fn is_allowed(call: &AdminCall) -> bool {
@@ -79,7 +73,7 @@ fn is_allowed(call: &AdminCall) -> bool {
 }
 
 /// DEBUG SLEEP seconds: holds up this connection, and no other.
-async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<bytes::BytesMut> {
+async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<BytesMut> {
     // Redis reads what is not a number as 0.
     let seconds = std::str::from_utf8(seconds)
         .ok()
@@ -94,7 +88,7 @@ async fn sleep(call: &AdminCall, seconds: &[u8]) -> CommandResult<bytes::BytesMu
 }
 
 /// DEBUG SET-ACTIVE-EXPIRE 0|1: whether this node, while it leads, removes expired keys on its own.
-fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<bytes::BytesMut> {
+fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<BytesMut> {
     let enabled = parse_i64(enabled).unwrap_or(0) != 0;
     call.shared
         .store
@@ -105,7 +99,7 @@ fn set_active_expire(call: &AdminCall, enabled: &[u8]) -> CommandResult<bytes::B
 
 /// DEBUG QUICKLIST-PACKED-THRESHOLD size: in Redis, the size from which a list element gets a list node of its own. Here every element
 /// larger than a list node gets one, on all replicas alike. So the size is only validated.
-fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<bytes::BytesMut> {
+fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<BytesMut> {
     const MOST_BYTES: u64 = (4 << 30) - (1 << 20);
     let size = std::str::from_utf8(size).ok().and_then(memory_bytes);
     if size.is_none_or(|size| size > MOST_BYTES) {
@@ -119,7 +113,7 @@ fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<bytes::Bytes
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE], DEBUG LOADAOF: writes a checkpoint and drops the data from memory, so the next reads come from
 /// disk. With NOSAVE there is no checkpoint, and data that is only in memory stays there: no acknowledged write is lost. MERGE and NOFLUSH
 /// have no effect, because the reloaded data is all the data.
-async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::BytesMut> {
+async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<BytesMut> {
     let is = |option: &[u8], name: &str| option.eq_ignore_ascii_case(name.as_bytes());
     let known = |option: &&[u8]| {
         ["MERGE", "NOFLUSH", "NOSAVE"]
@@ -144,7 +138,7 @@ async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::Byt
 }
 
 /// DEBUG DIGEST: a digest of all databases; equal on nodes at the same log index.
-async fn digest(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
+async fn digest(call: &AdminCall) -> CommandResult<BytesMut> {
     let digest = Whole::read(&call.shared, |whole| whole.digest()).await?;
     encode(call, |out| out.simple(&format!("{digest:040x}")))
 }
@@ -156,7 +150,7 @@ fn of_data(name: &[u8], argc: usize) -> Option<&'static DataCommand> {
         .find(|row| row.spec.last_name().as_bytes() == name && row.spec.accepts(argc))
 }
 
-async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<bytes::BytesMut> {
+async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<BytesMut> {
     let DataHandler::Read(handler) = command.handler else {
         return Err(CommandError::reply("ERR DEBUG does not write"));
     };

@@ -9,7 +9,7 @@ use base::insight::recording::{Options, Recorded};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::health::report::Reports;
 use node::services::{AdminCall, AdminCommand};
 use raftstore::clock::wall_ms;
@@ -17,36 +17,22 @@ use resp::Writer;
 use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
-use super::ANY_TIME;
 use super::answer::{self, MapFields, subcommand_now};
+use super::{ANY_TIME, row};
 
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
 const DEFAULT_COUNT: usize = 10;
 
 /// HOTKEYS and its subcommands.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("hotkeys", -2, Group::Server, |call| {
-    subcommand_now(call, help)
-})
-.subcommands(&[
-    AdminCommand::new("hotkeys|start", -2, Group::Server, |call| {
-        subcommand_now(call, start)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("hotkeys|stop", 2, Group::Server, |call| {
-        subcommand_now(call, stop)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("hotkeys|reset", 2, Group::Server, |call| {
-        subcommand_now(call, reset)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("hotkeys|get", 2, Group::Server, |call| Box::pin(get(call))).flags(OPERATORS),
-    AdminCommand::new("hotkeys|help", 2, Group::Server, |call| {
-        subcommand_now(call, help)
-    })
-    .flags(ANY_TIME),
-])];
+pub static COMMANDS: &[AdminCommand] = &[row("hotkeys", -2, |call| subcommand_now(call, help))
+    .subcommands(&[
+        row("hotkeys|start", -2, |call| subcommand_now(call, start)).flags(OPERATORS),
+        row("hotkeys|stop", 2, |call| subcommand_now(call, stop)).flags(OPERATORS),
+        row("hotkeys|reset", 2, |call| subcommand_now(call, reset)).flags(OPERATORS),
+        row("hotkeys|get", 2, |call| Box::pin(get(call))).flags(OPERATORS),
+        row("hotkeys|help", 2, |call| subcommand_now(call, help)).flags(ANY_TIME),
+    ])];
 
 fn refuse<T>(text: &str) -> CommandResult<T> {
     Err(CommandError::reply(format!("ERR {text}")))

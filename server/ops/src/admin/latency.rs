@@ -7,15 +7,15 @@ use base::insight::{Histogram, LatencyEvent};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::health::findings;
 use node::health::report::Reports;
 use node::services::{AdminCall, AdminCommand};
 use raftstore::clock::wall_ms;
 use resp::Writer;
 
-use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
+use super::{ANY_TIME, row};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
@@ -23,39 +23,19 @@ const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 const BAR_WIDTH: u64 = 50;
 
 /// LATENCY and its subcommands.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("latency", -2, Group::Server, |call| {
-    subcommand_now(call, help)
-})
-.subcommands(&[
-    AdminCommand::new("latency|latest", 2, Group::Server, |call| {
-        subcommand_now(call, latest)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|history", 3, Group::Server, |call| {
-        subcommand_now(call, history)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|reset", -2, Group::Server, |call| {
-        subcommand_now(call, reset)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|graph", 3, Group::Server, |call| {
-        subcommand_now(call, graph)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|doctor", 2, Group::Server, |call| {
-        Box::pin(doctor(call))
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|histogram", -2, Group::Server, |call| {
-        subcommand_now(call, histogram)
-    })
-    .flags(OPERATORS),
-    AdminCommand::new("latency|help", 2, Group::Server, |call| {
-        subcommand_now(call, help)
-    })
-    .flags(ANY_TIME),
-])];
+pub static COMMANDS: &[AdminCommand] = &[row("latency", -2, |call| subcommand_now(call, help))
+    .subcommands(&[
+        row("latency|latest", 2, |call| subcommand_now(call, latest)).flags(OPERATORS),
+        row("latency|history", 3, |call| subcommand_now(call, history)).flags(OPERATORS),
+        row("latency|reset", -2, |call| subcommand_now(call, reset)).flags(OPERATORS),
+        row("latency|graph", 3, |call| subcommand_now(call, graph)).flags(OPERATORS),
+        row("latency|doctor", 2, |call| Box::pin(doctor(call))).flags(OPERATORS),
+        row("latency|histogram", -2, |call| {
+            subcommand_now(call, histogram)
+        })
+        .flags(OPERATORS),
+        row("latency|help", 2, |call| subcommand_now(call, help)).flags(ANY_TIME),
+    ])];
 
 /// LATENCY LATEST
 fn latest(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

@@ -3,26 +3,20 @@
 use base::os::allocator;
 use commands::args::Args;
 use commands::error::CommandResult;
-use commands::spec::Group;
 use node::health::findings;
 use node::services::{AdminCall, AdminCommand};
 use resp::Writer;
 
 use super::answer::{self, subcommand_now};
 use super::info::{gather, text::human};
+use super::row;
 
 /// The rows.
 pub static SUBCOMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("memory|stats", 2, Group::Server, |call| {
-        subcommand_now(call, stats)
-    }),
-    AdminCommand::new("memory|doctor", 2, Group::Server, |call| {
-        subcommand_now(call, doctor)
-    }),
-    AdminCommand::new("memory|purge", 2, Group::Server, |call| {
-        subcommand_now(call, purge)
-    }),
-    AdminCommand::new("memory|malloc-stats", 2, Group::Server, |call| {
+    row("memory|stats", 2, |call| subcommand_now(call, stats)),
+    row("memory|doctor", 2, |call| subcommand_now(call, doctor)),
+    row("memory|purge", 2, |call| subcommand_now(call, purge)),
+    row("memory|malloc-stats", 2, |call| {
         subcommand_now(call, malloc_stats)
     }),
 ];

@@ -20,7 +20,7 @@ use commands::spec::{Flags, Group};
 use machine::framing;
 use node::region::batch::CommandBatch;
 use node::route::watch;
-use node::services::{AdminCall, AdminCommand, AdminFuture};
+use node::services::{AdminCall, AdminCommand};
 use resp::{Frame, FrameDecoder};
 use storage::dataset::slot_of;
 use storage::ids::Slot;
@@ -39,7 +39,10 @@ const LISTED: KeySpec =
     KeySpec::new(&["RW", "access", "delete", "incomplete"]).placed(Place::Listed);
 
 /// The command table.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("migrate", -6, Group::Generic, migrate)
+pub static COMMANDS: &[AdminCommand] =
+    &[AdminCommand::new("migrate", -6, Group::Generic, |call| {
+        Box::pin(migrate(call))
+    })
     .flags(Flags::WRITE)
     .keys(&[TAKE.at(3), LISTED])];
 
@@ -66,17 +69,15 @@ struct MovingKey {
 }
 
 /// MIGRATE host port key | "" destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]
-fn migrate(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let migration = Migration::parse(&mut Args::new(&call.slices()))?;
-        let mut status = "NOKEY";
-        for part in migration.parts(call.shared.regions.is_sharded()) {
-            if part.run(&call).await? == "OK" {
-                status = "OK";
-            }
+async fn migrate(call: AdminCall) -> CommandResult<BytesMut> {
+    let migration = Migration::parse(&mut Args::new(&call.slices()))?;
+    let mut status = "NOKEY";
+    for part in migration.parts(call.shared.regions.is_sharded()) {
+        if part.run(&call).await? == "OK" {
+            status = "OK";
         }
-        encode(&call, |out| out.simple(status))
-    })
+    }
+    encode(&call, |out| out.simple(status))
 }
 
 impl Migration {

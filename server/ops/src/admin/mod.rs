@@ -51,8 +51,8 @@ mod settle;
 pub mod sync;
 pub mod watch;
 
-use commands::spec::Flags;
-use node::services::AdminCommand;
+use commands::spec::{Flags, Group};
+use node::services::{AdminCommand, AdminHandler};
 
 /// The flags of commands that are answered while data is loaded, and on a node that is behind.
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
@@ -80,3 +80,8 @@ pub static FAMILIES: [&[AdminCommand]; 20] = [
     hotkeys::COMMANDS,
     memory::SUBCOMMANDS,
 ];
+
+/// A row of the group `server`, which most admin commands are in.
+const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
+    AdminCommand::new(name, arity, Group::Server, handler)
+}

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use commands::spec::{Flags, Group};
 use node::health::report::Reports;
 use node::region::failure::Failure;
-use node::services::{AdminCall, AdminCommand, AdminFuture, Shared, link};
+use node::services::{AdminCall, AdminCommand, Shared, link};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::{CLUSTER_COPIES, EXACT_LINK, REPLICATION};
 use storage::proto::command::{PrimaryAction, ReplicationEntry};
@@ -20,6 +21,7 @@ use storage::proto::store::Primary;
 use tokio::time::{sleep, timeout};
 
 use super::answer::{self, encode};
+use super::row;
 use crate::sharding::balancer;
 use crate::transfer::replicaof::cluster::{self, ClusterSurvey, NoCluster};
 use crate::transfer::replicaof::switch::{self, SwitchOptions};
@@ -42,62 +44,62 @@ const FLAGS: Flags = Flags::ADMIN
 
 /// REPLICAOF, SLAVEOF and RAFT.SWITCH.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("replicaof", 3, Group::Server, replicaof).flags(FLAGS),
-    AdminCommand::new("slaveof", 3, Group::Server, replicaof).flags(FLAGS),
-    AdminCommand::new("raft.switch", -1, Group::Cluster, raft_switch)
-        .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI))
-        .waits_on_purpose(),
+    row("replicaof", 3, |call| Box::pin(replicaof(call))).flags(FLAGS),
+    row("slaveof", 3, |call| Box::pin(replicaof(call))).flags(FLAGS),
+    AdminCommand::new("raft.switch", -1, Group::Cluster, |call| {
+        Box::pin(raft_switch(call))
+    })
+    .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI))
+    .waits_on_purpose(),
 ];
 
 /// REPLICAOF host port | NO ONE
-fn replicaof(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let (shared, entry) = (&call.shared, parse(&call.args[1], &call.args[2])?);
-        shared
-            .regions
-            .require(REPLICATION, "copies of Redis")
-            .await?;
-        let (wanted, stopped) = (
-            entry.reported.clone(),
-            link::primary(shared).filter(Primary::is_stopped),
+async fn replicaof(call: AdminCall) -> CommandResult<BytesMut> {
+    let (shared, entry) = (&call.shared, parse(&call.args[1], &call.args[2])?);
+    shared
+        .regions
+        .require(REPLICATION, "copies of Redis")
+        .await?;
+    let (wanted, stopped) = (
+        entry.reported.clone(),
+        link::primary(shared).filter(Primary::is_stopped),
+    );
+    let follows = wanted.is_some();
+    if follows && stopped.is_some() && shared.regions.root().level() < EXACT_LINK {
+        return Err(CommandError::reply(
+            "ERR the link is stopped. Until all nodes are updated, a new copy needs REPLICAOF NO ONE first",
+        ));
+    }
+    let mut is_news = link::propose_entry(shared, entry, REPLICATION).await?;
+    if let Some(Primary { host, port, .. }) = wanted.filter(|_| !is_news) {
+        // The log has decided, so RAFT.SHARD ON cannot come in between.
+        shared.regions.catch_up_in(shared.regions.root()).await?;
+        if shared.regions.is_sharded() {
+            is_news = follow_cluster(shared, Address { host, port }).await?;
+        }
+    }
+    if is_news {
+        let words = call.args[1..].join(&b' ');
+        tracing::info!(
+            "REPLICAOF {}, from client {}",
+            words.escape_ascii(),
+            call.client_id
         );
-        let follows = wanted.is_some();
-        if follows && stopped.is_some() && shared.regions.root().level() < EXACT_LINK {
-            return Err(CommandError::reply(
-                "ERR the link is stopped. Until all nodes are updated, a new copy needs REPLICAOF NO ONE first",
-            ));
-        }
-        let mut is_news = link::propose_entry(shared, entry, REPLICATION).await?;
-        if let Some(Primary { host, port, .. }) = wanted.filter(|_| !is_news) {
-            // The log has decided, so RAFT.SHARD ON cannot come in between.
-            shared.regions.catch_up_in(shared.regions.root()).await?;
-            if shared.regions.is_sharded() {
-                is_news = follow_cluster(shared, Address { host, port }).await?;
-            }
-        }
-        if is_news {
-            let words = call.args[1..].join(&b' ');
-            tracing::info!(
-                "REPLICAOF {}, from client {}",
-                words.escape_ascii(),
-                call.client_id
-            );
-            // A Region without a leader gets it from its next one.
-            let _ = shared.regions.spread_catalog().await;
-        }
-        if !follows && let Some(stopped) = stopped {
-            tracing::warn!(
-                "REPLICAOF NO ONE: the data lacks writes of {} {}, because the link was stopped",
-                stopped.host,
-                stopped.port
-            );
-        }
-        // A node that stays behind refuses writes until it has caught up.
-        let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
-        encode(&call, |out| match follows && !is_news {
-            true => out.simple("OK Already connected to specified master"),
-            false => out.ok(),
-        })
+        // A Region without a leader gets it from its next one.
+        let _ = shared.regions.spread_catalog().await;
+    }
+    if !follows && let Some(stopped) = stopped {
+        tracing::warn!(
+            "REPLICAOF NO ONE: the data lacks writes of {} {}, because the link was stopped",
+            stopped.host,
+            stopped.port
+        );
+    }
+    // A node that stays behind refuses writes until it has caught up.
+    let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
+    encode(&call, |out| match follows && !is_news {
+        true => out.simple("OK Already connected to specified master"),
+        false => out.ok(),
     })
 }
 
@@ -222,14 +224,12 @@ fn parse(host: &[u8], port: &[u8]) -> CommandResult<ReplicationEntry> {
 }
 
 /// RAFT.SWITCH [TIMEOUT milliseconds] [WRITERS-STOPPED]
-fn raft_switch(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let (shared, options) = (&call.shared, parse_switch_options(&call.slices())?);
-        shared.regions.require(EXACT_LINK, "switches").await?;
-        switch::run(shared, options).await?;
-        let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
-        answer::ok(&call)
-    })
+async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
+    let (shared, options) = (&call.shared, parse_switch_options(&call.slices())?);
+    shared.regions.require(EXACT_LINK, "switches").await?;
+    switch::run(shared, options).await?;
+    let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
+    answer::ok(&call)
 }
 
 fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::CommandResult;
 use commands::script::{parse_wait, parse_wait_aof};
@@ -17,21 +18,23 @@ use tokio::time::Instant;
 use super::answer::{self, encode, now};
 use super::copies::{POLL_INTERVAL, WrittenPositions, ask_all, is_left};
 use super::replicas::Replicas;
+use super::{ANY_TIME, row};
 
 /// How long ROLE and INFO wait for this node to catch up.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
 
 /// ROLE, WAIT and WAITAOF.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("role", 1, Group::Server, |call| {
-        with_current_offset(call, role)
-    })
-    .flags(Flags::LOADING.with(Flags::STALE).with(Flags::NOSCRIPT))
-    .fast(),
-    AdminCommand::new("wait", 3, Group::Generic, wait)
+    row("role", 1, |call| with_current_offset(call, role))
+        .flags(ANY_TIME.with(Flags::NOSCRIPT))
+        .fast(),
+    AdminCommand::new("wait", 3, Group::Generic, |call| Box::pin(wait(call)))
         .waits_on_purpose()
         .flags(Flags::BLOCKING),
-    AdminCommand::new("waitaof", 4, Group::Generic, wait_aof).waits_on_purpose(),
+    AdminCommand::new("waitaof", 4, Group::Generic, |call| {
+        Box::pin(wait_aof(call))
+    })
+    .waits_on_purpose(),
 ];
 
 /// Replies once the offset for Redis replicas covers all acknowledged writes: a move back to Redis relies on it.
@@ -129,63 +132,59 @@ fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut 
 /// Acknowledged writes have been applied here or at the leader. The leader counts the voters that have the log up to its applied index,
 /// which includes these writes. Another node returns what an acknowledgement itself proves: a majority. If the voters are too few, the
 /// Redis replicas that follow this node count too. For a sharded cluster, see [`super::copies`].
-fn wait(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let (wanted, timeout) = parse_wait(&call.slices())?;
-        let written = WrittenPositions::applied(&call.shared);
-        let deadline = timeout.map(|timeout| Instant::now() + timeout);
-        let (mut mark, mut current) = (None, None);
-        let held = loop {
-            let mut held = written.holding(&call.shared, &[]);
-            if (held as i64) < wanted && call.shared.regions.is_sharded() {
-                if current.is_none() {
-                    current = WrittenPositions::acknowledged(&call.shared, deadline).await;
-                }
-                if let Some(current) = &current {
-                    held = current.holding(&call.shared, &ask_all(&call.shared, deadline).await);
-                }
+async fn wait(call: AdminCall) -> CommandResult<BytesMut> {
+    let (wanted, timeout) = parse_wait(&call.slices())?;
+    let written = WrittenPositions::applied(&call.shared);
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let (mut mark, mut current) = (None, None);
+    let held = loop {
+        let mut held = written.holding(&call.shared, &[]);
+        if (held as i64) < wanted && call.shared.regions.is_sharded() {
+            if current.is_none() {
+                current = WrittenPositions::acknowledged(&call.shared, deadline).await;
             }
-            if (held as i64) < wanted {
-                let replicas = acknowledging(&call.shared, &mut mark, deadline).await;
-                held += replicas.unwrap_or(0);
+            if let Some(current) = &current {
+                held = current.holding(&call.shared, &ask_all(&call.shared, deadline).await);
             }
-            if held as i64 >= wanted || !is_left(deadline) {
-                break held;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        };
-        answer::integer(&call, held)
-    })
+        }
+        if (held as i64) < wanted {
+            let replicas = acknowledging(&call.shared, &mut mark, deadline).await;
+            held += replicas.unwrap_or(0);
+        }
+        if held as i64 >= wanted || !is_left(deadline) {
+            break held;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    answer::integer(&call, held)
 }
 
 /// WAITAOF numlocal numreplicas timeout: whether this connection's writes are on the leader's disk, and on how many other voters'.
 ///
 /// Every node answers for its leader, because it serves clients in the leader's place. The leader uses the voters' reports, another node
 /// the leader's report of a majority. In the weaker fsync modes, all nodes sync their logs when a client waits here.
-fn wait_aof(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let (local, wanted, timeout) = parse_wait_aof(&call.slices())?;
-        let deadline = timeout.map(|timeout| Instant::now() + timeout);
-        let shared = &call.shared;
-        let mut found = (0, 0);
-        let written = match (local, wanted) {
-            (0, 0) => Some(WrittenPositions::applied(shared)),
-            _ => WrittenPositions::acknowledged(shared, deadline).await,
-        };
-        if let Some(written) = written {
-            found = written.synced(shared, &[]);
-            let is_enough = |found: (u64, u64)| found.0 >= local && found.1 as i64 >= wanted;
-            while !is_enough(found) && is_left(deadline) {
-                written.want_synced(shared, deadline).await;
-                tokio::time::sleep(POLL_INTERVAL).await;
-                found = written.synced(shared, &ask_all(shared, deadline).await);
-            }
+async fn wait_aof(call: AdminCall) -> CommandResult<BytesMut> {
+    let (local, wanted, timeout) = parse_wait_aof(&call.slices())?;
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let shared = &call.shared;
+    let mut found = (0, 0);
+    let written = match (local, wanted) {
+        (0, 0) => Some(WrittenPositions::applied(shared)),
+        _ => WrittenPositions::acknowledged(shared, deadline).await,
+    };
+    if let Some(written) = written {
+        found = written.synced(shared, &[]);
+        let is_enough = |found: (u64, u64)| found.0 >= local && found.1 as i64 >= wanted;
+        while !is_enough(found) && is_left(deadline) {
+            written.want_synced(shared, deadline).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            found = written.synced(shared, &ask_all(shared, deadline).await);
         }
-        encode(&call, |out| {
-            out.array(2);
-            out.integer(found.0 as i64);
-            out.integer(found.1 as i64);
-        })
+    }
+    encode(&call, |out| {
+        out.array(2);
+        out.integer(found.0 as i64);
+        out.integer(found.1 as i64);
     })
 }
 

@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use base::os::privacy;
 use base::os::version::redis_version;
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use node::services::saves::Saving;
-use node::services::{AdminCall, AdminCommand, AdminFuture, Shared};
+use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 use storage::dataset::Dataset;
 use storage::paced::PacedFile;
@@ -27,7 +28,7 @@ use storage::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use tokio::sync::oneshot;
 
 use super::answer::{self, encode, now};
-use super::settle;
+use super::{ANY_TIME, row, settle};
 use crate::transfer::dump_file;
 
 /// The size of one write to the file.
@@ -43,78 +44,72 @@ const SAVING: Flags = Flags::ADMIN
 
 /// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("save", 1, Group::Server, save).flags(SAVING.with(Flags::NO_MULTI)),
-    AdminCommand::new("bgsave", -1, Group::Server, bgsave).flags(SAVING),
-    AdminCommand::new("bgrewriteaof", 1, Group::Server, bgrewriteaof).flags(SAVING),
-    AdminCommand::new("lastsave", 1, Group::Server, |call| now(call, lastsave))
-        .flags(Flags::LOADING.with(Flags::STALE))
+    row("save", 1, |call| Box::pin(save(call))).flags(SAVING.with(Flags::NO_MULTI)),
+    row("bgsave", -1, |call| Box::pin(bgsave(call))).flags(SAVING),
+    row("bgrewriteaof", 1, |call| Box::pin(bgrewriteaof(call))).flags(SAVING),
+    row("lastsave", 1, |call| now(call, lastsave))
+        .flags(ANY_TIME)
         .fast(),
 ];
 
 /// SAVE: answers when the file is there. Holds up this connection, and no other.
-fn save(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        refuse_if_sharded(call.shared.regions.is_sharded())?;
-        let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
-        place(&call.shared)?;
-        let (done, wait) = oneshot::channel();
-        let write = prepare(&call.shared).await?;
-        spawn(move || {
-            let result = write.run(saving);
-            // The connection may be gone by now.
-            let _ = done.send(result);
-        })?;
-        let result = wait.await;
-        let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
-        result.map_err(|error| CommandError::reply(format!("ERR {error}")))?;
-        answer::ok(&call)
-    })
+async fn save(call: AdminCall) -> CommandResult<BytesMut> {
+    refuse_if_sharded(call.shared.regions.is_sharded())?;
+    let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
+    place(&call.shared)?;
+    let (done, wait) = oneshot::channel();
+    let write = prepare(&call.shared).await?;
+    spawn(move || {
+        let result = write.run(saving);
+        // The connection may be gone by now.
+        let _ = done.send(result);
+    })?;
+    let result = wait.await;
+    let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    result.map_err(|error| CommandError::reply(format!("ERR {error}")))?;
+    answer::ok(&call)
 }
 
 /// BGSAVE [SCHEDULE] [VALKEY]: answers at once.
-fn bgsave(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        // There is nothing else in the background that a save would have to wait for.
-        let _ = args.flag("SCHEDULE");
-        let dialect = match args.flag("VALKEY") {
-            true => Dialect::Valkey,
-            false => Dialect::Redis,
+async fn bgsave(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    // There is nothing else in the background that a save would have to wait for.
+    let _ = args.flag("SCHEDULE");
+    let dialect = match args.flag("VALKEY") {
+        true => Dialect::Valkey,
+        false => Dialect::Redis,
+    };
+    if !args.is_empty() {
+        return Err(CommandError::SYNTAX);
+    }
+    refuse_if_sharded(call.shared.regions.is_sharded())?;
+    let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
+    place(&call.shared)?;
+    let shared = Arc::clone(&call.shared);
+    tokio::task::spawn_local(async move {
+        let started = match prepare(&shared).await {
+            Ok(write) => spawn(move || drop(WholeSave { dialect, ..write }.run(saving))),
+            Err(error) => Err(error),
         };
-        if !args.is_empty() {
-            return Err(CommandError::SYNTAX);
+        if let Err(error) = started {
+            tracing::warn!("BGSAVE did not begin: {error}");
         }
-        refuse_if_sharded(call.shared.regions.is_sharded())?;
-        let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
-        place(&call.shared)?;
-        let shared = Arc::clone(&call.shared);
-        tokio::task::spawn_local(async move {
-            let started = match prepare(&shared).await {
-                Ok(write) => spawn(move || drop(WholeSave { dialect, ..write }.run(saving))),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = started {
-                tracing::warn!("BGSAVE did not begin: {error}");
-            }
-        });
-        encode(&call, |out| out.simple("Background saving started"))
-    })
+    });
+    encode(&call, |out| out.simple("Background saving started"))
 }
 
 /// BGREWRITEAOF: replies at once. In Redis it shortens the append-only file. Here it makes a checkpoint, after which the raft log can be
 /// compacted.
-fn bgrewriteaof(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let shared = Arc::clone(&call.shared);
-        tokio::task::spawn_local(async move {
-            if let Err(error) = settle::checkpoint(&shared).await {
-                tracing::warn!("BGREWRITEAOF: {error}");
-            }
-        });
-        encode(&call, |out| {
-            out.simple("Background append only file rewriting started")
-        })
+async fn bgrewriteaof(call: AdminCall) -> CommandResult<BytesMut> {
+    let shared = Arc::clone(&call.shared);
+    tokio::task::spawn_local(async move {
+        if let Err(error) = settle::checkpoint(&shared).await {
+            tracing::warn!("BGREWRITEAOF: {error}");
+        }
+    });
+    encode(&call, |out| {
+        out.simple("Background append only file rewriting started")
     })
 }
 

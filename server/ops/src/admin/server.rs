@@ -3,44 +3,37 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::os::version::{self, TINYKV_VERSION};
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::hyperloglog::self_test;
 use commands::spec::{Flags, Group};
-use node::services::{AdminCall, AdminCommand, AdminFuture};
+use node::services::{AdminCall, AdminCommand};
 use node::store::StopMode;
 use resp::Writer;
 
-use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
+use super::{ANY_TIME, row};
 
 /// TIME, SHUTDOWN, LOLWUT, MODULE and PFSELFTEST.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("time", 1, Group::Server, |call| now(call, time))
+    row("time", 1, |call| now(call, time))
         .flags(ANY_TIME)
         .fast(),
-    AdminCommand::new("shutdown", -1, Group::Server, shutdown).flags(
+    row("shutdown", -1, |call| Box::pin(shutdown(call))).flags(
         ANY_TIME
             .with(Flags::ADMIN)
             .with(Flags::NOSCRIPT)
             .with(Flags::NO_MULTI)
             .with(Flags::ALLOW_BUSY),
     ),
-    AdminCommand::new("lolwut", -1, Group::Server, |call| now(call, lolwut))
+    row("lolwut", -1, |call| now(call, lolwut))
         .flags(Flags::READONLY)
         .fast(),
-    AdminCommand::new("module", -2, Group::Server, |call| {
-        subcommand_now(call, module_help)
-    })
-    .subcommands(&[
-        AdminCommand::new("module|list", 2, Group::Server, |call| {
-            subcommand_now(call, module_list)
-        })
-        .flags(Flags::ADMIN.with(Flags::NOSCRIPT)),
-        AdminCommand::new("module|help", 2, Group::Server, |call| {
-            subcommand_now(call, module_help)
-        })
-        .flags(ANY_TIME),
+    row("module", -2, |call| subcommand_now(call, module_help)).subcommands(&[
+        row("module|list", 2, |call| subcommand_now(call, module_list))
+            .flags(Flags::ADMIN.with(Flags::NOSCRIPT)),
+        row("module|help", 2, |call| subcommand_now(call, module_help)).flags(ANY_TIME),
     ]),
     AdminCommand::new("pfselftest", 1, Group::HyperLogLog, |call| {
         now(call, pfselftest)
@@ -63,28 +56,26 @@ fn time(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
 ///
 /// The log has every acknowledged write, so NOSAVE loses nothing: the next start replays a little more. NOW and FORCE have
 /// nothing to skip, because nobody waits for replicas here.
-fn shutdown(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let wanted = parse_shutdown(&call.slices())?;
-        let Some(how) = wanted else {
-            return Err(CommandError::reply(
-                if *call.shared.store.stop.borrow() == StopMode::No {
-                    "ERR No shutdown in progress."
-                } else {
-                    "ERR The shutdown is under way and cannot be aborted any more."
-                },
-            ));
-        };
-        tracing::info!("SHUTDOWN by client {}", call.client_id);
-        call.shared.store.stop.send_replace(how);
-        // There is no reply: the connection closes with the server.
-        let mut stop = call.shared.store.stop.subscribe();
-        let stopping = stop.wait_for(|stop| *stop == StopMode::Now).await.is_ok();
-        if let Some(client) = call.shared.clients.get(call.client_id).filter(|_| stopping) {
-            call.shared.clients.kill(&client);
-        }
-        std::future::pending().await
-    })
+async fn shutdown(call: AdminCall) -> CommandResult<BytesMut> {
+    let wanted = parse_shutdown(&call.slices())?;
+    let Some(how) = wanted else {
+        return Err(CommandError::reply(
+            if *call.shared.store.stop.borrow() == StopMode::No {
+                "ERR No shutdown in progress."
+            } else {
+                "ERR The shutdown is under way and cannot be aborted any more."
+            },
+        ));
+    };
+    tracing::info!("SHUTDOWN by client {}", call.client_id);
+    call.shared.store.stop.send_replace(how);
+    // There is no reply: the connection closes with the server.
+    let mut stop = call.shared.store.stop.subscribe();
+    let stopping = stop.wait_for(|stop| *stop == StopMode::Now).await.is_ok();
+    if let Some(client) = call.shared.clients.get(call.client_id).filter(|_| stopping) {
+        call.shared.clients.kill(&client);
+    }
+    std::future::pending().await
 }
 
 /// How to stop; `None` for ABORT.

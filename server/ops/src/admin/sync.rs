@@ -12,7 +12,7 @@ use base::session::Client;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
-use commands::spec::{Flags, Group};
+use commands::spec::Flags;
 use machine::backlog::{BacklogReader, RedisReplica};
 use node::services::link::primary;
 use node::services::{AdminCall, AdminCommand, Shared};
@@ -23,20 +23,20 @@ use tokio::sync::oneshot;
 
 use super::answer::now;
 use super::save::{WholeSave, prepare, refuse_if_sharded, spawn};
+use super::{ANY_TIME, row};
 use crate::cluster::identity::random_hex;
 use crate::transfer::replicaof::{READS_REDIS_8, own_capability};
 
 /// REPLCONF, SYNC and PSYNC.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("replconf", -1, Group::Server, |call| now(call, replconf)).flags(
-        Flags::ADMIN
+    row("replconf", -1, |call| now(call, replconf)).flags(
+        ANY_TIME
+            .with(Flags::ADMIN)
             .with(Flags::NOSCRIPT)
-            .with(Flags::LOADING)
-            .with(Flags::STALE)
             .with(Flags::ALLOW_BUSY),
     ),
-    AdminCommand::new("sync", 1, Group::Server, |call| now(call, sync)).flags(SYNC),
-    AdminCommand::new("psync", -3, Group::Server, |call| now(call, sync)).flags(SYNC),
+    row("sync", 1, |call| now(call, sync)).flags(SYNC),
+    row("psync", -3, |call| now(call, sync)).flags(SYNC),
 ];
 
 const SYNC: Flags = Flags::ADMIN

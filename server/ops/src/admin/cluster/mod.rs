@@ -19,40 +19,35 @@ use storage::dataset::slot_of;
 use storage::ids::FIRST_REGION;
 
 use self::layout::ClusterLayout;
+use super::ANY_TIME;
 use super::answer::{self, subcommand_now, try_encode};
 
-const AT_LOADING: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
 
 /// CLUSTER and its subcommands.
-pub static COMMANDS: &[AdminCommand] =
-    &[
-        AdminCommand::new("cluster", -2, Group::Cluster, |call| at_once(call, help)).subcommands(
-            &[
-                row("cluster|count-failure-reports", 3, |call| {
-                    described(call, failure_reports)
-                })
-                .flags(OPERATORS),
-                row("cluster|countkeysinslot", 3, |call| {
-                    Box::pin(keys::count(call))
-                })
-                .flags(Flags::STALE),
-                row("cluster|getkeysinslot", 4, |call| Box::pin(keys::get(call)))
-                    .flags(Flags::STALE),
-                row("cluster|help", 2, |call| at_once(call, help)).flags(AT_LOADING),
-                row("cluster|info", 2, |call| described(call, info)).flags(Flags::STALE),
-                row("cluster|keyslot", 3, |call| at_once(call, keyslot)).flags(Flags::STALE),
-                row("cluster|myid", 2, |call| at_once(call, myid)).flags(Flags::STALE),
-                row("cluster|myshardid", 2, |call| at_once(call, myshardid)).flags(Flags::STALE),
-                row("cluster|nodes", 2, |call| described(call, nodes)).flags(Flags::STALE),
-                row("cluster|replicas", 3, |call| described(call, replicas)).flags(OPERATORS),
-                row("cluster|shards", 2, |call| described(call, shards)).flags(AT_LOADING),
-                row("cluster|slaves", 3, |call| described(call, replicas)).flags(OPERATORS),
-                row("cluster|slot-stats", -4, |call| Box::pin(keys::stats(call))).flags(AT_LOADING),
-                row("cluster|slots", 2, |call| described(call, slots)).flags(AT_LOADING),
-            ],
-        ),
-    ];
+pub static COMMANDS: &[AdminCommand] = &[row("cluster", -2, |call| at_once(call, help))
+    .subcommands(&[
+        row("cluster|count-failure-reports", 3, |call| {
+            described(call, failure_reports)
+        })
+        .flags(OPERATORS),
+        row("cluster|countkeysinslot", 3, |call| {
+            Box::pin(keys::count(call))
+        })
+        .flags(Flags::STALE),
+        row("cluster|getkeysinslot", 4, |call| Box::pin(keys::get(call))).flags(Flags::STALE),
+        row("cluster|help", 2, |call| at_once(call, help)).flags(ANY_TIME),
+        row("cluster|info", 2, |call| described(call, info)).flags(Flags::STALE),
+        row("cluster|keyslot", 3, |call| at_once(call, keyslot)).flags(Flags::STALE),
+        row("cluster|myid", 2, |call| at_once(call, myid)).flags(Flags::STALE),
+        row("cluster|myshardid", 2, |call| at_once(call, myshardid)).flags(Flags::STALE),
+        row("cluster|nodes", 2, |call| described(call, nodes)).flags(Flags::STALE),
+        row("cluster|replicas", 3, |call| described(call, replicas)).flags(OPERATORS),
+        row("cluster|shards", 2, |call| described(call, shards)).flags(ANY_TIME),
+        row("cluster|slaves", 3, |call| described(call, replicas)).flags(OPERATORS),
+        row("cluster|slot-stats", -4, |call| Box::pin(keys::stats(call))).flags(ANY_TIME),
+        row("cluster|slots", 2, |call| described(call, slots)).flags(ANY_TIME),
+    ])];
 
 const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
     AdminCommand::new(name, arity, Group::Cluster, handler)

@@ -10,21 +10,19 @@ pub mod text;
 
 use commands::args::Args;
 use commands::error::CommandResult;
-use commands::spec::{Flags, Group};
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 
 use super::replication::with_current_offset;
+use super::{ANY_TIME, row};
 use facts::InfoFacts;
 use sections::{InfoSection, SECTIONS};
 use text::Text;
 
 /// The INFO command.
-pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("info", -1, Group::Server, |call| {
-    with_current_offset(call, info)
-})
-.counts_keys()
-.flags(Flags::LOADING.with(Flags::STALE))];
+pub static COMMANDS: &[AdminCommand] = &[row("info", -1, |call| with_current_offset(call, info))
+    .counts_keys()
+    .flags(ANY_TIME)];
 
 /// INFO [section ...]
 fn info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

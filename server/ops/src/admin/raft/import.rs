@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::config::Settings;
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use node::services::{AdminCall, AdminFuture};
+use node::services::AdminCall;
 use tokio::sync::oneshot;
 
 use crate::admin::answer;
@@ -14,47 +15,45 @@ use crate::transfer::import::unfinished::Trigger;
 use crate::transfer::import::{self, ImportRequest};
 
 /// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: replies when all keys are imported. Continues if the client disconnects.
-pub(super) fn import(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        let name = args.bytes()?;
-        let (mut replace, mut skip_unreadable) = (false, false);
-        while !args.is_empty() {
-            if args.flag("REPLACE") {
-                replace = true;
-            } else if args.flag("SKIP-UNREADABLE") {
-                skip_unreadable = true;
-            } else {
-                return Err(CommandError::SYNTAX);
-            }
+pub(super) async fn import(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let name = args.bytes()?;
+    let (mut replace, mut skip_unreadable) = (false, false);
+    while !args.is_empty() {
+        if args.flag("REPLACE") {
+            replace = true;
+        } else if args.flag("SKIP-UNREADABLE") {
+            skip_unreadable = true;
+        } else {
+            return Err(CommandError::SYNTAX);
         }
-        let path = path(&call.shared.store.config.snapshot(), name)?;
-        let importing = call.shared.imports.begin(&String::from_utf8_lossy(name));
-        let importing =
-            importing.ok_or_else(|| CommandError::reply("ERR an import is under way already"))?;
-        let (done, wait) = oneshot::channel();
-        let shared = Arc::clone(&call.shared);
-        tokio::task::spawn_local(async move {
-            let order = ImportRequest {
-                file: &path,
-                replace,
-                skip_unreadable,
-                again: false,
-                trigger: Trigger::ByClient,
-            };
-            let result = import::run(&shared, order, importing).await;
-            if let Err(error) = &result {
-                tracing::warn!("RAFT.IMPORT: {error:#}");
-            }
-            // The connection may be gone by now.
-            let _ = done.send(result);
-        });
-        let result = wait.await;
-        let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
-        result.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
-        answer::ok(&call)
-    })
+    }
+    let path = path(&call.shared.store.config.snapshot(), name)?;
+    let importing = call.shared.imports.begin(&String::from_utf8_lossy(name));
+    let importing =
+        importing.ok_or_else(|| CommandError::reply("ERR an import is under way already"))?;
+    let (done, wait) = oneshot::channel();
+    let shared = Arc::clone(&call.shared);
+    tokio::task::spawn_local(async move {
+        let order = ImportRequest {
+            file: &path,
+            replace,
+            skip_unreadable,
+            again: false,
+            trigger: Trigger::ByClient,
+        };
+        let result = import::run(&shared, order, importing).await;
+        if let Err(error) = &result {
+            tracing::warn!("RAFT.IMPORT: {error:#}");
+        }
+        // The connection may be gone by now.
+        let _ = done.send(result);
+    });
+    let result = wait.await;
+    let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    result.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
+    answer::ok(&call)
 }
 
 /// The path of the file, which must be in the data directory. A client must not read other files of the machine, or learn which exist.

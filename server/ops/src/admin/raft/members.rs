@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use base::config::Settings;
 use base::config::peers::{self, BUS_PORT_OFFSET, PeerAddress};
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::failure::{Failure, Refusal, text};
-use node::services::{AdminCall, AdminFuture, Shared};
+use node::services::{AdminCall, Shared};
 use raftstore::Members;
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
@@ -33,38 +34,36 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 ///
 /// ADD returns what a joining node needs: the node's id (0 lets the cluster choose one), the cluster's id, and the members. With PROOF, the
 /// joining node shows that it knows the secret. With DRYRUN, REMOVE only describes its effect.
-pub(super) fn node(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        if args.flag("ADD") {
-            let (id, address) = (args.int()?, args.bytes()?);
-            if args.flag("PROOF") {
-                check_secret(&call, address, args.bytes()?)?;
-            }
-            args.finish()?;
-            let address = new_member(id, address)?;
-            add(&call, address).await
-        } else if args.flag("REMOVE") {
-            let store = node_id(args.int()?)?;
-            let dry = outlook::is_asked(&mut args);
-            let form = ReplyFormat::asked_if(dry, &mut args);
-            args.finish()?;
-            if dry {
-                text_reply(
-                    &call,
-                    form,
-                    &outlook::of_removal(&call.shared, store).await?,
-                )
-            } else {
-                remove(&call, store).await
-            }
-        } else {
-            Err(CommandError::reply(
-                "ERR RAFT.NODE supports ADD / REMOVE only",
-            ))
+pub(super) async fn node(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    if args.flag("ADD") {
+        let (id, address) = (args.int()?, args.bytes()?);
+        if args.flag("PROOF") {
+            check_secret(&call, address, args.bytes()?)?;
         }
-    })
+        args.finish()?;
+        let address = new_member(id, address)?;
+        add(&call, address).await
+    } else if args.flag("REMOVE") {
+        let store = node_id(args.int()?)?;
+        let dry = outlook::is_asked(&mut args);
+        let form = ReplyFormat::asked_if(dry, &mut args);
+        args.finish()?;
+        if dry {
+            text_reply(
+                &call,
+                form,
+                &outlook::of_removal(&call.shared, store).await?,
+            )
+        } else {
+            remove(&call, store).await
+        }
+    } else {
+        Err(CommandError::reply(
+            "ERR RAFT.NODE supports ADD / REMOVE only",
+        ))
+    }
 }
 
 /// Without this check, a node with another secret would be added, and no member would talk to it.
@@ -104,7 +103,7 @@ fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
     })
 }
 
-async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<bytes::BytesMut> {
+async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut> {
     if call.shared.store.transport().is_none() {
         return Err(CommandError::reply(
             "ERR this node has no cluster-secret, without which no other node can join: set one, and restart",
@@ -172,7 +171,7 @@ fn listed(members: &Members) -> Vec<PeerAddress> {
 }
 
 /// A leader hands over before it is removed.
-async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesMut> {
+async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<BytesMut> {
     if leaves_all_regions(&call.shared, store).await? {
         return answer::ok(call);
     }
@@ -300,7 +299,7 @@ fn address(text: &[u8]) -> CommandResult<String> {
 }
 
 /// Asks the other cluster first, so that a refusal becomes the reply and nothing has changed.
-async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult<bytes::BytesMut> {
+async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult<BytesMut> {
     if addresses.is_empty() {
         return Err(CommandError::reply("ERR write RAFT.CLUSTER JOIN host:port"));
     }
@@ -338,7 +337,7 @@ fn cluster_id(call: &AdminCall) -> String {
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<bytes::BytesMut> {
+fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
     if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
@@ -359,32 +358,30 @@ fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<bytes::BytesMu
 ///
 /// A single node is a cluster from its first start, so INIT only returns the cluster's id, and cannot set another one. An empty single node
 /// may JOIN another cluster: that cluster gives it an id, and it restarts with an empty directory.
-pub(super) fn cluster(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        if args.flag("INIT") {
-            let wanted = (!args.is_empty()).then(|| args.bytes()).transpose()?;
-            args.finish()?;
-            init(&call, wanted)
-        } else if args.flag("JOIN") {
-            let mut addresses = Vec::new();
-            while !args.is_empty() {
-                addresses.push(address(args.bytes()?)?);
-            }
-            join_another(&call, addresses).await
-        } else if args.flag("SET") {
-            super::settings::set(&call, args.rest()).await
-        } else if args.flag("UNSET") {
-            super::settings::unset(&call, args.rest()).await
-        } else if args.flag("GET") {
-            super::settings::get(&call, args.rest()).await
-        } else {
-            Err(CommandError::reply(
-                "ERR RAFT.CLUSTER supports INIT / JOIN / SET / UNSET / GET only",
-            ))
+pub(super) async fn cluster(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    if args.flag("INIT") {
+        let wanted = (!args.is_empty()).then(|| args.bytes()).transpose()?;
+        args.finish()?;
+        init(&call, wanted)
+    } else if args.flag("JOIN") {
+        let mut addresses = Vec::new();
+        while !args.is_empty() {
+            addresses.push(address(args.bytes()?)?);
         }
-    })
+        join_another(&call, addresses).await
+    } else if args.flag("SET") {
+        super::settings::set(&call, args.rest()).await
+    } else if args.flag("UNSET") {
+        super::settings::unset(&call, args.rest()).await
+    } else if args.flag("GET") {
+        super::settings::get(&call, args.rest()).await
+    } else {
+        Err(CommandError::reply(
+            "ERR RAFT.CLUSTER supports INIT / JOIN / SET / UNSET / GET only",
+        ))
+    }
 }
 
 /// Lets the leader propose a membership change. Returns the node of its first step, once the change is in force.

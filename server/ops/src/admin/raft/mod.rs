@@ -16,11 +16,12 @@ mod source;
 
 use std::time::Duration;
 
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::databases::DbUse;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
-use node::services::{AdminCall, AdminCommand, AdminFuture, Shared};
+use node::services::{AdminCall, AdminCommand, AdminHandler, Shared};
 use raftstore::Status;
 use resp::Writer;
 use storage::ids::StoreId;
@@ -28,7 +29,7 @@ use tokio::time::timeout;
 
 use super::answer::{self, encode, now};
 use super::settle::Whole;
-use super::{info, settle};
+use super::{ANY_TIME, info, settle};
 
 /// How long RAFT.TRANSFER_LEADER waits for the new leader: longer than Raft itself goes on trying.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(5);
@@ -40,36 +41,39 @@ const OPERATOR: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI)
 
 /// The RAFT.* commands.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("raft.cluster", -2, Group::Cluster, members::cluster).flags(OPERATOR),
-    AdminCommand::new("raft.node", -3, Group::Cluster, members::node).flags(OPERATOR),
-    AdminCommand::new("raft.info", -1, Group::Cluster, |call| now(call, raft_info))
-        .flags(Flags::LOADING.with(Flags::STALE)),
-    AdminCommand::new("raft.transfer_leader", -1, Group::Cluster, transfer_leader).flags(OPERATOR),
-    AdminCommand::new("raft.recover", -1, Group::Cluster, recover::recover)
-        .flags(OPERATOR.with(Flags::LOADING).with(Flags::STALE)),
-    AdminCommand::new("raft.import", -2, Group::Cluster, import::import)
+    row("raft.cluster", -2, |call| Box::pin(members::cluster(call))).flags(OPERATOR),
+    row("raft.node", -3, |call| Box::pin(members::node(call))).flags(OPERATOR),
+    row("raft.info", -1, |call| now(call, raft_info)).flags(ANY_TIME),
+    row("raft.transfer_leader", -1, |call| {
+        Box::pin(transfer_leader(call))
+    })
+    .flags(OPERATOR),
+    row("raft.recover", -1, |call| Box::pin(recover::recover(call))).flags(OPERATOR.with(ANY_TIME)),
+    row("raft.import", -2, |call| Box::pin(import::import(call)))
         .flags(OPERATOR)
         .databases(&DbUse::ALL),
-    AdminCommand::new("raft.source", -4, Group::Cluster, source::source)
+    row("raft.source", -4, |call| Box::pin(source::source(call)))
         .flags(OPERATOR)
         .waits_on_purpose(),
-    AdminCommand::new("raft.shard", -2, Group::Cluster, shard::shard)
+    row("raft.shard", -2, |call| Box::pin(shard::shard(call)))
         .flags(OPERATOR)
         .waits_on_purpose(),
-    AdminCommand::new("raft.snapshot", 1, Group::Cluster, snapshot).flags(OPERATOR),
-    AdminCommand::new("raft.backup", 1, Group::Cluster, backup)
+    row("raft.snapshot", 1, |call| Box::pin(snapshot(call))).flags(OPERATOR),
+    row("raft.backup", 1, |call| Box::pin(backup(call)))
         .flags(OPERATOR)
         .waits_on_purpose(),
-    AdminCommand::new("raft.digest", -1, Group::Cluster, digest).flags(OPERATOR),
+    row("raft.digest", -1, |call| Box::pin(digest(call))).flags(OPERATOR),
 ];
 
+const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
+    AdminCommand::new(name, arity, Group::Cluster, handler)
+}
+
 /// RAFT.BACKUP: answers when the backup is written and checked.
-fn backup(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let made = crate::transfer::backup::make_now(&call.shared).await;
-        let time = made.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
-        encode(&call, |out| out.bulk(time.as_bytes()))
-    })
+async fn backup(call: AdminCall) -> CommandResult<BytesMut> {
+    let made = crate::transfer::backup::make_now(&call.shared).await;
+    let time = made.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
+    encode(&call, |out| out.bulk(time.as_bytes()))
 }
 
 /// RAFT.INFO [TEXT]: the section `raft` of INFO, without the prefix `raft_`, as in RedisRaft.
@@ -127,28 +131,26 @@ impl ReplyFormat {
 
 /// RAFT.TRANSFER_LEADER [node-id] [DRYRUN [TEXT]]: replies when that node leads. Without an id, it picks any voter that is not behind. With
 /// DRYRUN it only describes the effect.
-fn transfer_leader(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        let mut dry = outlook::is_asked(&mut args);
-        let wanted = if args.is_empty() || dry {
-            None
-        } else {
-            Some(node_id(args.int()?)?)
-        };
-        dry = dry || outlook::is_asked(&mut args);
-        let form = ReplyFormat::asked_if(dry, &mut args);
-        args.finish()?;
-        let status = call.shared.regions.root().status();
-        let to = successor(&status, call.shared.store.id, wanted)?;
-        if dry {
-            let text = outlook::of_transfer(&call.shared, &status, to);
-            return text_reply(&call, form, &text);
-        }
-        hand_over(&call.shared, to).await?;
-        answer::ok(&call)
-    })
+async fn transfer_leader(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let mut dry = outlook::is_asked(&mut args);
+    let wanted = if args.is_empty() || dry {
+        None
+    } else {
+        Some(node_id(args.int()?)?)
+    };
+    dry = dry || outlook::is_asked(&mut args);
+    let form = ReplyFormat::asked_if(dry, &mut args);
+    args.finish()?;
+    let status = call.shared.regions.root().status();
+    let to = successor(&status, call.shared.store.id, wanted)?;
+    if dry {
+        let text = outlook::of_transfer(&call.shared, &status, to);
+        return text_reply(&call, form, &text);
+    }
+    hand_over(&call.shared, to).await?;
+    answer::ok(&call)
 }
 
 /// Transfers leadership, and returns when `to` leads. It repeats the request: a node with an unexecuted membership change refuses.
@@ -173,7 +175,7 @@ pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
 }
 
 /// A reply for people.
-fn text_reply(call: &AdminCall, form: ReplyFormat, text: &str) -> CommandResult<bytes::BytesMut> {
+fn text_reply(call: &AdminCall, form: ReplyFormat, text: &str) -> CommandResult<BytesMut> {
     encode(call, |out| form.write(text, out))
 }
 
@@ -209,30 +211,26 @@ fn node_id(number: i64) -> CommandResult<StoreId> {
 }
 
 /// RAFT.SNAPSHOT: makes a checkpoint on this node, after which its log is compacted.
-fn snapshot(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        settle::checkpoint(&call.shared).await?;
-        answer::ok(&call)
-    })
+async fn snapshot(call: AdminCall) -> CommandResult<BytesMut> {
+    settle::checkpoint(&call.shared).await?;
+    answer::ok(&call)
 }
 
 /// RAFT.DIGEST \[region\]: a log index, and the digest of this node's data there; nodes agree at equal indexes. In a sharded cluster, both
 /// are sums over all Regions unless one is named, and are comparable only while nothing is written.
-fn digest(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        let region = (!args.is_empty()).then(|| args.int()).transpose()?;
-        args.finish()?;
-        let read = |whole: &Whole<'_>| Ok((whole.applied_entries(), whole.digest()?));
-        let (index, digest) = match region {
-            Some(id) => Whole::read_region(&call.shared, id, read).await?,
-            None => Whole::read(&call.shared, read).await?,
-        };
-        encode(&call, |out| {
-            out.array(2);
-            out.integer(index as i64);
-            out.bulk(format!("{digest:040x}").as_bytes());
-        })
+async fn digest(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let region = (!args.is_empty()).then(|| args.int()).transpose()?;
+    args.finish()?;
+    let read = |whole: &Whole<'_>| Ok((whole.applied_entries(), whole.digest()?));
+    let (index, digest) = match region {
+        Some(id) => Whole::read_region(&call.shared, id, read).await?,
+        None => Whole::read(&call.shared, read).await?,
+    };
+    encode(&call, |out| {
+        out.array(2);
+        out.integer(index as i64);
+        out.bulk(format!("{digest:040x}").as_bytes());
     })
 }

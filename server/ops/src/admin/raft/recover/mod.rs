@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::Region;
-use node::services::{AdminCall, AdminFuture, Shared};
+use node::services::{AdminCall, Shared};
 use node::store::StopMode;
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
@@ -23,27 +23,25 @@ use crate::cluster::next_start::{self, NextStart};
 const WORD: &str = "LOSE-WRITES";
 
 /// RAFT.RECOVER [REGION id] [LOSE-WRITES | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
-pub(super) fn recover(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let slices = call.slices();
-        let mut args = Args::new(&slices);
-        let region = args.flag("REGION").then(|| args.int()).transpose()?;
-        let form = ReplyFormat::asked(&mut args);
-        let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
-        args.finish()?;
-        if word.is_some_and(|it| {
-            form != ReplyFormat::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes())
-        }) {
-            return Err(CommandError::reply(format!(
-                "ERR to go on write RAFT.RECOVER {WORD}; RAFT.RECOVER alone tells what may be lost"
-            )));
-        }
-        let outlook = word.is_none().then_some(form);
-        match region {
-            Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), outlook).await,
-            None => go_on_alone(&call, outlook).await,
-        }
-    })
+pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let region = args.flag("REGION").then(|| args.int()).transpose()?;
+    let form = ReplyFormat::asked(&mut args);
+    let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
+    args.finish()?;
+    if word
+        .is_some_and(|it| form != ReplyFormat::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes()))
+    {
+        return Err(CommandError::reply(format!(
+            "ERR to go on write RAFT.RECOVER {WORD}; RAFT.RECOVER alone tells what may be lost"
+        )));
+    }
+    let outlook = word.is_none().then_some(form);
+    match region {
+        Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), outlook).await,
+        None => go_on_alone(&call, outlook).await,
+    }
 }
 
 /// Recovers one Region. With `outlook`, it only describes the effect.

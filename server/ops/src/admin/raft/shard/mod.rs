@@ -17,7 +17,7 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::health::report::{Reports, Topic};
-use node::services::{AdminCall, AdminFuture, Shared};
+use node::services::{AdminCall, Shared};
 use storage::ids::{FIRST_REGION, SLOT_COUNT};
 use storage::level::SHARDING;
 use storage::proto::insight::Finding;
@@ -62,11 +62,7 @@ const HELP: &[(&str, &str)] = &[
 ];
 
 /// RAFT.SHARD subcommand [argument ...]
-pub(super) fn shard(call: AdminCall) -> AdminFuture {
-    Box::pin(async move { run(&call).await })
-}
-
-async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
+pub(super) async fn shard(call: AdminCall) -> CommandResult<BytesMut> {
     let (shared, slices) = (&call.shared, call.slices());
     let mut args = Args::of_subcommand(&slices);
     match (slices[1].to_ascii_lowercase().as_slice(), args.remaining()) {
@@ -74,17 +70,17 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
         (b"off", 0) => turn_off(shared).await?,
         (b"on", _) if args.flag("DRYRUN") => {
             let (seconds, form) = (dry_run::seconds(&mut args)?, form(&mut args)?);
-            return text_reply(call, form, &dry_run::of_on(shared, seconds).await);
+            return text_reply(&call, form, &dry_run::of_on(shared, seconds).await);
         }
         (b"off", _) if args.flag("DRYRUN") => {
-            return text_reply(call, form(&mut args)?, &dry_run::of_off(shared).await);
+            return text_reply(&call, form(&mut args)?, &dry_run::of_off(shared).await);
         }
-        (b"status", _) => return text_reply(call, form(&mut args)?, &status(shared).await),
+        (b"status", _) => return text_reply(&call, form(&mut args)?, &status(shared).await),
         (b"pause", 0) => pause(shared, true).await?,
         (b"resume", 0) => pause(shared, false).await?,
         (b"move", 2) => pin(shared, &mut args).await?,
         (b"help", 0) => {
-            return encode(call, |out| answer::help("RAFT.SHARD", HELP, out));
+            return encode(&call, |out| answer::help("RAFT.SHARD", HELP, out));
         }
         _ => return Err(CommandError::wrong_subcommand("RAFT.SHARD", slices[1])),
     }
@@ -94,7 +90,7 @@ async fn run(call: &AdminCall) -> CommandResult<BytesMut> {
         words.escape_ascii(),
         call.client_id
     );
-    answer::ok(call)
+    answer::ok(&call)
 }
 
 /// Takes the optional last argument TEXT of a subcommand that changes nothing.

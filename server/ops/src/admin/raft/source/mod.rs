@@ -25,9 +25,10 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use node::services::{AdminCall, AdminFuture, Shared};
+use node::services::{AdminCall, Shared};
 use node::store::StopMode;
 use storage::level::{self, Level};
 use storage::proto::shard::Address;
@@ -218,22 +219,20 @@ struct CheckRequest {
 }
 
 /// RAFT.SOURCE CHECK host port [SAMPLE seconds] [TEXT]
-pub(super) fn source(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let (order, form) = parse(&mut Args::new(&call.slices()))?;
-        let turn = TURN.try_acquire().map_err(|_| {
-            CommandError::reply("ERR this node checks a source already: wait until that has ended")
-        })?;
-        let shared = Arc::clone(&call.shared);
-        let checked = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            run(&shared, &order)
-        });
-        let report = checked.await.map_err(|error| {
-            CommandError::reply(format!("ERR the check has broken off: {error}"))
-        })??;
-        text_reply(&call, form, &report.to_string())
-    })
+pub(super) async fn source(call: AdminCall) -> CommandResult<BytesMut> {
+    let (order, form) = parse(&mut Args::new(&call.slices()))?;
+    let turn = TURN.try_acquire().map_err(|_| {
+        CommandError::reply("ERR this node checks a source already: wait until that has ended")
+    })?;
+    let shared = Arc::clone(&call.shared);
+    let checked = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        run(&shared, &order)
+    });
+    let report = checked
+        .await
+        .map_err(|error| CommandError::reply(format!("ERR the check has broken off: {error}")))??;
+    text_reply(&call, form, &report.to_string())
 }
 
 fn parse(args: &mut Args<'_>) -> CommandResult<(CheckRequest, ReplyFormat)> {
