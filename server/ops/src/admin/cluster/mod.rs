@@ -71,7 +71,7 @@ fn at_once(call: AdminCall, write: Write) -> AdminFuture {
     })
 }
 
-type Describe = fn(&AdminCall, &ClusterLayout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
+type Describe = fn(&ClusterLayout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
 /// Runs a subcommand that describes the cluster's layout.
 fn described(call: AdminCall, write: Describe) -> AdminFuture {
@@ -80,7 +80,7 @@ fn described(call: AdminCall, write: Describe) -> AdminFuture {
         let layout = ClusterLayout::with_leaders(&call.shared, call.is_tls).await;
         let slices = call.slices();
         try_encode(&call, |out| {
-            write(&call, &layout, &mut Args::of_subcommand(&slices), out)
+            write(&layout, &mut Args::of_subcommand(&slices), out)
         })
     })
 }
@@ -109,23 +109,13 @@ fn myshardid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
 }
 
 /// CLUSTER INFO
-fn info(
-    _: &AdminCall,
-    layout: &ClusterLayout,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
+fn info(layout: &ClusterLayout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     out.verbatim("txt", describe::info(layout).as_bytes());
     Ok(())
 }
 
 /// CLUSTER NODES
-fn nodes(
-    _: &AdminCall,
-    layout: &ClusterLayout,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
+fn nodes(layout: &ClusterLayout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let lines: Vec<String> = layout
         .members
         .all
@@ -137,23 +127,13 @@ fn nodes(
 }
 
 /// CLUSTER SLOTS
-fn slots(
-    _: &AdminCall,
-    layout: &ClusterLayout,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
+fn slots(layout: &ClusterLayout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     describe::slots(layout, out);
     Ok(())
 }
 
 /// CLUSTER SHARDS
-fn shards(
-    _: &AdminCall,
-    layout: &ClusterLayout,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
+fn shards(layout: &ClusterLayout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     describe::shards(layout, out);
     Ok(())
 }
@@ -168,12 +148,7 @@ fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::M
 }
 
 /// CLUSTER REPLICAS node-id, CLUSTER SLAVES node-id
-fn replicas(
-    _: &AdminCall,
-    layout: &ClusterLayout,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
+fn replicas(layout: &ClusterLayout, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let master = named(&layout.members, args.bytes()?)?;
     if !layout.is_master(master) {
         return Err(CommandError::reply(
@@ -189,7 +164,6 @@ fn replicas(
 
 /// CLUSTER COUNT-FAILURE-REPORTS node-id: no node reports on another one; the leader alone says who answers.
 fn failure_reports(
-    _: &AdminCall,
     layout: &ClusterLayout,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
