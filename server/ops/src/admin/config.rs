@@ -131,24 +131,21 @@ fn config_rewrite(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> C
 
 /// CONFIG HELP
 fn config_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    answer::help(
-        "CONFIG",
-        &[
-            (
-                "GET <pattern> [<pattern> ...]",
-                "Tell the directives whose names match, and their values.",
-            ),
-            (
-                "SET <directive> <value> [<directive> <value> ...]",
-                "Change directives of this node, all or none. RAFT.CLUSTER SET changes all nodes.",
-            ),
-            ("RESETSTAT", "Set the counters of INFO back to zero."),
-            (
-                "REWRITE",
-                "Write this node's own values into the file that the server was started with.",
-            ),
-        ],
-        out,
-    );
+    const LINES: &[(&str, &str)] = &[
+        (
+            "GET <pattern> [<pattern> ...]",
+            "Tell the directives whose names match, and their values.",
+        ),
+        (
+            "SET <directive> <value> [<directive> <value> ...]",
+            "Change directives of this node, all or none. RAFT.CLUSTER SET changes all nodes.",
+        ),
+        ("RESETSTAT", "Set the counters of INFO back to zero."),
+        (
+            "REWRITE",
+            "Write this node's own values into the file that the server was started with.",
+        ),
+    ];
+    answer::help("CONFIG", LINES, out);
     Ok(())
 }

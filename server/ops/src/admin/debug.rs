@@ -239,37 +239,34 @@ fn protocol(kind: &[u8], out: &mut Writer<'_>) -> CommandResult {
 }
 
 fn help(out: &mut Writer<'_>) {
-    answer::help(
-        "DEBUG",
-        &[
-            (
-                "DIGEST",
-                "Digest of all data; equal on nodes that are equally far in the log.",
-            ),
-            ("DIGEST-VALUE <key> [<key> ...]", "Digests of values."),
-            ("ERROR <text>", "Answer with this error."),
-            ("LOADAOF", "As RELOAD."),
-            ("LOG <message>", "Write a message to the log."),
-            ("OBJECT <key>", "Describe the value of a key."),
-            (
-                "POPULATE <count> [<prefix> [<size>]]",
-                "Set so many keys that are not there, to values of this size.",
-            ),
-            ("PROTOCOL <kind>", "Answer with a reply of this kind."),
-            (
-                "QUICKLIST-PACKED-THRESHOLD <size>",
-                "Accepted for Redis's tests; changes nothing.",
-            ),
-            (
-                "RELOAD [MERGE] [NOFLUSH] [NOSAVE]",
-                "Write a checkpoint (not with NOSAVE), drop from memory what is on disk and read it again.",
-            ),
-            (
-                "SET-ACTIVE-EXPIRE <0|1>",
-                "Whether expired keys are removed that nobody asks for.",
-            ),
-            ("SLEEP <seconds>", "Hold up this connection."),
-        ],
-        out,
-    );
+    const LINES: &[(&str, &str)] = &[
+        (
+            "DIGEST",
+            "Digest of all data; equal on nodes that are equally far in the log.",
+        ),
+        ("DIGEST-VALUE <key> [<key> ...]", "Digests of values."),
+        ("ERROR <text>", "Answer with this error."),
+        ("LOADAOF", "As RELOAD."),
+        ("LOG <message>", "Write a message to the log."),
+        ("OBJECT <key>", "Describe the value of a key."),
+        (
+            "POPULATE <count> [<prefix> [<size>]]",
+            "Set so many keys that are not there, to values of this size.",
+        ),
+        ("PROTOCOL <kind>", "Answer with a reply of this kind."),
+        (
+            "QUICKLIST-PACKED-THRESHOLD <size>",
+            "Accepted for Redis's tests; changes nothing.",
+        ),
+        (
+            "RELOAD [MERGE] [NOFLUSH] [NOSAVE]",
+            "Write a checkpoint (not with NOSAVE), drop from memory what is on disk and read it again.",
+        ),
+        (
+            "SET-ACTIVE-EXPIRE <0|1>",
+            "Whether expired keys are removed that nobody asks for.",
+        ),
+        ("SLEEP <seconds>", "Hold up this connection."),
+    ];
+    answer::help("DEBUG", LINES, out);
 }

@@ -208,31 +208,28 @@ fn keys_of<'r>(
 
 /// COMMAND HELP
 fn help(_: &Registry, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    answer::help(
-        "COMMAND",
-        &[
-            ("(no subcommand)", "Describe all commands for programs."),
-            ("COUNT", "Count the commands."),
-            (
-                "DOCS [<command-name> ...]",
-                "Document all or some commands.",
-            ),
-            ("GETKEYS <full-command>", "Find the keys in a command."),
-            (
-                "GETKEYSANDFLAGS <full-command>",
-                "Find the keys in a command, and what is done with them.",
-            ),
-            (
-                "INFO [<command-name> ...]",
-                "Describe all or some commands for programs.",
-            ),
-            (
-                "LIST [FILTERBY MODULE|ACLCAT|PATTERN <arg>]",
-                "Name all or some commands.",
-            ),
-        ],
-        out,
-    );
+    const LINES: &[(&str, &str)] = &[
+        ("(no subcommand)", "Describe all commands for programs."),
+        ("COUNT", "Count the commands."),
+        (
+            "DOCS [<command-name> ...]",
+            "Document all or some commands.",
+        ),
+        ("GETKEYS <full-command>", "Find the keys in a command."),
+        (
+            "GETKEYSANDFLAGS <full-command>",
+            "Find the keys in a command, and what is done with them.",
+        ),
+        (
+            "INFO [<command-name> ...]",
+            "Describe all or some commands for programs.",
+        ),
+        (
+            "LIST [FILTERBY MODULE|ACLCAT|PATTERN <arg>]",
+            "Name all or some commands.",
+        ),
+    ];
+    answer::help("COMMAND", LINES, out);
     Ok(())
 }
 

@@ -120,28 +120,25 @@ fn numpat(call: AdminCall) -> AdminFuture {
 
 /// PUBSUB HELP
 fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    answer::help(
-        "PUBSUB",
-        &[
-            (
-                "CHANNELS [<pattern>]",
-                "Tell the channels that have subscribers, and match the pattern if there is one.",
-            ),
-            ("NUMPAT", "Tell how many patterns have subscribers."),
-            (
-                "NUMSUB [<channel> ...]",
-                "Tell how many have subscribed to each channel; patterns do not count.",
-            ),
-            (
-                "SHARDCHANNELS [<pattern>]",
-                "Tell the shard channels that have subscribers, as CHANNELS does.",
-            ),
-            (
-                "SHARDNUMSUB [<shardchannel> ...]",
-                "Tell how many have subscribed to each shard channel.",
-            ),
-        ],
-        out,
-    );
+    const LINES: &[(&str, &str)] = &[
+        (
+            "CHANNELS [<pattern>]",
+            "Tell the channels that have subscribers, and match the pattern if there is one.",
+        ),
+        ("NUMPAT", "Tell how many patterns have subscribers."),
+        (
+            "NUMSUB [<channel> ...]",
+            "Tell how many have subscribed to each channel; patterns do not count.",
+        ),
+        (
+            "SHARDCHANNELS [<pattern>]",
+            "Tell the shard channels that have subscribers, as CHANNELS does.",
+        ),
+        (
+            "SHARDNUMSUB [<shardchannel> ...]",
+            "Tell how many have subscribed to each shard channel.",
+        ),
+    ];
+    answer::help("PUBSUB", LINES, out);
     Ok(())
 }

@@ -132,14 +132,11 @@ fn module_list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
 
 /// MODULE HELP
 fn module_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    answer::help(
-        "MODULE",
-        &[(
-            "LIST",
-            "The modules of Redis whose types are built in. TinyKV loads no others.",
-        )],
-        out,
-    );
+    const LINES: &[(&str, &str)] = &[(
+        "LIST",
+        "The modules of Redis whose types are built in. TinyKV loads no others.",
+    )];
+    answer::help("MODULE", LINES, out);
     Ok(())
 }
 
