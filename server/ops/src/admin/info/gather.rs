@@ -243,19 +243,12 @@ fn errors(shared: &Shared) -> Vec<(String, u64)> {
 }
 
 fn databases(data: &DatasetStats) -> Vec<DatabaseFacts> {
-    let databases = data
-        .keys
-        .iter()
-        .zip(&data.expires)
-        .zip(&data.avg_ttl_ms)
-        .enumerate();
-    databases
-        .filter(|(_, ((keys, _), _))| **keys > 0)
-        .map(|(index, ((keys, expires), avg_ttl_ms))| DatabaseFacts {
-            index: index as u8,
-            keys: *keys,
-            expires: *expires,
-            avg_ttl_ms: *avg_ttl_ms,
-        })
-        .collect()
+    let used = (0..data.keys.len()).filter(|db| data.keys[*db] > 0);
+    let facts = |db: usize| DatabaseFacts {
+        index: db as u8,
+        keys: data.keys[db],
+        expires: data.expires[db],
+        avg_ttl_ms: data.avg_ttl_ms[db],
+    };
+    used.map(facts).collect()
 }

@@ -60,7 +60,7 @@ fn is_wanted(section: &InfoSection, wanted: &[&str]) -> bool {
         .any(|name| match name.to_ascii_lowercase().as_str() {
             "all" | "everything" => true,
             "default" => section.is_default,
-            name => name == section.name,
+            name => name.eq_ignore_ascii_case(section.title),
         })
 }
 

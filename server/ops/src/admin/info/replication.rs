@@ -82,7 +82,7 @@ pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
     text.field("master_repl_offset", offset);
     text.field("second_repl_offset", -1);
     let kept = facts.backlog.as_ref().map(|stream| &stream.kept);
-    text.field("repl_backlog_active", u8::from(kept.is_some()));
+    text.flag("repl_backlog_active", kept.is_some());
     text.field(
         "repl_backlog_size",
         facts.settings.replication.backlog_bytes,
@@ -105,10 +105,7 @@ fn as_replica(host: &str, port: u32, state: LinkState, offset: u64, text: &mut T
         "master_link_status",
         if state == LinkState::Up { "up" } else { "down" },
     );
-    text.field(
-        "master_sync_in_progress",
-        u8::from(state == LinkState::Copying),
-    );
+    text.flag("master_sync_in_progress", state == LinkState::Copying);
     text.field("slave_read_repl_offset", offset);
     text.field("slave_repl_offset", offset);
 }
@@ -117,7 +114,7 @@ fn as_replica(host: &str, port: u32, state: LinkState, offset: u64, text: &mut T
 fn standing(priority: u32, is_announced: bool, text: &mut Text) {
     text.field("slave_priority", priority);
     text.field("slave_read_only", 1);
-    text.field("replica_announced", u8::from(is_announced));
+    text.flag("replica_announced", is_announced);
 }
 
 fn link(facts: &InfoFacts, primary: &Primary, text: &mut Text) {

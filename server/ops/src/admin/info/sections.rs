@@ -11,16 +11,14 @@ use node::services::imports::ImportsFacts;
 use raftstore::EXPIRE_ROUNDS_PER_SECOND;
 use transport::SnapshotProgress;
 
-use super::facts::{CommandCounters, InfoFacts};
+use super::facts::InfoFacts;
 use super::text::Text;
 use super::{redisraft, regions, replication};
 
 /// One section.
 #[derive(Debug)]
 pub struct InfoSection {
-    /// As INFO's argument.
-    pub name: &'static str,
-    /// As the heading.
+    /// The heading. INFO's argument is the same word, in any case.
     pub title: &'static str,
     /// Whether INFO without arguments shows it.
     pub is_default: bool,
@@ -28,92 +26,37 @@ pub struct InfoSection {
     pub write: fn(&InfoFacts, &mut Text),
 }
 
+const fn section(title: &'static str, write: fn(&InfoFacts, &mut Text)) -> InfoSection {
+    InfoSection {
+        title,
+        is_default: true,
+        write,
+    }
+}
+
+impl InfoSection {
+    const fn on_request(mut self) -> Self {
+        self.is_default = false;
+        self
+    }
+}
+
 /// All sections, in the order of the reply.
 pub const SECTIONS: &[InfoSection] = &[
-    InfoSection {
-        name: "server",
-        title: "Server",
-        is_default: true,
-        write: server,
-    },
-    InfoSection {
-        name: "clients",
-        title: "Clients",
-        is_default: true,
-        write: clients,
-    },
-    InfoSection {
-        name: "memory",
-        title: "Memory",
-        is_default: true,
-        write: memory,
-    },
-    InfoSection {
-        name: "persistence",
-        title: "Persistence",
-        is_default: true,
-        write: persistence,
-    },
-    InfoSection {
-        name: "stats",
-        title: "Stats",
-        is_default: true,
-        write: stats,
-    },
-    InfoSection {
-        name: "replication",
-        title: "Replication",
-        is_default: true,
-        write: replication::write,
-    },
-    InfoSection {
-        name: "cpu",
-        title: "CPU",
-        is_default: true,
-        write: cpu,
-    },
-    InfoSection {
-        name: "modules",
-        title: "Modules",
-        is_default: true,
-        write: modules,
-    },
-    InfoSection {
-        name: "commandstats",
-        title: "Commandstats",
-        is_default: false,
-        write: commandstats,
-    },
-    InfoSection {
-        name: "errorstats",
-        title: "Errorstats",
-        is_default: true,
-        write: errorstats,
-    },
-    InfoSection {
-        name: "latencystats",
-        title: "Latencystats",
-        is_default: false,
-        write: latencystats,
-    },
-    InfoSection {
-        name: "cluster",
-        title: "Cluster",
-        is_default: true,
-        write: cluster,
-    },
-    InfoSection {
-        name: "keyspace",
-        title: "Keyspace",
-        is_default: true,
-        write: keyspace,
-    },
-    InfoSection {
-        name: "raft",
-        title: "Raft",
-        is_default: true,
-        write: raft,
-    },
+    section("Server", server),
+    section("Clients", clients),
+    section("Memory", memory),
+    section("Persistence", persistence),
+    section("Stats", stats),
+    section("Replication", replication::write),
+    section("CPU", cpu),
+    section("Modules", modules),
+    section("Commandstats", commandstats).on_request(),
+    section("Errorstats", errorstats),
+    section("Latencystats", latencystats).on_request(),
+    section("Cluster", cluster),
+    section("Keyspace", keyspace),
+    section("Raft", raft),
 ];
 
 /// Seconds of the last use of a key have 24 bits, here as in Redis.
@@ -236,15 +179,12 @@ fn percent(part: u64, whole: u64) -> String {
 /// Redis's words for snapshots describe RDB files; those for the append-only file describe the raft log.
 fn persistence(facts: &InfoFacts, text: &mut Text) {
     let persistence = &facts.persistence;
-    text.field("loading", u8::from(persistence.is_loading));
+    text.flag("loading", persistence.is_loading);
     text.field("async_loading", 0);
     text.field("rdb_changes_since_last_save", persistence.changes);
     let saves = &persistence.saves;
     let seconds = |seconds: Option<u64>| seconds.map_or(-1, |seconds| seconds as i64);
-    text.field(
-        "rdb_bgsave_in_progress",
-        u8::from(saves.current_seconds.is_some()),
-    );
+    text.flag("rdb_bgsave_in_progress", saves.current_seconds.is_some());
     text.field("rdb_last_save_time", saves.last_time_seconds);
     text.field(
         "rdb_last_bgsave_status",
@@ -276,17 +216,14 @@ fn persistence(facts: &InfoFacts, text: &mut Text) {
         "module_fork_last_cow_size",
     ]);
     text.field("aof_current_size", facts.log_bytes());
-    text.field(
-        "checkpoint_in_progress",
-        u8::from(persistence.is_checkpointing),
-    );
+    text.flag("checkpoint_in_progress", persistence.is_checkpointing);
     text.field("checkpoint_last_time", persistence.last_checkpoint_seconds);
     backups(&facts.backups, text);
 }
 
 fn backups(backups: &BackupFacts, text: &mut Text) {
     text.field("backup_status", backups.status);
-    text.field("backup_in_progress", u8::from(backups.is_running));
+    text.flag("backup_in_progress", backups.is_running);
     text.field("backup_series", &backups.state.series);
     text.field("backup_last_time", backups.state.last_ms / 1000);
     text.field("backup_log_time", backups.state.log_until_ms / 1000);
@@ -303,7 +240,7 @@ fn backups(backups: &BackupFacts, text: &mut Text) {
 
 /// The fields for imports. The progress fields exist only during an import, like Redis's loading fields.
 fn imports(imports: &ImportsFacts, text: &mut Text) {
-    text.field("import_in_progress", u8::from(imports.current.is_some()));
+    text.flag("import_in_progress", imports.current.is_some());
     if let Some(progress) = &imports.current {
         text.field("import_file", &progress.file);
         text.field("import_total_bytes", progress.total_bytes);
@@ -427,20 +364,14 @@ fn modules(facts: &InfoFacts, text: &mut Text) {
 }
 
 fn commandstats(facts: &InfoFacts, text: &mut Text) {
-    for CommandCounters {
-        name,
-        calls,
-        micros,
-        rejected,
-        failed,
-        ..
-    } in &facts.commands
-    {
-        let each = *micros as f64 / (*calls).max(1) as f64;
+    for command in &facts.commands {
+        let (calls, micros) = (command.calls, command.micros);
+        let each = micros as f64 / calls.max(1) as f64;
         let value = format!(
-            "calls={calls},usec={micros},usec_per_call={each:.2},rejected_calls={rejected},failed_calls={failed}"
+            "calls={calls},usec={micros},usec_per_call={each:.2},rejected_calls={},failed_calls={}",
+            command.rejected, command.failed
         );
-        text.field(&format!("cmdstat_{name}"), value);
+        text.field(&format!("cmdstat_{}", command.name), value);
     }
 }
 
@@ -472,7 +403,7 @@ fn errorstats(facts: &InfoFacts, text: &mut Text) {
 
 /// Unless Redis Cluster's dialect is on, any client may use any node.
 fn cluster(facts: &InfoFacts, text: &mut Text) {
-    text.field("cluster_enabled", u8::from(facts.settings.cluster_enabled));
+    text.flag("cluster_enabled", facts.settings.cluster_enabled);
 }
 
 fn keyspace(facts: &InfoFacts, text: &mut Text) {
@@ -506,7 +437,7 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
     text.field("raft_observers", raft.nodes - raft.voters);
     text.field("raft_members", raft.members.list.len());
     text.field("raft_conf_ver", raft.members.conf_ver);
-    text.field("raft_joint", u8::from(raft.members.is_joint));
+    text.flag("raft_joint", raft.members.is_joint);
     for (number, member) in raft.members.list.iter().enumerate() {
         let value = format!(
             "node={},address={},voter={}",
@@ -517,7 +448,7 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
         text.field(&format!("raft_member{number}"), value);
     }
     text.field("raft_waiting_clients", facts.waiting_clients);
-    text.field("raft_is_cache", u8::from(facts.is_cache));
+    text.flag("raft_is_cache", facts.is_cache);
     text.field("raft_settings_differ", facts.differing.join(","));
     text.field("raft_first_index", raft.first_index);
     text.field("raft_last_index", raft.last_index);

@@ -20,6 +20,11 @@ impl Text {
         let _ = write!(self.0, "{name}:{value}\r\n");
     }
 
+    /// Adds a line with 1 or 0.
+    pub fn flag(&mut self, name: &str, is_set: bool) {
+        self.field(name, u8::from(is_set));
+    }
+
     /// Adds fields that count something which does not happen here.
     pub fn zeros(&mut self, names: &[&str]) {
         names.iter().for_each(|name| self.field(name, 0));
