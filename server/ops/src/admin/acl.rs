@@ -110,11 +110,7 @@ fn dryrun(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
 /// ACL GENPASS [bits]
 fn genpass(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     at_most_one(args)?;
-    let bits = if args.is_empty() {
-        PASSWORD_BITS
-    } else {
-        args.int()?
-    };
+    let bits = int_or(args, PASSWORD_BITS)?;
     if !(1..=MAX_PASSWORD_BITS).contains(&bits) {
         return Err(CommandError::reply(format!(
             "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to {MAX_PASSWORD_BITS}"
@@ -266,11 +262,7 @@ fn log(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
         log.clear();
         out.ok();
     } else {
-        let count = if args.is_empty() {
-            LOG_ENTRIES
-        } else {
-            args.int()?
-        };
+        let count = int_or(args, LOG_ENTRIES)?;
         log.write(usize::try_from(count).unwrap_or(0), out);
     }
     Ok(())
@@ -362,12 +354,14 @@ fn at_most_one(args: &Args<'_>) -> CommandResult {
     if args.remaining() <= 1 {
         return Ok(());
     }
-    let start = b"ERR unknown subcommand or wrong number of arguments for '";
-    Err(CommandError::quoting([
-        start,
-        args.all()[1],
-        b"'. Try ACL HELP.",
-    ]))
+    Err(CommandError::wrong_subcommand("ACL", args.all()[1]))
+}
+
+fn int_or(args: &mut Args<'_>, default: i64) -> CommandResult<i64> {
+    match args.is_empty() {
+        true => Ok(default),
+        false => args.int(),
+    }
 }
 
 fn write_all(texts: impl Iterator<Item = impl AsRef<[u8]>>, out: &mut Writer<'_>) {

@@ -1,5 +1,6 @@
 //! CONFIG: reads and changes the configuration.
 
+use base::os::logging::list;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
@@ -95,11 +96,7 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
         .config
         .set(&pairs)
         .map_err(|error| CommandError::reply(error.to_string()))?;
-    let names = texts
-        .iter()
-        .map(|(name, _)| name.as_str())
-        .collect::<Vec<_>>()
-        .join(", ");
+    let names = list(texts.iter().map(|(name, _)| name));
     tracing::info!("CONFIG SET by client {}: {names}", call.client_id);
     out.ok();
     Ok(())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::config::kind::memory_bytes;
 use base::config::settings::DebugAccess;
 use bytes::BytesMut;
-use commands::args::Args;
+use commands::args::{Args, is_one_of};
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::key::DEBUG as OF_DATA;
@@ -114,19 +114,14 @@ fn packed_threshold(call: &AdminCall, size: &[u8]) -> CommandResult<BytesMut> {
 /// disk. With NOSAVE there is no checkpoint, and data that is only in memory stays there: no acknowledged write is lost. MERGE and NOFLUSH
 /// have no effect, because the reloaded data is all the data.
 async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<BytesMut> {
-    let is = |option: &[u8], name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-    let known = |option: &&[u8]| {
-        ["MERGE", "NOFLUSH", "NOSAVE"]
-            .iter()
-            .any(|name| is(option, name))
-    };
+    let known = |option: &&[u8]| is_one_of(option, &["MERGE", "NOFLUSH", "NOSAVE"]);
     if !options.iter().all(known) {
         return Err(CommandError::reply(
             "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.",
         ));
     }
-    settle::barrier(&call.shared).await?;
-    if !options.iter().any(|option| is(option, "NOSAVE")) {
+    call.shared.regions.catch_up().await?;
+    if !options.iter().any(|option| is_one_of(option, &["NOSAVE"])) {
         settle::checkpoint(&call.shared).await?;
     }
     let mut dropped = 0;

@@ -21,8 +21,6 @@ pub struct Replicas {
 /// One voter that answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaInfo {
-    /// Its node id.
-    pub store: StoreId,
     /// Its host for clients.
     pub host: String,
     /// Its port for clients.
@@ -51,7 +49,6 @@ impl Replicas {
         let online = others.map(|peer| {
             let member = status.members.get(peer.store);
             ReplicaInfo {
-                store: peer.store,
                 host: member
                     .map(|member| member.client_host().to_owned())
                     .unwrap_or_default(),
@@ -117,6 +114,7 @@ pub(super) mod tests {
 
     use raftstore::{Member, Members, PeerProgress};
     use storage::ids::PeerId;
+    use storage::ids::StoreId;
 
     /// Three nodes: the first one leads, the second one answers.
     pub(crate) fn three() -> Status {

@@ -147,7 +147,7 @@ pub(super) fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
 
 /// Prepares a save of one moment that includes all writes acknowledged so far.
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
-    settle::barrier(shared).await?;
+    shared.regions.catch_up().await?;
     // Before the checkpoint: what changes during it may be missing from the file.
     let changes = shared.regions.root().memory().stats().changes;
     settle::checkpoint(shared).await?;

@@ -13,11 +13,6 @@ use tokio::time::{Instant, sleep};
 /// Time between two checks whether slots have arrived in their new Region.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Waits until this node's memory has all acknowledged writes.
-pub(super) async fn barrier(shared: &Shared) -> CommandResult {
-    Ok(shared.regions.catch_up().await?)
-}
-
 /// Waits until the kv engines have everything that is in memory now. A Region that has ended meanwhile had no data.
 pub(super) async fn checkpoint(shared: &Shared) -> CommandResult {
     let regions = shared.regions.each();
@@ -51,7 +46,7 @@ impl Whole<'_> {
         }
         let deadline = Instant::now() + shared.store.election_hold();
         loop {
-            barrier(shared).await?;
+            shared.regions.catch_up().await?;
             {
                 let regions = shared.regions.each();
                 let locked: Vec<_> = regions.iter().map(|region| region.memory()).collect();

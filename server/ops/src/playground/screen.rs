@@ -9,6 +9,8 @@ use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
 use super::node::{ChildNode, DOWNTIME};
 use super::plan::HOST;
 
+use base::os::logging::counted;
+
 /// Goes to the start of the line, and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
 
@@ -44,9 +46,9 @@ impl Screen {
     }
 
     pub(super) fn starting(&self, nodes: usize, folder: &Path) {
-        let (plural, folder) = (if nodes == 1 { "" } else { "s" }, folder.display());
+        let (nodes, folder) = (counted(nodes, "node"), folder.display());
         self.print(&format!(
-            "Starting {nodes} node{plural}, with data and logs in {folder}\n"
+            "Starting {nodes}, with data and logs in {folder}\n"
         ));
     }
 

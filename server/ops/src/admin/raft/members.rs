@@ -47,7 +47,7 @@ pub(super) async fn node(call: AdminCall) -> CommandResult<BytesMut> {
         add(&call, address).await
     } else if args.flag("REMOVE") {
         let store = node_id(args.int()?)?;
-        let dry = outlook::is_asked(&mut args);
+        let dry = args.flag("DRYRUN");
         let form = ReplyFormat::asked_if(dry, &mut args);
         args.finish()?;
         if dry {

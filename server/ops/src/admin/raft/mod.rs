@@ -134,13 +134,13 @@ impl ReplyFormat {
 async fn transfer_leader(call: AdminCall) -> CommandResult<BytesMut> {
     let slices = call.slices();
     let mut args = Args::new(&slices);
-    let mut dry = outlook::is_asked(&mut args);
+    let mut dry = args.flag("DRYRUN");
     let wanted = if args.is_empty() || dry {
         None
     } else {
         Some(node_id(args.int()?)?)
     };
-    dry = dry || outlook::is_asked(&mut args);
+    dry = dry || args.flag("DRYRUN");
     let form = ReplyFormat::asked_if(dry, &mut args);
     args.finish()?;
     let status = call.shared.regions.root().status();

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use commands::args::Args;
+use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
 use node::health::report::{Reports, Topic};
 use node::services::Shared;
@@ -10,11 +10,6 @@ use raftstore::{Role, Status};
 use storage::ids::StoreId;
 
 use crate::admin::info::text::human;
-
-/// Takes the optional argument DRYRUN.
-pub(super) fn is_asked(args: &mut Args<'_>) -> bool {
-    args.flag("DRYRUN")
-}
 
 /// The members that answer. The leader knows them from Raft, another node from its links.
 fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
@@ -69,19 +64,14 @@ impl QuorumOutlook {
 
     fn text(&self) -> String {
         let (answering, majority) = (self.answering(), self.majority());
-        let ids: Vec<String> = self
-            .voters
-            .iter()
-            .map(|(store, _)| store.to_string())
-            .collect();
+        let ids = list(self.voters.iter().map(|(store, _)| store));
         let then = match answering.checked_sub(majority) {
             None => "writes stop".to_owned(),
             Some(spare) => format!("{spare} more may fail"),
         };
         format!(
-            "{} voters (nodes {}), {answering} of them answer, a majority is {majority}: {then}",
-            self.voters.len(),
-            ids.join(", ")
+            "{} voters (nodes {ids}), {answering} of them answer, a majority is {majority}: {then}",
+            self.voters.len()
         )
     }
 }

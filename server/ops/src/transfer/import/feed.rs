@@ -195,15 +195,13 @@ impl ImportReader {
 
     fn key(&mut self, key: &FileKey) -> anyhow::Result<Option<()>> {
         let name = key.key.escape_ascii();
-        let Ok(db) = u8::try_from(key.db).map(u32::from) else {
+        if key.db >= u64::from(DB_COUNT) {
             bail!(
                 "key \"{name}\" is in database {}; there are {DB_COUNT}",
                 key.db
             );
-        };
-        if db >= DB_COUNT.into() {
-            bail!("key \"{name}\" is in database {db}; there are {DB_COUNT}");
         }
+        let db = key.db as u32;
         if key.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {
             self.totals.expired += u64::from(key.is_first);
             return Ok(Some(()));

@@ -137,7 +137,8 @@ fn parse(manifest: &str) -> anyhow::Result<Vec<String>> {
         if line.starts_with('#') || line.trim().is_empty() {
             continue;
         }
-        let words = words(line)?;
+        // Names may be in quotes.
+        let words = lines::split(line).with_context(|| format!("a quote is not closed: {line}"))?;
         let value = |name: &str| {
             let mut pairs = words.chunks_exact(2);
             pairs.find(|pair| pair[0] == name).map(|pair| &pair[1])
@@ -157,11 +158,6 @@ fn parse(manifest: &str) -> anyhow::Result<Vec<String>> {
     later.sort();
     let later = later.into_iter().map(|(_, name)| name);
     Ok(base.into_iter().chain(later).collect())
-}
-
-/// The words of a line; names may be in quotes.
-fn words(line: &str) -> anyhow::Result<Vec<String>> {
-    lines::split(line).with_context(|| format!("a quote is not closed: {line}"))
 }
 
 #[cfg(test)]

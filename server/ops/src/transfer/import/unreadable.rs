@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
+use base::os::logging::list;
 
 /// The most keys that are named in the log. Others are only counted.
 const NAMED: u64 = 100;
@@ -52,25 +53,17 @@ impl Unreadable {
 
     /// At the end of the file: returns how many keys were left out. Fails with a summary if leaving them out is not allowed.
     pub(super) fn settle(&self) -> anyhow::Result<u64> {
-        let kinds: Vec<String> = self
-            .kinds
-            .iter()
-            .map(|(what, count)| format!("{count} with {what}"))
-            .collect();
+        let kinds = self.kinds.iter();
+        let kinds = list(kinds.map(|(what, count)| format!("{count} with {what}")));
         if self.ends_import() {
             bail!(
-                "{} keys cannot be read: {}. The first is \"{}\". To leave them out, add --import-skip-unreadable yes",
+                "{} keys cannot be read: {kinds}. The first is \"{}\". To leave them out, add --import-skip-unreadable yes",
                 self.count,
-                kinds.join(", "),
                 self.first.as_deref().unwrap_or_default().escape_ascii()
             );
         }
         if self.count > 0 {
-            tracing::warn!(
-                "import: {} keys were left out: {}",
-                self.count,
-                kinds.join(", ")
-            );
+            tracing::warn!("import: {} keys were left out: {kinds}", self.count);
         }
         Ok(self.count)
     }

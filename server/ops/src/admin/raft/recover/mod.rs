@@ -5,6 +5,7 @@ mod region;
 
 use std::sync::Arc;
 
+use base::os::logging::list;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -176,8 +177,7 @@ impl RecoveryPlan {
     }
 
     fn text(&self, status: &Status) -> String {
-        let others: Vec<String> = self.others.iter().map(ToString::to_string).collect();
-        let others = others.join(", ");
+        let others = list(&self.others);
         format!(
             "{} of {} voters answer: without a majority nothing can be written, and nothing is lost yet.\n\
              Node {} has the log up to index {} (term {}); up to {} it is known to be committed.\n\
