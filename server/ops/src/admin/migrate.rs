@@ -27,6 +27,7 @@ use storage::ids::Slot;
 use storage::level::TRANSACTIONS;
 use storage::proto::command::Request;
 
+use super::STOPPING;
 use super::answer::encode;
 
 /// Attempts for keys that keep changing; then TRYAGAIN.
@@ -158,9 +159,7 @@ impl Migration {
                 .then(|| Arc::clone(&shared.store.tls));
             let sending = tokio::task::spawn_blocking(move || (self.send(tls.as_deref()), self));
             let sent;
-            (sent, self) = sending
-                .await
-                .map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+            (sent, self) = sending.await.map_err(|_| STOPPING)?;
             let refusal = sent?;
             if self.keeps || self.delete(call, &watch).await? {
                 return refusal.map_or(Ok("OK"), Err);

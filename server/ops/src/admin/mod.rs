@@ -51,11 +51,15 @@ mod settle;
 pub mod sync;
 pub mod watch;
 
+use commands::error::CommandError;
 use commands::spec::{Flags, Group};
 use node::services::{AdminCommand, AdminHandler};
 
 /// The flags of commands that are answered while data is loaded, and on a node that is behind.
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
+
+/// The reply if the thread or the task that does the work ends without a result.
+const STOPPING: CommandError = CommandError::of_text("ERR the server is stopping");
 
 /// The tables of admin commands.
 pub static FAMILIES: [&[AdminCommand]; 20] = [

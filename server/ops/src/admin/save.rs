@@ -28,15 +28,13 @@ use storage::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use tokio::sync::oneshot;
 
 use super::answer::{self, encode, now};
-use super::{ANY_TIME, row, settle};
+use super::{ANY_TIME, STOPPING, row, settle};
 use crate::transfer::dump_file;
 
 /// The size of one write to the file.
 const BUFFER_BYTES: usize = 256 << 10;
 
-const UNDER_WAY: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
-    b"ERR Background save already in progress",
-));
+const UNDER_WAY: CommandError = CommandError::of_text("ERR Background save already in progress");
 
 const SAVING: Flags = Flags::ADMIN
     .with(Flags::NOSCRIPT)
@@ -54,18 +52,9 @@ pub static COMMANDS: &[AdminCommand] = &[
 
 /// SAVE: answers when the file is there. Holds up this connection, and no other.
 async fn save(call: AdminCall) -> CommandResult<BytesMut> {
-    refuse_if_sharded(call.shared.regions.is_sharded())?;
-    let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
-    place(&call.shared)?;
-    let (done, wait) = oneshot::channel();
+    let saving = begin(&call.shared)?;
     let write = prepare(&call.shared).await?;
-    spawn(move || {
-        let result = write.run(saving);
-        // The connection may be gone by now.
-        let _ = done.send(result);
-    })?;
-    let result = wait.await;
-    let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    let result = on_thread(move || write.run(saving)).await?;
     result.map_err(|error| CommandError::reply(format!("ERR {error}")))?;
     answer::ok(&call)
 }
@@ -80,12 +69,8 @@ async fn bgsave(call: AdminCall) -> CommandResult<BytesMut> {
         true => Dialect::Valkey,
         false => Dialect::Redis,
     };
-    if !args.is_empty() {
-        return Err(CommandError::SYNTAX);
-    }
-    refuse_if_sharded(call.shared.regions.is_sharded())?;
-    let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
-    place(&call.shared)?;
+    args.finish()?;
+    let saving = begin(&call.shared)?;
     let shared = Arc::clone(&call.shared);
     tokio::task::spawn_local(async move {
         let started = match prepare(&shared).await {
@@ -130,14 +115,26 @@ pub(super) fn refuse_if_sharded(is_sharded: bool) -> CommandResult {
     }
 }
 
-/// Checks that the file may be written to its destination, before anything is written.
-fn place(shared: &Shared) -> CommandResult {
-    let place = dump_file::place(&shared.store.config.snapshot(), shared.store.birth);
-    let refused = |error| CommandError::reply(format!("ERR cannot save: {error}"));
-    place.map(drop).map_err(refused)
+/// Begins a save, unless one is under way. Checks that the file may be written to its destination, before anything is written.
+fn begin(shared: &Shared) -> CommandResult<Saving> {
+    refuse_if_sharded(shared.regions.is_sharded())?;
+    let saving = shared.saves.begin().ok_or(UNDER_WAY)?;
+    dump_file::place(&shared.store.config.snapshot(), shared.store.birth)
+        .map_err(|error| CommandError::reply(format!("ERR cannot save: {error}")))?;
+    Ok(saving)
 }
 
-pub(super) fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
+/// Runs `work` on a thread of its own, and waits for its result.
+pub(super) async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> CommandResult<T> {
+    let (done, result) = oneshot::channel();
+    // The connection may be gone when the work ends.
+    spawn(move || drop(done.send(work())))?;
+    result.await.map_err(|_| STOPPING)
+}
+
+fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
     let thread = std::thread::Builder::new().name("rdb-save".to_owned());
     let spawned = thread.spawn(run);
     spawned

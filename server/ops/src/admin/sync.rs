@@ -19,10 +19,9 @@ use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 use storage::proto::store::LinkState;
 use storage::rdb::Dialect;
-use tokio::sync::oneshot;
 
 use super::answer::now;
-use super::save::{WholeSave, prepare, refuse_if_sharded, spawn};
+use super::save::{WholeSave, on_thread, prepare, refuse_if_sharded};
 use super::{ANY_TIME, row};
 use crate::cluster::identity::random_hex;
 use crate::transfer::replicaof::{READS_REDIS_8, own_capability};
@@ -135,10 +134,10 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
         .host
         .unwrap_or_else(|| remote.trim_matches(['[', ']']).to_owned());
     let replica = RedisReplica::new(host, options.port, options.resumes.is_some());
+    let stats = &shared.store.stats;
     if let Some((id, next)) = options.resumes.as_ref().filter(|(id, _)| id != b"?") {
         let stream = backlog.resume(client.id, replica.clone(), id, next.wrapping_sub(1) as u64);
         if stream.is_some() {
-            let stats = &shared.store.stats;
             stats.partial_syncs.fetch_add(1, Ordering::Relaxed);
             return Ok(SyncTransfer {
                 head: "+CONTINUE\r\n".to_owned(),
@@ -146,10 +145,8 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
                 stream,
             });
         }
-        let stats = &shared.store.stats;
         stats.refused_partial_syncs.fetch_add(1, Ordering::Relaxed);
     }
-    let stats = &shared.store.stats;
     stats.full_syncs.fetch_add(1, Ordering::Relaxed);
     let new_id = random_hex().map_err(|error| CommandError::reply(format!("ERR {error}")))?;
     let mut position = (new_id.clone(), 0);
@@ -180,31 +177,20 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
 }
 
 async fn write_file(shared: &Shared, save: WholeSave, client: u64) -> CommandResult<(File, u64)> {
-    let path = shared
-        .store
-        .config
-        .load()
-        .dir
-        .join(format!("temp-sync-{client}.rdb"));
-    let (done, wait) = oneshot::channel();
-    spawn(move || {
-        // The connection may be gone by now.
-        let _ = done.send(write_unlinked(&save, &path));
-    })?;
-    let written = wait
-        .await
-        .map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    let name = format!("temp-sync-{client}.rdb");
+    let path = shared.store.config.load().dir.join(name);
+    let written = on_thread(move || write_unlinked(&save, &path)).await?;
     written.map_err(|error| CommandError::reply(format!("ERR cannot write the file: {error}")))
 }
 
 /// Writes the file and unlinks it, so that it is gone when the connection is. Also returns its length in bytes.
-fn write_unlinked(write: &WholeSave, path: &Path) -> Result<(File, u64), String> {
+fn write_unlinked(write: &WholeSave, path: &Path) -> anyhow::Result<(File, u64)> {
     let opened = write
         .write(path)
-        .map_err(|error| error.to_string())
+        .map_err(anyhow::Error::from)
         .and_then(|_| {
-            let file = File::open(path).map_err(|error| error.to_string())?;
-            let len = file.metadata().map_err(|error| error.to_string())?.len();
+            let file = File::open(path)?;
+            let len = file.metadata()?.len();
             Ok((file, len))
         });
     // It may never have been made.

@@ -10,7 +10,7 @@ use commands::error::{CommandError, CommandResult};
 use node::services::AdminCall;
 use tokio::sync::oneshot;
 
-use crate::admin::answer;
+use crate::admin::{STOPPING, answer};
 use crate::transfer::import::unfinished::Trigger;
 use crate::transfer::import::{self, ImportRequest};
 
@@ -50,8 +50,7 @@ pub(super) async fn import(call: AdminCall) -> CommandResult<BytesMut> {
         // The connection may be gone by now.
         let _ = done.send(result);
     });
-    let result = wait.await;
-    let result = result.map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    let result = wait.await.map_err(|_| STOPPING)?;
     result.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
     answer::ok(&call)
 }
