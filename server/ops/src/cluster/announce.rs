@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use base::os::beat;
 use node::services::Shared;
-use storage::ids::{FIRST_REGION, StoreId};
+use storage::ids::FIRST_REGION;
 use storage::level::ANNOUNCED_HOSTS;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};
-use storage::proto::store::{Peer, StoreAddress};
+use storage::proto::store::StoreAddress;
+
+use super::identity::root_peer;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -43,16 +45,12 @@ fn introduce(shared: &Shared) {
     let (Some(transport), Some(own)) = (shared.store.transport(), own) else {
         return;
     };
-    let peer = |store: StoreId| Peer {
-        replica_id: 0,
-        id: store.get(),
-        store_id: store.get(),
-    };
+
     for link in transport.links() {
         let message = RaftMessage {
             region_id: FIRST_REGION.get(),
-            from_peer: Some(peer(shared.store.id)),
-            to_peer: Some(peer(link.store)),
+            from_peer: Some(root_peer(shared.store.id)),
+            to_peer: Some(root_peer(link.store)),
             from_address: Some(own.clone()),
             ..RaftMessage::default()
         };
@@ -88,20 +86,22 @@ fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
 
 /// Proposes the address. The next check shows whether that worked.
 async fn report(shared: &Arc<Shared>, address: StoreAddress) {
+    let request = membership_request(MemberAction::SetAddress, address);
+    let leader = shared.regions.root().leader();
+    if let Err(failure) = shared.regions.propose_at(leader, request).await {
+        tracing::debug!("the address was not told: {failure:?}");
+    }
+}
+
+/// The request for one change of the Root's members.
+pub(crate) fn membership_request(action: MemberAction, address: StoreAddress) -> Request {
     let step = MemberStep {
-        replica_id: 0,
-        action: MemberAction::SetAddress.into(),
+        action: action.into(),
         store: Some(address),
+        replica_id: 0,
     };
-    let request = Request {
+    Request {
         membership: Some(Box::new(MembershipChange { steps: vec![step] })),
         ..Request::default()
-    };
-    if let Err(failure) = shared
-        .regions
-        .propose_at(shared.regions.root().leader(), request)
-        .await
-    {
-        tracing::debug!("the address was not told: {failure:?}");
     }
 }

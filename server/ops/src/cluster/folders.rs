@@ -1,7 +1,8 @@
 //! Where the Regions lie in the data directory. Each has its own kv engine. They share the raft engine and the folder of snapshots.
 
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use storage::dirs;
 use storage::ids::{FIRST_REGION, RegionId};
@@ -41,11 +42,26 @@ pub fn make(dir: &Path, region: RegionId) -> io::Result<()> {
 
 /// Deletes the folder of a Region besides the Root, if it has one.
 pub fn remove(dir: &Path, region: RegionId) -> io::Result<()> {
-    match fs::remove_dir_all(dir.join(REGIONS).join(region.to_string())) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    remove_if_there(&dir.join(REGIONS).join(region.to_string()))?;
     // It fails while other Regions are left.
     let _ = fs::remove_dir(dir.join(REGIONS));
     Ok(())
+}
+
+/// Deletes a folder with all that it holds. A missing one is no error.
+pub(crate) fn remove_if_there(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Writes the file `name` in `dir`. After a power cut it has its old content, or the whole new one.
+pub(crate) fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let unfinished = dir.join(format!("{name}.tmp"));
+    let mut file = File::create(&unfinished)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&unfinished, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }

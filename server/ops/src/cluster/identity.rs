@@ -270,11 +270,9 @@ pub(crate) fn become_member(
     joined: Joined,
 ) -> anyhow::Result<u64> {
     let ident = StoreIdent {
-        format: 0,
-        cluster_id: joined.cluster_id.to_vec().into(),
-        store_id: joined.store.get(),
         birth: birth()?,
         line: settings.node_id,
+        ..joined.ident()
     };
     let region = Region {
         peers: Vec::new(),
@@ -321,18 +319,20 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
             conf_ver: 1,
             version: 1,
         }),
-        peers: stores
-            .iter()
-            .map(|store| Peer {
-                replica_id: 0,
-                id: store.get(),
-                store_id: store.get(),
-            })
-            .collect(),
+        peers: stores.into_iter().map(root_peer).collect(),
         hash_seed: hash_seed.to_vec().into(),
         stores: settings.cluster_peers.iter().map(Into::into).collect(),
         next_store_id: 0,
         observers: Vec::new(),
+    }
+}
+
+/// A node's Peer in the Root. It has the node's id.
+pub(super) fn root_peer(store: StoreId) -> Peer {
+    Peer {
+        replica_id: 0,
+        id: store.get(),
+        store_id: store.get(),
     }
 }
 
@@ -372,10 +372,12 @@ pub fn random_u64() -> anyhow::Result<u64> {
 
 /// Forty random hexadecimal digits.
 pub fn random_hex() -> anyhow::Result<String> {
-    Ok(random::<20>()?
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect())
+    Ok(hex(&random::<20>()?))
+}
+
+/// Two hexadecimal digits for each byte.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use base::os::outbound::Outbound;
 use base::os::tls::Tls;
 use resp::Frame;
 use storage::ids::StoreId;
-use storage::proto::store::StoreAddress;
+use storage::proto::store::{StoreAddress, StoreIdent};
 use transport::joining;
 
 /// How long the node keeps trying: long enough for an election in the cluster.
@@ -30,6 +30,17 @@ pub struct Joined {
     pub(crate) cluster_id: [u8; 16],
     /// The members' addresses.
     pub(crate) members: Vec<StoreAddress>,
+}
+
+impl Joined {
+    /// The ids of the node and of its cluster, as the data directory stores them.
+    pub(super) fn ident(&self) -> StoreIdent {
+        StoreIdent {
+            cluster_id: self.cluster_id.to_vec().into(),
+            store_id: self.store.get(),
+            ..StoreIdent::default()
+        }
+    }
 }
 
 enum JoinError {

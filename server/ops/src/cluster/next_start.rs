@@ -2,7 +2,7 @@
 //! because it affects the directory itself, which a running node has open.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -11,8 +11,8 @@ use prost::Message;
 use storage::engine::Engines;
 use storage::proto::store::{StoreAddress, StoreIdent};
 
-use super::identity;
 use super::join::Joined;
+use super::{folders, identity};
 
 const FILE: &str = "next-start";
 const RECOVER: &[u8] = b"recover";
@@ -22,7 +22,7 @@ const FOUND: &[u8] = b"found";
 const ANEW: &[u8] = b"anew";
 
 /// The directories of a node's data.
-const DATA: [&str; 4] = ["kv", "raft", "snapshots", super::folders::REGIONS];
+const DATA: [&str; 4] = ["kv", "raft", "snapshots", folders::REGIONS];
 
 /// The task for the next start.
 pub enum NextStart {
@@ -41,36 +41,21 @@ pub enum NextStart {
 
 /// Records the task durably.
 pub fn note(dir: &Path, what: &NextStart) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    match what {
-        NextStart::Recover => bytes.extend_from_slice(RECOVER),
-        NextStart::Found => bytes.extend_from_slice(FOUND),
-        NextStart::Anew => bytes.extend_from_slice(ANEW),
-        NextStart::Refuse(reason) => {
-            bytes.extend_from_slice(REFUSE);
-            bytes.extend_from_slice(reason.as_bytes());
-        }
+    let bytes = match what {
+        NextStart::Recover => RECOVER.to_vec(),
+        NextStart::Found => FOUND.to_vec(),
+        NextStart::Anew => ANEW.to_vec(),
+        NextStart::Refuse(reason) => [REFUSE, reason.as_bytes()].concat(),
         NextStart::Join(joined) => {
-            bytes.extend_from_slice(JOIN);
-            let ident = StoreIdent {
-                format: 0,
-                cluster_id: joined.cluster_id.to_vec().into(),
-                store_id: joined.store.get(),
-                birth: 0,
-                line: 0,
-            };
-            bytes.extend_from_slice(&ident.encode_length_delimited_to_vec());
+            let mut bytes = JOIN.to_vec();
+            bytes.extend(joined.ident().encode_length_delimited_to_vec());
             for member in &joined.members {
-                bytes.extend_from_slice(&member.encode_length_delimited_to_vec());
+                bytes.extend(member.encode_length_delimited_to_vec());
             }
+            bytes
         }
-    }
-    let unfinished = dir.join(format!("{FILE}.tmp"));
-    let mut file = File::create(&unfinished)?;
-    file.write_all(&bytes)?;
-    file.sync_all()?;
-    fs::rename(&unfinished, path(dir))?;
-    File::open(dir)?.sync_all()
+    };
+    folders::write_durably(dir, FILE, &bytes)
 }
 
 /// Reads the recorded task.
@@ -122,10 +107,7 @@ pub fn clear(dir: &Path, what: Option<&NextStart>) -> anyhow::Result<bool> {
         return Ok(false);
     }
     for name in DATA {
-        match fs::remove_dir_all(dir.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
+        folders::remove_if_there(&dir.join(name))?;
     }
     Ok(true)
 }

@@ -12,6 +12,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::Context;
 
+use crate::cluster::folders::remove_if_there;
 use crate::cluster::identity::random_hex;
 
 const CLEANER: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$0""#;
@@ -67,9 +68,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = remove_if_there(&self.path) {
             eprintln!(
                 "tinykv-server: delete {} by hand: {error}",
                 self.path.display()

@@ -12,7 +12,7 @@ use node::region::failure::{Failure, Refusal, text};
 use node::services::{AdminCall, Shared};
 use raftstore::Members;
 use storage::ids::{FIRST_REGION, StoreId};
-use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::Leaving;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::store::StoreAddress;
@@ -21,6 +21,8 @@ use transport::joining;
 
 use super::super::answer::{self, encode};
 use super::{ReplyFormat, hand_over, node_id, outlook, recover, successor, text_reply};
+use crate::cluster::announce::membership_request;
+use crate::cluster::identity::hex;
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
 
@@ -112,7 +114,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut>
     introduce_this_node(call).await?;
     let store = change(call, MemberAction::AddLearner, address).await?;
     let members = call.shared.regions.root().members();
-    let cluster_id = cluster_id(call);
+    let cluster_id = hex(&call.shared.store.cluster_id);
     let members = listed(&members);
     encode(call, |out| {
         out.array(3);
@@ -190,8 +192,7 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<BytesMut> {
         store_id: store.get(),
         ..StoreAddress::default()
     };
-    let change = change_of(MemberAction::Remove, address);
-    let changed = change_members(&call.shared, change).await;
+    let changed = change_members(&call.shared, MemberAction::Remove, address).await;
     // The answer may be lost with the links of the node that is removed, if that is this one.
     if changed != Err(Failure::Unknown) || !is_removed(&call.shared, store).await {
         changed.map_err(|failure| refusal(&failure))?;
@@ -257,17 +258,8 @@ async fn change(
     action: MemberAction,
     address: StoreAddress,
 ) -> CommandResult<StoreId> {
-    let changed = change_members(&call.shared, change_of(action, address)).await;
+    let changed = change_members(&call.shared, action, address).await;
     changed.map_err(|failure| refusal(&failure))
-}
-
-fn change_of(action: MemberAction, address: StoreAddress) -> MembershipChange {
-    let step = MemberStep {
-        action: action.into(),
-        store: Some(address),
-        replica_id: 0,
-    };
-    MembershipChange { steps: vec![step] }
 }
 
 fn refusal(failure: &Failure) -> CommandError {
@@ -331,17 +323,11 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     recover::restart(call, &NextStart::Join(joined))
 }
 
-/// 32 hexadecimal digits.
-fn cluster_id(call: &AdminCall) -> String {
-    let bytes = call.shared.store.cluster_id.iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
     if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
-    let id = cluster_id(call);
+    let id = hex(&call.shared.store.cluster_id);
     match wanted {
         Some(wanted) if wanted.len() != id.len() => Err(CommandError::reply(format!(
             "ERR cluster id must be {} characters",
@@ -366,11 +352,8 @@ pub(super) async fn cluster(call: AdminCall) -> CommandResult<BytesMut> {
         args.finish()?;
         init(&call, wanted)
     } else if args.flag("JOIN") {
-        let mut addresses = Vec::new();
-        while !args.is_empty() {
-            addresses.push(address(args.bytes()?)?);
-        }
-        join_another(&call, addresses).await
+        let addresses = args.rest().iter().map(|text| address(text));
+        join_another(&call, addresses.collect::<CommandResult<_>>()?).await
     } else if args.flag("SET") {
         super::settings::set(&call, args.rest()).await
     } else if args.flag("UNSET") {
@@ -384,11 +367,12 @@ pub(super) async fn cluster(call: AdminCall) -> CommandResult<BytesMut> {
     }
 }
 
-/// Lets the leader propose a membership change. Returns the node of its first step, once the change is in force.
-async fn change_members(shared: &Shared, change: MembershipChange) -> Result<StoreId, Failure> {
-    let request = Request {
-        membership: Some(Box::new(change)),
-        ..Request::default()
-    };
+/// Lets the leader propose a membership change. Returns its node, once the change is in force.
+async fn change_members(
+    shared: &Shared,
+    action: MemberAction,
+    address: StoreAddress,
+) -> Result<StoreId, Failure> {
+    let request = membership_request(action, address);
     Ok(StoreId(shared.regions.log(request).await?.store_id))
 }

@@ -13,6 +13,7 @@ use storage::proto::backup::{Cut, Head, Lineage, Manifest};
 
 use super::repository::{Damaged, Repository};
 use super::{of_region, time};
+use crate::cluster::identity::hex;
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
 #[derive(Clone)]
@@ -70,10 +71,6 @@ pub(super) fn log_start(backup: &Manifest, region: RegionId) -> Option<u64> {
     }
 }
 
-fn hex(cluster: [u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(cluster))
-}
-
 /// Whether a folder of this name is a series.
 fn is_series(name: &str) -> bool {
     name.split_once("Z-")
@@ -89,7 +86,7 @@ impl<'r> Series<'r> {
         random: u64,
     ) -> Self {
         let start = time::show(unix_ms).replace(['-', ':', 'Z'], "");
-        let name = format!("{start}{:06}Z-{}", random % 1_000_000, hex(cluster));
+        let name = format!("{start}{:06}Z-{}", random % 1_000_000, hex(&cluster));
         Self { repository, name }
     }
 
@@ -127,7 +124,7 @@ impl<'r> Series<'r> {
     }
 
     pub(super) fn has_id(&self, cluster: [u8; 16]) -> bool {
-        self.id() == hex(cluster)
+        self.id() == hex(&cluster)
     }
 
     /// The cluster id in the name.

@@ -3,8 +3,8 @@
 //! The commands run on a [`Scratch`] data set. Its memory is bounded; the rest lies in a directory beside the data, which is gone
 //! afterwards.
 
-use std::fs::{self, File};
-use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::fs::File;
+use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +23,7 @@ use super::feed::{ExistingKeys, ImportReader};
 use super::scratch::Scratch;
 use super::unreadable::Unreadable;
 use super::{BATCHES_AHEAD, BUFFER_BYTES};
+use crate::cluster::folders::remove_if_there;
 use crate::transfer::offline::Offline;
 
 /// Where the data set lies meanwhile, in the data directory.
@@ -69,10 +70,7 @@ pub(super) fn run(
 
 /// Removes what a replay has left.
 pub(super) fn forget(dir: &Path) -> anyhow::Result<()> {
-    match fs::remove_dir_all(dir.join(DIRECTORY)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(()),
-    }
+    Ok(remove_if_there(&dir.join(DIRECTORY))?)
 }
 
 /// The result of the commands so far.

@@ -4,11 +4,14 @@
 //! Another mark records which file was imported whole at a start: `--import` may stay on the command line.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use anyhow::{Context, bail};
 use base::config::Settings;
+
+use crate::cluster::folders::write_durably;
+use crate::cluster::identity::hex;
 
 /// The mark: how the import was asked for, which file it is, and its name.
 const FILE: &str = "import-unfinished";
@@ -48,22 +51,14 @@ pub(super) fn set(dir: &Path, trigger: Trigger, file: &Path) -> io::Result<()> {
         Trigger::AtStart => "start",
         Trigger::ByClient => "client",
     };
-    let text = format!("{trigger}\n{}\n{}", print(file), file.display());
-    write(dir, FILE, &text)
-}
-
-fn write(dir: &Path, mark: &str, text: &str) -> io::Result<()> {
-    let part = dir.join(format!("{mark}.tmp"));
-    let mut out = File::create(&part)?;
-    writeln!(out, "{text}")?;
-    out.sync_all()?;
-    fs::rename(&part, dir.join(mark))?;
-    File::open(dir)?.sync_all()
+    let text = format!("{trigger}\n{}\n{}\n", print(file), file.display());
+    write_durably(dir, FILE, text.as_bytes())
 }
 
 /// Notes that a file was imported whole at a start.
 pub(super) fn note_done(dir: &Path, file: &Path) -> io::Result<()> {
-    write(dir, DONE, &format!("{}\n{}", print(file), file.display()))
+    let text = format!("{}\n{}\n", print(file), file.display());
+    write_durably(dir, DONE, text.as_bytes())
 }
 
 /// Whether this start asks for an import that an earlier one has done. The file may be gone by now.
@@ -105,8 +100,7 @@ fn print(file: &Path) -> String {
         opened.seek(SeekFrom::Start(found.len().saturating_sub(TAIL_BYTES)))?;
         let mut tail = Vec::new();
         opened.take(TAIL_BYTES).read_to_end(&mut tail)?;
-        let tail: String = tail.iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(format!("{} {tail}", found.len()))
+        Ok(format!("{} {}", found.len(), hex(&tail)))
     };
     known().unwrap_or_else(|_| UNKNOWN.to_owned())
 }

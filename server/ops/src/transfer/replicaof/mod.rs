@@ -59,6 +59,8 @@ use entries::EntryProposer;
 use locator::Locator;
 use stream::KeepAlive;
 
+use crate::cluster::identity::hex;
+
 /// The interval at which this node checks whether it should run a link.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -90,10 +92,7 @@ pub(crate) const READS_REDIS_8: &str = "tinykv-redis-8";
 
 /// The `REPLCONF capa` value that names this cluster, so that a node can refuse a link from its own cluster. Redis ignores it.
 pub(crate) fn own_capability(shared: &Shared) -> String {
-    format!(
-        "tinykv-{:032x}",
-        u128::from_be_bytes(shared.store.cluster_id)
-    )
+    format!("tinykv-{}", hex(&shared.store.cluster_id))
 }
 
 /// This node's threads: a link for each Region that it leads, and one that rolls back an interrupted switch.
