@@ -10,7 +10,7 @@ use bytes::Bytes;
 use machine::Machine;
 use node::route::shard_request;
 use node::services::registry::Registry;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockReadGuard};
 use prost::Message;
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::Engine;
@@ -106,9 +106,14 @@ impl Offline {
         })
     }
 
+    /// The data, under its shared lock.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Dataset> {
+        self.machine.dataset().read()
+    }
+
     /// The index of the last executed entry.
     pub(crate) fn index(&self) -> LogIndex {
-        LogIndex(self.machine.dataset().read().apply_state().applied_index)
+        LogIndex(self.read().apply_state().applied_index)
     }
 
     /// Executes the next entry. See [`Machine::apply`].
@@ -133,7 +138,7 @@ impl Offline {
     pub(crate) fn apply_shard_command(&self, action: Action, now_ms: u64) -> anyhow::Result<bool> {
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
-                now_ms: now_ms.max(self.machine.dataset().read().now_ms()),
+                now_ms: now_ms.max(self.read().now_ms()),
                 ..RequestHeader::default()
             }),
             requests: vec![shard_request(self.region, action, 0)],

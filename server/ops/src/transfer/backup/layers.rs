@@ -9,6 +9,7 @@ use machine::framing;
 use storage::proto::backup::{BackupPosition, Layer, Manifest};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::pace::BackupPace;
 use super::repository::{Damaged, OBJECT_BYTES};
 use super::series::{self, Series};
 
@@ -149,6 +150,19 @@ impl<'a> LayerRecords<'a> {
             }
         }
     }
+}
+
+/// Reads all records of one Region's backup, which checks its objects and its digest.
+pub(super) fn check(
+    series: &Series<'_>,
+    manifest: &Manifest,
+    mut pace: BackupPace,
+) -> anyhow::Result<()> {
+    let mut records = LayerRecords::of(series, manifest);
+    while let Some((key, value)) = records.next_record()? {
+        pace.reach(&key, &value);
+    }
+    Ok(())
 }
 
 struct LayerWriter<'a> {

@@ -12,7 +12,7 @@ use node::services::backups::{BackupFacts, BackupState, Warning};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Manifest;
 
-use super::layers::{self, LayerRecords, NoFoundation};
+use super::layers::{self, NoFoundation};
 use super::layout::RegionLayout;
 use super::moment::BackupMoment;
 use super::pace::BackupPace;
@@ -270,13 +270,8 @@ fn write(
         .scan()
         .map(|record| record.inspect(|(key, value)| pace.reach(key, value)));
     let manifest = layers::write(series, layer.to_owned(), below, records)?;
-    let (mut records, mut pace) = (
-        LayerRecords::of(series, &manifest),
-        BackupPace::yielding("checking the backup"),
-    );
-    while let Some((key, value)) = records.next_record()? {
-        pace.reach(&key, &value);
-    }
+    let pace = BackupPace::yielding("checking the backup");
+    layers::check(series, &manifest, pace)?;
     Ok(Manifest {
         header: Some(source.header().clone()),
         ..manifest

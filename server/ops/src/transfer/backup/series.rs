@@ -11,7 +11,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Cut, Head, Lineage, Manifest};
 
-use super::repository::{Damaged, Repository};
+use super::repository::{Damaged, Repository, readable};
 use super::{of_region, time};
 use crate::cluster::identity::hex;
 
@@ -161,10 +161,7 @@ impl<'r> Series<'r> {
 
     /// For objects that are written again if they are missing, damaged or archived.
     fn get_if_readable(&self, path: &str) -> anyhow::Result<Option<Bytes>> {
-        match self.repository.get(path) {
-            Err(error) if error.is::<Damaged>() => Ok(None),
-            bytes => bytes.map(Some),
-        }
+        readable(self.repository.get(path))
     }
 
     /// All zero if it is missing or damaged.

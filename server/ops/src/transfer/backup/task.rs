@@ -16,7 +16,7 @@ use storage::rdb::Dialect;
 use storage::rdb::file::{self, SaveFacts};
 use storage::skew::ClockSkew;
 
-use super::layers::{self, LayerRecords};
+use super::layers;
 use super::pace::BackupPace;
 use super::repository::Repository;
 use super::series::{self, BackupId, Series};
@@ -139,13 +139,7 @@ impl BackupTask {
         }
         if let Self::Check = self {
             for share in series::shares(&manifest) {
-                let (mut records, mut pace) = (
-                    LayerRecords::of(series, share),
-                    BackupPace::full("checking"),
-                );
-                while let Some((key, value)) = records.next_record()? {
-                    pace.reach(&key, &value);
-                }
+                layers::check(series, share, BackupPace::full("checking"))?;
             }
             line += ", ok";
         }
@@ -210,9 +204,7 @@ fn export(target: &Path, settings: &Settings, registry: &Registry) -> anyhow::Re
     let (url, mut progress) = (&settings.backup.url, restore::Progress::default());
     let written =
         restore::rebuild(url, settings, registry, &place, &mut progress).and_then(|regions| {
-            let durable = regions
-                .iter()
-                .map(|it| it.machine.dataset().read().durable());
+            let durable = regions.iter().map(|it| it.read().durable());
             let durable = durable.collect::<storage::Result<Vec<_>>>()?;
             let (datasets, unfinished): (Vec<_>, _) = (durable.iter().collect(), place.join("rdb"));
             let now_ms = datasets.iter().map(|it| it.now_ms()).max().unwrap_or(0);

@@ -201,7 +201,7 @@ impl Replay {
 
     /// Hands all keys over, as if they stood in a file of `size` bytes.
     pub(super) fn feed(&self, mut feed: ImportReader, size: u64) -> anyhow::Result<ImportTotals> {
-        let dataset = self.scratch.data.machine.dataset().read();
+        let dataset = self.scratch.data.read();
         for (_, library) in dataset.programs().libraries() {
             feed.function(&library.source);
         }

@@ -165,14 +165,19 @@ impl Repository {
 
     /// Deletes an object, if it is there.
     pub(super) fn delete(&self, name: &str) -> anyhow::Result<()> {
-        unless_damaged(self.retry_policy.retry(|| self.storage.delete(name))).map(drop)
+        match self.retry_policy.retry(|| self.storage.delete(name)) {
+            // Such an object is still there.
+            Err(error) if matches!(error.downcast_ref(), Some(DamageKind::Unreadable(_))) => {
+                Err(error)
+            }
+            deleted => readable(deleted).map(drop),
+        }
     }
 }
 
-/// Turns [`Damaged`] into `None` if the content is gone for good. [`DamageKind::Unreadable`] stays an error.
-pub(super) fn unless_damaged<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+/// Turns [`Damaged`] into `None`.
+pub(super) fn readable<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     match result {
-        Err(error) if matches!(error.downcast_ref(), Some(DamageKind::Unreadable(_))) => Err(error),
         Err(error) if error.is::<Damaged>() => Ok(None),
         result => result.map(Some),
     }

@@ -5,7 +5,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Cut;
 
 use crate::transfer::backup::layout::{self, covers};
-use crate::transfer::backup::repository::Damaged;
+use crate::transfer::backup::repository::readable;
 use crate::transfer::backup::series::{BackupId, Series};
 use crate::transfer::backup::time;
 
@@ -62,13 +62,6 @@ impl Goal {
     /// The entry that a Region has to reach.
     pub(super) fn index(&self, region: RegionId) -> u64 {
         layout::index_in(&self.cut, region)
-    }
-}
-
-fn readable<T>(read: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
-    match read {
-        Err(error) if error.is::<Damaged>() => Ok(None),
-        read => read.map(Some),
     }
 }
 

@@ -97,7 +97,7 @@ pub fn at_first_start(
         || answer_probes(line.clone()),
         || {
             let regions = rebuild(url, settings, registry, &place, &mut progress)?;
-            let root = regions[0].machine.dataset().read();
+            let root = regions[0].read();
             Ok(root.shard().map().is_placed())
         },
     );

@@ -228,16 +228,7 @@ impl Rebuild<'_> {
         let is_short = || data.index().get() < goal.index(region);
         // The entry that makes a second Region is the last one that needs no cut.
         let goes_on = || {
-            is_short()
-                || (region == FIRST_REGION
-                    && data
-                        .machine
-                        .dataset()
-                        .read()
-                        .shard()
-                        .map()
-                        .regions
-                        .is_empty())
+            is_short() || (region == FIRST_REGION && data.read().shard().map().regions.is_empty())
         };
         let is_old = || region == FIRST_REGION && data.index().get() < newest.index;
         let take = |entry: Bytes| {

@@ -47,9 +47,8 @@ pub(in crate::transfer::backup) fn rebuild(
         place,
     };
     let (root, reached_ms) = job.build(FIRST_REGION, progress)?;
-    let mut layout = RegionLayout::of_map(root.machine.dataset().read().shard().map());
-    let share =
-        RestoreShare::of(&root.machine.dataset().read(), settings).filter(|_| has_cofounders);
+    let mut layout = RegionLayout::of_map(root.read().shard().map());
+    let share = RestoreShare::of(&root.read(), settings).filter(|_| has_cofounders);
     if let Some(share) = &share {
         let (all, own) = (layout.others.iter().enumerate(), settings.store_id());
         let shared_out = all.filter(|(nth, _)| share.initial_members(*nth).contains(&own));
@@ -77,14 +76,7 @@ pub(in crate::transfer::backup) fn rebuild(
         }
         leave_cluster(data, &goal, share.as_ref());
         data.checkpoint()?;
-        keys += data
-            .machine
-            .dataset()
-            .read()
-            .stats()
-            .keys
-            .iter()
-            .sum::<u64>();
+        keys += data.read().stats().keys.iter().sum::<u64>();
     }
     let regions: Vec<_> = regions.into_iter().map(|(_, data)| data).collect();
     match share {
@@ -101,16 +93,16 @@ pub(in crate::transfer::backup) fn rebuild(
 
 /// Ends a move to this Region that its source has committed, because an export has no leader who would. Other moves are aborted later.
 fn take_committed_slots(data: &Offline, all: &[(RegionId, Offline)]) -> anyhow::Result<()> {
-    let plan = data.machine.dataset().read().shard().incoming().cloned();
+    let plan = data.read().shard().incoming().cloned();
     let Some(plan) = plan else {
         return Ok(());
     };
     let source = all.iter().find(|(id, _)| id.get() == plan.source);
-    let source = source.map(|(_, source)| source.machine.dataset().read());
+    let source = source.map(|(_, source)| source.read());
     let Some(source) = source.filter(|it| it.shard().last_commit() == plan.id) else {
         return Ok(());
     };
-    let at_ms = source.now_ms().max(data.machine.dataset().read().now_ms());
+    let at_ms = source.now_ms().max(data.read().now_ms());
     let release = Action::Release(Decision {
         id: plan.id,
         is_committed: true,
@@ -147,7 +139,7 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
 fn check_share(regions: &[Offline]) -> anyhow::Result<()> {
     let shards: Vec<_> = regions
         .iter()
-        .map(|it| Arc::clone(it.machine.dataset().read().shard()))
+        .map(|it| Arc::clone(it.read().shard()))
         .collect();
     for shard in &shards {
         let (root, id) = (&shards[0], shard.region());
@@ -162,10 +154,7 @@ fn check_share(regions: &[Offline]) -> anyhow::Result<()> {
 
 /// Checks that every slot has exactly one Region, so that partial data is never mistaken for the whole.
 fn check_slots(regions: &[Offline]) -> anyhow::Result<()> {
-    let datasets: Vec<_> = regions
-        .iter()
-        .map(|it| it.machine.dataset().read())
-        .collect();
+    let datasets: Vec<_> = regions.iter().map(|it| it.read()).collect();
     for slot in 0..SLOT_COUNT {
         let owners = datasets
             .iter()
