@@ -24,6 +24,7 @@ use super::answer::{self, encode};
 use super::row;
 use crate::sharding::balancer;
 use crate::transfer::replicaof::cluster::{self, ClusterSurvey, NoCluster};
+use crate::transfer::replicaof::entries;
 use crate::transfer::replicaof::switch::{self, SwitchOptions};
 
 /// How long the reply waits for nodes that are behind.
@@ -216,11 +217,7 @@ fn parse(host: &[u8], port: &[u8]) -> CommandResult<ReplicationEntry> {
         port: port.into(),
         ..Primary::default()
     };
-    Ok(ReplicationEntry {
-        action: PrimaryAction::Follow.into(),
-        reported: Some(reported),
-        ..ReplicationEntry::default()
-    })
+    Ok(entries::entry(PrimaryAction::Follow, reported))
 }
 
 /// RAFT.SWITCH [TIMEOUT milliseconds] [WRITERS-STOPPED]

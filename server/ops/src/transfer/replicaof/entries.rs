@@ -191,7 +191,8 @@ impl<'a> EntryProposer<'a> {
     }
 }
 
-fn entry(action: PrimaryAction, reported: Primary) -> ReplicationEntry {
+/// A replication entry with what it reports of the primary.
+pub(crate) fn entry(action: PrimaryAction, reported: Primary) -> ReplicationEntry {
     ReplicationEntry {
         action: action.into(),
         reported: Some(reported),

@@ -9,9 +9,10 @@ use commands::error::CommandError;
 use machine::{Call, framing};
 use node::services::Shared;
 use storage::level::CLUSTER_COPIES;
-use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
+use storage::proto::command::{PrimaryAction, Request};
 use storage::proto::store::Primary;
 
+use super::entries::entry;
 use super::precheck::Precheck;
 
 #[derive(Default)]
@@ -65,19 +66,15 @@ fn loading(library: &[u8]) -> [&[u8]; 3] {
 
 /// Executes [`Functions::merged`] in the Root, for a copy of a Redis Cluster. The other Regions get the functions with the catalog.
 pub(crate) async fn replace(shared: &Shared, copy: u64, commands: BytesMut) -> anyhow::Result<()> {
-    let entry = ReplicationEntry {
-        action: PrimaryAction::Functions.into(),
-        reported: Some(Primary {
-            copy,
-            ..Primary::default()
-        }),
-        ..ReplicationEntry::default()
+    let reported = Primary {
+        copy,
+        ..Primary::default()
     };
     let request = Request {
         region: shared.regions.root().id().get(),
         commands: commands.freeze(),
         needs_level: CLUSTER_COPIES.0,
-        primary: Some(Box::new(entry)),
+        primary: Some(Box::new(entry(PrimaryAction::Functions, reported))),
         ..Request::default()
     };
     let response = shared.regions.log(request).await;

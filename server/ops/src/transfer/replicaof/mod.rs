@@ -22,7 +22,7 @@
 
 pub(crate) mod cluster;
 mod copy;
-mod entries;
+pub(crate) mod entries;
 mod fence;
 mod fences;
 mod functions;

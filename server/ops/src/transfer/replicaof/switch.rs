@@ -33,7 +33,7 @@ use node::services::{Shared, good_replicas, link};
 use node::store::StopMode;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::EXACT_LINK;
-use storage::proto::command::{PrimaryAction, ReplicationEntry};
+use storage::proto::command::PrimaryAction;
 use storage::proto::shard::Master;
 use storage::proto::store::{Handover, LinkState, Primary};
 use tokio::sync::oneshot;
@@ -41,7 +41,7 @@ use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::fences::Fences;
-use super::{RETRY_INTERVAL, UNKNOWN_STREAM, functions};
+use super::{RETRY_INTERVAL, UNKNOWN_STREAM, entries, functions};
 use crate::cluster::identity;
 
 /// The interval at which the copy's progress is polled.
@@ -355,11 +355,7 @@ impl HandoverLog<'_> {
             handover: Some(self.handover),
             ..self.primary.name()
         };
-        let entry = ReplicationEntry {
-            action: action.into(),
-            reported: Some(reported),
-            ..ReplicationEntry::default()
-        };
+        let entry = entries::entry(action, reported);
         let limit = Duration::from_millis(self.handover.limit_ms);
         in_time(limit, link::propose_entry(self.shared, entry, EXACT_LINK)).await
     }
