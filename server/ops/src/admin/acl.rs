@@ -220,10 +220,8 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
 
 /// ACL LIST
 fn list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (users, settings) = (
-        call.shared.store.users.newest(),
-        call.shared.store.config.load(),
-    );
+    let users = call.shared.store.users.newest();
+    let settings = call.shared.store.config.load();
     let requirepass = settings.requirepass.expose();
     write_all(
         users
@@ -236,10 +234,8 @@ fn list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
 
 /// ACL LOAD
 async fn load(call: AdminCall) -> CommandResult<BytesMut> {
-    let (file, channels) = (
-        aclfile(&call.shared)?,
-        call.shared.store.config.load().acl_pubsub_default,
-    );
+    let file = aclfile(&call.shared)?;
+    let channels = call.shared.store.config.load().acl_pubsub_default;
     let loaded = Users::of_file(&file, channels).map_err(|mistakes| {
         CommandError::reply(format!(
             "ERR {mistakes}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed"

@@ -230,10 +230,8 @@ fn write_heaviest(
         Measure::Bytes => ("net-bytes", 1),
         Measure::Time => ("cpu-time-us", 1000),
     };
-    let (out, heaviest) = (
-        map.field(&format!("{prefix}-{name}")),
-        measure.heaviest(loads, count),
-    );
+    let out = map.field(&format!("{prefix}-{name}"));
+    let heaviest = measure.heaviest(loads, count);
     out.array(2 * heaviest.len());
     for load in heaviest {
         out.bulk(&load.name);

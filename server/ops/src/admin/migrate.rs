@@ -201,10 +201,8 @@ impl Migration {
         let failed = |what: &'static str| {
             move |_: io::Error| CommandError::reply(format!("IOERR error or timeout {what}"))
         };
-        let (writing, reading) = (
-            failed("writing to target instance"),
-            failed("reading to target instance"),
-        );
+        let writing = failed("writing to target instance");
+        let reading = failed("reading to target instance");
         let refused =
             |error| CommandError::reply(format!("ERR Target instance replied with error: {error}"));
         let target = Outbound::connect((&self.host, self.port), tls, self.timeout, &|| true);

@@ -61,10 +61,8 @@ async fn replicaof(call: AdminCall) -> CommandResult<BytesMut> {
         .regions
         .require(REPLICATION, "copies of Redis")
         .await?;
-    let (wanted, stopped) = (
-        entry.reported.clone(),
-        link::primary(shared).filter(Primary::is_stopped),
-    );
+    let wanted = entry.reported.clone();
+    let stopped = link::primary(shared).filter(Primary::is_stopped);
     let follows = wanted.is_some();
     if follows && stopped.is_some() && shared.regions.root().level() < EXACT_LINK {
         return Err(CommandError::reply(

@@ -69,15 +69,8 @@ fn next_in_region(
     {
         return Some(MembershipAction::Add(new.store, 0));
     }
-    removal(
-        status,
-        status
-            .members
-            .list
-            .iter()
-            .find(|it| !belongs(it.store))?
-            .store,
-    )
+    let outsider = status.members.list.iter().find(|it| !belongs(it.store))?;
+    removal(status, outsider.store)
 }
 
 /// For the leader of a placed Region.

@@ -53,11 +53,9 @@ pub(super) struct LoadStats {
 
 impl fmt::Display for LoadStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (acknowledged, lost, wait) = (
-            self.acknowledged,
-            self.lost,
-            self.longest_wait.as_secs_f64(),
-        );
+        let acknowledged = self.acknowledged;
+        let lost = self.lost;
+        let wait = self.longest_wait.as_secs_f64();
         write!(
             f,
             "acknowledged {acknowledged}, lost {lost}, longest wait {wait:.2} s"

@@ -149,10 +149,8 @@ impl Playground {
             if let Some(how) = node.reap()? {
                 let has_led = self.leader.take_if(|leader| *leader == at).is_some();
                 self.ends = (self.ends.0 + 1, self.ends.1 + u64::from(has_led));
-                let (role, seconds) = (
-                    if has_led { ", the leader," } else { "" },
-                    DOWNTIME.as_secs(),
-                );
+                let role = if has_led { ", the leader," } else { "" };
+                let seconds = DOWNTIME.as_secs();
                 self.screen
                     .event(&format!("{node}{role} {how}; next start in {seconds} s"));
             } else if node.is_due() {

@@ -52,10 +52,8 @@ pub struct PlaygroundArgs {
 impl PlaygroundArgs {
     /// Removes the playground's options from the program's arguments, at any position. `None` if there are none.
     pub fn take(args: &mut Vec<OsString>) -> anyhow::Result<Option<Self>> {
-        let (nodes, chaos) = (
-            take_option(args, "--playground"),
-            take_option(args, "--chaos"),
-        );
+        let nodes = take_option(args, "--playground");
+        let chaos = take_option(args, "--chaos");
         let Some(nodes) = nodes else {
             ensure!(
                 chaos.is_none(),

@@ -108,11 +108,9 @@ impl Mover {
                 ),
             };
         }
-        let (plan, source, target) = (
-            &self.plan,
-            RegionId(self.plan.source),
-            RegionId(self.plan.target),
-        );
+        let plan = &self.plan;
+        let source = RegionId(self.plan.source);
+        let target = RegionId(self.plan.target);
         Ok(match &self.stage {
             MoveStage::Begin => Some((source, Action::Begin(plan.clone()))),
             MoveStage::Purge => Some((target, Action::Purge(PURGE_KEYS))),

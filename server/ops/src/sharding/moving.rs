@@ -165,13 +165,8 @@ fn is_finished(shared: &Shared, plan: &Move) -> bool {
 }
 
 fn log_move(plan: &Move, mover: &Mover, took: Duration) {
-    let (
-        Move {
-            id, source, target, ..
-        },
-        slots,
-        keys,
-    ) = (plan, Slots::of(&plan.slots), mover.progress().keys);
+    let (id, source, target) = (plan.id, plan.source, plan.target);
+    let (slots, keys) = (Slots::of(&plan.slots), mover.progress().keys);
     match mover.failure() {
         None => tracing::info!(
             "move {id}: slots {slots} went from Region {source} to {target}, with {keys} keys, in {took:.0?}"

@@ -127,10 +127,8 @@ struct Drain {
 impl Drain {
     /// `None` if no copies are made, because every node that is left has every Region.
     async fn of(shared: &Shared, store: StoreId) -> Option<Self> {
-        let (root, status) = (
-            shared.regions.root().shard(),
-            shared.regions.root().status(),
-        );
+        let root = shared.regions.root().shard();
+        let status = shared.regions.root().status();
         if !root.map().is_placed() || status.nodes <= root.map().replicas as usize {
             return None;
         }

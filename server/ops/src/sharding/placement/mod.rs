@@ -210,10 +210,8 @@ impl<'c> PlannedCluster<'c> {
     /// The nodes of a new Region. `None` while too few answer.
     fn initial_members(&self) -> Option<Vec<StoreId>> {
         let staying = || self.nodes.keys().copied().filter(|it| self.stays(*it));
-        let (mut initial_members, wanted) = (
-            Vec::new(),
-            staying().count().min(self.map.replicas as usize),
-        );
+        let mut initial_members = Vec::new();
+        let wanted = staying().count().min(self.map.replicas as usize);
         while initial_members.len() < wanted {
             let best = self.best(&initial_members, &initial_members);
             // An absent node may be chosen if the others are a majority. It starts its replica when it is back.
@@ -319,10 +317,8 @@ impl<'c> PlannedCluster<'c> {
             .min()?;
         let mut changes = Vec::new();
         for (region, placement) in &self.map.placements {
-            let (slots, placed) = (
-                self.slots.get(region).copied().unwrap_or(0),
-                Vec::from_iter(placement.stores()),
-            );
+            let slots = self.slots.get(region).copied().unwrap_or(0);
+            let placed = Vec::from_iter(placement.stores());
             let region = RegionId(*region);
             if slots > most_slots || !placement.is_settled() || !placed.iter().all(is_up) {
                 continue;

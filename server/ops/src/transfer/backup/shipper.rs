@@ -286,10 +286,8 @@ impl<'a> Shipper<'a> {
     }
 
     fn new_series(&self) -> anyhow::Result<Series<'a>> {
-        let (cluster, now_ms) = (
-            self.shared.store.cluster_id,
-            self.shared.store.time.unix_now_ms(),
-        );
+        let cluster = self.shared.store.cluster_id;
+        let now_ms = self.shared.store.time.unix_now_ms();
         let random = identity::random_u64()?;
         Ok(Series::new(self.repository, cluster, now_ms, random))
     }

@@ -29,9 +29,9 @@ impl LostRegion {
         let root = shared.regions.root().shard();
         let placement = root.map().placement(region).ok_or_else(|| {
             match root.map().has(region) {
-    true => format!("Region {region} is on every node, so it has the majority of the cluster. For that, send RAFT.RECOVER alone"),
-    false => format!("there is no Region {region}, or it was recovered already. RAFT.SHARD STATUS lists the Regions"),
-}
+                true => format!("Region {region} is on every node, so it has the majority of the cluster. For that, send RAFT.RECOVER alone"),
+                false => format!("there is no Region {region}, or it was recovered already. RAFT.SHARD STATUS lists the Regions"),
+            }
         })?;
         let ask = async |store| (store, replica_state(shared, store, region).await);
         let (mut silent, mut replicas) = (Vec::new(), Vec::new());

@@ -187,10 +187,8 @@ impl<'a> RegionRecovery<'a> {
             .as_ref()
             .filter(|_| decision.is_some_and(|it| it.is_committed));
         // Also slots that have just left: a lost source may have aborted their move, and taken more writes.
-        let (mut all, mut empty) = (
-            Slots::of(moved.map_or(&[], |plan| &plan.slots)),
-            Slots::default(),
-        );
+        let mut all = Slots::of(moved.map_or(&[], |plan| &plan.slots));
+        let mut empty = Slots::default();
         for loss in &self.losses {
             let mut slots = root.owners().slots_of(loss.region);
             all = all.with(&slots);

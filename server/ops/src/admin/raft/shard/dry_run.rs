@@ -40,11 +40,10 @@ const REFUSED: &[&str] = &[
 
 /// Takes `SAMPLE seconds`.
 pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<i64> {
-    match if args.flag("SAMPLE") {
-        args.int()?
-    } else {
-        DEFAULT_SECONDS
-    } {
+    if !args.flag("SAMPLE") {
+        return Ok(DEFAULT_SECONDS);
+    }
+    match args.int()? {
         seconds @ 1..=MAX_SECONDS => Ok(seconds),
         _ => Err(CommandError::reply(format!(
             "ERR SAMPLE takes 1 to {MAX_SECONDS} seconds"
@@ -269,10 +268,8 @@ pub(super) async fn of_off(shared: &Shared) -> String {
     ));
     report.turn_to("disk");
     // The sources free their space only by later compactions.
-    let (needed, free) = (
-        others().filter_map(|it| it.disk_bytes).sum(),
-        shared.store.reserve.headroom_bytes(),
-    );
+    let needed = others().filter_map(|it| it.disk_bytes).sum();
+    let free = shared.store.reserve.headroom_bytes();
     let text = format!(
         "each node may need {} more for a while, and this one has {}",
         human(needed),

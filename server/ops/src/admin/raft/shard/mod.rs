@@ -36,6 +36,8 @@ const SPREAD_LIMIT: Duration = Duration::from_secs(3);
 /// Time between two checks whether all nodes know an order.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+const SHARDING_IS_OFF: &str = "Sharding is off: Region 1 has all slots. RAFT.SHARD ON DRYRUN tells what sharding would change.\n";
+
 const HELP: &[(&str, &str)] = &[
     (
         "ON",
@@ -101,8 +103,9 @@ fn form(args: &mut Args<'_>) -> CommandResult<ReplyFormat> {
 
 async fn status(shared: &Shared) -> String {
     match status::Overview::of(shared, &Reports::collect(shared).await) {
-Some(overview) => overview.to_string(),
-None => "Sharding is off: Region 1 has all slots. RAFT.SHARD ON DRYRUN tells what sharding would change.\n".to_owned(), }
+        Some(overview) => overview.to_string(),
+        None => SHARDING_IS_OFF.to_owned(),
+    }
 }
 
 async fn turn_on(shared: &Shared) -> CommandResult {

@@ -112,10 +112,8 @@ impl Overview {
                     .iter()
                     .map(|it| it.slots.len() as u64 * it.percent / 100)
                     .sum();
-                let (moved, left) = (
-                    map.moved_slots + copied,
-                    slots_left(shared, &shard).saturating_sub(copied),
-                );
+                let moved = map.moved_slots + copied;
+                let left = slots_left(shared, &shard).saturating_sub(copied);
                 (
                     pace(map, moved, left, shared.store.time.now_ms()),
                     Some(percent(moved, moved + left)),
@@ -137,9 +135,11 @@ impl Overview {
             summary += " Further moves are paused.";
         }
         let mut hindrances = findings::of_moves(shared, 1);
-        hindrances.extend(regions.iter().filter(|it| it.leader.is_none()).map(|it| Finding {
-problem: format!("This node knows no leader of Region {}.", it.id),
-advice: "If that lasts, start a majority of its voters, and check that they reach each other.".to_owned() }));
+        let leaderless = regions.iter().filter(|it| it.leader.is_none());
+        hindrances.extend(leaderless.map(|it| Finding {
+            problem: format!("This node knows no leader of Region {}.", it.id),
+            advice: "If that lasts, start a majority of its voters, and check that they reach each other.".to_owned(),
+        }));
         hindrances.extend(findings::of_placement(shared, reports));
         let mut pins = BTreeMap::<_, Slots>::new();
         for pin in map.pins.iter().filter(|_| map.source.is_none()) {
@@ -241,10 +241,8 @@ fn heavy_slots(map: &Map) -> Vec<String> {
 
 fn hot_keys(reports: &Reports) -> Vec<String> {
     let hot = reports.hot_spots();
-    let (total, duration_ms) = (
-        hot.total.unwrap_or_default().requests,
-        hot.duration_ms.max(1),
-    );
+    let total = hot.total.unwrap_or_default().requests;
+    let duration_ms = hot.duration_ms.max(1);
     let least = (HOT_RATE * duration_ms / 1000)
         .max(total / HOT_PARTS)
         .max(1);
@@ -312,10 +310,8 @@ fn voters(root: &Members) -> Option<String> {
 }
 
 fn slots_left(shared: &Shared, root: &Shard) -> u64 {
-    let (nodes, per_node) = (
-        shared.regions.root().status().nodes,
-        shared.store.config.load().regions_per_node,
-    );
+    let nodes = shared.regions.root().status().nodes;
+    let per_node = shared.store.config.load().regions_per_node;
     balancer::slots_left(root, balancer::wanted_regions(root, nodes, per_node)) as u64
 }
 

@@ -73,7 +73,7 @@ pub(super) fn version(check: &mut Check<'_>) -> SourceResult<()> {
             "Try REPLICAOF. It copies the types that exist here, and stops at a newer one, such as a hash with a template.",
         ),
         Err(PayloadError::VersionOrChecksum) => check.report.obstacle(
- format!("{product} has a data format that TinyKV cannot read"),
+            format!("{product} has a data format that TinyKV cannot read"),
             "Upgrade TinyKV. Or stop the writers, have the source write commands (CONFIG SET aof-use-rdb-preamble no, then \
              BGREWRITEAOF), and import its appendonlydir.",
         ),

@@ -186,10 +186,8 @@ impl<'r> SeriesPosition<'r> {
 
     /// Whether an executed entry is not saved, or waits for a cut. Empty ones do not count.
     pub(super) fn is_behind(&mut self, shared: &Shared) -> anyhow::Result<bool> {
-        let (first, last) = (
-            self.head.index + 1,
-            shared.regions.root().status().applied_index,
-        );
+        let first = self.head.index + 1;
+        let last = shared.regions.root().status().applied_index;
         if self.waiting < first {
             for (index, entry) in (first..).zip(RegionLog::root(shared).entries(first, last.get()))
             {

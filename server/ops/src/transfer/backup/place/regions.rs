@@ -110,10 +110,8 @@ impl SeriesPosition<'_> {
         if first > last {
             return Ok(false);
         }
-        let (continues, end) = (
-            self.continues(log),
-            log.pack((first, last), &mut self.buffer),
-        );
+        let continues = self.continues(log);
+        let end = log.pack((first, last), &mut self.buffer);
         if !RegionLayout::of(shared).others.contains(&id) {
             // Its log is being deleted.
             return Ok(false);

@@ -216,10 +216,8 @@ impl Rebuild<'_> {
             until_ms,
             ..
         } = *goal;
-        let (from_ms, whose) = (
-            self.bookmark.reached_ms.min(newest.unix_ms),
-            of_region(region),
-        );
+        let from_ms = self.bookmark.reached_ms.min(newest.unix_ms);
+        let whose = of_region(region);
         self.progress.begin(format!(
             "executing the log{whose} until {}",
             time::show(until_ms)
