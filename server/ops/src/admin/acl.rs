@@ -1,4 +1,4 @@
-//! ACL: users and their permissions. A change counts for the whole cluster; the log and the file belong to one node.
+//! ACL: users and their permissions. A change applies to the whole cluster. Each node has its own ACL LOG and `aclfile`.
 
 use std::path::Path;
 
@@ -157,7 +157,7 @@ fn getuser(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
     Ok(())
 }
 
-/// A selector that allows all databases is shown as Redis shows it.
+/// How many fields a selector has. As in Redis, `databases` is left out if it allows all.
 fn fields_of(selector: &Selector) -> usize {
     3 + usize::from(selector.describe_databases().is_some())
 }

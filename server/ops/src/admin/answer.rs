@@ -1,4 +1,4 @@
-//! Turns the result of a synchronous handler into an encoded reply.
+//! Encodes the replies of admin commands.
 
 use bytes::BytesMut;
 use commands::args::Args;

@@ -74,7 +74,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         }
         ClientCommand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
         ClientCommand::Unpause => clients::unpause(asked).await?,
-        // There is no such row.
+        // Only nodes send these.
         ClientCommand::HoldBack(..) | ClientCommand::Learn => return Err(CommandError::SYNTAX),
     }
     answer::ok(&call)

@@ -3,14 +3,14 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`answer`] | from a handler that does not wait to an encoded reply |
+//! | [`answer`] | encodes replies |
 //! | [`acl`] | ACL |
 //! | [`config`] | CONFIG |
 //! | [`introspect`] | COMMAND |
 //! | [`info`] | INFO |
 //! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.SHARD and the other RAFT.* commands |
 //! | [`replicas`] | the other voters, as INFO, ROLE and WAIT report them |
-//! | [`replication`], `copies` | ROLE, WAIT; how many voters have what was written |
+//! | [`replication`], `copies` | ROLE, WAIT; how many voters have the writes |
 //! | [`replicaof`], [`sync`], [`migrate`] | REPLICAOF; REPLCONF, SYNC, PSYNC; MIGRATE |
 //! | [`cluster`] | CLUSTER |
 //! | [`save`] | SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF |
@@ -18,6 +18,7 @@
 //! | [`debug`] | DEBUG |
 //! | [`pubsub`] | PUBLISH, SPUBLISH, PUBSUB |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK, PAUSE, UNPAUSE |
+//! | [`scripts`] | SCRIPT KILL, FUNCTION KILL and STATS |
 //! | `settle` | waiting for memory and disk |
 //! | [`commandlog`], [`latency`], [`hotkeys`], [`memory`] | COMMANDLOG and SLOWLOG, LATENCY, HOTKEYS; MEMORY of the whole process |
 //! | [`metrics`] | the text for Prometheus |

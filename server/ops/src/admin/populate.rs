@@ -1,4 +1,4 @@
-//! DEBUG POPULATE: many keys with little typing, for tests.
+//! DEBUG POPULATE: creates many keys, for tests.
 
 use base::session::Reads;
 use bytes::BytesMut;
@@ -15,7 +15,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const DEFAULT_PREFIX: &[u8] = b"key";
 
 /// POPULATE count [prefix [size]]: sets `prefix:0`, `prefix:1` and so on to `value:0`, `value:1` and so on, cut or filled up
-/// with zeros to `size` bytes; keys that are there stay. Through the log.
+/// with zeros to `size` bytes; existing keys stay. It uses the log.
 pub(super) async fn populate(call: &AdminCall, args: &[&[u8]]) -> CommandResult {
     let count = number(args.first())?;
     let prefix = args.get(1).copied().unwrap_or(DEFAULT_PREFIX);

@@ -1,7 +1,7 @@
 //! The other voters as a Redis client sees them: INFO's `connected_slaves`, ROLE's list and WAIT's answer come from here, so
 //! that they agree with one another.
 //!
-//! Every node serves every client, so every node reports itself as the master. The replicas are the voters other than the leader. Only the
+//! Every node serves every client, so by default each reports itself as master. The replicas are the voters other than the leader. Only the
 //! leader knows each voter's progress. Any other node knows only that acknowledged writes are on a majority of voters. So its replica count
 //! is the size of a majority minus the leader, and it reports no list.
 

@@ -44,7 +44,7 @@ pub(super) fn with_current_offset(
 ) -> AdminFuture {
     Box::pin(async move {
         if call.shared.regions.root().backlog().facts().is_some() {
-            // Without a leader the operator needs an answer all the more.
+            // Reply even without a leader: the operator needs it most then.
             let _ =
                 tokio::time::timeout(CATCH_UP_LIMIT, call.shared.regions.root().barrier()).await;
         }

@@ -145,7 +145,7 @@ fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
 /// Prepares a save of one moment that includes all writes acknowledged so far.
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     shared.regions.catch_up().await?;
-    // Before the checkpoint: what changes during it may be missing from the file.
+    // Read before the checkpoint: later changes may be missing from the file.
     let changes = shared.regions.root().memory().stats().changes;
     settle::checkpoint(shared).await?;
     let dataset = shared.regions.root().memory();
@@ -160,7 +160,7 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
         writer: shared.store.birth,
     };
     let dataset = dataset.durable()?;
-    // RAFT.SHARD ON may have come meanwhile. Only this very checkpoint tells whether it has all slots.
+    // RAFT.SHARD ON may have come meanwhile. So check the checkpoint itself.
     refuse_if_sharded(dataset.shard().is_sharded())?;
     Ok(WholeSave {
         dataset,
@@ -176,7 +176,7 @@ pub(super) struct WholeSave {
     pub(super) dataset: Dataset,
     pub(super) facts: SaveFacts,
     pub(super) dialect: Dialect,
-    /// Changes of keys since the start that the file has.
+    /// The count of key changes that the file includes.
     changes: u64,
     shared: Arc<Shared>,
 }

@@ -28,7 +28,7 @@ pub struct Identity {
     pub cluster_id: [u8; 16],
     /// This node's id.
     pub store: StoreId,
-    /// The number drawn when the data directory was made; 0 in those of the first versions.
+    /// A random number, drawn when the data directory was created; 0 in old directories.
     pub birth: u64,
     /// This start has created the data directory, for a single-node cluster.
     pub is_new_and_alone: bool,
@@ -186,7 +186,7 @@ fn bootstrap_identity(
     ))
 }
 
-/// Makes an initial member that has never taken part in a cluster a member of the cluster that the configuration now names.
+/// Moves this node to the cluster that the configuration now names. It is an initial member, and has never taken part in a cluster.
 pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     let store = settings.store_id().get();

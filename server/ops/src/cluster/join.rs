@@ -191,7 +191,7 @@ fn add(
         let proof = joining::prove(secret.expose().as_bytes(), own);
         let proof = proof.map_err(|error| JoinError::ForGood(error.into()))?;
         match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
-            // The first release does not know PROOF.
+            // An old member does not know PROOF.
             Err(JoinError::ForGood(error)) if error.to_string().contains("syntax error") => {
                 return call(member, &ask);
             }

@@ -1,5 +1,5 @@
-//! Decides which new role a data directory without data may take. After a mistake at the first start or a lost disk, the operator then only
-//! has to correct the cause.
+//! Lets a data directory without data follow a changed configuration. So after a mistake at the first start, or a lost disk, the operator
+//! only has to correct the cause.
 
 use std::convert::Infallible;
 use std::sync::Arc;

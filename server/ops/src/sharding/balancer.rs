@@ -1,7 +1,8 @@
 //! Decides which Regions exist, and which slots move next. It is a pure function of the Root's state, and converges.
 //!
-//! Pinned and [heavy](weights) slots go to their Regions. Other slots fill the Regions up. Each keeps its lowest, so only a surplus moves.
-//! Once the cluster places replicas, only placed Regions get slots. The Root and older Regions are emptied, because every node has them.
+//! Pinned and [heavy](weights) slots go to their Regions. Other slots fill the Regions up. Each Region keeps its lowest slots.
+//! Only its surplus moves. Once the cluster places replicas, only placed Regions get slots. The Root and older Regions are emptied,
+//! because every node has them.
 
 use std::collections::BTreeMap;
 

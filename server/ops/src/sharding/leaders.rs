@@ -1,6 +1,6 @@
 //! Spreads the leaders of the Regions over the nodes.
 //!
-//! A node hands a Region to a node that leads at least two fewer, so the differences shrink to one. The Root stays where priorities put it,
+//! A node hands a Region to a node that leads at least two fewer, so the differences shrink to one. `leader-priority` decides for the Root,
 //! and both ends of a move are left alone. With placed Regions, no node knows all leaders. Then the map names the node that should lead
 //! each Region ([`super::placement`]).
 

@@ -44,7 +44,7 @@ pub async fn run(shared: &Arc<Shared>) -> Infallible {
     }
 }
 
-/// Ready when the cluster is sharded. Until then nothing here wakes up.
+/// Waits until the cluster is sharded, without polling.
 async fn until_sharded(shared: &Shared) {
     // The sender lives as long as the Root.
     let _ = shared

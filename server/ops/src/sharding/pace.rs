@@ -37,7 +37,7 @@ impl MovePace {
             0 => self.checks_left.saturating_sub(1),
             _ => QUIET_CHECKS,
         };
-        // A move does as much as the clients. Otherwise they would add keys faster than it takes them away.
+        // One record for each use by clients. Otherwise they could add keys faster than the move copies them.
         self.records = new_uses.max(elapsed_ns / RECORD_NS).max(LEAST_RECORDS);
     }
 }

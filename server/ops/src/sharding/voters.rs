@@ -1,8 +1,8 @@
 //! Chooses the nodes that vote in the Root of a placed cluster, `root-voters` at most. The others are observers. It is a pure function, and
 //! converges.
 //!
-//! A new voter comes before an old one goes, so a change never costs the Root its majority. When the Root has slots again, its leader
-//! promotes all observers by itself.
+//! A new voter is added before an old one is demoted, so a change never costs the Root its majority. When the Root has slots again,
+//! its leader promotes all observers by itself.
 
 use std::cmp::Reverse;
 
@@ -50,7 +50,7 @@ impl Candidate<'_> {
     }
 }
 
-/// The next change by the Root's leader with this `status`, on the way to the `most` voters. The Root gets no fewer than any Region.
+/// The next change by the Root's leader with this `status`, towards `most` voters, or `shard-replicas` if that is more.
 pub fn next_change(
     root: &Shard,
     level: Level,

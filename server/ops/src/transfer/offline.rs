@@ -25,7 +25,7 @@ use storage::proto::shard::shard_command::Action;
 const MEMORY_BYTES: u64 = 256 << 20;
 const MEMORY_PARTS: u64 = 4;
 
-/// Bytes of changes that go to the disk together. What never has to go there is imported sooner.
+/// Bytes of changes that go to the disk together. An import that stays below this is faster.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// With `maxmemory`, a checkpoint takes at most `maxmemory` divided by this.
 const CHECKPOINT_PARTS: u64 = 16;

@@ -37,7 +37,7 @@ pub(super) fn info(layout: &ClusterLayout) -> String {
         .collect()
 }
 
-/// A node's line in CLUSTER NODES, without its end.
+/// A node's line in CLUSTER NODES, without the newline.
 pub(super) fn line(member: &MemberInfo, layout: &ClusterLayout) -> String {
     let leads = layout.is_master(member);
     let mut flags = Vec::new();
@@ -82,7 +82,7 @@ fn range(slots: &RangeInclusive<u16>) -> String {
     }
 }
 
-/// The announced name, or the one that stands in place of an address.
+/// The announced host name, or else the host if it is not an IP address.
 fn hostname(member: &MemberInfo) -> Option<&str> {
     if !member.hostname.is_empty() {
         return Some(&member.hostname);

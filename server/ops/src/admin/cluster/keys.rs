@@ -139,7 +139,7 @@ async fn counts(shared: &Shared, slots: RangeInclusive<u16>) -> CommandResult<Ve
     in_slots(shared, slots, |view, slot| view.count_keys_in_slot(slot)).await
 }
 
-/// Reads those of `slots` that belong to this node's shard, in ascending order. It sees all acknowledged writes.
+/// Reads the `slots` that belong to this node's shard, in ascending order. It sees all acknowledged writes.
 async fn in_slots<T>(
     shared: &Shared,
     slots: RangeInclusive<u16>,

@@ -66,7 +66,7 @@ impl RegionFacts {
         Self::with(region, Some(&region.memory()))
     }
 
-    /// Hardly waits, so it works while the Region hangs.
+    /// Waits only briefly, so it works while the Region hangs.
     pub fn at_a_glance(region: &Region) -> Self {
         Self::with(region, region.try_memory(LOCK_TIMEOUT).as_deref())
     }

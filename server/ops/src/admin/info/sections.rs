@@ -59,7 +59,7 @@ pub const SECTIONS: &[InfoSection] = &[
     section("Raft", raft),
 ];
 
-/// Seconds of the last use of a key have 24 bits, here as in Redis.
+/// The LRU clock counts seconds in 24 bits, as in Redis.
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
 
 fn server(facts: &InfoFacts, text: &mut Text) {
@@ -176,7 +176,7 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{:.2}%", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
-/// Redis's words for snapshots describe RDB files; those for the append-only file describe the raft log.
+/// The fields `rdb_*` describe RDB files, and `aof_*` the raft log.
 fn persistence(facts: &InfoFacts, text: &mut Text) {
     let persistence = &facts.persistence;
     text.flag("loading", persistence.is_loading);

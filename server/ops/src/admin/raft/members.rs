@@ -184,8 +184,8 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<BytesMut> {
         hand_over(&call.shared, to).await?;
     }
     if call.shared.store.config.load().backup.is_on() {
-        // The leader's log may begin just after the saved one. The node that leaves can close that gap only up to an entry with data.
-        // A full disk may refuse it, and the node must leave all the same.
+        // The leader's log may begin after the end of the backed-up log. The leaving node can fill that gap, but only up to a non-empty
+        // entry. So propose one. A full disk may refuse it, and the node must still leave.
         let _ = call.shared.regions.log(Request::default()).await;
     }
     let address = StoreAddress {

@@ -34,7 +34,7 @@ use super::{ANY_TIME, info, settle};
 /// How long RAFT.TRANSFER_LEADER waits for the new leader: longer than Raft itself goes on trying.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long until the node that is to lead is asked again: longer than Raft tries by itself.
+/// Time between two requests for the transfer: longer than Raft tries by itself.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 
 const OPERATOR: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI);

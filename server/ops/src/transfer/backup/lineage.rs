@@ -117,7 +117,7 @@ fn path(shared: &Shared) -> PathBuf {
     shared.store.config.load().dir.join(FILE)
 }
 
-/// Makes the file void when the data beside it is replaced.
+/// Ties the file to this data directory's identity.
 fn stamp(shared: &Shared) -> Vec<u8> {
     [
         &shared.store.cluster_id[..],

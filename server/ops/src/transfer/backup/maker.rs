@@ -123,7 +123,7 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
     let keep_ms = shared.store.config.load().backup.keep_days * 24 * HOUR_MS;
     let since_ms = newest.unix_ms.saturating_sub(keep_ms);
     let earlier = survey::check(shared, series)?;
-    // Otherwise this object would need the first key of the series for ever.
+    // Rewrite it, or it would keep needing the oldest encryption key.
     if series.backups()?.len() > 1 {
         series.put_lineage(&lineage::known(shared))?;
     }
@@ -164,7 +164,7 @@ fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> 
             Ok(Some(id)) => return Ok(id),
             Ok(None) => {}
             Err(error) if error.is::<raftstore::Error>() && !layout.others.is_empty() => {}
-            // Its files have gone with it.
+            // Its files were deleted with it.
             Err(_) if has_lost_region() => {}
             Err(error) => return Err(error),
         }
@@ -288,7 +288,7 @@ fn own_series(shared: &Shared) -> anyhow::Result<String> {
     })
 }
 
-/// Blocks until `series` has every write that was acknowledged until `unix_ms`, which is past.
+/// Blocks until `series` has every write that was acknowledged until `unix_ms`, a past time.
 fn save_until(shared: &Shared, series: &Series<'_>, unix_ms: u64) -> anyhow::Result<()> {
     wait_for(shared, unix_ms, |state, waited| {
         if state.series != series.name {

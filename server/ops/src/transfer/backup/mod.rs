@@ -136,7 +136,7 @@ fn count_keys(shared: &Shared) -> anyhow::Result<u64> {
     Ok(all.map(|log| log.log_status().keys).sum())
 }
 
-/// Follows "the log" in messages. Operators of a cluster that is not sharded know of no Regions.
+/// The suffix " of Region N" for messages. Empty for the Root: an unsharded cluster shows no Regions.
 fn of_region(region: RegionId) -> String {
     match region {
         FIRST_REGION => String::new(),

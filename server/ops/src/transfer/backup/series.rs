@@ -375,7 +375,7 @@ impl<'r> Series<'r> {
     fn prune_regions(&self, kept: &[Manifest], since_ms: u64) -> anyhow::Result<()> {
         let cuts = self.cuts()?;
         let older = cuts.partition_point(|unix_ms| *unix_ms <= since_ms);
-        // The last of them holds until the next one.
+        // Keep the last of them: it is the cut for `since_ms`.
         for unix_ms in &cuts[..older.saturating_sub(1)] {
             self.repository.delete(&self.cut_path(*unix_ms))?;
         }

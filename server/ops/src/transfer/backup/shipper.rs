@@ -78,7 +78,7 @@ pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     }
 }
 
-/// A change of any of these calls for a round at once.
+/// A change of any field starts a round at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ShipperRole {
     term: Term,
@@ -86,7 +86,7 @@ struct ShipperRole {
     conf_ver: u64,
 }
 
-/// Entries wait, and the head stays where it is.
+/// Entries wait, but the head does not move.
 #[derive(Clone, Copy, Debug)]
 struct ShippingStall {
     index: u64,
@@ -185,7 +185,7 @@ impl<'a> Shipper<'a> {
         let state = shared.backups.state.lock();
         let (is_wanted, last_ms) = (state.wanted_ms > state.saved_ms, state.last_ms);
         drop(state);
-        // A follower that has nothing to show yet doubles its wait.
+        // A follower without a series or a backup doubles its wait.
         let is_curious = !leads && waited >= (round - self.role_since).min(interval);
         let Some((last, place)) = (self.place.as_mut()).and_then(|it| Some((it.last?, it))) else {
             return Ok(leads || is_wanted || is_curious);
@@ -323,7 +323,7 @@ impl<'a> Shipper<'a> {
             let has_moved = place.read_head(shared)?;
             is_current = place.last.is_some() && (has_moved || !place.is_behind(shared)?);
         }
-        // A head that stays may be that of a series that has ended.
+        // If the head has not moved, its series may have ended.
         if !is_current {
             self.place = SeriesPosition::find(shared, self.repository, self.is_vacant)?;
         }

@@ -108,7 +108,7 @@ pub(super) fn note_damage(shared: &Shared, what: &str) {
     shared.backups.state.lock().damage = Some(warning);
 }
 
-/// For `--backup list`: how `series` stands to the others, and whether its log is whole.
+/// For `--backup list`: how `series` relates to the others, and whether its log is whole.
 pub(super) fn remarks<'r>(series: &Series<'r>, all: &[Series<'r>]) -> anyhow::Result<Vec<String>> {
     let (lineage, mut remarks) = (series.lineage()?.unwrap_or_default(), Vec::new());
     if all.iter().any(|other| lineage.found.contains(&other.name)) {
@@ -238,7 +238,7 @@ fn of_lost_cluster(shared: &Shared, lost: &Series<'_>) -> Warning {
     }
 }
 
-/// A path or URL as one word of a shell, which holds in any working directory.
+/// A path or URL as one shell word that is valid in any working directory.
 fn place_for_shell(place: &str) -> String {
     let place = match path::absolute(place) {
         Ok(whole) if !place.contains("://") => whole.display().to_string(),

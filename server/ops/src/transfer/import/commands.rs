@@ -19,7 +19,7 @@ pub(super) const AS_KEYS: &str =
 /// The size of one read.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Commands in their order.
+/// Reads commands in order.
 pub(super) struct Commands<R> {
     input: R,
     parser: RequestParser,
@@ -31,7 +31,7 @@ pub(super) struct Commands<R> {
     position: u64,
 }
 
-/// The result of reading on.
+/// What the next read found.
 #[derive(Debug, PartialEq, Eq)]
 enum NextInput {
     /// See [`Commands::args`].
@@ -126,7 +126,7 @@ impl<R: Read> Commands<R> {
     }
 }
 
-/// A command of a transaction, and where it stands in the file.
+/// A command of a transaction, and its offset in the file.
 type QueuedImport = (u64, Vec<Vec<u8>>);
 
 /// Commands that are executed together.
@@ -135,7 +135,7 @@ pub(super) struct CommandGroup {
     /// Their database.
     pub(super) db: u32,
     pub(super) commands: BytesMut,
-    /// Where each stands in its file.
+    /// The file offset of each.
     pub(super) positions: Vec<u64>,
 }
 
@@ -196,7 +196,7 @@ impl<R: Read> Gatherer<R> {
     }
 }
 
-/// Adds a command that stands at a position of its file.
+/// Adds a command that is at offset `at` of its file.
 fn take(
     batch: &mut CommandGroup,
     batches: &SyncSender<CommandGroup>,

@@ -25,10 +25,10 @@ use super::{BATCH_BYTES, ImportBatch};
 /// Elements of a large value that one command takes.
 const ELEMENTS: usize = 1024;
 
-/// Bytes of a value that is set by one command, as they stand in the file.
+/// The most bytes of a value that one command sets.
 const MOST_IN_ONE: usize = 1 << 20;
 
-/// Strings that one command sets: more save nothing.
+/// The most strings in one MSET. More would not be faster.
 const STRINGS: usize = 64;
 
 /// Describes the value of a key that does not decode.
@@ -143,7 +143,7 @@ impl ImportReader {
     /// Hands over a part of a file; `None` when the receiver is gone.
     pub(crate) fn part(&mut self, part: FilePart) -> anyhow::Result<Option<()>> {
         match part {
-            // From then on, keys are only counted.
+            // The import will fail: skip good keys.
             FilePart::Key(_) if self.unreadable.ends_import() => {}
             FilePart::Unreadable(key, what) => self.unreadable.meet(&key, what),
             FilePart::Key(key) => return self.key(&key),
@@ -469,7 +469,7 @@ impl ImportReader {
         }
     }
 
-    /// Passes the batch on, and begins one for `db`. The next one may go on with the key at the end of this one.
+    /// Passes the batch on, and begins one for `db`. `goes_on`: the new one may continue this one's last key.
     fn hand_over(&mut self, db: u32, goes_on: bool) -> Option<()> {
         self.set_strings();
         let next = ImportBatch {

@@ -6,7 +6,7 @@
 //! | `commands`, `replay`, `scratch` | turn an append-only file into keys |
 //! | `feed`, `send` | keys become commands; these go to the leaders of their Regions |
 //! | `unreadable` | keys of types that do not exist here, and damaged ones |
-//! | [`unfinished`] | a part is never taken for the whole |
+//! | [`unfinished`] | detects an interrupted import |
 //!
 //! A separate thread reads the file as a stream. Its keys become ordinary commands, in batches of about `BATCH_BYTES`. Every replica
 //! executes them like clients' commands. Several batches are in flight, so that one is executed while the next ones reach the disk. A key
@@ -77,7 +77,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The most times that the leaders of placed Regions are asked for their key counts.
 const MOST_COUNTS: usize = 100;
 
-/// Commands for one database, and what they are for.
+/// A batch of commands for one database.
 pub(crate) struct ImportBatch {
     pub(crate) db: u32,
     pub(crate) commands: BytesMut,

@@ -141,12 +141,12 @@ impl Replay {
         let head = FileHead::read(File::open(path)?).ok();
         self.scratch.json_module = head.and_then(|head| head.json_module());
         let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
-        // Nothing has expired at the beginning of time.
-        // The first entry has raised the level.
+        // Entry 1 only raises the level, so there are no keys yet.
         let others = match self.scratch.data.index() {
             LogIndex(1) => ExistingKeys::None,
             _ => ExistingKeys::Replaced,
         };
+        // At time 0, no key has expired.
         let feed = ImportReader::new(batches, 0, others, Unreadable::new(self.skip_unreadable));
         let thread = std::thread::Builder::new().name("import".to_owned());
         let thread = thread.spawn(move || {
@@ -188,7 +188,7 @@ impl Replay {
         Ok(())
     }
 
-    /// From here on the data set is read from the disk: memory is for the keys that are imported.
+    /// Drops the data set from memory, to make room for the imported keys. It is then read from disk.
     fn leave_memory(&mut self) -> anyhow::Result<()> {
         self.scratch.data.checkpoint()?;
         let mut dataset = self.scratch.data.machine.dataset().write();

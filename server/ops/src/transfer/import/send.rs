@@ -61,7 +61,7 @@ fn check_failure(failure: &Failure) -> anyhow::Result<()> {
     }
 }
 
-/// Splits a batch into each library by itself, and then single-key commands. None of these can be executed in part.
+/// Splits a batch: one for each library, then one of single-key commands. No such command can be executed in part.
 fn for_sharding(commands: &[u8]) -> storage::Result<Vec<Bytes>> {
     let (mut batches, mut of_keys) = (Vec::new(), BytesMut::with_capacity(commands.len()));
     for command in framing::iter(commands) {

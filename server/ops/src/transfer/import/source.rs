@@ -78,7 +78,7 @@ impl ImportSource {
     }
 }
 
-/// Whether a file holds commands, or keys to which commands belong.
+/// Whether a file is an append-only file, or the RDB base of one.
 fn is_log(path: &Path) -> anyhow::Result<bool> {
     let mut begin = [0; 4];
     let mut opened = BufReader::new(File::open(path)?);
@@ -91,7 +91,7 @@ fn is_log(path: &Path) -> anyhow::Result<bool> {
     let Ok(mut reader) = FileReader::of_log(BufReader::new(File::open(path)?)) else {
         return Ok(false);
     };
-    // Facts about the file stand first.
+    // The auxiliary fields come first.
     while let Ok(Some(FilePart::Aux(..))) = reader.next_part() {
         if reader.is_base() {
             return Ok(true);

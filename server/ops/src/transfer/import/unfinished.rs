@@ -13,10 +13,10 @@ use base::config::Settings;
 use crate::cluster::folders::write_durably;
 use crate::cluster::identity::hex;
 
-/// The mark: how the import was asked for, which file it is, and its name.
+/// The mark: the trigger, the file's fingerprint, and its name.
 const FILE: &str = "import-unfinished";
 
-/// The mark of what was imported whole.
+/// The mark of a complete import.
 const DONE: &str = "import-done";
 
 /// The fingerprint of a pipe.

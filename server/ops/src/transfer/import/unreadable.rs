@@ -16,7 +16,7 @@ pub(super) struct Unreadable {
     leave_out: bool,
     count: u64,
     first: Option<Vec<u8>>,
-    /// How many keys hold what.
+    /// Counts by kind of value.
     kinds: BTreeMap<String, u64>,
 }
 

@@ -16,7 +16,7 @@ use super::nodes::{RedisNode, RedisNodes};
 const REPLY_LIMIT: Duration = Duration::from_secs(5);
 const NODE_REPLY_LIMIT: Duration = Duration::from_secs(2);
 
-/// A longer reply is an error. The longest is that to FUNCTION DUMP.
+/// A longer reply is an error. FUNCTION DUMP has the longest.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Counts the Sentinels that watch a server: each of them subscribes to this channel there.

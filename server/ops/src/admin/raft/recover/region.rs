@@ -1,8 +1,8 @@
 //! RAFT.RECOVER REGION: a placed Region has lost its majority for good, and a new, recovered Region gets its slots.
 //!
 //! The node that gets the command finds the best replica, and ends the Region's move at the other end. One entry of the Root decides. The
-//! node with that replica then builds the recovered Region (`transfer::recovered_region`), and the balancer adds the other replicas. If the first node
-//! fails before that entry, the command can be sent again.
+//! node with that replica then builds the recovered Region (`transfer::recovered_region`), and the balancer adds the other
+//! replicas. If the first node fails before that entry, the command can be sent again.
 //!
 //! If the other end of the move is lost too, the same entry recovers it. Otherwise it could return, and disagree with the decision.
 

@@ -1,7 +1,7 @@
 //! Checks the source's version and mode, and that it allows the commands that a copy and the switch need.
 //!
-//! PSYNC, SYNC and CLIENT PAUSE must not run. So they are sent only with arguments that every version refuses. The error shows whether
-//! they exist.
+//! The check must not run PSYNC, SYNC or CLIENT PAUSE. It sends them with arguments that every version refuses. The error shows
+//! whether they exist.
 
 use commands::error::{CommandError, CommandResult};
 use resp::Frame;

@@ -1,7 +1,7 @@
 //! Named objects in a directory or in S3. Every call blocks.
 //!
-//! A request that fails for a transient reason is sent again: for a moment, or for minutes if the repository is
-//! [patient](Repository::with_long_retries). The type of an error tells callers what to do:
+//! A request that fails for a transient reason is sent again: for a moment, or for minutes with
+//! [`Repository::with_long_retries`]. The type of an error tells callers what to do:
 //!
 //! | error | meaning |
 //! |---|---|
@@ -37,7 +37,7 @@ use retry::RetryPolicy;
 /// Objects are closed when their content has reached this size.
 pub(super) const OBJECT_BYTES: usize = 4 << 20;
 
-/// A buffer that one huge entry has made larger is given back.
+/// A larger buffer, as after one huge entry, is freed.
 pub(super) const KEPT_BUFFER_BYTES: usize = 2 * OBJECT_BYTES;
 
 /// The storage answers, but an object is not as it was written. Trying again does not help.
@@ -52,7 +52,7 @@ pub(super) enum DamageKind {
     Missing,
     #[error("its content is not what was written")]
     Corrupt,
-    /// It may be whole, as an archived object is. An operator may get it back, so what it refers to must stay.
+    /// It may be intact, for example archived. An operator may get it back, so keep the objects it refers to.
     #[error("{0}")]
     Unreadable(String),
 }

@@ -39,7 +39,7 @@ pub(super) struct Job<'a> {
     pub(super) goal: &'a Goal,
     pub(super) settings: &'a Settings,
     pub(super) registry: &'a Registry,
-    /// It is laid out as a data directory.
+    /// Laid out like a data directory.
     pub(super) place: &'a Path,
 }
 
