@@ -56,7 +56,7 @@ async fn debug(call: AdminCall) -> CommandResult<BytesMut> {
         }
         (b"error", [text]) => Err(CommandError::quoting([text])),
         (b"digest", []) => digest(&call).await,
-        (b"help", []) => encode(&call, |out| help(out)),
+        (b"help", []) => encode(&call, help),
         (name, _) => match of_data(name, args.len()) {
             Some(command) => read(&call, command).await,
             None => Err(CommandError::wrong_subcommand("DEBUG", args[1])),

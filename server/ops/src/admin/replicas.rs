@@ -113,8 +113,7 @@ pub(super) mod tests {
     use std::sync::Arc;
 
     use raftstore::{Member, Members, PeerProgress};
-    use storage::ids::PeerId;
-    use storage::ids::StoreId;
+    use storage::ids::{PeerId, StoreId};
 
     /// Three nodes: the first one leads, the second one answers.
     pub(crate) fn three() -> Status {

@@ -45,7 +45,6 @@ fn introduce(shared: &Shared) {
     let (Some(transport), Some(own)) = (shared.store.transport(), own) else {
         return;
     };
-
     for link in transport.links() {
         let message = RaftMessage {
             region_id: FIRST_REGION.get(),

@@ -5,11 +5,11 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base::os::logging::counted;
+
 use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
 use super::node::{ChildNode, DOWNTIME};
 use super::plan::HOST;
-
-use base::os::logging::counted;
 
 /// Goes to the start of the line, and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";

@@ -55,11 +55,10 @@ use storage::level::REDIS_8;
 use storage::proto::shard::Master;
 use storage::proto::store::{Primary, StreamPosition};
 
+use crate::cluster::identity::hex;
 use entries::EntryProposer;
 use locator::Locator;
 use stream::KeepAlive;
-
-use crate::cluster::identity::hex;
 
 /// The interval at which this node checks whether it should run a link.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
