@@ -11,7 +11,7 @@ use node::services::members::{AbsentNodes, MemberInfo, Topology, voters};
 use storage::ids::{RegionId, SLOT_COUNT, StoreId};
 use tokio::time::timeout;
 
-/// What one change of the map adds to the epoch. It exceeds any term, so the epoch rises even if a Region ends.
+/// What one change of the map adds to the epoch. It is far above usual terms, so the epoch rises even if a Region ends.
 const EPOCHS_PER_REVISION: u64 = 1_000_000;
 
 /// How long a sharded cluster's leaders may take to be confirmed. ioredis waits a second for the whole map.
