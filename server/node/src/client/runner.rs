@@ -280,7 +280,10 @@ impl<'c> PipelineRunner<'c> {
                     Box::pin(self.run_admin(entry, command, &args)).await
                 }
                 Dispatch::Transaction(entry, verb, args) => {
-                    self.run_transaction(entry, verb, &args, at).await;
+                    if self.run_transaction(entry, verb, &args, at).await == at {
+                        // A pause has just begun.
+                        continue;
+                    }
                 }
                 Dispatch::Refused(error, args) => self.refuse_at_gate(&args, error),
                 // It has waited above.
