@@ -52,6 +52,7 @@ pub struct ImportTotals {
 #[derive(Debug)]
 pub struct Importing {
     imports: Arc<Imports>,
+    result: Result<ImportTotals, String>,
 }
 
 impl Imports {
@@ -67,6 +68,7 @@ impl Imports {
         });
         Some(Importing {
             imports: Arc::clone(self),
+            result: Err("it was broken off".to_owned()),
         })
     }
 
@@ -113,22 +115,16 @@ impl Importing {
     }
 
     /// Records the result.
-    pub fn end(self, result: &anyhow::Result<ImportTotals>) {
+    pub fn end(mut self, result: &anyhow::Result<ImportTotals>) {
         let result = result.as_ref();
-        self.note(result.copied().map_err(|error| format!("{error:#}")));
-    }
-
-    fn note(&self, result: Result<ImportTotals, String>) {
-        let mut facts = self.imports.facts.lock();
-        if facts.current.take().is_some() {
-            facts.last = Some(result);
-        }
+        self.result = result.copied().map_err(|error| format!("{error:#}"));
     }
 }
 
 impl Drop for Importing {
     fn drop(&mut self) {
-        self.note(Err("it was broken off".to_owned()));
+        let mut facts = self.imports.facts.lock();
+        (facts.current, facts.last) = (None, Some(self.result.clone()));
     }
 }
 

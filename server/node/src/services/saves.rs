@@ -24,6 +24,7 @@ pub struct Saves {
 /// A save under way. If it is dropped without [`Saving::succeeded`], it has failed.
 pub struct Saving {
     saves: Arc<Saves>,
+    has_failed: bool,
 }
 
 /// The status of saves, for INFO.
@@ -69,6 +70,7 @@ impl Saves {
                 .compare_exchange(0, unix_ms(), Ordering::AcqRel, Ordering::Acquire);
         free.ok().map(|_| Saving {
             saves: Arc::clone(self),
+            has_failed: true,
         })
     }
 
@@ -89,30 +91,22 @@ impl Saves {
 
 impl Saving {
     /// Records that the file is complete and durable, and holds the first `changes` changes since the start.
-    pub fn succeeded(self, changes: u64) {
+    pub fn succeeded(mut self, changes: u64) {
         let saves = &self.saves;
         saves.changes.store(changes, Ordering::Relaxed);
         saves.last_ms.store(unix_ms(), Ordering::Relaxed);
         saves.count.fetch_add(1, Ordering::Relaxed);
-        self.end(false);
-    }
-
-    fn end(&self, failed: bool) {
-        let saves = &self.saves;
-        let began_ms = saves.began_ms.load(Ordering::Acquire);
-        if began_ms == 0 {
-            return;
-        }
-        let seconds = unix_ms().saturating_sub(began_ms) / 1000;
-        saves.last_seconds.store(seconds, Ordering::Relaxed);
-        saves.failed.store(failed, Ordering::Relaxed);
-        saves.began_ms.store(0, Ordering::Release);
+        self.has_failed = false;
     }
 }
 
 impl Drop for Saving {
     fn drop(&mut self) {
-        self.end(true);
+        let saves = &self.saves;
+        let seconds = unix_ms().saturating_sub(saves.began_ms.load(Ordering::Acquire)) / 1000;
+        saves.last_seconds.store(seconds, Ordering::Relaxed);
+        saves.failed.store(self.has_failed, Ordering::Relaxed);
+        saves.began_ms.store(0, Ordering::Release);
     }
 }
 
