@@ -226,9 +226,9 @@ impl Peer {
         file: ReceivedSnapshot,
     ) -> Option<Message> {
         // Files of the same index have the same name.
-        let held = self.transfers.held.take();
-        if let Some(held) = held.filter(|held| held.file.index() != file.index())
-            && !self.installs()
+        let accepted = self.raw.snap().map(|it| LogIndex(it.get_metadata().index));
+        if let Some(held) = self.transfers.held.take()
+            && ![Some(file.index()), accepted].contains(&Some(held.file.index()))
         {
             held.file.discard();
         }
