@@ -1,7 +1,7 @@
 //! Accepting connections and giving each to an I/O thread.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use base::acl::Users;
 use base::config::Settings;
+use base::config::settings::bind_address;
 use base::os::logging::Recurring;
 use base::os::{allocator, beat, tls};
 use base::session::clients::{OpenSocket, is_loopback};
@@ -151,15 +152,7 @@ fn is_unavailable(error: &io::Error) -> bool {
 }
 
 fn bind_tcp(host: &str, port: u16, settings: &Settings) -> io::Result<std::net::TcpListener> {
-    let host = match host {
-        "*" => "0.0.0.0",
-        "::*" => "::",
-        host => host,
-    };
-    let address = (host, port)
-        .to_socket_addrs()?
-        .next()
-        .ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let address = bind_address(host, port)?;
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,

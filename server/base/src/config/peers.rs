@@ -312,4 +312,15 @@ mod tests {
         assert_eq!(settings("1@a:6379,2@b:6379", 1).bus_port(), Some(16379));
         assert_eq!(Settings::default().bus_port(), Some(16379));
     }
+
+    #[test]
+    fn the_peer_link_listens_on_every_address_for_a_wildcard() {
+        for (host, address) in [("*", "0.0.0.0:16379"), ("-::*", "[::]:16379")] {
+            let settings = Settings {
+                bind: vec![host.to_owned()],
+                ..Settings::default()
+            };
+            assert_eq!(settings.bus_listen(), Ok(address.parse().unwrap()));
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
@@ -559,13 +560,7 @@ impl Settings {
             .ok_or("there is no port for the peer link: set cluster-port")?;
         let host = self.bind.first().map_or("*", String::as_str);
         let host = host.strip_prefix('-').unwrap_or(host);
-        let host = if host == "*" { "0.0.0.0" } else { host };
-        let mut addresses = (host, port)
-            .to_socket_addrs()
-            .map_err(|error| format!("bind {host}: {error}"))?;
-        addresses
-            .next()
-            .ok_or_else(|| format!("bind {host}: no such address"))
+        bind_address(host, port).map_err(|error| format!("bind {host}: {error}"))
     }
 
     /// Finds values that contradict each other, which no single row can see. The error says what to do.
@@ -601,4 +596,15 @@ impl Settings {
         }
         peers::check(self)
     }
+}
+
+/// The address for a host of `bind`, which may be `*` or `::*`.
+pub fn bind_address(host: &str, port: u16) -> io::Result<SocketAddr> {
+    let host = match host {
+        "*" => "0.0.0.0",
+        "::*" => "::",
+        host => host,
+    };
+    let address = (host, port).to_socket_addrs()?.next();
+    address.ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }
