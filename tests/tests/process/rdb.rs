@@ -360,6 +360,21 @@ fn a_server_that_serves_imports_files_of_its_directory() {
 }
 
 #[test]
+fn a_large_value_does_not_replace_a_key_that_appears_during_the_import() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    // In place of a client, the file itself creates the key first: as a set, and then as a string of 2 MB.
+    let (set, string) = (b"\x02\x01k\x01\x01a", b"\x00\x01k\x80\x00\x20\x00\x00");
+    let value = vec![b'x'; 2 << 20];
+    let file = [&b"REDIS0011"[..], set, string, &value, b"\xff", &[0; 8]];
+    std::fs::write(dir.path().join("twice"), file.concat()).expect("written");
+    let reply = format!("{:?}", client.call(&["RAFT.IMPORT", "twice"]));
+    assert!(reply.contains("BUSYKEY"), "{reply}");
+    assert!(run(&mut client, &["TYPE", "k"]).contains("set"));
+}
+
+#[test]
 fn bgsave_writes_beside_and_reports_when_it_is_done() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--dbfilename", "backup.rdb"]);

@@ -339,8 +339,10 @@ impl ImportReader {
 
     /// Builds a value that is too large for one command with several commands. `None` when the receiver is gone.
     fn large(&mut self, key: &FileKey, value: &Value) -> Option<()> {
-        if key.is_first && self.others == ExistingKeys::Replaced {
-            self.grow(&key.key, b"DEL", &[])?;
+        match self.others {
+            ExistingKeys::Replaced if key.is_first => self.grow(&key.key, b"DEL", &[])?,
+            ExistingKeys::Kept if key.is_first => self.expect_missing(&key.key)?,
+            _ => {}
         }
         match value {
             Value::Stream(stream) => self.stream(key, stream.view())?,
@@ -381,6 +383,16 @@ impl ImportReader {
         if let Some(at_ms) = key.expire_at_ms.filter(|_| key.is_last) {
             self.grow(&key.key, b"PEXPIREAT", &[at_ms.to_string().as_bytes()])?;
         }
+        Some(())
+    }
+
+    /// Ends the import if a client has created the key. The commands that build a large value would replace that key, or add to it.
+    fn expect_missing(&mut self, key: &[u8]) -> Option<()> {
+        // The first check is answered before anything is written. The second one shares an entry with the first write, so a key that is
+        // created in between is reported too.
+        self.batch.push(&[b"EXISTS", key]);
+        self.hand_over(self.batch.db, true)?;
+        self.batch.push(&[b"EXISTS", key]);
         Some(())
     }
 

@@ -13,6 +13,7 @@ use storage::proto::command::Request;
 use super::RETRY_INTERVAL;
 
 const LOST: &str = "the leader was lost, and some keys may or may not be there: begin again, and ask for replacement";
+const EXISTS: &str = "BUSYKEY it exists already";
 /// The prefixes of errors which mean that a command was not executed, and may be sent again.
 const PASSING: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN The cluster has had no leader"];
 
@@ -111,7 +112,8 @@ fn unexecuted(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<Bytes>
             Frame::Integer(0) if command[0] == b"MSETNX" => {
                 "BUSYKEY this key, or one of those after it, exists already".to_owned()
             }
-            Frame::Null if command[0] == b"SET" => "BUSYKEY it exists already".to_owned(),
+            Frame::Null if command[0] == b"SET" => EXISTS.to_owned(),
+            Frame::Integer(1) if command[0] == b"EXISTS" => EXISTS.to_owned(),
             _ => continue,
         };
         let key = match command[0] {
