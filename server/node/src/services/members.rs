@@ -43,7 +43,7 @@ pub struct MemberInfo {
     pub is_own: bool,
     /// Whether clients must not be sent there: it does not answer, stops, or waits for a snapshot.
     pub is_lost: bool,
-    /// The last log index that it has for certain.
+    /// Its last log index. The leader knows it; other nodes estimate it.
     pub offset: u64,
 }
 
