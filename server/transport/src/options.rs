@@ -1,5 +1,6 @@
 //! The options and limits of a transport.
 
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use tracing::warn;
 /// A shorter secret can be guessed by an attacker who has recorded one handshake.
 const SECRET_ADVISED_BYTES: usize = 16;
 
-/// This node's identity, its peers, and the settings of its links. It has no `Debug`, which would print the secrets.
+/// This node's identity, its peers, and the settings of its links.
 #[derive(Clone)]
 pub struct TransportConfig {
     /// This node's id.
@@ -35,6 +36,19 @@ pub struct TransportConfig {
     pub tls: Arc<Tls>,
     /// Time-outs and bounds.
     pub options: TransportOptions,
+}
+
+impl fmt::Debug for TransportConfig {
+    /// Everything but the secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransportConfig")
+            .field("store_id", &self.store_id)
+            .field("listen", &self.listen)
+            .field("peers", &self.peers)
+            .field("snapshot_dir", &self.snapshot_dir)
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Time-outs and bounds of the links. The defaults are for a local network.

@@ -207,6 +207,8 @@ pub(super) fn ends<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 mod tests {
     use std::ops::Bound::{Excluded, Included, Unbounded};
 
+    use storage::dataset::KeyNeed;
+
     use super::*;
     use crate::table::data_commands;
 

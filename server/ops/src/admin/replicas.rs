@@ -7,7 +7,7 @@
 
 use node::services::Shared;
 use raftstore::{Role, Status};
-use storage::ids::{LogIndex, StoreId};
+use storage::ids::LogIndex;
 
 /// The voters besides the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
