@@ -687,8 +687,10 @@ impl Execution<'_, '_> {
                 ..RaftCmdResponse::default()
             };
             if let Some(origin) = with_forward_session(request).filter(|_| !response.still_waits) {
-                response.index = self.txn.dataset().apply_state().applied_index;
-                self.machine.kept_replies.keep(origin, &response);
+                let applied = self.txn.dataset().apply_state();
+                response.index = applied.applied_index;
+                let kept = &self.machine.kept_replies;
+                kept.keep(origin, applied.applied_term, &response);
             }
             self.answers.push(response);
         } else {

@@ -51,8 +51,8 @@ impl KeptReplies {
         self.0.lock().seen_after = (LogIndex(applied.applied_index), applied.applied_term);
     }
 
-    /// Keeps the response of a request. The response names the entry that executed it.
-    pub(crate) fn keep(&self, origin: &Origin, response: &RaftCmdResponse) {
+    /// Keeps the response of a request. The response names the entry that executed it, whose term is `term`. An origin in the log has none.
+    pub(crate) fn keep(&self, origin: &Origin, term: u64, response: &RaftCmdResponse) {
         let forward_sessions = &mut *self.0.lock();
         // The node has given up on this request, and uses the session for a later one.
         if forward_sessions
@@ -64,7 +64,7 @@ impl KeptReplies {
         }
         if forward_sessions.last.len() >= MOST_FORWARD_SESSIONS {
             *forward_sessions = ForwardSessions {
-                seen_after: (LogIndex(response.index), origin.term),
+                seen_after: (LogIndex(response.index), term),
                 ..ForwardSessions::default()
             };
         }
@@ -118,11 +118,13 @@ impl ForwardSessions {
 mod tests {
     use super::*;
 
+    const TERM: u64 = 2;
+
     fn origin(forward_session: u64, number: u64) -> Origin {
         Origin {
             store_id: 9,
             number,
-            term: 2,
+            term: TERM,
             forward_session,
         }
     }
@@ -138,7 +140,7 @@ mod tests {
     #[test]
     fn a_request_is_lost_only_when_it_cannot_come_any_more() {
         let kept = KeptReplies::default();
-        kept.keep(&origin(1, 7), &response(10, 5));
+        kept.keep(&origin(1, 7), TERM, &response(10, 5));
         let outcome = |number, is_over| kept.outcome(&origin(1, number), LogIndex(9), is_over);
         assert_eq!(outcome(7, false), Some(Outcome::Executed(response(10, 5))));
         assert_eq!(outcome(8, false), None);
@@ -148,8 +150,8 @@ mod tests {
     #[test]
     fn a_late_request_does_not_hide_the_next_one_of_its_forward_session() {
         let kept = KeptReplies::default();
-        kept.keep(&origin(1, 8), &response(10, 5));
-        kept.keep(&origin(1, 7), &response(11, 5));
+        kept.keep(&origin(1, 8), TERM, &response(10, 5));
+        kept.keep(&origin(1, 7), TERM, &response(11, 5));
         let outcome = kept.outcome(&origin(1, 8), LogIndex(9), true);
         assert_eq!(outcome, Some(Outcome::Executed(response(10, 5))));
     }
@@ -171,11 +173,26 @@ mod tests {
     }
 
     #[test]
+    fn a_forgotten_session_is_unknown_and_never_lost() {
+        let kept = KeptReplies::default();
+        for session in 1..=MOST_FORWARD_SESSIONS as u64 + 1 {
+            let logged = Origin {
+                term: 0,
+                ..origin(session, 1)
+            };
+            kept.keep(&logged, TERM, &response(10 + session, 0));
+        }
+        let outcome = kept.outcome(&origin(1, 1), LogIndex(10), true);
+        assert_eq!(outcome, Some(Outcome::Unknown));
+    }
+
+    #[test]
     fn a_dropped_reply_is_unknown_and_never_lost() {
         let kept = KeptReplies::default();
         for forward_session in 1..=3 {
             kept.keep(
                 &origin(forward_session, 1),
+                TERM,
                 &response(forward_session, MOST_BYTES / 3 + 1),
             );
         }
