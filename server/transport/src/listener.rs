@@ -191,8 +191,10 @@ impl Gate {
             }
         };
         let end = tokio::select! {
-            end = self.serve_purpose(purpose, connection) => end,
+            // A replaced connection reads no more. Otherwise a request could arrive after one that was sent later, such as its dismissal.
+            biased;
             () = replaced.notified() => LinkError::Replaced,
+            end = self.serve_purpose(purpose, connection) => end,
             () = removed => LinkError::Removed,
         };
         let mut standing = self.standing.lock();
