@@ -16,7 +16,7 @@ use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure, Refusal};
 use crate::route::Regions;
 
-/// How long the write is retried while there is no leader, or no room. Then a warning in the log reports the loss.
+/// How long the write is retried while there is no leader or no room, or a script runs. Then a warning in the log reports the loss.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The delay between two tries.
@@ -61,22 +61,22 @@ fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Option<Vec<V
 async fn write(regions: &Regions, batch: &CommandBatch) -> Result<(), String> {
     let begun = Instant::now();
     loop {
-        let failure = match regions.run(batch, Reads::Leader).await {
-            Ok(response) => {
-                return match response.replies.strip_prefix(b"-") {
-                    Some(error) => Err(error.trim_ascii().escape_ascii().to_string()),
-                    None => Ok(()),
-                };
+        let (reason, is_final) = match regions.run(batch, Reads::Leader).await {
+            Ok(response) => match response.replies.strip_prefix(b"-") {
+                None => return Ok(()),
+                Some(error) => {
+                    let reason = error.trim_ascii().escape_ascii().to_string();
+                    (reason, !error.starts_with(b"BUSY "))
+                }
+            },
+            // After an unknown outcome, a second try might duplicate the element.
+            Err(failure @ (Failure::Unknown | Failure::Refused(Refusal::NoMember))) => {
+                (failure::text(&failure), true)
             }
-            Err(failure) => failure,
+            Err(failure) => (failure::text(&failure), false),
         };
-        // After an unknown outcome, a second try might duplicate the element.
-        let is_final = matches!(
-            failure,
-            Failure::Unknown | Failure::Refused(Refusal::NoMember)
-        );
         if is_final || begun.elapsed() > TIMEOUT {
-            return Err(failure::text(&failure));
+            return Err(reason);
         }
         sleep(RETRY_INTERVAL).await;
     }
