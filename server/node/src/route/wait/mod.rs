@@ -141,8 +141,13 @@ impl Regions {
             // No entry comes any more.
             () = ended => return,
         };
-        if let Ok(response) = answer {
-            self.put_back(&request, &response).await;
+        match answer {
+            Ok(response) => self.put_back(&request, &response).await,
+            Err(Failure::Unknown) => tracing::warn!(
+                "an element may be lost: the log cannot tell whether one was popped for a blocked client in database {}",
+                request.db
+            ),
+            Err(_) => {}
         }
     }
 }
