@@ -160,7 +160,7 @@ fn read_records(
 }
 
 impl Loaded {
-    /// Applies the changes to the collection, in the order that [`crate::types::Large::set_record`] requires.
+    /// Applies the changes to the collection, in the order that `Large::set_record` requires.
     pub fn catch_up(&mut self, ChangedElements(changes): &ChangedElements) -> Result<()> {
         let object = &mut self.object;
         let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
