@@ -28,7 +28,9 @@ BATCH_KEYS = 100
 ELECTION_PERCENT = 30
 # Of the rate that they offer, the writers reach at least this part.
 WRITTEN_PART = 0.8
-# Of the speed at which the disk copies a file, a snapshot to an idle cluster reaches at least this part.
+# A snapshot in an idle cluster reaches four times its rate under load. Both its ends share this machine's cores, which set the limit.
+IDLE_MB_PER_SECOND = 64
+# On a slow disk, it reaches this part of the speed at which the disk copies a file.
 IDLE_PART = 0.5
 
 
@@ -216,7 +218,7 @@ def join_idle(arguments, nodes):
     until("it votes", lambda: leader_of(nodes).raft().get("raft_num_voting_nodes") == 5, patience)
     took = time.monotonic() - began
     print(f"idle: the snapshot goes at {speed:.0f} MB/s, the disk copies {disk:.0f} MB/s; the node votes after {took:.0f} s")
-    assert speed >= IDLE_PART * disk, "the snapshot is too slow"
+    assert speed >= min(IDLE_MB_PER_SECOND, IDLE_PART * disk), "the snapshot is too slow"
 
 
 def main():

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Three nodes grow to five under writes, with an election in the middle. Then a node joins the idle cluster at the speed of the disk.
+# Three nodes grow to five under writes, with an election in the middle. Then a node joins the idle cluster, which must not slow it.
 #
 #   tests/suites/catch-up.sh [DATA_MB [WRITES_MB_PER_SECOND [handover|kill]]]
 #
