@@ -58,8 +58,8 @@ const DOZE_AFTER: Duration = Duration::from_secs(2);
 /// How often a worker that is never idle does a slice of upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How often the worker checks whether many records on disk are dead. A flush or the deletion of a large collection triggers the check at
-/// once.
+/// How often the worker checks whether many records on disk are dead. A flush, the deletion of a large collection, or any checkpoint on a
+/// full disk triggers the check at once.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// After the last checkpoint, a flush or a pending copy waits at most this long for the next one: both hold disk space until they are
@@ -652,7 +652,8 @@ impl ApplyWorker {
         self.checkpointing = false;
         self.last_checkpoint = Instant::now();
         self.idle_watch.go_on(self.last_checkpoint);
-        if flushed {
+        // On a full disk, writers wait for the space of what was deleted.
+        if flushed || self.options.reserve.headroom_bytes() == 0 {
             self.reclaim(DeadPart::Half);
         }
         self.store.push(StoreMessage::Checkpointed(index));
