@@ -9,6 +9,7 @@ With --minutes, TinyKV alone then takes the same load, and a table shows its mem
 
 import argparse
 import itertools
+import os
 import random
 import time
 from collections.abc import Iterator
@@ -67,7 +68,7 @@ class Load:
         self._random = random.Random(given.seed)
         self._keys = range(given.keys)
         self._weights = list(itertools.accumulate(1 / (number + 1) ** given.skew for number in self._keys))
-        self._value = self._random.randbytes(given.value_bytes)
+        self._value_bytes = given.value_bytes
         self._expires = policy.startswith("volatile")
 
     def pipelines(self) -> Iterator[Reads]:
@@ -84,7 +85,8 @@ class Load:
 
     def _store(self, number: int) -> bytes:
         expiry = (b"EX", TTL_SECONDS[number * SHUFFLE % len(TTL_SECONDS)]) if self._expires else ()
-        return encode(b"SET", key_name(number), self._value, *expiry)
+        # Equal values would take next to no disk space after compression.
+        return encode(b"SET", key_name(number), os.urandom(self._value_bytes), *expiry)
 
 
 def cache(session: Session, contender: Contender, policy: str, given: argparse.Namespace) -> AbstractContextManager[Group]:

@@ -140,6 +140,12 @@ class Server:
             with suppress(FileNotFoundError, IsADirectoryError):
                 path.read_bytes()
 
+    def uncache_files(self) -> None:
+        """Drops the server's files from the page cache, as far as they are on the disk."""
+        for path in self.data.rglob("*"):
+            with suppress(FileNotFoundError, IsADirectoryError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     def dials_from(self, port: int) -> bool:
         """Whether a connection from this local port belongs to the process."""
         sockets = map(str.split, Path("/proc/net/tcp").read_text().splitlines())

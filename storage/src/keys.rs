@@ -6,6 +6,7 @@
 //! | `00 02` region:u64 `01` | RegionLocalState | kv | no (its Region travels in the header) |
 //! | `00 02` region:u64 `02` | RaftApplyState | kv | no (travels in the header) |
 //! | `00 02` region:u64 `03` name | a system record of the Region (counters, database mapping) | kv | yes |
+//! | `00 02` region:u64 `04` | the size of the data records, if `maxdisk` is set: see `dataset::checkpoint::disk_usage` | kv | no |
 //! | `00 03` region:u64 `01` | RaftLocalState | raft | no |
 //! | `00 03` region:u64 `02` index:u64 | one log entry | raft | no |
 //! | `00 04` | BootstrapState | raft | no |
@@ -13,7 +14,7 @@
 //! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to [`crate::dataset`] | kv | yes |
 //!
 //! A Region's records are those of its slots plus its system records: two ranges, [`system_records`] and
-//! [`data_records`]. Nothing else may be written to the kv engine by a checkpoint, or a snapshot would miss it.
+//! [`data_records`]. No other replicated state may be written by a checkpoint, or a snapshot would miss it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -33,6 +34,7 @@ const LIFE: u8 = 0x05;
 const REGION_STATE: u8 = 0x01;
 const APPLY_STATE: u8 = 0x02;
 const SYSTEM: u8 = 0x03;
+const DISK_USAGE: u8 = 0x04;
 
 const RAFT_STATE: u8 = 0x01;
 const LOG: u8 = 0x02;
@@ -81,6 +83,11 @@ pub fn system_records(region: RegionId) -> (Bytes, Bytes) {
         region_key(REGION, region, SYSTEM, 0).freeze(),
         region_key(REGION, region, SYSTEM + 1, 0).freeze(),
     )
+}
+
+/// The size of the Region's data records on this node, in the kv engine.
+pub fn disk_usage(region: RegionId) -> Bytes {
+    region_key(REGION, region, DISK_USAGE, 0).freeze()
 }
 
 /// All data records of the slots `start <= slot < end`: `start <= key < end`. `end` may be 16384.
@@ -149,6 +156,7 @@ mod tests {
             system_record(region, b"a"),
             system_record(region, b"b"),
             system_end,
+            disk_usage(region),
             raft_state(region),
             log_entry(region, LogIndex(1)),
             log_entry(region, LogIndex(255)),

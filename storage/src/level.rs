@@ -23,7 +23,7 @@
 //! | 12 | Regions that only some nodes have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
-//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members |
+//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk` |
 
 use std::fmt;
 
@@ -164,6 +164,9 @@ pub const ANNOUNCED_HOSTS: Level = Level(15);
 /// From here on no member trusts its users for more than half a second, and each notices a silence of a second on its links. So the others
 /// wait less for one that is frozen. Execution is not affected.
 pub const SHORT_WAITS: Level = Level(15);
+
+/// From here on `maxdisk` may be a setting of the cluster, and a request may say that the data exceeds it.
+pub const MAXDISK: Level = Level(15);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -162,6 +162,8 @@ texts! {
     DB_OUT_OF_RANGE = "ERR DB index is out of range";
     /// Memory is full and nothing may be evicted.
     OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
+    /// The data exceeds `maxdisk` and nothing may be evicted. Clients know the code OOM as "the server is full".
+    ABOVE_MAXDISK = "OOM command not allowed when used disk > 'maxdisk'. Delete keys, or raise the limit.";
     /// The disk is nearly full. MISCONF is what Redis says when it cannot persist.
     DISK_FULL = "MISCONF The disk is nearly full: writes are refused until there is room. Make some, or delete keys; reads go on";
     /// RESTORE over a key without REPLACE.

@@ -218,7 +218,7 @@ impl Machine {
         &self.kept_replies
     }
 
-    /// How much a cache exceeds its limit.
+    /// How much the data exceeds its limit.
     pub fn pressure(&self) -> &Pressure {
         &self.pressure
     }
@@ -804,7 +804,7 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
     for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
         if txn.dataset().shard().serves_key(&evicted.key) {
             txn.select(database(evicted.db)?);
-            txn.evict(&evicted.key)?;
+            txn.evict(evicted)?;
         }
     }
     Ok(())

@@ -51,6 +51,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     });
     let memory = [
         "maxmemory",
+        "maxdisk",
         "maxmemory-policy",
         "evict-stored-data",
         "command-max-memory",
@@ -83,6 +84,7 @@ pub(super) fn set_counting(settings: &Settings) {
 
 fn limit_memory(dataset: &mut Dataset, settings: &Settings) {
     dataset.set_maxmemory(settings.maxmemory_bytes);
+    dataset.set_maxdisk(settings.maxdisk_bytes);
     dataset.set_command_max_bytes(settings.command_max_bytes(), settings.replies_max_bytes());
     dataset.set_eviction_policy(settings.maxmemory_policy);
     dataset.agree_to_evict(settings.evict_stored_data);

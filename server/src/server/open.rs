@@ -136,6 +136,7 @@ impl KvEngines {
             obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
             reserve: Some(Arc::clone(&self.reserve)),
             stopwatch: Some(self.insight.stopwatch(LatencyEvent::Compaction)),
+            read_timer: Some(self.insight.read_timer()),
             ..LsmOptions::kv()
         };
         open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)
@@ -150,6 +151,7 @@ pub(super) fn open_dataset(
 ) -> OpenDataset {
     let options = DatasetOptions {
         maxmemory_bytes: settings.maxmemory_bytes,
+        maxdisk_bytes: settings.maxdisk_bytes,
         eviction: settings.maxmemory_policy,
         preload_from_elements: PRELOAD_FROM_ELEMENTS,
         longest_work: LONGEST_WORK,

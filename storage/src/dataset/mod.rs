@@ -25,9 +25,11 @@
 //! |---|---|
 //! | `view`, `txn`, `object`, `warm` | what commands use: reads, writes, values, prefetching |
 //! | `format` | the records on disk: `position` (order of keys), `record` (keys and elements), `system` (all else) |
-//! | `memory` | keys in memory, and its limits: `evict`, `headroom` |
+//! | `memory` | keys in memory, and its limits: `evict`, `recent_uses`, `headroom` |
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
+//! | | the size of the data there: `disk_usage` |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
+//! | | their eviction: `victims` |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
@@ -53,7 +55,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use catalog::programs;
-use checkpoint::{cleanup, uploads};
+use checkpoint::{cleanup, disk_usage, uploads};
 use cold::loading;
 use format::{record, system};
 use memory::{database, evict, expiry, headroom};
@@ -75,6 +77,7 @@ pub use cold::part::{
     index_range,
 };
 pub use cold::sweep::{SweepCursor, Swept};
+pub use cold::victims::DiskChooser;
 pub use format::position::{first_cursor, slot_of, slot_of_cursor};
 pub use memory::access::set_counting;
 pub use memory::database::Garbage;
@@ -83,7 +86,7 @@ pub use memory::headroom::{Headroom, StoreMemory};
 pub use object::Object;
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
-pub use stats::DatasetStats;
+pub use stats::{DatasetStats, Lookups};
 pub use txn::{Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
 pub use unlocked::large_slots::LargeSlots;
 pub use unlocked::read_snapshot::ReadSnapshot;
@@ -112,7 +115,9 @@ use crate::{Error, Result, keys};
 pub struct DatasetOptions {
     /// The memory limit in bytes, above which unused objects are dropped. 0 means no limit.
     pub maxmemory_bytes: u64,
-    /// Which keys are deleted when memory is full.
+    /// The limit of the data on disk, in bytes. 0 means no limit.
+    pub maxdisk_bytes: u64,
+    /// Which keys are deleted above the limit.
     pub eviction: EvictionPolicy,
     /// A large collection with fewer elements is read whole under the lock. Reading more would keep other clients waiting too long.
     pub preload_from_elements: u64,
@@ -139,6 +144,7 @@ pub struct Dataset {
     /// The share of `maxmemory` that the data may take: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
     memory: headroom::MemoryShare,
+    disk: disk_usage::DiskBudget,
     /// This field and the next are copied from [`DatasetOptions`].
     preload_from_elements: u64,
     longest_work: u64,
@@ -203,8 +209,10 @@ impl Dataset {
             Arc::clone(&engine) as Arc<dyn Reader>,
             KeyHasher::new(&options.hash_seed),
         )?;
+        dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
         dataset.source = Some(engine);
         dataset.maxmemory_bytes = options.maxmemory_bytes;
+        dataset.set_maxdisk(options.maxdisk_bytes);
         dataset.preload_from_elements = options.preload_from_elements;
         dataset.longest_work = options.longest_work;
         dataset.set_eviction_policy(options.eviction);
@@ -243,6 +251,7 @@ impl Dataset {
             replies_max_bytes: usize::MAX,
             data_budget_bytes: u64::MAX,
             memory: headroom::MemoryShare::default(),
+            disk: disk_usage::DiskBudget::default(),
             preload_from_elements: 0,
             longest_work: u64::MAX,
             large_slots: Arc::default(),
@@ -441,7 +450,7 @@ impl Dataset {
     }
 
     /// The index of each physical database's last flush.
-    fn flush_indexes(&self) -> [LogIndex; ALL_DB_COUNT as usize] {
+    fn flush_indexes(&self) -> disk_usage::FlushIndexes {
         self.databases.each_ref().map(|it| it.flushed_at)
     }
 

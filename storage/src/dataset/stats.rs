@@ -8,10 +8,11 @@ use crate::ids::{DB_COUNT, DbIndex, SLOT_COUNT};
 
 const DBS: usize = DB_COUNT as usize;
 
-/// Counts since the start; readers add to the first two.
+/// Counts since the start; readers add to the first three.
 #[derive(Default)]
 pub(super) struct DatasetCounters {
     hits: AtomicU64,
+    disk_hits: AtomicU64,
     misses: AtomicU64,
     pub(super) expired_keys: u64,
     pub(super) expired_fields: u64,
@@ -25,6 +26,13 @@ pub(super) struct DatasetCounters {
 }
 
 impl DatasetCounters {
+    /// Counts hits of keys that were not in memory. [`Self::add_lookups`] counts them too.
+    pub(super) fn add_disk_hits(&self, hits: u64) {
+        if hits > 0 {
+            self.disk_hits.fetch_add(hits, Ordering::Relaxed);
+        }
+    }
+
     pub(super) fn add_lookups(&self, hits: u64, misses: u64) {
         if hits > 0 {
             self.hits.fetch_add(hits, Ordering::Relaxed);
@@ -33,6 +41,17 @@ impl DatasetCounters {
             self.misses.fetch_add(misses, Ordering::Relaxed);
         }
     }
+}
+
+/// The lookups of keys by reads, since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lookups {
+    /// Found in memory.
+    pub memory_hits: u64,
+    /// Found only on disk.
+    pub disk_hits: u64,
+    /// Not found.
+    pub misses: u64,
 }
 
 /// Figures of a data set at one moment.
@@ -46,6 +65,8 @@ pub struct DatasetStats {
     pub avg_ttl_ms: [u64; DBS],
     /// Lookups by reads that found a key, since the start.
     pub hits: u64,
+    /// Of these, lookups that found the key only on disk.
+    pub disk_hits: u64,
     /// Lookups by reads that found no key, since the start.
     pub misses: u64,
     /// Keys removed because they had expired, since the start.
@@ -72,12 +93,17 @@ pub struct DatasetStats {
     pub memory_bytes: u64,
     /// The part of `memory_bytes` that waits to be written to disk.
     pub waiting_bytes: u64,
+    /// See [`Dataset::used_disk`].
+    pub used_disk_bytes: u64,
+    /// See [`Dataset::is_counting_disk`].
+    pub is_counting_disk: bool,
 }
 
 impl DatasetStats {
     /// Adds the counters of `other` that [`Dataset::reset_stats`] resets.
     pub fn add_counts(&mut self, other: &Self) {
         self.hits += other.hits;
+        self.disk_hits += other.disk_hits;
         self.misses += other.misses;
         self.expired_keys += other.expired_keys;
         self.expired_fields += other.expired_fields;
@@ -130,6 +156,7 @@ impl Dataset {
             expires,
             avg_ttl_ms: databases.map(|database| database.expiry.average_ttl_ms(self.now_ms())),
             hits: self.counters.hits.load(Ordering::Relaxed),
+            disk_hits: self.counters.disk_hits.load(Ordering::Relaxed),
             misses: self.counters.misses.load(Ordering::Relaxed),
             expired_keys: self.counters.expired_keys,
             expired_fields: self.counters.expired_fields,
@@ -145,7 +172,22 @@ impl Dataset {
             resident: databases.iter().map(|database| database.resident).sum(),
             memory_bytes: self.memory_used(),
             waiting_bytes: self.waiting_bytes(),
+            used_disk_bytes: self.used_disk(),
+            is_counting_disk: self.is_counting_disk(),
         }
+    }
+
+    /// Adds this data set's lookups to `sum`.
+    pub fn add_lookups_to(&self, sum: &mut Lookups) {
+        let [hits, disk_hits, misses] = [
+            &self.counters.hits,
+            &self.counters.disk_hits,
+            &self.counters.misses,
+        ]
+        .map(|count| count.load(Ordering::Relaxed));
+        sum.memory_hits += hits.saturating_sub(disk_hits);
+        sum.disk_hits += disk_hits;
+        sum.misses += misses;
     }
 
     /// The number of lookups and changes of keys. Moving slots adds nothing to it.

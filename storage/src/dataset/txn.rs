@@ -414,9 +414,11 @@ impl<'a> Txn<'a> {
     /// The value of `key`, brought into memory; counts as a use of it.
     pub fn lookup(&mut self, key: &[u8]) -> Result<Option<Object<'_>>> {
         if let Some(part) = self.focused_part(key)? {
+            let at = self.position(key);
+            self.note_use(at);
             return Ok(Some(self.part_object(key, part)));
         }
-        let found = self.peek_at(key)?;
+        let found = self.peek_at(key)?.inspect(|at| self.note_use(*at));
         let random = self.now_ms.wrapping_mul(self.index.get()).wrapping_add(1);
         let object = found.and_then(|at| self.object(at, key));
         let touches = self.touches && self.expiry_ms == self.now_ms;
@@ -424,6 +426,13 @@ impl<'a> Txn<'a> {
             object.touch(random::next(&mut { random }));
         }
         Ok(object)
+    }
+
+    #[inline]
+    fn note_use(&self, at: Position) {
+        if self.touches {
+            self.dataset.note_use(self.physical, at);
+        }
     }
 
     /// The value of `key`, brought into memory, without counting as a use of it.

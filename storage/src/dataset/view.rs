@@ -47,6 +47,8 @@ pub struct View<'a> {
     /// The `command-max-memory` of the entry for which the view reads.
     entry_max_bytes: Option<NonZeroUsize>,
     hits: Cell<u64>,
+    /// The hits of keys that are not in memory.
+    disk_hits: Cell<u64>,
     misses: Cell<u64>,
     random: Cell<u64>,
     met: RefCell<Met>,
@@ -95,6 +97,7 @@ impl<'a> View<'a> {
             order: TableOrder::Any,
             entry_max_bytes: None,
             hits: Cell::new(0),
+            disk_hits: Cell::new(0),
             misses: Cell::new(0),
             random: Cell::new(now_ms),
             met: RefCell::default(),
@@ -180,6 +183,7 @@ impl<'a> View<'a> {
     /// Discards the hits and misses so far, because the command will run again.
     pub fn forget_lookups(&self) {
         self.hits.set(0);
+        self.disk_hits.set(0);
         self.misses.set(0);
     }
 
@@ -392,7 +396,8 @@ impl<'a> View<'a> {
     ) -> Result<Option<Object<'a>>> {
         let at = self.dataset.hasher.position(key);
         let database = self.dataset.database(self.physical);
-        let found = match database.find(at, key) {
+        let in_memory = database.find(at, key);
+        let found = match in_memory {
             Some(entry) => Some(Object::memory(entry, self.now_ms)),
             None if database.is_complete(at.slot) => None,
             None => self.find_cold(at, key, elements, focus)?,
@@ -401,10 +406,14 @@ impl<'a> View<'a> {
         match &found {
             Some(object) => {
                 self.hits.set(self.hits.get() + 1);
+                if in_memory.is_none() {
+                    self.disk_hits.set(self.disk_hits.get() + 1);
+                }
                 if touch {
                     let mut state = self.random.get();
                     object.touch(random::next(&mut state));
                     self.random.set(state);
+                    self.dataset.note_use(self.physical, at);
                     if self.notes_used {
                         self.note_used(key);
                     }
@@ -714,8 +723,8 @@ impl<'a> View<'a> {
 
 impl Drop for View<'_> {
     fn drop(&mut self) {
-        self.dataset
-            .counters
-            .add_lookups(self.hits.get(), self.misses.get());
+        let counters = &self.dataset.counters;
+        counters.add_lookups(self.hits.get(), self.misses.get());
+        counters.add_disk_hits(self.disk_hits.get());
     }
 }

@@ -119,6 +119,8 @@ pub struct LsmOptions {
     pub obsolete: Option<ObsoleteFilter>,
     /// Times the compactions of an engine that ingests.
     pub stopwatch: Option<Stopwatch>,
+    /// Times the reads of single keys.
+    pub read_timer: Option<ReadTimer>,
 }
 
 /// A block cache for several engines. lsm-tree numbers the trees of a process, so their blocks do not mix.
@@ -127,6 +129,9 @@ pub struct SharedCache(Arc<OnceLock<Arc<lsm_tree::Cache>>>);
 
 /// Called when a compaction begins. The returned function is called if the compaction replaced tables. This crate has no clock of its own.
 pub type Stopwatch = Arc<dyn Fn() -> Box<dyn FnOnce()> + Send + Sync>;
+
+/// Runs a read, and notes how long it takes.
+pub type ReadTimer = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
 impl LsmOptions {
     /// For records: written by ingestion, read by key and by range.
@@ -145,6 +150,7 @@ impl LsmOptions {
             zeros_ahead: false,
             obsolete: None,
             stopwatch: None,
+            read_timer: None,
         }
     }
 
@@ -202,6 +208,7 @@ pub struct LsmEngine {
     opening: Arc<RwLock<()>>,
     space: DiskSpace,
     failure: EngineFailure,
+    read_timer: Option<ReadTimer>,
 }
 
 impl LsmEngine {
@@ -263,6 +270,7 @@ impl LsmEngine {
             opening,
             space,
             failure: EngineFailure::default(),
+            read_timer: options.read_timer,
         })
     }
 
@@ -348,7 +356,13 @@ impl Drop for LsmEngine {
 
 impl Reader for LsmEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.keyspace.get(key).map_err(engine_error)?.map(detached))
+        let mut found = Ok(None);
+        let mut read = || found = self.keyspace.get(key);
+        match &self.read_timer {
+            Some(time) => time(&mut read),
+            None => read(),
+        }
+        Ok(found.map_err(engine_error)?.map(detached))
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {

@@ -133,6 +133,7 @@ pub fn rename(kv: &dyn Engine, region: RegionId, recovered: RegionId) -> Result<
     batch.put(keys::apply_state(recovered), applied);
     batch.delete(keys::apply_state(region));
     batch.delete(keys::region_state(region));
+    batch.delete(keys::disk_usage(region));
     let records: BTreeMap<_, _> = batch.into_ops().into_iter().collect();
     kv.ingest(&mut records.into_iter())
 }

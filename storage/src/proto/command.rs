@@ -383,13 +383,17 @@ pub struct ExpiredKey {
     #[prost(bool, tag = "4")]
     pub fields: bool,
 }
-/// A key that is deleted to make room, whatever its value.
+/// A key that is deleted to make room, whatever its value. With `maxdisk`, the bytes tell how much room that makes on disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EvictedKey {
     #[prost(uint32, tag = "1")]
     pub db: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub record_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub element_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteExpired {
@@ -751,6 +755,7 @@ pub enum Lack {
     Memory = 1,
     Disk = 2,
     Replicas = 3,
+    Maxdisk = 4,
 }
 impl Lack {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -763,6 +768,7 @@ impl Lack {
             Self::Memory => "Memory",
             Self::Disk => "Disk",
             Self::Replicas => "Replicas",
+            Self::Maxdisk => "Maxdisk",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -772,6 +778,7 @@ impl Lack {
             "Memory" => Some(Self::Memory),
             "Disk" => Some(Self::Disk),
             "Replicas" => Some(Self::Replicas),
+            "Maxdisk" => Some(Self::Maxdisk),
             _ => None,
         }
     }

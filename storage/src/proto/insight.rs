@@ -83,6 +83,12 @@ pub struct Second {
     pub used_bytes: u64,
     #[prost(uint64, tag = "7")]
     pub resident_bytes: u64,
+    #[prost(uint64, tag = "8")]
+    pub memory_hits: u64,
+    #[prost(uint64, tag = "9")]
+    pub disk_hits: u64,
+    #[prost(uint64, tag = "10")]
+    pub misses: u64,
 }
 /// A problem, and what to do about it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -115,12 +115,17 @@ pub struct ReplicaState {
     pub voters: ::prost::alloc::vec::Vec<u64>,
 }
 /// A follower's cache is too full, as of the entry `executed`. The leader should evict this many bytes.
+/// With `is_on_disk`, the limit is `maxdisk`. With `is_full` too, nothing may be evicted, so the leader should refuse writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Excess {
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
     #[prost(uint64, tag = "2")]
     pub executed: u64,
+    #[prost(bool, tag = "3")]
+    pub is_on_disk: bool,
+    #[prost(bool, tag = "4")]
+    pub is_full: bool,
 }
 /// Asks for the outcome of a request that was sent after the entry `since` was executed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

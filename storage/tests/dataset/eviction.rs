@@ -52,8 +52,7 @@ fn evict(bench: &mut Bench) -> Vec<u64> {
         }
         for victim in victims {
             // One may be chosen twice.
-            let evicted = bench.entry(victim.db.get(), |txn| txn.evict(&victim.key));
-            evicted.unwrap();
+            bench.evict(victim);
         }
     }
     let view = bench.view(0);
@@ -184,6 +183,7 @@ fn who_does_not_choose_learns_from_deletions() {
         .set_eviction_policy(EvictionPolicy::AllKeysLru);
     assert_eq!(bench.dataset.drop_cold(usize::MAX), 0);
     assert!(!bench.dataset.is_cache());
-    assert!(bench.entry(0, |txn| txn.evict(&key(1))).unwrap());
+    let victims = (bench.dataset).victims(&mut Chooser::default(), 1, SAMPLES, 1);
+    assert!(bench.evict(victims[0].clone()));
     assert!(bench.dataset.is_cache());
 }

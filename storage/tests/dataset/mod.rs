@@ -11,6 +11,7 @@ mod fetching;
 mod fields;
 mod golden;
 mod loading;
+mod maxdisk;
 mod messages;
 mod model;
 mod ranks;

@@ -674,6 +674,11 @@ fn config(cases: u32) -> ProptestConfig {
 fn check_all(bench: Bench, ops: &[Op], every: usize) {
     let mut world = World::new(bench);
     for (n, op) in ops.iter().enumerate() {
+        if n == ops.len() / 4 {
+            // From here on the data on disk is counted.
+            world.bench.options.maxdisk_bytes = 1 << 40;
+            world.bench.dataset.set_maxdisk(1 << 40);
+        }
         world.run(op);
         if n % every == 0 {
             world.check();
@@ -703,6 +708,8 @@ fn check_all(bench: Bench, ops: &[Op], every: usize) {
         digest,
         "nor does deleting what nobody can see"
     );
+    world.bench.clean_up();
+    assert_eq!(world.bench.dataset.used_disk(), world.bench.live_bytes());
     while world.bench.dataset.load_next(7).unwrap() {}
     assert_eq!(
         world.bench.dataset.digest().unwrap(),

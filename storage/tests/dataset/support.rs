@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::dataset::{Dataset, DatasetOptions, Expiry, Txn, View};
+use storage::dataset::{Dataset, DatasetOptions, Expiry, FlushedRecords, Txn, Victim, View};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level;
+use storage::proto::command::EvictedKey;
 
 /// A data set whose clock stands still until a test moves it.
 pub(crate) struct Bench {
@@ -68,6 +69,18 @@ impl Bench {
             .unwrap();
     }
 
+    /// Executes the eviction of a key. Returns whether it existed.
+    pub(crate) fn evict(&mut self, victim: Victim) -> bool {
+        let evicted = EvictedKey {
+            db: victim.db.get().into(),
+            key: victim.key.into(),
+            record_bytes: victim.bytes,
+            element_bytes: victim.element_bytes,
+        };
+        self.entry(victim.db.get(), |txn| txn.evict(&evicted))
+            .unwrap()
+    }
+
     pub(crate) fn view(&self, db: u8) -> View<'_> {
         self.dataset.view(DbIndex(db), self.now_ms)
     }
@@ -87,12 +100,27 @@ impl Bench {
         true
     }
 
-    /// The engine's records after the cleanup. Before it, replicas differ: one may never have written a copy that is deleted again.
-    pub(crate) fn live_records(&mut self) -> Vec<(Bytes, Bytes)> {
+    /// Runs all cleanups that are due.
+    pub(crate) fn clean_up(&mut self) {
         while let Some(cleanup) = self.dataset.next_cleanup() {
             let done = cleanup.run(&*self.engine).unwrap();
             self.dataset.cleanup_done(done);
         }
+    }
+
+    /// The bytes of the engine's data records that no flush hides.
+    pub(crate) fn live_bytes(&mut self) -> u64 {
+        let flushed = FlushedRecords::default();
+        self.dataset.set_obsolete(flushed.clone());
+        let records = self.engine.scan(b"\x01", b"\x02").map(Result::unwrap);
+        let live = records.filter(|(key, value)| !flushed.is_obsolete(key, value));
+        live.map(|(key, value)| (key.len() + value.len()) as u64)
+            .sum()
+    }
+
+    /// The engine's records after the cleanup. Before it, replicas differ: one may never have written a copy that is deleted again.
+    pub(crate) fn live_records(&mut self) -> Vec<(Bytes, Bytes)> {
+        self.clean_up();
         self.engine.scan(b"", b"").map(Result::unwrap).collect()
     }
 

@@ -28,6 +28,7 @@ mod lockout;
 mod log;
 mod long_commands;
 mod lost_disk;
+mod maxdisk;
 mod membership;
 mod metrics;
 mod moving;

@@ -1,4 +1,4 @@
-//! The directives of memory: its limit, and what happens beyond it.
+//! The directives that limit memory and the data on disk, and what happens beyond the limits.
 
 use std::sync::LazyLock;
 
@@ -30,6 +30,14 @@ static MACHINE_BYTES: LazyLock<u64> = LazyLock::new(|| {
 });
 
 impl Settings {
+    /// The directive that limits a cache's data, and its value.
+    pub fn cache_limit(&self) -> (&'static str, u64) {
+        match self.maxdisk_bytes {
+            0 => ("maxmemory", self.maxmemory_bytes),
+            bytes => ("maxdisk", bytes),
+        }
+    }
+
     /// The `command-max-memory` in force. By default it is a quarter of a node's memory, which should be twice `maxmemory`.
     pub fn command_max_bytes(&self) -> usize {
         let bytes = match (self.command_max_memory_bytes, self.maxmemory_bytes) {
@@ -74,15 +82,26 @@ pub const ROWS: &[Directive] = &[
          - With `noeviction`, the server is a store. The data can be many times larger than memory. Values that were not used recently \
          leave memory, and are read from disk when needed. A limit of `64mb` or more applies to the whole process.\n\
          - With any other policy, the server is a cache, like Redis. All data is in memory, and the limit counts only the data. Above \
-         the limit, keys are deleted, also from disk.",
+         the limit, keys are deleted, also from disk.\n\
+         - With `maxdisk`, memory works as in a store under any policy, and `maxmemory` deletes nothing.",
     )
+    .cluster_wide(),
+    Directive::new(
+        "maxdisk",
+        "0",
+        memory_of!(maxdisk_bytes, 0, LONG_MAX),
+        "The limit of the data on a node's disk. `0` means no limit. Above it, keys are evicted by `maxmemory-policy`, so a cache can be \
+         many times larger than memory. With `noeviction`, commands that add data fail with `OOM`. The files take more space than the \
+         data: see docs/settings.md#limit-the-data-on-disk.",
+    )
+    .own()
     .cluster_wide(),
     Directive::new(
         "maxmemory-policy",
         "noeviction",
         choice_of!(maxmemory_policy, EvictionPolicy),
-        "Which keys are evicted when the data exceeds `maxmemory`. In a cluster, the leader chooses the keys, and all nodes delete the \
-         same keys.\n\
+        "Which keys are evicted when the data exceeds `maxmemory`, or `maxdisk` if that is set. In a cluster, the leader chooses the \
+         keys, and all nodes delete the same keys.\n\
          - `noeviction`: no keys. Values that do not fit in memory stay on disk.\n\
          - `allkeys-lru`: the least recently used keys.\n\
          - `allkeys-lfu`: the least frequently used keys.\n\
@@ -96,7 +115,7 @@ pub const ROWS: &[Directive] = &[
         "evict-stored-data",
         "no",
         bool_of!(evict_stored_data),
-        "Allows eviction to cut the data of a former store down to `maxmemory`. This matters if the data already exceeds `maxmemory` \
+        "Allows eviction to cut the data of a former store down to `maxmemory` or `maxdisk`. This matters if the data already exceeds the limit \
          when you switch from `noeviction` to another policy. With `no`, the server then deletes nothing, keeps working as a store, and \
          `LATENCY DOCTOR` says so. See docs/settings.md#a-store-or-a-cache.",
     )
@@ -107,7 +126,7 @@ pub const ROWS: &[Directive] = &[
         "5",
         int_of!(maxmemory_samples, 1, 256),
         "How closely eviction follows the order of the policy. Eviction deletes the worst key out of twice this number of keys. With \
-         `volatile-ttl`, it is the worst out of this number.",
+         `volatile-ttl`, it is the worst out of this number. It does not apply with `maxdisk`.",
     )
     .cluster_wide(),
     Directive::new(

@@ -101,6 +101,8 @@ pub struct Settings {
     // memory
     /// 0: unlimited.
     pub maxmemory_bytes: u64,
+    /// 0: unlimited.
+    pub maxdisk_bytes: u64,
     /// 0: see [`Self::command_max_bytes`].
     pub command_max_memory_bytes: u64,
     pub maxmemory_policy: EvictionPolicy,
@@ -389,6 +391,7 @@ impl Settings {
             raft_log_retention_bytes: 0,
             snapshot_max_bytes_per_second: None,
             maxmemory_bytes: 0,
+            maxdisk_bytes: 0,
             command_max_memory_bytes: 0,
             maxmemory_policy: EvictionPolicy::default(),
             evict_stored_data: false,

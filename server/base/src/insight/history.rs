@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use storage::dataset::Lookups;
 use storage::proto::insight::Second;
 
 use super::counts::Latencies;
@@ -12,6 +13,7 @@ struct LoadHistoryState {
     seconds: VecDeque<Second>,
     /// As of the end of the last second.
     before: Latencies,
+    lookups_before: Lookups,
 }
 
 /// The figures of each recent second.
@@ -23,8 +25,14 @@ impl LoadHistory {
     pub const MAX_SECONDS: usize = 300;
 
     /// Ends a second, with the counts and the memory of this moment.
-    pub fn add(&self, now: Latencies, used_bytes: u64, resident_bytes: u64) {
-        let LoadHistoryState { seconds, before } = &mut *self.0.lock();
+    pub fn add(&self, now: Latencies, lookups: Lookups, used_bytes: u64, resident_bytes: u64) {
+        let LoadHistoryState {
+            seconds,
+            before,
+            lookups_before,
+        } = &mut *self.0.lock();
+        // CONFIG RESETSTAT, and a Region that leaves, lower these counts.
+        let earlier = std::mem::replace(lookups_before, lookups);
         if seconds.len() == Self::MAX_SECONDS {
             seconds.pop_front();
         }
@@ -39,6 +47,9 @@ impl LoadHistory {
                 .collect(),
             used_bytes,
             resident_bytes,
+            memory_hits: lookups.memory_hits.saturating_sub(earlier.memory_hits),
+            disk_hits: lookups.disk_hits.saturating_sub(earlier.disk_hits),
+            misses: lookups.misses.saturating_sub(earlier.misses),
         });
         *before = now;
     }

@@ -13,10 +13,12 @@
 //! | [`hot`], `sampler`, `top` | the heaviest keys and clients of the last minute |
 //! | [`recording`] | the heaviest keys between HOTKEYS START and STOP |
 //! | `history` | the last minutes, second by second |
+//! | `disk_reads` | whether reads of records wait for the device |
 //! | [`process`] | the operating system's figures for this process |
 
 pub mod command_log;
 mod counts;
+mod disk_reads;
 pub mod events;
 mod histogram;
 mod history;
@@ -31,10 +33,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use storage::engine::lsm::Stopwatch;
+use storage::engine::lsm::{ReadTimer, Stopwatch};
 
 pub use command_log::CommandLog;
 pub use counts::{BatchKind, BatchTime, CommandCounts, CommandTimes, ExecutedCommand, Latencies};
+pub use disk_reads::DiskReads;
 pub use events::LatencyEvent;
 pub use histogram::Histogram;
 pub use history::LoadHistory;
@@ -61,6 +64,8 @@ pub struct Insight {
     pub recorder: recording::HotKeysRecorder,
     /// The last minutes.
     pub history: LoadHistory,
+    /// How long reads of records have taken lately.
+    pub disk_reads: DiskReads,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
     /// Objects that the checkpoint thread has freed.
@@ -74,6 +79,16 @@ impl Insight {
         Arc::new(move || {
             let (insight, started) = (Arc::clone(&insight), Instant::now());
             Box::new(move || insight.events.record(event, started.elapsed()))
+        })
+    }
+
+    /// Lets the storage record its reads in [`Self::disk_reads`].
+    pub fn read_timer(self: &Arc<Self>) -> ReadTimer {
+        let insight = Arc::clone(self);
+        Arc::new(move |read| {
+            let started = Instant::now();
+            read();
+            insight.disk_reads.note(started.elapsed());
         })
     }
 

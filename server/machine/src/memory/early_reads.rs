@@ -28,7 +28,7 @@ impl Machine {
                 return true;
             };
             let is_cold = |key: &[u8]| dataset.is_cold(db, key);
-            Call::any(request, |call| call.keys().any(is_cold))
+            !request.evicted.is_empty() || Call::any(request, |call| call.keys().any(is_cold))
         };
         entry.delete_expired.is_some() || entry.requests.iter().any(names_cold_key)
     }
@@ -58,6 +58,10 @@ fn read_entry(
         dataset.read_early(early, key, || None, &limits)?;
     }
     for request in &entry.requests {
+        for evicted in &request.evicted {
+            let key = (database(evicted.db)?, &evicted.key[..]);
+            dataset.read_early(early, key, || None, &limits)?;
+        }
         let db = database(request.db)?;
         for args in framing::iter(&request.commands) {
             let args = args?;

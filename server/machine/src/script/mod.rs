@@ -313,6 +313,7 @@ impl RunContext {
             match self.lack {
                 Lack::Nothing | Lack::Replicas => {}
                 Lack::Memory => return Err(CommandError::OUT_OF_MEMORY),
+                Lack::Maxdisk => return Err(CommandError::ABOVE_MAXDISK),
                 Lack::Disk => return Err(CommandError::DISK_FULL),
             }
         }

@@ -135,11 +135,11 @@ fn check_atomic(
 
 fn memory(entry: &RegistryEntry, first: usize, shared: &Shared, args: &[&[u8]]) -> CommandResult {
     let is_full = || match entry.call(args, first) {
-        Some(call) => shared.regions.is_out_of_memory_for(call),
-        None => shared.regions.any(Region::is_out_of_memory),
+        Some(call) => shared.regions.is_full_for(call),
+        None => shared.regions.any(Region::is_full),
     };
     if entry.spec.flags.has(Flags::DENYOOM) && is_full() {
-        Err(CommandError::OUT_OF_MEMORY)
+        Err(shared.regions.error_when_full())
     } else {
         Ok(())
     }

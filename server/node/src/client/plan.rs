@@ -83,11 +83,10 @@ pub(super) fn selects(shared: &Shared, entry: &RegistryEntry, args: &[&[u8]]) ->
 
 /// Refuses a transaction that needs memory or disk space when that is full.
 pub(super) fn check_room(regions: &Regions, batch: &CommandBatch) -> Result<(), CommandError> {
-    let is_full = |call: Call<'_>| {
-        call.command.spec.flags.has(Flags::DENYOOM) && regions.is_out_of_memory_for(call)
-    };
-    if regions.any(Region::is_out_of_memory) && Call::any(&batch.request, is_full) {
-        Err(CommandError::OUT_OF_MEMORY)
+    let is_full =
+        |call: Call<'_>| call.command.spec.flags.has(Flags::DENYOOM) && regions.is_full_for(call);
+    if regions.any(Region::is_full) && Call::any(&batch.request, is_full) {
+        Err(regions.error_when_full())
     } else if batch.properties.needs_memory && regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {

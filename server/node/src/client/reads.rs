@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use machine::{Caller, Ran, Reach};
 use resp::Writer;
 use smallvec::smallvec;
-use storage::dataset::{UnreadKey, WARM_KEYS};
+use storage::dataset::{ColdKeys, UnreadKey, WARM_KEYS};
 
 use super::runner::{Dispatch, FLUSH_BYTES, Passed, PipelineRunner, Row, gate};
 use crate::region::{CommandReader, OnDisk, Region};
@@ -91,6 +91,19 @@ impl<'c> PipelineRunner<'c> {
             cold: ran.cold,
             takes_long: ran.takes_long,
         }
+    }
+
+    /// The keys on disk that [`Self::run_reads`] will read.
+    pub(super) fn cold_keys(
+        &self,
+        region: &Region,
+        first: &Passed<'c, 'c>,
+        from: usize,
+    ) -> ColdKeys {
+        let mut behind = Row::new();
+        self.add_reads(&mut behind, from);
+        let reads = std::iter::once(first).chain(&behind);
+        region.cold_keys(self.session.db, reads.map(Passed::call))
     }
 
     /// Adds the reads after the one at `from`, as many as run under one lock. This includes writes that may turn out to change nothing.

@@ -222,6 +222,9 @@ impl<'c> PipelineRunner<'c> {
                     if first.counts_keys() {
                         region.until_counts_are_exact().await;
                     }
+                    if region.needs_prefetch() && region.has_lease() {
+                        Box::pin(region.prefetch(self.cold_keys(&region, &first, at))).await;
+                    }
                     let ReadProgress {
                         reads,
                         rest,
@@ -528,7 +531,7 @@ impl<'c> PipelineRunner<'c> {
         // A script that may never end must not enter the log with other commands.
         ends |= call.runs_script() && (names_change || !self.is_quick(next));
         // An earlier command may free the memory that the script needs.
-        ends |= call.runs_script() && self.shared.regions.any(Region::is_out_of_memory);
+        ends |= call.runs_script() && self.shared.regions.any(Region::is_full);
         // After a stale read, the users may not be current.
         ends |= matches!(session.reads(), Reads::Stale(_))
             && call.writes()

@@ -315,7 +315,7 @@ impl PipelineRunner<'_> {
                     Dispatch::Transaction(_, found, _) if found == verb
                 )
         };
-        let is_short = self.shared.regions.any(Region::is_out_of_memory)
+        let is_short = self.shared.regions.any(Region::is_full)
             || self.shared.regions.any(Region::is_low_on_disk);
         // CLIENT CACHING applies only to the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;

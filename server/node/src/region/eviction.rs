@@ -1,16 +1,18 @@
-//! Making room in a cache: while its data exceeds `maxmemory`, the leader proposes the deletion of keys.
+//! Making room in a cache: while its data exceeds `maxmemory` or `maxdisk`, the leader proposes the deletion of keys.
 //!
 //! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. Writers wait when it
 //! lags behind ([`Region::until_room`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
-//! ([`Region::is_out_of_memory`]).
+//! ([`Region::is_full`]).
 //!
-//! In a placed Region, a follower's node may have more data than the leader's. It then reports its excess to the leader.
+//! In a placed Region, a follower's node may have more data than the leader's. It then reports its excess to the leader. The leader
+//! evicts for it, or refuses writes for as long as a follower above `maxdisk` keeps reporting that nothing may be evicted.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use storage::dataset::{Chooser, Dataset};
+use storage::dataset::{Chooser, Dataset, DiskChooser, Victim};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
 use storage::proto::command::{EvictedKey, Request};
@@ -18,9 +20,20 @@ use storage::proto::remote::Excess;
 
 use super::Region;
 use crate::store::stats::Stats;
+use crate::store::unreadable;
 
 /// Samples whose victims go in one entry.
 const SAMPLES_PER_ENTRY: usize = 64;
+
+/// From this many victims on disk, no further sample goes in the entry. Deleting a cold key takes longer, and readers wait meanwhile.
+const DISK_VICTIMS_PER_ENTRY: usize = 256;
+
+/// A follower asks for at most `maxdisk` divided by this at a time. It cannot take a request back, if the limit is raised or other Regions
+/// begin to evict.
+const ASKED_PARTS: u64 = 64;
+
+/// A follower's report that it is full holds for this long. It repeats the report several times meanwhile.
+const FULL_REPORT_LASTS: Duration = Duration::from_millis(500);
 
 /// How long a check waits for a writer that holds the lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
@@ -33,6 +46,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Evictor {
     is_over: bool,
     chooser: Chooser,
+    disk_chooser: DiskChooser,
 }
 
 /// For how long memory has exceeded its limit.
@@ -96,25 +110,50 @@ impl Region {
         self.machine.pressure().risen().await;
     }
 
-    /// Whether this node's data is a cache, and exceeds the limit.
+    /// Whether this node's data exceeds its limit.
     pub fn is_over_limit(&self) -> bool {
         self.machine.pressure().is_over()
     }
 
-    /// The bytes that the leader should evict for this follower.
+    /// What the leader should do for this follower: evict some bytes, or refuse writes.
     pub fn excess(&self) -> Option<Excess> {
         let (executed, pressure) = (self.events().executed().get(), self.machine.pressure());
-        let bytes = pressure.bytes_to_evict();
-        (bytes > 0 && pressure.is_far_over() && self.is_placed())
-            .then_some(Excess { bytes, executed })
+        let maxdisk = self.store.config.load().maxdisk_bytes;
+        let bytes = match maxdisk {
+            0 => pressure.bytes_to_evict(),
+            _ => pressure.bytes_to_evict().min(maxdisk.div_ceil(ASKED_PARTS)),
+        };
+        let is_full = pressure.is_full_here() && maxdisk > 0;
+        let needs_help = is_full || (bytes > 0 && pressure.is_far_over());
+        (needs_help && self.is_placed()).then_some(Excess {
+            bytes,
+            executed,
+            is_on_disk: maxdisk > 0,
+            is_full,
+        })
     }
 
     /// Handles the [`Self::excess`] that a follower has reported.
     pub fn on_excess(&self, excess: Excess) {
         let mut asked = self.machine.pressure().asked();
-        if LogIndex(excess.executed) >= asked.evicted_at {
+        if excess.is_full {
+            asked.full_at = Some(Instant::now());
+            self.machine.pressure().set_full_follower(true);
+        }
+        // A follower that lacks `maxdisk` must not have the cache cut down to its memory. It drops objects instead.
+        let has_same_limit = excess.is_on_disk == (self.store.config.load().maxdisk_bytes > 0);
+        if has_same_limit && excess.bytes > 0 && LogIndex(excess.executed) >= asked.evicted_at {
             asked.bytes = asked.bytes.max(excess.bytes);
             self.rouse_eviction();
+        }
+    }
+
+    /// Accepts writes again if no follower has reported lately that it is full. It has room now, or is gone.
+    pub fn expire_report_of_full_follower(&self) {
+        let mut asked = self.machine.pressure().asked();
+        let is_old = |at: &mut Instant| at.elapsed() > FULL_REPORT_LASTS;
+        if asked.full_at.take_if(is_old).is_some() {
+            self.machine.pressure().set_full_follower(false);
         }
     }
 
@@ -123,7 +162,7 @@ impl Region {
         let limit = |region: &Self| {
             region.try_memory(Duration::ZERO).map(|it| {
                 (
-                    it.maxmemory(),
+                    (it.maxmemory(), it.maxdisk()),
                     it.eviction_policy(),
                     it.command_max_bytes(),
                     it.replies_max_bytes(),
@@ -134,9 +173,12 @@ impl Region {
             && own != wanted
             && let Some(mut dataset) = self.machine.try_change(LOCK_TIMEOUT)
         {
-            dataset.set_maxmemory(wanted.0);
-            dataset.set_eviction_policy(wanted.1);
-            dataset.set_command_max_bytes(wanted.2, wanted.3);
+            let ((maxmemory, maxdisk), policy, command_max_bytes, replies_max_bytes) = wanted;
+            dataset.set_maxmemory(maxmemory);
+            dataset.set_maxdisk(maxdisk);
+            dataset.set_eviction_policy(policy);
+            dataset.set_command_max_bytes(command_max_bytes, replies_max_bytes);
+            self.machine.pressure().check(&dataset);
         }
     }
 
@@ -171,7 +213,7 @@ impl Region {
 }
 
 impl Evictor {
-    /// Whether memory exceeded its limit at the last check.
+    /// Whether the data exceeded its limit at the last check.
     pub fn is_over(&self) -> bool {
         self.is_over
     }
@@ -180,28 +222,43 @@ impl Evictor {
     pub fn give_up(&mut self, region: &Region) {
         region.machine.pressure().give_up();
         region.machine.pressure().asked().bytes = 0;
-        self.is_over = false;
+        (self.is_over, self.disk_chooser) = Default::default();
     }
 
-    /// Deletes some keys if memory is full; false if it is not, or nothing may be deleted.
-    pub async fn make_room(&mut self, region: &Region) -> bool {
+    /// Deletes some keys if the data exceeds its limit; false if it does not, or nothing may be deleted.
+    pub async fn make_room(&mut self, region: &Arc<Region>) -> bool {
         if region.store.pause.mode().is_some() {
             // A pause stops eviction, so writes must not wait for it.
             region.machine.pressure().give_up();
             return false;
         }
         let asked = || region.machine.pressure().asked();
-        let Some((over, victims, freed)) = self.victims(region) else {
+        let Some((over, is_on_disk)) = bytes_to_evict(region) else {
             return false;
         };
-        self.is_over = over;
+        self.is_over = over > 0;
+        let victims = match over {
+            0 => Some(Vec::new()),
+            _ if is_on_disk => self.victims_on_disk(region, over).await,
+            _ => self.victims_in_memory(region, over),
+        };
+        let Some(victims) = victims else {
+            return false;
+        };
         if victims.is_empty() {
             asked().bytes = 0;
             return false;
         }
+        let freed = bytes_of(&victims);
+        let evicted = |victim: Victim| EvictedKey {
+            db: victim.db.get().into(),
+            key: Bytes::from(victim.key),
+            record_bytes: if is_on_disk { victim.bytes } else { 0 },
+            element_bytes: victim.element_bytes,
+        };
         let request = Request {
             protocol: 2,
-            evicted: victims,
+            evicted: victims.into_iter().map(evicted).collect(),
             ..Request::default()
         };
         // After a refusal the keys stay, and may be chosen again.
@@ -214,16 +271,8 @@ impl Evictor {
         is_done
     }
 
-    /// Returns whether memory is full, the keys to evict, and their bytes. `None` while a writer holds the lock: the next check retries.
-    fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>, u64)> {
-        let dataset = || region.machine.dataset().try_read_for(LOCK_TIMEOUT);
-        let pressure = region.machine.pressure();
-        // Keys are also loaded without an entry.
-        pressure.check(&*dataset()?);
-        let over = pressure.bytes_to_evict().max(pressure.asked().bytes);
-        if over == 0 {
-            return Some((false, Vec::new(), 0));
-        }
+    /// Keys in memory that take about `over` bytes. `None` while a writer holds the lock: the next check retries.
+    fn victims_in_memory(&mut self, region: &Region, over: u64) -> Option<Vec<Victim>> {
         let samples = region.store.config.load().maxmemory_samples as usize;
         let (mut victims, mut freed) = (Vec::new(), 0);
         for _ in 0..SAMPLES_PER_ENTRY {
@@ -231,7 +280,7 @@ impl Evictor {
             if left == 0 {
                 break;
             }
-            let dataset = match dataset() {
+            let dataset = match region.try_memory(LOCK_TIMEOUT) {
                 Some(dataset) => dataset,
                 // No key was sampled. An empty result would wrongly mean that no key may be evicted.
                 None if victims.is_empty() => return None,
@@ -242,14 +291,48 @@ impl Evictor {
             if sample.is_empty() {
                 break;
             }
-            freed += sample.iter().map(|victim| victim.bytes).sum::<u64>();
-            victims.extend(sample.into_iter().map(|victim| EvictedKey {
-                db: victim.db.get().into(),
-                key: Bytes::from(victim.key),
-            }));
+            freed += bytes_of(&sample);
+            victims.extend(sample);
         }
-        Some((true, victims, freed))
+        Some(victims)
     }
+
+    /// Keys on disk that take about `over` bytes there. `None` if the node stops.
+    async fn victims_on_disk(&mut self, region: &Arc<Region>, over: u64) -> Option<Vec<Victim>> {
+        let (region, mut chooser) = (Arc::clone(region), std::mem::take(&mut self.disk_chooser));
+        let choose = move || {
+            let mut victims = Vec::new();
+            for _ in 0..SAMPLES_PER_ENTRY {
+                let left = over.saturating_sub(bytes_of(&victims));
+                if left == 0 || victims.len() >= DISK_VICTIMS_PER_ENTRY {
+                    break;
+                }
+                let sample = chooser.victims(|| region.memory(), left, region.store.random());
+                victims.extend(sample.unwrap_or_else(unreadable));
+            }
+            (chooser, victims)
+        };
+        let (chooser, victims) = tokio::task::spawn_blocking(choose).await.ok()?;
+        self.disk_chooser = chooser;
+        Some(victims)
+    }
+}
+
+/// The bytes to evict, and whether they are bytes on disk. `None` if that is not known now.
+fn bytes_to_evict(region: &Region) -> Option<(u64, bool)> {
+    let (dataset, pressure) = (region.try_memory(LOCK_TIMEOUT)?, region.machine.pressure());
+    if dataset.maxdisk() != region.store.config.load().maxdisk_bytes {
+        // A new Region has yet to follow the Root. It must not cut the cache down to `maxmemory` meanwhile.
+        return None;
+    }
+    // Keys are also loaded without an entry.
+    pressure.check(&dataset);
+    let over = pressure.bytes_to_evict().max(pressure.asked().bytes);
+    Some((over, dataset.maxdisk() > 0))
+}
+
+fn bytes_of(victims: &[Victim]) -> u64 {
+    victims.iter().map(|it| it.bytes + it.element_bytes).sum()
 }
 
 #[cfg(test)]

@@ -54,6 +54,8 @@ pub enum Refusal {
     DiskFull,
     /// Memory is full at the leader, and nothing may be deleted.
     OutOfMemory,
+    /// The data exceeds `maxdisk`, and nothing may be evicted.
+    AboveMaxdisk,
     /// This node's memory is older than the reads accept.
     TooStale(Duration),
     /// A request of this many bytes fits no log entry.
@@ -73,10 +75,19 @@ pub enum Refusal {
 impl Refusal {
     /// Most reasons travel between nodes as text.
     fn of_reason(reason: String) -> Self {
-        match reason == TOO_LARGE_TO_LOAD {
-            true => Self::TooLargeToLoad,
-            false => Self::Remote(reason),
+        match reason.as_str() {
+            TOO_LARGE_TO_LOAD => Self::TooLargeToLoad,
+            _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
+            _ => Self::Remote(reason),
         }
+    }
+
+    /// Whether memory or disk space is short. Commands that need none may still run by themselves.
+    pub fn is_for_lack_of_room(&self) -> bool {
+        matches!(
+            self,
+            Self::OutOfMemory | Self::AboveMaxdisk | Self::DiskFull | Self::TooLargeToLoad
+        )
     }
 }
 
@@ -177,6 +188,7 @@ pub fn text(failure: &Failure) -> String {
         }
         Failure::Refused(Refusal::DiskFull) => CommandError::DISK_FULL.to_string(),
         Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
+        Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),
         Failure::Refused(Refusal::TooStale(bound)) => format!(
             "MASTERDOWN This node could not show within {} ms that its memory is not older than that",
             bound.as_millis()

@@ -25,7 +25,7 @@ const MAX_PER_READ: usize = 8;
 /// Collections that are loaded for one batch; further ones are loaded under the lock.
 const MAX_PER_BATCH: usize = 64;
 
-/// The most keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
+/// The most keys on disk that a connection reads on its own thread, while reads are quick. Changing the thread costs about as much as one.
 const KEYS_READ_HERE: usize = 4;
 
 /// Allows one load at a time. Other clients that need the same collection then find it in memory.
@@ -208,7 +208,7 @@ async fn may_load(region: &Region, request: &Request) -> bool {
     // After an error the caller checks again, and meets the same error.
     match (found, cold.count()) {
         (Ok(None), 0) => false,
-        (Ok(None), count) if count > KEYS_READ_HERE => {
+        (Ok(None), count) if count > KEYS_READ_HERE || region.needs_prefetch() => {
             let read = tokio::task::spawn_blocking(move || cold.may_need_loading());
             !matches!(read.await, Ok(Ok(false)))
         }

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | [`batch`], [`failure`] | a batch of commands; the only place where an error of the Raft core or of forwarding becomes a reply |
 //! | `reader`, `freshness` | runs reads on the memory; bounds the memory's age for stale reads |
-//! | `loading` | large collections that are only on disk, loaded without the lock |
+//! | `loading`, `prefetch` | large collections and records that are only on disk, read without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
 //! | `script`, `script_in_multi` | scripts, tried as reads |
 //! | [`gather`], `pending` | proposals of one I/O thread, handed over together; results that other callers await |
@@ -35,6 +35,7 @@ mod loading;
 mod long_reads;
 mod long_writes;
 mod pending;
+mod prefetch;
 mod read;
 mod reader;
 mod root;
@@ -74,6 +75,7 @@ pub struct Region {
     freshness: Arc<freshness::Freshness>,
     lazy_expiry: Arc<lazy_expiry::LazyExpiry>,
     load_turn: loading::LoadTurn,
+    prefetches: Semaphore,
     long_reads: Arc<Semaphore>,
     long_writes: long_writes::LongWrites,
     uses: uses::Uses,
@@ -107,6 +109,7 @@ impl Region {
             freshness: Arc::default(),
             lazy_expiry: Arc::default(),
             load_turn: Default::default(),
+            prefetches: Semaphore::new(prefetch::AT_ONCE),
             long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
             long_writes: Default::default(),
             uses: Default::default(),

@@ -127,6 +127,9 @@ impl Region {
         may_be_older: bool,
         proof: ReadProof,
     ) -> Option<Result<Bytes>> {
+        if self.needs_prefetch() && (matches!(proof, ReadProof::Given) || self.has_lease()) {
+            Box::pin(self.prefetch_request(request)).await;
+        }
         let (mut loads, mut may_defer) = (ReadLoads::default(), true);
         loop {
             let on_disk = loads.on_disk(may_be_older);

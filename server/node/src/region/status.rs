@@ -14,6 +14,7 @@ use storage::proto::store::{LinkState, Primary};
 use tokio::sync::watch;
 
 use super::Region;
+use super::failure::Refusal;
 
 impl Region {
     /// The status that the store thread published last, at most one tick old.
@@ -73,10 +74,23 @@ impl Region {
         self.router.is_low_on_disk()
     }
 
-    /// Whether this node leads, its memory is full and nothing may be deleted. Only the leader's memory counts.
+    /// Whether this node leads, the data exceeds its limit, and nothing may be evicted. For `maxmemory`, only the leader's data counts.
     #[inline]
-    pub fn is_out_of_memory(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.machine.pressure().is_full() && self.leads()
+    }
+
+    /// Whether it is `maxdisk` that the data exceeds while the Region [is full](Self::is_full).
+    pub fn is_limited_by_maxdisk(&self) -> bool {
+        self.store.config.load().maxdisk_bytes > 0 || self.machine.pressure().has_full_follower()
+    }
+
+    /// Why a write is refused while the Region is full.
+    pub fn refusal_when_full(&self) -> Refusal {
+        match self.is_limited_by_maxdisk() {
+            true => Refusal::AboveMaxdisk,
+            false => Refusal::OutOfMemory,
+        }
     }
 
     /// Whether keys may be only on disk. Takes no lock.

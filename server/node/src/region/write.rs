@@ -9,9 +9,11 @@ use std::sync::Arc;
 use base::os::mailbox::{Mailbox, ReplyReceiver};
 use bytes::Bytes;
 use raftstore::{Error, Proposal, Result};
+use storage::level::MAXDISK;
 use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 
 use super::batch::{self, BatchProperties, CommandBatch, response_of};
+use super::failure::Refusal;
 use super::long_writes::{self, Preparations};
 use super::{Region, ResponseFuture, gather, loading, script_in_multi};
 
@@ -168,8 +170,12 @@ impl Region {
         if !properties.runs_script || request.lack() == Lack::Replicas {
             return;
         }
-        if self.is_out_of_memory() {
-            request.set_lack(Lack::Memory);
+        if self.is_full() {
+            request.set_lack(match self.refusal_when_full() {
+                Refusal::AboveMaxdisk if self.level() >= MAXDISK => Lack::Maxdisk,
+                Refusal::AboveMaxdisk => Lack::Disk,
+                _ => Lack::Memory,
+            });
         } else if self.is_low_on_disk() {
             request.set_lack(Lack::Disk);
         }

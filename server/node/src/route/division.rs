@@ -171,9 +171,9 @@ impl BatchSplit {
         let are_transactions = self.request.transaction.is_some() && items.len() > 1;
         match answer {
             Err(Failure::Elsewhere) => self.was_refused = true,
-            Err(Failure::Refused(
-                Refusal::OutOfMemory | Refusal::DiskFull | Refusal::TooLargeToLoad,
-            )) if are_transactions => self.is_one_by_one = true,
+            Err(Failure::Refused(refusal)) if are_transactions && refusal.is_for_lack_of_room() => {
+                self.is_one_by_one = true;
+            }
             Err(failure) => {
                 let error = self.error(&failure);
                 items

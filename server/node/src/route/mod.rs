@@ -194,18 +194,9 @@ impl Regions {
             .await
     }
 
-    /// Whether all keys of this node are in memory, and take no more than `limit` bytes. False also if a Region is busy.
+    /// Whether the data of this node would fit into a cache of `limit` bytes. False also if a Region is busy, or its size is not known.
     pub async fn data_fits(&self, limit: u64) -> bool {
-        let bytes = |region: &Arc<Region>| {
-            let dataset = region
-                .try_memory(LOCK_TIMEOUT)
-                .filter(|it| !it.has_cold_keys())?;
-            Some(if dataset.is_empty() {
-                0
-            } else {
-                dataset.data_bytes()
-            })
-        };
+        let bytes = |region: &Arc<Region>| region.try_memory(LOCK_TIMEOUT)?.bytes_as_cache();
         let fits = || {
             self.each()
                 .iter()
@@ -300,8 +291,7 @@ fn ok_if_ended(result: Result<(), Failure>) -> Result<(), Failure> {
 fn is_of_some_commands(refusal: &Refusal, batch: &CommandBatch) -> bool {
     let is_divisible = batch.has_several() && batch.request.transaction.is_none();
     match refusal {
-        Refusal::OutOfMemory | Refusal::DiskFull | Refusal::TooLargeToLoad => is_divisible,
         Refusal::Remote(_) => is_divisible && batch.request.needs_level > 0,
-        _ => false,
+        _ => is_divisible && refusal.is_for_lack_of_room(),
     }
 }

@@ -86,8 +86,8 @@ impl Regions {
         // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
             !batch.reads_only() && batch.is_one_script() && !batch.request.keeps_copies;
-        if region.is_out_of_memory() && is_refused_when_full(&batch) {
-            reply(Err(ForwardError::OutOfMemory));
+        if region.is_full() && is_refused_when_full(&batch) {
+            reply(Err(region.refusal_when_full().into()));
         } else if region.is_low_on_disk() && properties.needs_memory {
             reply(Err(ForwardError::Full));
         } else if may_only_read && region.has_lease() {
@@ -132,7 +132,7 @@ impl Regions {
     }
 }
 
-/// Whether a leader with full memory refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
+/// Whether a full Region refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
 /// pipeline need that too, because an earlier command may free memory.
 fn is_refused_when_full(batch: &CommandBatch) -> bool {
     batch.properties.needs_memory || (batch.has_several() && batch.properties.runs_script)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::session::Reads;
 use bytes::Bytes;
+use commands::error::CommandError;
 use futures_util::future::join_all;
 use machine::{Call, Reach};
 use smallvec::SmallVec;
@@ -47,15 +48,22 @@ impl Regions {
 
     /// Whether this node leads the Region of a command, and has no room there. Any other leader decides for itself.
     #[inline]
-    pub fn is_out_of_memory_for(&self, call: Call<'_>) -> bool {
+    pub fn is_full_for(&self, call: Call<'_>) -> bool {
         let is_remote = || match Reach::of(call) {
             Reach::Slot(slot) => matches!(self.of(slot), Some(Target::Remote(_))),
             _ => false,
         };
-        self.any(Region::is_out_of_memory)
+        self.any(Region::is_full)
             && self
                 .of_call(call)
-                .map_or_else(|| !is_remote(), |region| region.is_out_of_memory())
+                .map_or_else(|| !is_remote(), |region| region.is_full())
+    }
+
+    /// The error for a write that a [full](Region::is_full) Region refuses.
+    #[cold]
+    pub fn error_when_full(&self) -> CommandError {
+        let full = self.each().into_iter().find(|region| region.is_full());
+        Failure::Refused(full.as_ref().unwrap_or(&self.root).refusal_when_full()).into()
     }
 
     /// Whether this node knows of a move of a slot that is not over.

@@ -9,11 +9,15 @@ use base::os::allocator::{self, resident};
 use base::os::beat;
 use node::client::closing;
 use node::services::{Shared, good_replicas};
+use storage::dataset::Lookups;
 
 use super::info::gather::sample_rates;
 
 /// Time between two checks of values that change quickly. An idle node checks only at each [`beat::SLOW`].
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long the count of a second's lookups waits for a writer.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Runs for as long as it is polled.
 pub async fn run(shared: &Shared) -> Infallible {
@@ -58,7 +62,7 @@ async fn tidy(shared: &Shared) -> Infallible {
 }
 
 async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
-    let insight = &shared.store.insight;
+    let (insight, mut lookups) = (&shared.store.insight, Lookups::default());
     loop {
         beat::next(Duration::from_secs(1)).await;
         let has_leader = shared.regions.root().leader().is_some();
@@ -70,10 +74,23 @@ async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infall
         insight.hot.advance(Instant::now());
         sample_rates(shared);
         let used_bytes = dataset_bytes.get() + shared.clients.memory_bytes();
+        lookups = count_lookups(shared).unwrap_or(lookups);
         insight.history.add(
             insight.counts.latencies(),
+            lookups,
             used_bytes,
             resident::bytes().unwrap_or(0),
         );
     }
+}
+
+/// The lookups in all Regions. `None` if one is busy.
+fn count_lookups(shared: &Shared) -> Option<Lookups> {
+    let mut lookups = Lookups::default();
+    for region in shared.regions.each() {
+        region
+            .try_memory(LOCK_TIMEOUT)?
+            .add_lookups_to(&mut lookups);
+    }
+    Some(lookups)
 }

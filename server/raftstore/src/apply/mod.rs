@@ -63,7 +63,8 @@ const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// After the last checkpoint, a flush or a pending copy waits at most this long for the next one: both hold disk space until they are
-/// durable. New users get the same limit, so that a starting node finds them before it replays the log.
+/// durable. New users get the same limit, so that a starting node finds them before it replays the log. So do all changes
+/// above `maxdisk`, because only a checkpoint shows that deletions have made room.
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A cache may lack keys after a full load, because they were changing just then. It scans for them again after this time.
@@ -448,7 +449,7 @@ impl ApplyWorker {
             ApplyMessage::Task(task) => self.execute(task),
             ApplyMessage::CheckpointDone(done) => self.on_checkpoint_done(done),
             ApplyMessage::CleanupDone(done) => {
-                let all_deleted = self.machine.change().cleanup_done(done);
+                let all_deleted = self.after_disk_write(|dataset| dataset.cleanup_done(done));
                 self.cleaning = false;
                 self.answer_quiesce();
                 if all_deleted {
@@ -473,6 +474,7 @@ impl ApplyWorker {
                     let mut place = self.machine.change();
                     dataset.succeed(&place);
                     *place = dataset;
+                    self.machine.pressure().check(&place);
                     self.machine.note_replaced(&place)
                 });
                 allocator::ask_all();
@@ -590,11 +592,14 @@ impl ApplyWorker {
         let (bytes, changed, is_urgent, limit, configured) = {
             let dataset = self.dataset().read();
             let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-            let is_urgent =
-                dataset.has_new_flush() || dataset.has_pending_copy() || dataset.has_new_users();
+            let has_changes = dataset.write_set_records() > 0;
+            let is_urgent = dataset.has_new_flush()
+                || dataset.has_pending_copy()
+                || dataset.has_new_users()
+                || (has_changes && dataset.exceeds_maxdisk());
             (
                 dataset.write_set_bytes(),
-                dataset.write_set_records() > 0 || is_urgent,
+                has_changes || is_urgent,
                 is_urgent,
                 limit,
                 dataset.has_new_configuration(),
@@ -642,13 +647,19 @@ impl ApplyWorker {
         }
     }
 
+    /// Tells the data set of a finished checkpoint or cleanup. Either changes the size of the data on disk.
+    fn after_disk_write<T>(&self, note: impl FnOnce(&mut Dataset) -> T) -> T {
+        let mut dataset = self.machine.change();
+        let result = note(&mut dataset);
+        self.machine.pressure().check(&dataset);
+        result
+    }
+
     fn on_checkpoint_done(&mut self, done: CheckpointDone) {
         self.has_clean = true;
-        let (index, flushed) = {
-            let mut dataset = self.machine.change();
-            let flushed = dataset.checkpoint_done(done);
-            (dataset.checkpoint_index(), flushed)
-        };
+        let (flushed, index) = self.after_disk_write(|dataset| {
+            (dataset.checkpoint_done(done), dataset.checkpoint_index())
+        });
         self.checkpointing = false;
         self.last_checkpoint = Instant::now();
         self.idle_watch.go_on(self.last_checkpoint);

@@ -86,6 +86,8 @@ function drawCharts({ histories, stages, node }) {
   fill("requests", chart([["all", commands], ["writes", writes], ["reads", reads]], asCount));
   fill("writes", chart(stages.map((name, at) => [name, mean((history) => history.stagesUs[at], writes)]), asTime));
   fill("reads", chart([["reads", mean((history) => history.readsUs, reads)]], asTime));
+  const lookups = Object.entries({ "hits in memory": "memoryHits", "hits on disk": "diskHits", misses: "misses" });
+  fill("lookups", chart(lookups.map(([label, name]) => [label, sum((history) => history[name])]), asCount));
   const processes = histories.map((history) => [`node ${history.node}:`, history.resident]);
   fill("memory", chart([...processes, [`data on node ${node}:`, histories.find((history) => history.node === node).used]], asBytes));
 }

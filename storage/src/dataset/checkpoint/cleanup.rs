@@ -2,11 +2,14 @@
 //!
 //! A command only notes the dead incarnation. The cleanup starts when that note is durable. The note is a system record, so the cleanup
 //! goes on after a restart, and on the receiver of a snapshot. No reader sees the dead records, because no key names their incarnation.
+//!
+//! A cleanup also counts a slice of the records for `maxdisk`, while their [size](super::disk_usage) is not known.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::disk_usage::{DiskUsage, FlushIndexes, size_of_record};
 use crate::dataset::Dataset;
 use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb};
 use crate::engine::Engine;
@@ -74,12 +77,18 @@ pub struct Cleanup {
     region: RegionId,
     places: Vec<ElementPlace>,
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
+    /// Whether the records are to be counted, for `maxdisk`.
+    counts_bytes: bool,
+    flushed_at: Box<FlushIndexes>,
+    /// Whether `places` has all deleted collections that are noted on disk when it runs.
+    has_all: bool,
 }
 
 /// The result of a [`Cleanup`], for [`Dataset::cleanup_done`].
 pub struct CleanupDone {
     finished: Vec<ElementPlace>,
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
+    usage: Option<Box<DiskUsage>>,
 }
 
 impl Cleanup {
@@ -87,11 +96,16 @@ impl Cleanup {
     pub fn run(&self, engine: &dyn Engine) -> Result<CleanupDone> {
         let (mut deleted, mut finished) = (Vec::new(), Vec::new());
         let mut deleted_up_to = self.deleted_up_to.clone();
+        let mut usage = DiskUsage::read(engine, self.region, self.counts_bytes)?.map(Box::new);
         if engine.is_congested() {
             return Ok(CleanupDone {
                 finished,
                 deleted_up_to,
+                usage,
             });
+        }
+        if let Some(usage) = &mut usage {
+            usage.count_slice(engine, &self.flushed_at)?;
         }
         for &place in &self.places {
             let room = RECORDS_PER_RUN - deleted.len();
@@ -100,7 +114,13 @@ impl Cleanup {
                 .remove(&place)
                 .unwrap_or_else(|| Bytes::copy_from_slice(&place.prefix()));
             for pair in engine.scan(&start, &place.end_of_all()).take(room) {
-                deleted.push((pair?.0, None));
+                let (key, value) = pair?;
+                if let Some(usage) = &mut usage {
+                    usage.subtract(&key, &value, &self.flushed_at);
+                    let evicted = &mut usage.evicted_element_bytes;
+                    *evicted = evicted.saturating_sub(size_of_record(&key, &value));
+                }
+                deleted.push((key, None));
             }
             if deleted.len() - before == room {
                 deleted_up_to.extend(deleted.last().map(|(key, _)| (place, key.clone())));
@@ -108,24 +128,32 @@ impl Cleanup {
             }
             finished.push(place);
         }
+        if let Some(usage) = &mut usage
+            && self.has_all
+            && finished.len() == self.places.len()
+        {
+            usage.evicted_element_bytes = 0;
+        }
         let notes = finished
             .iter()
             .map(|&place| (keys::system_record(self.region, &name(place)), None));
         // The system's keys come before all data.
         let mut records: Vec<(Bytes, Option<Bytes>)> = notes.chain(deleted).collect();
+        records.extend(usage.as_ref().map(|usage| usage.record(self.region)));
         records.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         engine.ingest(&mut records.into_iter())?;
         Ok(CleanupDone {
             finished,
             deleted_up_to,
+            usage,
         })
     }
 }
 
 impl Dataset {
-    /// The next cleanup to run. `None` if there is nothing to delete, or while a cleanup is under way.
+    /// The next cleanup to run. `None` if there is nothing to delete or to count, or while a cleanup is under way.
     pub fn next_cleanup(&mut self) -> Option<Cleanup> {
-        if self.cleaning.running || self.cleaning.durable.is_empty() {
+        if self.cleaning.running || (self.cleaning.durable.is_empty() && !self.is_counting_disk()) {
             return None;
         }
         self.cleaning.running = true;
@@ -134,12 +162,15 @@ impl Dataset {
         places.sort_unstable();
         Some(Cleanup {
             region: self.region,
+            has_all: places.len() == self.cleaning.durable.len() + self.cleaning.noted.len(),
             places,
             deleted_up_to: std::mem::take(&mut self.cleaning.deleted_up_to),
+            counts_bytes: self.maxdisk() > 0,
+            flushed_at: Box::new(self.saved_flush_indexes()),
         })
     }
 
-    /// Notes the result of a cleanup. Returns true if nothing is left to delete.
+    /// Notes the result of a cleanup. Returns true if it has deleted the last of the dead records.
     pub fn cleanup_done(&mut self, done: CleanupDone) -> bool {
         self.cleaning.running = false;
         self.cleaning.deleted_up_to = done.deleted_up_to;
@@ -147,7 +178,9 @@ impl Dataset {
         self.cleaning
             .durable
             .retain(|place| finished.binary_search(place).is_err());
-        self.cleaning.durable.is_empty()
+        self.disk.usage = done.usage;
+        self.note_disk_usage();
+        !finished.is_empty() && self.cleaning.durable.is_empty()
     }
 
     /// The number of deleted large collections whose records are not all deleted yet.

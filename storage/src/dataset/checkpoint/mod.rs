@@ -2,6 +2,7 @@
 
 pub(super) mod cleanup;
 pub(super) mod copies;
+pub(super) mod disk_usage;
 pub(super) mod uploads;
 pub(super) mod write_set;
 
@@ -12,13 +13,14 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Dataset;
-use super::format::record::{self, ParsedKey, PhysicalDb, RecordKey};
+use super::format::record::{self, PhysicalDb, RecordKey};
 use super::format::system;
 use crate::engine::Engine;
-use crate::ids::{ALL_DB_COUNT, LogIndex};
+use crate::ids::{ALL_DB_COUNT, LogIndex, RegionId};
 use crate::prefetch::WARM_KEYS;
 use crate::proto::store::RegionLocalState;
 use crate::{Result, keys};
+use disk_usage::{DiskUsage, FlushIndexes};
 use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
 
 /// The changes up to one entry, immutable. Lookups read them until the checkpoint is durable.
@@ -28,7 +30,7 @@ pub(super) struct Frozen {
     system: Vec<(Bytes, Option<Bytes>)>,
     /// By physical database.
     sets: Vec<FrozenSet>,
-    flushed_at: [LogIndex; ALL_DB_COUNT as usize],
+    flushed_at: FlushIndexes,
 }
 
 impl Frozen {
@@ -57,13 +59,18 @@ impl Frozen {
 
 /// A checkpoint to be written. It runs on any thread, while the data set stays in use.
 pub struct Checkpoint {
+    region: RegionId,
+    /// Whether it keeps the size of the data up to date, for `maxdisk`.
+    counts_bytes: bool,
+    evicted_element_bytes: u64,
     frozen: Arc<Frozen>,
 }
 
 /// A durable checkpoint, for [`Dataset::checkpoint_done`].
 pub struct CheckpointDone {
     index: LogIndex,
-    flushed_at: Box<[LogIndex; ALL_DB_COUNT as usize]>,
+    flushed_at: Box<FlushIndexes>,
+    usage: Option<Box<DiskUsage>>,
 }
 
 impl Checkpoint {
@@ -91,22 +98,35 @@ impl Checkpoint {
                 .cmp(&b.order)
                 .then_with(|| a_set.key(*a).cmp(b_set.key(*b)))
         });
-        let data = order.chunks(WARM_KEYS).flat_map(|next| {
-            next.iter().for_each(|&(record, set)| set.prefetch(record));
-            next.iter().map(|&(record, set)| set.record(record))
-        });
         let ranks = rank_records(sets);
         let mut copies: Vec<_> = sets.iter().flat_map(|set| set.copies.iter()).collect();
         copies.sort_unstable_by_key(|copy| copy.place);
-        let copied = copies.into_iter().flat_map(|copy| copy.records());
-        let copied = copied.map(|record| record.map(|(key, value)| (key, Some(value))));
-        let data = overlay(data, overlay(ranks.range(&[], &[]), copied));
-        // The system's keys come before all data.
-        let system = self.frozen.system.iter().cloned().map(Ok);
-        engine.try_ingest(&mut system.chain(data))?;
+        let data = || {
+            let changed = order.chunks(WARM_KEYS).flat_map(|next| {
+                next.iter().for_each(|&(record, set)| set.prefetch(record));
+                next.iter().map(|&(record, set)| set.record(record))
+            });
+            let copied = copies.iter().flat_map(|copy| copy.records());
+            let copied = copied.map(|record| record.map(|(key, value)| (key, Some(value))));
+            overlay(changed, overlay(ranks.range(&[], &[]), copied))
+        };
+        let (index, flushed_at) = (self.frozen.index, self.frozen.flushed_at);
+        let mut usage = match self.counts_bytes {
+            true => DiskUsage::read(engine, self.region, true)?,
+            false => None,
+        };
+        if let Some(usage) = &mut usage {
+            usage.count_checkpoint(engine, index, &flushed_at, data())?;
+            usage.evicted_element_bytes += self.evicted_element_bytes;
+        }
+        // These keys come before all data.
+        let local = self.frozen.system.iter().cloned();
+        let local = local.chain(usage.as_ref().map(|usage| usage.record(self.region)));
+        engine.try_ingest(&mut local.map(Ok).chain(data()))?;
         Ok(CheckpointDone {
-            index: self.frozen.index,
-            flushed_at: Box::new(self.frozen.flushed_at),
+            index,
+            flushed_at: Box::new(flushed_at),
+            usage: usage.map(Box::new),
         })
     }
 }
@@ -189,7 +209,20 @@ impl Dataset {
             flushed_at: self.flush_indexes(),
         });
         self.frozen = Some(Arc::clone(&frozen));
-        Some(Checkpoint { frozen })
+        let record_bytes = std::mem::take(&mut self.disk.evicted_record_bytes);
+        let element_bytes = std::mem::take(&mut self.disk.evicted_element_bytes);
+        self.disk.frozen_evicted_bytes = record_bytes + element_bytes;
+        Some(Checkpoint {
+            region: self.region,
+            counts_bytes: self.maxdisk() > 0,
+            // After a flush, no cleanup may be left to take these bytes out again.
+            evicted_element_bytes: if self.cleanups_pending() > 0 {
+                element_bytes
+            } else {
+                0
+            },
+            frozen,
+        })
     }
 
     /// Notes that a checkpoint is durable, so the values that it wrote may be dropped from memory. Returns whether a flush became durable
@@ -208,8 +241,19 @@ impl Dataset {
             database.give_back();
         }
         self.checkpoint_index = done.index;
+        (self.disk.usage, self.disk.frozen_evicted_bytes) = (done.usage, 0);
+        self.note_disk_usage();
         self.cleaning.burials_are_durable();
         self.obsolete.set(&done.flushed_at)
+    }
+
+    /// The flushes that are on disk once the checkpoint under way is done.
+    fn saved_flush_indexes(&self) -> FlushIndexes {
+        let durable = || self.obsolete.flushed_at.each_ref();
+        match &self.frozen {
+            Some(frozen) => frozen.flushed_at,
+            None => durable().map(|index| LogIndex(index.load(Ordering::Relaxed))),
+        }
     }
 
     /// Whether a database was flushed and no checkpoint was begun since.
@@ -254,19 +298,14 @@ pub struct FlushedRecords {
 impl FlushedRecords {
     /// True when the record `key`, `value` of the kv engine, and all older values of the key, can never be seen again.
     pub fn is_obsolete(&self, key: &[u8], value: &[u8]) -> bool {
-        let (db, written) = match record::parse_key(key) {
-            Ok(ParsedKey::Meta { db, .. }) => (db, record::write_index(value)),
-            Ok(ParsedKey::Element { db, incarnation }) => (db, Some(incarnation.index())),
-            Err(_) => return false,
-        };
-        let flushed_at = self.flushed_at.get(usize::from(db.0));
-        flushed_at
-            .zip(written)
-            .is_some_and(|(flushed_at, index)| index.get() < flushed_at.load(Ordering::Relaxed))
+        record::written_at(key, value).is_some_and(|(db, written)| {
+            let flushed_at = self.flushed_at.get(usize::from(db.0));
+            flushed_at.is_some_and(|flushed_at| written.get() < flushed_at.load(Ordering::Relaxed))
+        })
     }
 
     /// Sets each database's flush index. Returns whether any index changed.
-    pub(super) fn set(&self, flushed_at: &[LogIndex; ALL_DB_COUNT as usize]) -> bool {
+    pub(super) fn set(&self, flushed_at: &FlushIndexes) -> bool {
         let mut changed = false;
         for (shared, index) in self.flushed_at.iter().zip(flushed_at) {
             changed |= shared.swap(index.get(), Ordering::Relaxed) != index.get();

@@ -11,6 +11,7 @@ pub(super) mod part;
 pub(super) mod run;
 pub(super) mod snapshot;
 pub(super) mod sweep;
+pub(super) mod victims;
 pub(super) mod walk;
 
 use std::collections::VecDeque;
@@ -85,7 +86,7 @@ impl Promotions {
 pub(super) struct WarmUp {
     next: DiskPosition,
     done: bool,
-    /// Set once a store (not a cache) has dropped objects. Loading more would read the whole disk, and push out keys that clients use.
+    /// Set once objects were dropped, except in a cache in memory. Loading more would read the whole disk, and push out keys that clients use.
     has_filled_memory: bool,
 }
 
@@ -394,7 +395,7 @@ impl Dataset {
         }
         if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
             // This record is outdated. A cache must count the key all the same, or one that is written all the time could grow for ever.
-            if self.is_meant_as_cache() {
+            if self.is_memory_cache() {
                 self.promotions.push(db, key);
             }
             return Ok(());
@@ -437,14 +438,14 @@ impl Dataset {
         self.maxmemory_bytes
     }
 
-    /// Sets the memory limit in bytes. 0 means no limit.
+    /// Sets the memory limit in bytes. 0 means no limit. Call [`Self::set_eviction_policy`] after it: that decides whether the data fits
+    /// into a cache, by all new limits together.
     pub fn set_maxmemory(&mut self, bytes: u64) {
         let grown = bytes == 0 || (self.maxmemory_bytes > 0 && bytes > self.maxmemory_bytes);
         self.maxmemory_bytes = bytes;
         if grown {
             self.warm_up = WarmUp::default();
         }
-        self.update_cache_presumption();
     }
 
     /// Lets [`Self::load_next`] begin again, if it has come to the end.
@@ -489,9 +490,9 @@ impl Dataset {
         dropped
     }
 
-    /// Called when memory is full. From now on a store loads only the keys that are used. A cache needs all keys, and keeps loading.
+    /// Called when memory is full. From now on only keys that are used are loaded. A cache in memory needs all keys, and keeps loading.
     fn end_warm_up(&mut self) {
-        if !self.warm_up.has_filled_memory && !self.is_meant_as_cache() {
+        if !self.warm_up.has_filled_memory && !self.is_memory_cache() {
             (self.warm_up.has_filled_memory, self.warm_up.done) = (true, true);
             self.loads.forget_due();
         }

@@ -1,30 +1,35 @@
-//! Eviction: which keys are deleted when memory is full and the operator allows it. The server is then a cache, in Redis's sense.
+//! Eviction: which keys are deleted when the data exceeds its limit and the operator allows it. The server is then a cache, in Redis's sense.
 //!
 //! **A store and a cache.** With `noeviction` the data set is a store: its data may be larger than memory, and unused objects are only on
-//! disk. With another policy and a limit it is a cache: all keys are in memory, and count towards the limit. Keys beyond the limit are
-//! deleted, from memory and disk alike.
+//! disk. With another policy and a limit it is a cache: keys beyond the limit are deleted, from memory and disk alike.
+//!
+//! **The limit.** With `maxdisk`, it is the data on disk that counts, and memory works as in a store. Otherwise it is a *cache in memory*:
+//! all keys are in memory, and count towards `maxmemory`.
 //!
 //! **What may be deleted.** Only a cache's data. The log *declares* the data a cache ([`crate::dataset::CACHE_SETTING`]), whatever a node
-//! has in memory. Until then a node may *presume* it: when all data is in memory and within the limit, or when the operator agrees
+//! has in memory. Until then a node may *presume* it: when the data is within the limit, or when the operator agrees
 //! ([`Dataset::agree_to_evict`]). A follower presumes it from the leader's evictions. Otherwise objects are dropped, as in a store. A
 //! sharded Region presumes nothing, because it holds only a part of the data.
 //!
-//! The leader chooses victims among the keys in memory and proposes their deletion, so that all replicas delete the same keys. As in Redis,
+//! The leader chooses victims and proposes their deletion, so that all replicas delete the same keys. As in Redis,
 //! it chooses from a sample, but the sample has a few hundred keys. It takes the worst keys of one range of the key space, then of the next
-//! range.
+//! range. With `maxdisk`, the sample comes from the disk (`cold::victims`).
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
-use super::database::SlotTable;
+use super::database::{Database, SlotTable};
 use super::entry::Entry;
+use super::recent_uses::RecentUses;
 use crate::dataset::Dataset;
+use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::object::is_expired;
 use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT, Slot};
 use crate::random;
 
 /// The number of keys in a sample.
-const SAMPLE_KEYS: usize = 256;
+pub(crate) const SAMPLE_KEYS: usize = 256;
 
 /// Redis compares `maxmemory-samples` keys for each victim, plus the best of earlier samples. That is about as good as comparing twice as
 /// many keys.
@@ -43,7 +48,7 @@ const SLACK_PARTS: u64 = 5;
 /// makes room for more.
 const LOAD_PARTS: u64 = 8;
 
-/// Eviction frees an extra `maxmemory` divided by this. Otherwise every write would need a deletion.
+/// Eviction frees the limit divided by this, beyond the excess. Otherwise every write would need a deletion.
 const SPARE_PARTS: u64 = 512;
 
 /// The idle time given to keys that are loaded from the disk after a start. Any key that was used since is worth more.
@@ -51,10 +56,20 @@ const UNKNOWN_IDLE_MS: u64 = 3_600_000;
 
 /// A checkpoint starts when the write set takes `maxmemory` divided by this.
 const CHECKPOINT_PARTS: u64 = 16;
-/// The lower bound of that threshold.
+/// It also starts at `maxdisk` divided by this. Only a checkpoint shows that the data has grown, so it exceeds the limit by about that much.
+const DISK_CHECKPOINT_PARTS: u64 = 128;
+/// The lower bound of these thresholds.
 const MIN_CHECKPOINT_BYTES: usize = 1 << 20;
 /// The largest write set while a large string is uploaded.
 const UPLOAD_CHECKPOINT_BYTES: usize = 16 << 20;
+
+/// The filters of recent uses take `maxdisk` divided by this: six bits of each filter for a record of 400 bytes.
+const USES_DISK_PARTS: u64 = 256;
+/// They take at most `maxmemory` divided by this.
+const USES_MEMORY_PARTS: u64 = 16;
+/// The bounds of their size in one Region. A new leader clears them under the lock.
+const LEAST_USES_BYTES: u64 = 4 << 10;
+const MOST_USES_BYTES: u64 = 64 << 20;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,7 +105,7 @@ impl EvictionPolicy {
     }
 
     /// Whether only keys with an expiry are evicted.
-    fn is_volatile(self) -> bool {
+    pub(crate) fn is_volatile(self) -> bool {
         matches!(
             self,
             Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl
@@ -124,6 +139,8 @@ pub(crate) struct Eviction {
     agreed: bool,
     /// This node chooses the victims.
     chooses: bool,
+    /// Present while this node chooses victims on disk.
+    recent_uses: Option<Arc<RecentUses>>,
 }
 
 /// A key to be deleted.
@@ -133,8 +150,10 @@ pub struct Victim {
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
-    /// The bytes that it takes in memory.
+    /// The bytes that it takes in memory, or with `maxdisk` those of its own record.
     pub bytes: u64,
+    /// With `maxdisk`, the bytes of the records of its elements.
+    pub element_bytes: u64,
 }
 
 /// The slot at which sampling resumes. The caller owns it, so the shared lock is enough.
@@ -144,9 +163,10 @@ pub struct Chooser {
 }
 
 impl Dataset {
-    /// Sets which keys are deleted when memory is full.
+    /// Sets which keys are deleted above the limit.
     pub fn set_eviction_policy(&mut self, policy: EvictionPolicy) {
         self.eviction.policy = policy;
+        self.size_recent_uses();
         self.update_cache_presumption();
     }
 
@@ -161,16 +181,48 @@ impl Dataset {
         self.has_cache_limit() && self.primary.is_none()
     }
 
+    /// Whether it is meant as a cache that has all its keys in memory.
+    #[inline]
+    pub(crate) fn is_memory_cache(&self) -> bool {
+        self.is_meant_as_cache() && self.maxdisk() == 0
+    }
+
+    /// The limit above which keys are evicted, or else writes are refused. `None` if the data may grow.
+    #[inline]
+    pub fn data_limit(&self) -> Option<u64> {
+        match self.maxdisk() {
+            0 => self.is_meant_as_cache().then_some(self.maxmemory_bytes),
+            maxdisk => self.primary.is_none().then_some(maxdisk),
+        }
+    }
+
+    /// The bytes that count for [`Self::data_limit`]. Memory counts only if its keys may be evicted.
+    pub fn limited_bytes(&self) -> u64 {
+        match self.maxdisk() {
+            0 if self.is_cache() => self.data_bytes(),
+            _ => self.used_disk(),
+        }
+    }
+
+    /// The bytes that would count for the limit of a cache, including unsaved changes. `None` while they are not known.
+    pub fn bytes_as_cache(&self) -> Option<u64> {
+        match self.maxdisk() {
+            _ if self.is_empty() => Some(0),
+            0 => (!self.has_cold_keys()).then(|| self.data_bytes()),
+            _ => (!self.is_counting_disk()).then(|| self.used_disk() + self.unsaved_bytes() as u64),
+        }
+    }
+
     #[inline]
     fn may_presume(&self) -> bool {
         self.has_cache_limit() && !self.shard.is_sharded()
     }
 
     fn has_cache_limit(&self) -> bool {
-        self.eviction.policy.evicts() && self.maxmemory_bytes > 0
+        self.eviction.policy.evicts() && (self.maxmemory_bytes > 0 || self.maxdisk() > 0)
     }
 
-    /// Whether keys are deleted when memory is full.
+    /// Whether keys are deleted above the limit.
     #[inline]
     pub fn is_cache(&self) -> bool {
         (self.eviction.is_declared || self.is_presumed_cache()) && self.is_meant_as_cache()
@@ -217,7 +269,40 @@ impl Dataset {
     /// Sets whether this node chooses victims. It does when it leads, and its memory has all acknowledged writes.
     pub fn choose_victims(&mut self, chooses: bool) {
         self.eviction.chooses = chooses;
+        self.size_recent_uses();
         self.update_cache_presumption();
+    }
+
+    /// Makes, keeps or drops the filters of recent uses, as role and limits require.
+    fn size_recent_uses(&mut self) {
+        let of_node = match self.maxmemory_bytes {
+            0 => u64::MAX,
+            maxmemory => maxmemory / USES_MEMORY_PARTS,
+        };
+        let of_node = of_node.min(self.maxdisk() / USES_DISK_PARTS);
+        let bytes = self.memory.weight.equal_part(of_node);
+        let bytes = bytes.clamp(LEAST_USES_BYTES, MOST_USES_BYTES) as usize;
+        let are_needed =
+            self.eviction.chooses && self.eviction.policy.evicts() && self.maxdisk() > 0;
+        // New filters know no uses, so a small change of a limit keeps the old ones.
+        let fits = |uses: &Arc<RecentUses>| (bytes / 2..=bytes * 2).contains(&uses.memory_bytes());
+        let kept = self.eviction.recent_uses.take().filter(fits);
+        self.eviction.recent_uses =
+            are_needed.then(|| kept.unwrap_or_else(|| Arc::new(RecentUses::new(bytes))));
+    }
+
+    /// The uses that guide eviction from the disk. `None` unless this node chooses victims there.
+    #[inline]
+    pub(crate) fn recent_uses(&self) -> Option<&Arc<RecentUses>> {
+        self.eviction.recent_uses.as_ref()
+    }
+
+    /// Notes the use of a key, in memory or not, for eviction from the disk.
+    #[inline]
+    pub(crate) fn note_use(&self, db: PhysicalDb, at: Position) {
+        if let Some(uses) = self.recent_uses() {
+            uses.note(db, at);
+        }
     }
 
     /// Whether this node chooses victims.
@@ -228,6 +313,7 @@ impl Dataset {
     /// Takes over the limits and policy of the data set that this one replaces. This one's data came from another node.
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
+        self.set_maxdisk(before.maxdisk());
         self.set_command_max_bytes(before.command_max_bytes, before.replies_max_bytes);
         self.data_budget_bytes = before.data_budget_bytes;
         self.memory = before.memory.beside();
@@ -243,12 +329,14 @@ impl Dataset {
 
     /// Whether the data exceeds a cache's limit, but may not be evicted.
     pub fn is_kept_from_evicting(&self) -> bool {
-        self.is_meant_as_cache()
-            && !self.is_cache()
-            && self.data_bytes() + self.bytes_of_others() >= self.maxmemory_bytes
+        let is_over = || match self.maxdisk() {
+            0 => self.data_bytes() + self.bytes_of_others() >= self.maxmemory_bytes,
+            _ => self.exceeds_maxdisk(),
+        };
+        self.is_meant_as_cache() && !self.is_cache() && is_over()
     }
 
-    /// Updates the presumption. Becoming a cache loses nothing when all keys are in memory, within the limit.
+    /// Updates the presumption. Becoming a cache loses nothing when the data is within the limit.
     pub(crate) fn update_cache_presumption(&mut self) {
         let Eviction {
             is_presumed,
@@ -257,7 +345,11 @@ impl Dataset {
             chooses,
             ..
         } = self.eviction;
-        let fits = || !self.has_cold_keys() && (self.is_empty() || self.bytes_over_limit() == 0);
+        let limit = match self.maxdisk() {
+            0 => self.maxmemory_bytes,
+            maxdisk => maxdisk,
+        };
+        let fits = || self.bytes_as_cache().is_some_and(|bytes| bytes <= limit);
         let has_reason = is_presumed || (chooses && (agreed || fits()));
         self.eviction.is_presumed = self.may_presume() && !is_disputed && has_reason;
     }
@@ -269,9 +361,15 @@ impl Dataset {
         }
     }
 
-    /// Notes that objects were dropped. Data with cold keys counts as a store, unless this node learns otherwise.
+    /// Notes that objects were dropped. Without `maxdisk`, data with cold keys counts as a store, unless this node learns otherwise.
     pub(crate) fn note_drops(&mut self) {
-        self.eviction.is_presumed = false;
+        self.eviction.is_presumed &= self.maxdisk() > 0;
+    }
+
+    /// Notes that the size on disk has changed. A follower's data that no leader keeps within `maxdisk` counts as a store.
+    pub(crate) fn note_disk_usage(&mut self) {
+        let most = self.maxdisk().saturating_add(self.maxdisk() / SLACK_PARTS);
+        self.eviction.is_presumed &= self.eviction.chooses || self.used_disk() <= most;
     }
 
     /// Whether no database has a key.
@@ -280,9 +378,10 @@ impl Dataset {
         databases.all(|database| database.counts.total() == 0)
     }
 
-    /// Bytes by which the data exceeds the limit of memory.
-    fn bytes_over_limit(&self) -> u64 {
-        self.data_bytes().saturating_sub(self.maxmemory_bytes)
+    /// The bytes by which the data exceeds [`Self::data_limit`], if this is the node's only Region.
+    pub fn bytes_over_limit(&self) -> u64 {
+        self.data_limit()
+            .map_or(0, |limit| self.limited_bytes().saturating_sub(limit))
     }
 
     /// The bytes to free by evicting keys, if this is the node's only Region. 0 if no eviction is needed.
@@ -293,19 +392,31 @@ impl Dataset {
         }
     }
 
-    /// Whether the policy allows any key in memory to be deleted. An expired key counts: its removal makes room too.
+    /// Whether any key that counts for the limit may be deleted. An expired key counts: its removal makes room too.
     pub fn has_evictable_keys(&self) -> bool {
         let mut databases = self.databases.iter();
-        match self.eviction.policy.is_volatile() {
-            true => databases.any(|database| database.expiry.keys() > 0),
-            false => databases.any(|database| database.resident > 0),
+        self.is_cache() && databases.any(|database| self.evictable_keys(database) > 0)
+    }
+
+    fn evictable_keys(&self, database: &Database) -> u64 {
+        match (self.maxdisk(), self.eviction.policy.is_volatile()) {
+            (0, true) => database.expiry.keys(),
+            (0, false) => database.resident,
+            (_, true) => database.expiring,
+            (_, false) => database.counts.total(),
         }
     }
 
     /// An estimate of the bytes of the keys that the policy allows to be evicted.
     pub fn evictable_bytes(&self) -> u64 {
-        if self.shard.slots().is_empty() {
+        if !self.is_cache() || self.shard.slots().is_empty() {
             return 0;
+        }
+        if self.maxdisk() > 0 {
+            let databases = || self.databases.iter();
+            let all: u64 = databases().map(|it| it.counts.total()).sum();
+            let evictable: u64 = databases().map(|it| self.evictable_keys(it)).sum();
+            return self.used_disk() / all.max(1) * evictable;
         }
         let used = self
             .databases
@@ -323,14 +434,14 @@ impl Dataset {
 
     /// Extra bytes to free, so that the next write does not need a deletion.
     pub fn spare_bytes(&self) -> u64 {
-        self.maxmemory_bytes / SPARE_PARTS
+        self.data_limit().unwrap_or(0) / SPARE_PARTS
     }
 
-    /// The bytes that are compared with the memory limit. For a cache, these are its keys and values. For a store, unsaved changes count
+    /// The bytes that are compared with the memory limit. For a cache in memory, these are its keys and values. Otherwise unsaved changes count
     /// too, up to a quarter of the limit. Dropping more objects would not shrink them, and they are written soon
     /// ([`Self::checkpoint_bytes`]).
     pub(crate) fn bytes_to_weigh(&self) -> u64 {
-        let counted = match self.is_meant_as_cache() {
+        let counted = match self.is_memory_cache() {
             true => 0,
             false => self.waiting_bytes().min(self.maxmemory_bytes / 4),
         };
@@ -352,7 +463,7 @@ impl Dataset {
 
     fn store_drops_above_bytes(&self) -> u64 {
         let limit = self.maxmemory_bytes;
-        match self.is_meant_as_cache() {
+        match self.is_memory_cache() {
             true if self.is_cache() && self.eviction.chooses => u64::MAX,
             true => limit.saturating_add(limit / SLACK_PARTS),
             false => limit
@@ -363,7 +474,7 @@ impl Dataset {
 
     /// The bytes up to which objects are loaded without a client's request.
     pub(crate) fn load_below_bytes(&self) -> u64 {
-        match self.is_meant_as_cache() {
+        match self.is_memory_cache() {
             true => {
                 let limit = self.maxmemory_bytes;
                 self.memory
@@ -375,48 +486,52 @@ impl Dataset {
         }
     }
 
-    /// Whether a cache lacks keys that are on disk, and has room for them.
+    /// Whether a cache in memory lacks keys that are on disk, and has room for them.
     pub fn is_to_load_more(&self) -> bool {
-        self.is_meant_as_cache()
+        self.is_memory_cache()
             && self.has_cold_keys()
             && self.bytes_to_weigh() < self.load_below_bytes()
     }
 
-    /// The limit of the process's memory, or 0 for no limit. A cache returns 0: its limit counts only its data, as in Redis.
+    /// The limit of the process's memory, or 0 for no limit. A cache in memory returns 0: its limit counts only its data, as in Redis.
     pub fn process_limit_bytes(&self) -> u64 {
-        match self.is_meant_as_cache() {
+        match self.is_memory_cache() {
             true => 0,
             false => self.maxmemory_bytes,
         }
     }
 
-    /// The idle time to give a key that is loaded from the disk after the start. `None` for a store.
+    /// The idle time to give a key that is loaded from the disk after the start. `None` except for a cache in memory.
     pub(crate) fn unknown_idle_ms(&self) -> Option<u64> {
-        self.is_meant_as_cache().then_some(UNKNOWN_IDLE_MS)
+        self.is_memory_cache().then_some(UNKNOWN_IDLE_MS)
     }
 
-    /// The size of the write set at which a checkpoint is due: `configured`, or less when memory is small.
+    /// The size of the write set at which a checkpoint is due: `configured`, or less under a small limit.
     pub fn checkpoint_bytes(&self, configured: usize) -> usize {
         // Parts of an upload are never overwritten, so keeping them in memory saves no write.
         let configured = match self.uploads.is_empty() {
             true => configured,
             false => configured.min(UPLOAD_CHECKPOINT_BYTES),
         };
-        match self.maxmemory_bytes / CHECKPOINT_PARTS {
-            0 => configured,
-            part => configured.min((part as usize).max(MIN_CHECKPOINT_BYTES)),
-        }
+        let part = |limit: u64, parts| match limit {
+            0 => usize::MAX,
+            _ => ((limit / parts) as usize).max(MIN_CHECKPOINT_BYTES),
+        };
+        configured
+            .min(part(self.maxmemory_bytes, CHECKPOINT_PARTS))
+            .min(part(self.maxdisk(), DISK_CHECKPOINT_PARTS))
     }
 
-    /// Counts uses of a key that was read elsewhere, if it is in memory. They do not count as lookups. `seed` drives the LFU counter.
+    /// Counts uses of a key that was read elsewhere. They do not count as lookups. `seed` drives the LFU counter.
     pub fn count_uses(&self, db: DbIndex, key: &[u8], times: u16, now_ms: u64, mut seed: u64) {
-        let database = self.database(self.physical(db));
-        if let Some(entry) = database.find(self.hasher.position(key), key) {
+        let (db, at) = (self.physical(db), self.hasher.position(key));
+        self.note_use(db, at);
+        if let Some(entry) = self.database(db).find(at, key) {
             (0..times).for_each(|_| entry.access().touch(now_ms, random::next(&mut seed)));
         }
     }
 
-    /// The worst keys of a sample, until their deletion frees about `bytes`; they may free less. Empty if no key may be deleted. `samples`
+    /// The worst keys of a sample in memory, until their deletion frees about `bytes`; they may free less. Empty if no key may be deleted. `samples`
     /// is Redis's `maxmemory-samples`: a higher value comes closer to the exact order.
     pub fn victims(
         &self,
@@ -451,7 +566,12 @@ impl Dataset {
                 let bytes = entry.allocated_bytes() as u64;
                 freed += bytes;
                 let key = entry.key().into();
-                victims.push(Victim { db, key, bytes });
+                victims.push(Victim {
+                    db,
+                    key,
+                    bytes,
+                    element_bytes: 0,
+                });
             }
         }
         victims

@@ -16,6 +16,7 @@ const MOST_PARTS: u64 = 2;
 #[derive(Clone, Default)]
 pub struct StoreMemory {
     weight: Sum,
+    used_disk: Sum,
     headroom: Sum,
 }
 
@@ -24,6 +25,8 @@ pub struct StoreMemory {
 pub(crate) struct MemoryShare {
     /// The last reported value of [`Dataset::bytes_to_weigh`].
     pub(crate) weight: SumShare,
+    /// The last reported value of [`Dataset::used_disk`].
+    used_disk: SumShare,
     headroom: Sum,
 }
 
@@ -32,6 +35,7 @@ impl MemoryShare {
     pub(crate) fn beside(&self) -> Self {
         Self {
             weight: self.weight.sum().share(),
+            used_disk: self.used_disk.sum().share(),
             headroom: self.headroom.clone(),
         }
     }
@@ -52,6 +56,7 @@ impl Dataset {
     pub fn share_memory(&mut self, store: &StoreMemory) {
         self.memory = MemoryShare {
             weight: store.weight.share(),
+            used_disk: store.used_disk.share(),
             headroom: store.headroom.clone(),
         };
         self.report_memory();
@@ -78,9 +83,15 @@ impl Dataset {
         Limits::load_limit(self.maxmemory_bytes, self.replies_max_bytes) as u64
     }
 
-    /// Reports this data set's memory to the node's other data sets.
+    /// Reports this data set's memory, and its size on disk, to the node's other data sets.
     pub fn report_memory(&self) {
         self.memory.weight.set(self.bytes_to_weigh());
+        self.memory.used_disk.set(self.used_disk());
+    }
+
+    /// The size on disk that the other data sets have reported.
+    pub(crate) fn used_disk_of_others(&self) -> u64 {
+        self.memory.used_disk.others()
     }
 
     /// The bytes that the other data sets have reported.

@@ -8,3 +8,4 @@ pub(super) mod entry;
 pub(super) mod evict;
 pub(super) mod expiry;
 pub(super) mod headroom;
+pub(super) mod recent_uses;

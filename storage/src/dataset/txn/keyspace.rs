@@ -8,6 +8,7 @@ use crate::dataset::object::is_expired;
 use crate::dataset::watch::Happened;
 use crate::dataset::watch::changed::Changed;
 use crate::ids::{DB_COUNT, DbIndex};
+use crate::proto::command::EvictedKey;
 
 impl Txn<'_> {
     /// Deletes `key`. Returns whether it existed.
@@ -66,9 +67,16 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Deletes `key` to make room. Returns whether it existed. The deletion is counted, and noted as `evicted`.
-    pub fn evict(&mut self, key: &[u8]) -> Result<bool> {
+    /// Deletes a key of the selected database to make room. Returns whether it existed. The deletion is counted, and noted as `evicted`.
+    pub fn evict(&mut self, victim: &EvictedKey) -> Result<bool> {
+        let (key, db) = (&victim.key[..], self.physical);
+        let keys_before = self.dataset.database(db).counts.total();
         let evicted = self.remove(key)?;
+        // An expired key makes room too.
+        if self.dataset.database(db).counts.total() < keys_before {
+            self.dataset.disk.evicted_record_bytes += victim.record_bytes;
+            self.dataset.disk.evicted_element_bytes += victim.element_bytes;
+        }
         if evicted {
             self.dataset.counters.evicted_keys += 1;
             self.dataset.note_eviction();

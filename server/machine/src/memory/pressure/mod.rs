@@ -1,5 +1,6 @@
-//! How far a cache exceeds its memory limit, as seen by the thread that executes an entry. Eviction starts as soon as the limit is
-//! exceeded, and writers wait when eviction lags behind. Memory is *full* when eviction cannot make room.
+//! How far the data exceeds its limit, as seen by the thread that executes an entry. The limit is `maxdisk`, or else a cache's `maxmemory`.
+//! Eviction starts as soon as the limit is exceeded, and writers wait when eviction lags behind. The node is *full* when eviction cannot
+//! make room.
 //!
 //! Every replica computes the pressure from the Region's memory before an entry's responses leave. So the pressure is never older than a
 //! reply, and a new leader knows it from its first entry on.
@@ -10,13 +11,14 @@ mod parts;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 
-use self::parts::{MemorySplit, RegionUsage};
+use self::parts::{DOUBT_PARTS, MemorySplit, RegionUsage};
 
 /// Writers wait once the excess is above the limit divided by this. They go on when it has fallen to half of that.
 const HIGH_PARTS: u64 = 64;
@@ -34,6 +36,7 @@ pub struct Pressure {
 struct Gauge {
     part_bytes: AtomicU64,
     is_full: AtomicBool,
+    has_full_follower: AtomicBool,
     /// A copy of `high` that is cheap to read.
     is_high: AtomicBool,
     high: watch::Sender<bool>,
@@ -48,6 +51,8 @@ pub struct Asked {
     pub bytes: u64,
     /// The last entry that has evicted some of them. A follower that has not executed it would ask for the same bytes twice.
     pub evicted_at: LogIndex,
+    /// When a follower last reported that it is full.
+    pub full_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -127,34 +132,31 @@ impl Pressure {
 
     /// Recomputes the pressure. Call it under the lock whenever the data, the limit or the policy may have changed.
     pub fn check(&self, dataset: &Dataset) {
-        if !dataset.is_meant_as_cache() && !self.is_over() {
+        if dataset.data_limit().is_none() && !self.is_over() {
             return;
         }
         if self.is_shared() {
             return self.check_all(dataset);
         }
-        let over = dataset.bytes_to_evict();
+        let over = dataset.bytes_over_limit();
         if over > 0 || self.is_over() {
             self.store.is_over.store(over > 0, Ordering::Relaxed);
-            let part = if over > 0 {
+            let part = if over > 0 && dataset.is_cache() {
                 over + dataset.spare_bytes()
             } else {
                 0
             };
-            self.own.set(
-                dataset.maxmemory(),
-                over,
-                part,
-                over > 0 && !dataset.has_evictable_keys(),
-            );
+            let limit = dataset.data_limit().unwrap_or(0);
+            // A few keys that expire take long to find among many on disk, so new ones could keep coming.
+            let are_too_few =
+                || dataset.maxdisk() > 0 && over > dataset.evictable_bytes() + limit / DOUBT_PARTS;
+            let is_full = over > 0 && (!dataset.has_evictable_keys() || are_too_few());
+            self.own.set(limit, over, part, is_full);
         }
     }
 
     fn check_all(&self, dataset: &Dataset) {
-        let (bytes, evictable_bytes) = match dataset.is_cache() {
-            true => (dataset.data_bytes(), dataset.evictable_bytes()),
-            false => (0, 0),
-        };
+        let (bytes, evictable_bytes) = (dataset.limited_bytes(), dataset.evictable_bytes());
         // The search for leftovers is slow, and matters only when memory may be full.
         let is_moving = dataset.shard().open().is_some()
             || (evictable_bytes == 0 && self.is_over() && dataset.has_leftovers());
@@ -174,11 +176,7 @@ impl Pressure {
                 is_moving,
             );
         }
-        let limit = if dataset.is_meant_as_cache() {
-            dataset.maxmemory()
-        } else {
-            u64::MAX
-        };
+        let limit = dataset.data_limit().unwrap_or(u64::MAX);
         let division = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
         if division.all.intake_bytes > limit {
             regions.iter_mut().for_each(|it| it.usage.intake_bytes /= 2);
@@ -247,10 +245,27 @@ impl Pressure {
         self.own.risen.notified().await;
     }
 
-    /// Whether the limit is exceeded, and eviction cannot make room.
+    /// Whether the limit is exceeded and eviction cannot make room, here or on a follower's node.
     #[inline]
     pub fn is_full(&self) -> bool {
+        self.is_full_here() || self.has_full_follower()
+    }
+
+    /// Whether this node is full.
+    #[inline]
+    pub fn is_full_here(&self) -> bool {
         self.own.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether a follower has reported lately that its node is full.
+    #[inline]
+    pub fn has_full_follower(&self) -> bool {
+        self.own.has_full_follower.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Self::has_full_follower`].
+    pub fn set_full_follower(&self, is_full: bool) {
+        self.own.has_full_follower.store(is_full, Ordering::Relaxed);
     }
 
     /// Whether writers must wait.

@@ -12,7 +12,7 @@ const FLOOR_PARTS: u64 = 4;
 /// The slack is the limit divided by this. Writers begin to wait only above it.
 const SLACK_PARTS: u64 = 256;
 /// While any key is evictable, memory is full only if the unevictable keys exceed the limit by the limit divided by this.
-const DOUBT_PARTS: u64 = 8;
+pub(super) const DOUBT_PARTS: u64 = 8;
 
 /// The memory use of one Region.
 #[derive(Clone, Copy, Debug, Default)]

@@ -14,11 +14,17 @@ const LARGE_BUFFERS_BYTES: u64 = 256 << 20;
 /// Returns the findings about this node's memory.
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
-    if shared.regions.any(|region| region.is_out_of_memory()) {
-        found.push(finding(
-            "Memory is full and no key may be evicted, so writes are refused.",
-            "Raise maxmemory, or choose another maxmemory-policy.",
-        ));
+    if let Some(full) = shared.regions.each().iter().find(|region| region.is_full()) {
+        found.push(match full.is_limited_by_maxdisk() {
+            true => finding(
+                "The data exceeds maxdisk and no key may be evicted, so writes are refused.",
+                "Delete keys, raise maxdisk, or choose another maxmemory-policy. INFO memory tells each node's used_disk.",
+            ),
+            false => finding(
+                "Memory is full and no key may be evicted, so writes are refused.",
+                "Raise maxmemory, or choose another maxmemory-policy.",
+            ),
+        });
     }
     if shared.eviction_is_held_back.load(Ordering::Relaxed) {
         let (problem, advice) = cache::why_held_back(&shared.store.config.load());

@@ -9,6 +9,7 @@ pub mod mark;
 mod vote;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// The poll interval otherwise. An entry that exceeds the limit, or a new limit, triggers a check at once.
 const SETTLED_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Keeps memory within its limit, for as long as it is polled.
+/// Keeps the data within its limit, for as long as it is polled.
 pub async fn keep_room(shared: &Shared) -> Infallible {
     shared
         .regions
@@ -40,7 +41,7 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
         .await
 }
 
-async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
+async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
     let (mut keeper, mut evictor) = (CacheState::default(), Evictor::default());
     let mut leads = false;
     loop {
@@ -50,17 +51,19 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
             FIRST_REGION => keeper.update_cache_status(shared, leads).await,
             _ => keeper.follow_root(shared, region, leads),
         };
+        region.expire_report_of_full_follower();
         if !leads {
             evictor.give_up(region);
             send_excess(shared, region).await;
         }
         if !leads || !is_known || !evictor.make_room(region).await {
-            let interval =
-                match keeper.is_settled && !evictor.is_over() && region.excess().is_none() {
-                    true if keeper.is_plain_store => beat::SLOW,
-                    true => SETTLED_INTERVAL,
-                    false => INTERVAL,
-                };
+            let asks_to_evict = region.excess().is_some_and(|excess| excess.bytes > 0);
+            let has_maxdisk = shared.store.config.load().maxdisk_bytes > 0;
+            let interval = match keeper.is_settled && !evictor.is_over() && !asks_to_evict {
+                true if keeper.is_plain_store && !has_maxdisk => beat::SLOW,
+                true => SETTLED_INTERVAL,
+                false => INTERVAL,
+            };
             tokio::select! {
                 () = beat::next(interval) => {}
                 () = region.until_eviction_is_due() => {}
@@ -141,7 +144,7 @@ impl CacheState {
 /// Whether the cluster is sharded, and either the operator agrees to evict or no data that was written to the store would be lost.
 async fn may_become_sharded_cache(shared: &Shared) -> bool {
     let (regions, settings) = (&shared.regions, shared.store.config.snapshot());
-    let limit = settings.maxmemory_bytes;
+    let (_, limit) = settings.cache_limit();
     regions.is_sharded()
         && (settings.evict_stored_data
             || (regions.data_fits(limit).await && fits_on_all_others(shared, limit).await))
@@ -170,6 +173,7 @@ fn note_held_back(shared: &Shared, cache_status: &CacheStatus) {
     let goes_on = (was || shared.regions.is_placed())
         && cache_status.is_meant_as_cache
         && !cache_status.is_cache
+        && shared.store.config.load().maxdisk_bytes == 0
         && (cache_status.has_cold_keys || shared.regions.any(Region::may_be_cold));
     let is = leads && (cache_status.is_kept || goes_on);
     shared.eviction_is_held_back.store(is, Ordering::Relaxed);
@@ -182,7 +186,7 @@ fn note_held_back(shared: &Shared, cache_status: &CacheStatus) {
 /// Logs whether the cluster is a cache. If that fails, the next check or the next leader tries again.
 async fn declare(shared: &Shared, change: SettingChange) {
     let news = match change.value {
-        Some(_) => "a cache: keys above maxmemory are evicted",
+        Some(_) => "a cache: keys above its limit are evicted",
         None => "a store: no key is evicted",
     };
     if shared
@@ -207,14 +211,19 @@ async fn set_mark(shared: &Shared, is_cache: bool) {
 
 /// Returns the problem and the advice for a leader that is configured as a cache, exceeds its limit, and may not evict.
 pub fn why_held_back(settings: &Settings) -> (String, String) {
-    let limit = format_memory(settings.maxmemory_bytes);
+    let (directive, bytes) = settings.cache_limit();
+    let limit = format!("{directive} {}", format_memory(bytes));
+    let consequence = match settings.maxdisk_bytes {
+        0 => "The data grows on disk",
+        _ => "Writes are refused",
+    };
     let policy = settings.maxmemory_policy.name();
     (
         format!(
-            "The data exceeds maxmemory {limit}, but {policy} evicts nothing, because the cluster is a store. The data grows on disk."
+            "The data exceeds {limit}, but {policy} evicts nothing, because the cluster is a store. {consequence}."
         ),
         format!(
-            "To cut the data down and make it a cache, send RAFT.CLUSTER SET maxmemory {limit} maxmemory-policy {policy} \
+            "To cut the data down and make it a cache, send RAFT.CLUSTER SET {limit} maxmemory-policy {policy} \
              evict-stored-data yes. To keep all of it, send RAFT.CLUSTER SET maxmemory-policy noeviction. While a node runs an older \
              version, send CONFIG SET to every node instead."
         ),

@@ -10,6 +10,7 @@ use storage::proto::command::SettingChange;
 use crate::services::Shared;
 
 const POLICY: &str = "maxmemory-policy";
+const MAXDISK: &str = "maxdisk";
 
 /// The votes, as this node knows them.
 pub(super) struct Vote {
@@ -19,6 +20,8 @@ pub(super) struct Vote {
     evicts: bool,
     /// `None` while a majority is silent.
     outcome: Option<VoteResult>,
+    /// This node has `maxdisk`, and no majority is known to have it. The data may fit here, but the next leader would cut it down.
+    is_alone_with_maxdisk: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,12 +66,21 @@ impl Vote {
         let outcome = match of_cluster {
             Some(true) => Some(VoteResult::Cache),
             Some(false) => Some(VoteResult::Store),
-            None => of_voters(shared, settings.version, evicts),
+            None => of_voters(shared, settings.version, POLICY, self::evicts, evicts),
         };
+        let is_alone_with_maxdisk = shared.store.config.load().maxdisk_bytes > 0
+            && of_voters(
+                shared,
+                settings.version,
+                MAXDISK,
+                |bytes| bytes != "0",
+                true,
+            ) != Some(VoteResult::Cache);
         Some(Self {
             is_declared: settings.values.contains_key(CACHE_SETTING),
             evicts,
             outcome,
+            is_alone_with_maxdisk,
         })
     }
 
@@ -89,7 +101,9 @@ impl Vote {
     /// cache becomes a store only under a leader whose own policy does not evict.
     pub(super) fn declaration(&self) -> Option<SettingChange> {
         let value = match self.outcome? {
-            VoteResult::Cache if !self.is_declared => Some(String::new()),
+            VoteResult::Cache if !self.is_declared && !self.is_alone_with_maxdisk => {
+                Some(String::new())
+            }
             VoteResult::Store if self.is_declared && !self.evicts => None,
             _ => return None,
         };
@@ -98,15 +112,22 @@ impl Vote {
     }
 }
 
-fn of_voters(shared: &Shared, version: u64, own: bool) -> Option<VoteResult> {
+/// Each voter votes for a cache if `is_for_cache` accepts its value of the directive. `own` is this node's vote.
+fn of_voters(
+    shared: &Shared,
+    version: u64,
+    directive: &str,
+    is_for_cache: fn(&str) -> bool,
+    own: bool,
+) -> Option<VoteResult> {
     let (members, round) = (
         shared.regions.root().members(),
         shared.settings.round(version),
     );
     let is_voter = |store| members.get(store).is_some_and(|member| member.voter);
     let others = round.answers.iter().filter(|(store, _)| is_voter(*store));
-    let policies = others.filter_map(|(_, reported)| reported.values.get(POLICY));
-    let mut votes: Vec<_> = policies.map(|policy| evicts(policy)).collect();
+    let values = others.filter_map(|(_, reported)| reported.values.get(directive));
+    let mut votes: Vec<_> = values.map(|value| is_for_cache(value)).collect();
     votes.extend(is_voter(shared.store.id).then_some(own));
     let older = round.older.iter().filter(|store| is_voter(**store));
     let voters = members.list.iter().filter(|member| member.voter);

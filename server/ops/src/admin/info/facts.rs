@@ -45,6 +45,10 @@ pub struct InfoFacts {
     pub memory: ProcessMemory,
     /// Bytes that the data set accounts for.
     pub dataset_bytes: u64,
+    /// The size of the data on disk, if `maxdisk` is set.
+    pub used_disk_bytes: u64,
+    /// Whether that size still leaves out older data.
+    pub is_counting_disk: bool,
     /// Keys that are in memory.
     pub resident_keys: u64,
     /// The cluster's id.
@@ -198,9 +202,10 @@ pub struct CounterFacts {
     pub client_query_buffer_limit_disconnections: u64,
     pub client_output_buffer_limit_disconnections: u64,
     pub expired_subkeys: u64,
-    /// Time during which data exceeded `maxmemory` and keys had to be evicted.
+    /// Time during which data exceeded its limit and keys had to be evicted.
     pub eviction_exceeded_ms: u64,
     pub keyspace_hits: u64,
+    pub keyspace_hits_disk: u64,
     pub keyspace_misses: u64,
     pub error_replies: u64,
     pub lazyfree_pending_objects: u64,
@@ -211,6 +216,13 @@ pub struct CounterFacts {
     pub objects_loaded: u64,
     /// Objects dropped from memory because of `maxmemory`.
     pub objects_dropped: u64,
+}
+
+impl CounterFacts {
+    /// The hits of keys that were in memory.
+    pub fn keyspace_hits_memory(&self) -> u64 {
+        self.keyspace_hits.saturating_sub(self.keyspace_hits_disk)
+    }
 }
 
 /// One command in `commandstats`.

@@ -109,6 +109,7 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
             (ttl_ms(db).sum::<u128>() / u128::from(expires[db]).max(1)) as u64
         }),
         hits: sum(&|it| it.hits),
+        disk_hits: sum(&|it| it.disk_hits),
         misses: sum(&|it| it.misses),
         expired_keys: sum(&|it| it.expired_keys),
         expired_fields: sum(&|it| it.expired_fields),
@@ -122,6 +123,8 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
         resident: sum(&|it| it.resident),
         memory_bytes: sum(&|it| it.memory_bytes),
         waiting_bytes: sum(&|it| it.waiting_bytes),
+        used_disk_bytes: sum(&|it| it.used_disk_bytes),
+        is_counting_disk: all.iter().any(|it| it.is_counting_disk),
     }
 }
 

@@ -170,6 +170,11 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
     text.field("lazyfreed_objects", facts.counters.lazyfreed_objects);
     text.field("keys_in_memory", facts.resident_keys);
     text.field("block_cache_size", facts.settings.block_cache_size_bytes);
+    text.bytes("maxdisk", facts.settings.maxdisk_bytes);
+    if facts.settings.maxdisk_bytes > 0 {
+        text.bytes("used_disk", facts.used_disk_bytes);
+        text.flag("used_disk_counting", facts.is_counting_disk);
+    }
 }
 
 fn percent(part: u64, whole: u64) -> String {
@@ -337,6 +342,8 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     {
         text.field(&format!("acl_access_denied_{what}"), count);
     }
+    text.field("keyspace_hits_memory", counters.keyspace_hits_memory());
+    text.field("keyspace_hits_disk", counters.keyspace_hits_disk);
     text.field("objects_loaded", counters.objects_loaded);
     text.field("objects_dropped", counters.objects_dropped);
 }

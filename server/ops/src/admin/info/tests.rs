@@ -72,6 +72,8 @@ fn facts() -> InfoFacts {
         peak_bytes: 20,
         memory: process::memory(),
         dataset_bytes: 5,
+        used_disk_bytes: 0,
+        is_counting_disk: false,
         resident_keys: 2,
         lua_bytes: 0,
         cluster_id: [7; 16],

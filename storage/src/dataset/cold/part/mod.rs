@@ -291,9 +291,9 @@ impl Dataset {
         self.share_bytes(parts).is_none_or(|share| bytes < share)
     }
 
-    /// `maxmemory` divided by `parts`, or all of `maxmemory` for a cache. `None` without a limit.
+    /// `maxmemory` divided by `parts`, or all of `maxmemory` for a cache in memory. `None` without a limit.
     pub(crate) fn share_bytes(&self, parts: u64) -> Option<u64> {
-        let parts = if self.is_meant_as_cache() { 1 } else { parts };
+        let parts = if self.is_memory_cache() { 1 } else { parts };
         (self.maxmemory_bytes > 0).then(|| self.maxmemory_bytes / parts)
     }
 

@@ -467,6 +467,14 @@ pub(crate) fn write_index(value: &[u8]) -> Option<LogIndex> {
     take_varint(&mut rest).map(LogIndex)
 }
 
+/// The database of a data record, and the entry that it dates from: a later flush hides it. `None` for any other record.
+pub(crate) fn written_at(key: &[u8], value: &[u8]) -> Option<(PhysicalDb, LogIndex)> {
+    match parse_key(key).ok()? {
+        ParsedKey::Meta { db, .. } => Some((db, write_index(value)?)),
+        ParsedKey::Element { db, incarnation } => Some((db, incarnation.index())),
+    }
+}
+
 /// Appends `value` in groups of seven bits, the lowest first.
 #[inline]
 pub(crate) fn put_varint(out: &mut impl Extend<u8>, mut value: u64) {

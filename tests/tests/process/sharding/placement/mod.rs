@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod health;
 mod listeners;
+mod maxdisk;
 mod nodes;
 mod observers;
 mod recover;

@@ -13,7 +13,7 @@ const MIN_BACKLOG_BYTES: u64 = 16 << 20;
 
 const NO_EVICTION: &str = "noeviction";
 
-/// `maxmemory-policy` and `maxmemory` of a server that evicts.
+/// The policy and the limit of a server that evicts.
 type Cache = (String, u64);
 
 fn cache(policy: &str, maxmemory_bytes: u64) -> Option<Cache> {
@@ -42,7 +42,7 @@ pub(super) fn eviction(check: &mut Check<'_>) -> SourceResult<()> {
         info.text("maxmemory_policy")?,
         check.for_each_node(info.number("maxmemory")?),
     );
-    let ours = cache(settings.maxmemory_policy.name(), settings.maxmemory_bytes);
+    let ours = cache(settings.maxmemory_policy.name(), settings.cache_limit().1);
     let (there, here) = (describe(theirs.as_ref()), describe(ours.as_ref()));
     let text = format!(
         "the source {there}{}, and this cluster {here}",
@@ -61,12 +61,13 @@ pub(super) fn eviction(check: &mut Check<'_>) -> SourceResult<()> {
             check.report.fine(text);
         }
         (Some((policy, bytes)), ours) => {
+            let (directive, _) = settings.cache_limit();
             let otherwise = match ours {
                 Some(_) => "it keeps other or fewer keys",
                 None => "its data grows until the disks are full",
             };
             let advice = format!(
-                "Set maxmemory {bytes} and maxmemory-policy {policy} for this cluster before the copy, or {otherwise}. See \
+                "Set {directive} {bytes} and maxmemory-policy {policy} for this cluster before the copy, or {otherwise}. See \
                  docs/sizing.md."
             );
             check.report.warning(text, advice);

@@ -1,0 +1,226 @@
+//! Chooses the keys to evict from a cache with `maxdisk`, where most keys are only on disk.
+//!
+//! Like the hand of a clock, the chooser goes through the records on disk in order, a sample at a time. A key that was used recently
+//! gets a second chance (`memory::recent_uses`). Of the unused keys, the half that was written first is evicted. The disk is read without
+//! the lock.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::DiskPosition;
+use crate::dataset::Dataset;
+use crate::dataset::checkpoint::disk_usage::size_of_record;
+use crate::dataset::format::position::Position;
+use crate::dataset::format::record::{
+    self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored,
+};
+use crate::dataset::memory::evict::{EvictionPolicy, SAMPLE_KEYS, Victim};
+use crate::dataset::memory::recent_uses::LastUse;
+use crate::dataset::object::is_expired;
+use crate::engine::Reader;
+use crate::ids::{DbIndex, LogIndex, SLOT_COUNT, Slot};
+use crate::{Result, keys, random};
+
+/// A sample of large values ends at this many bytes, if it has [`LEAST_PARTS`] keys.
+const SAMPLE_BYTES: u64 = 16 << 20;
+
+/// At least one in this many keys of a sample is evicted, even if all are in use. That bounds the reading for each victim.
+const LEAST_PARTS: usize = 16;
+
+/// Uses age each time that the data's size divided by this has been evicted. So a use counts until half to all of the data is replaced.
+const AGING_PARTS: u64 = 2;
+
+/// The leader's place among the records on disk.
+#[derive(Debug, Default)]
+pub struct DiskChooser {
+    /// The engine key at which the next sample begins. Empty before the first one.
+    next: Bytes,
+    /// The bytes of the victims since the uses last aged.
+    chosen_bytes: u64,
+}
+
+/// A key of a sample, as its record on disk describes it.
+struct Candidate {
+    db: PhysicalDb,
+    at: Position,
+    key: Box<[u8]>,
+    written: LogIndex,
+    expire_at_ms: Option<u64>,
+    record_bytes: u64,
+    elements: Option<ElementPlace>,
+}
+
+#[derive(Default)]
+struct Sample {
+    candidates: Vec<Candidate>,
+    bytes: u64,
+}
+
+impl DiskChooser {
+    /// The worst keys of the next sample, until their deletion frees about `bytes`. Empty if the sample has no key that may be deleted.
+    /// `lock` takes the Region's shared lock.
+    pub fn victims<D: Deref<Target = Dataset>>(
+        &mut self,
+        lock: impl Fn() -> D,
+        bytes: u64,
+        mut random: u64,
+    ) -> Result<Vec<Victim>> {
+        let engine = Arc::clone(&lock().engine);
+        let sample = self.next_sample(&*engine, &mut random)?;
+        let (worst, uses, used_bytes) = {
+            let dataset = lock();
+            let worst = dataset.worst_of(sample.candidates, &mut random);
+            (worst, dataset.recent_uses().cloned(), dataset.used_disk())
+        };
+        let (mut victims, mut freed) = (Vec::new(), 0);
+        for (db, candidate) in worst {
+            if freed >= bytes {
+                break;
+            }
+            let element_bytes = match candidate.elements {
+                Some(place) => size_of_elements(&*engine, place, bytes - freed)?,
+                None => 0,
+            };
+            freed += candidate.record_bytes + element_bytes;
+            victims.push(Victim {
+                db,
+                key: candidate.key,
+                bytes: candidate.record_bytes,
+                element_bytes,
+            });
+        }
+        self.chosen_bytes += freed;
+        if let Some(uses) = uses.filter(|_| self.chosen_bytes >= used_bytes / AGING_PARTS) {
+            self.chosen_bytes = 0;
+            uses.age();
+        }
+        Ok(victims)
+    }
+
+    /// Reads the next keys. After the last record it goes on with the first, so that no sample is needlessly small.
+    fn next_sample(&mut self, engine: &dyn Reader, random: &mut u64) -> Result<Sample> {
+        let (first, end) = keys::data_records(0, SLOT_COUNT);
+        if self.next.is_empty() {
+            // If every new leader began at the first slot, keys there would live less long.
+            let slot = random::next(random) % u64::from(SLOT_COUNT);
+            self.next = keys::data_records(slot as u16, SLOT_COUNT).0;
+        }
+        let (from, mut sample) = (self.next.clone(), Sample::default());
+        for (start, end) in [(&from, &end), (&first, &from)] {
+            if let Some(next) = sample.fill(engine, start.clone(), end)? {
+                self.next = next;
+                break;
+            }
+        }
+        Ok(sample)
+    }
+}
+
+impl Sample {
+    fn is_full(&self) -> bool {
+        let keys = self.candidates.len();
+        keys >= SAMPLE_KEYS || (keys >= LEAST_PARTS && self.bytes >= SAMPLE_BYTES)
+    }
+
+    /// Adds the keys between two engine keys. Returns the first engine key that has no room any more.
+    fn fill(&mut self, engine: &dyn Reader, start: Bytes, end: &[u8]) -> Result<Option<Bytes>> {
+        let mut records = engine.scan(&start, end);
+        while let Some((key, value)) = records.next().transpose()? {
+            if self.is_full() {
+                return Ok(Some(Bytes::copy_from_slice(&key)));
+            }
+            match record::parse_key(&key)? {
+                ParsedKey::Meta { db, position, rest } => {
+                    let stored = Stored::decode(&value)?;
+                    let elements = (!stored.encoding.is_flat())
+                        .then(|| stored.elements(db, position.slot))
+                        .transpose()?;
+                    self.bytes += size_of_record(&key, &value);
+                    self.candidates.push(Candidate {
+                        db,
+                        at: position,
+                        key: stored.long_key.as_deref().unwrap_or(rest).into(),
+                        written: stored.index,
+                        expire_at_ms: stored.expire_at_ms,
+                        record_bytes: size_of_record(&key, &value),
+                        elements: elements.map(|(place, _)| place),
+                    });
+                }
+                // Elements come after all keys of their slot and database.
+                ParsedKey::Element { db, .. } => {
+                    let slot = keys::slot_of_record(&key).unwrap_or(SLOT_COUNT);
+                    let next = DiskPosition::of(db, Position { slot, hash: 0 }).next_database();
+                    records =
+                        engine.scan(&record::prefix(PhysicalDb(next.db), next.position()), end);
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The bytes of a large collection's elements. Stops reading at `enough_bytes`.
+fn size_of_elements(engine: &dyn Reader, place: ElementPlace, enough_bytes: u64) -> Result<u64> {
+    let (mut records, mut bytes) = (engine.scan(&place.prefix(), &place.end_of_all()), 0);
+    while bytes < enough_bytes
+        && let Some((key, value)) = records.next().transpose()?
+    {
+        bytes += size_of_record(&key, &value);
+    }
+    Ok(bytes)
+}
+
+impl Dataset {
+    /// The keys of a sample that are to be evicted, the worst first.
+    fn worst_of(&self, sample: Vec<Candidate>, random: &mut u64) -> Vec<(DbIndex, Candidate)> {
+        let mut ranked: Vec<_> = sample
+            .into_iter()
+            .filter_map(|candidate| {
+                let db = self.logical(candidate.db).filter(|db| !db.is_staging())?;
+                Some((self.rank(&candidate, random)?, db, candidate))
+            })
+            .collect();
+        ranked.sort_unstable_by_key(|(rank, ..)| *rank);
+        let unused = ranked.partition_point(|((last_use, _), ..)| *last_use == LastUse::Unknown);
+        ranked.truncate((unused / 2).max(ranked.len().div_ceil(LEAST_PARTS)));
+        ranked.into_iter().map(|(_, db, it)| (db, it)).collect()
+    }
+
+    /// The lower the rank, the sooner the key is evicted. `None` if it is deleted already, or may not be evicted.
+    fn rank(&self, candidate: &Candidate, random: &mut u64) -> Option<(LastUse, u64)> {
+        let Candidate { db, at, key, .. } = candidate;
+        let (database, policy) = (self.database(*db), self.eviction_policy());
+        if !self.is_cache()
+            || !self.shard.serves(Slot(at.slot))
+            || candidate.written < database.flushed_at
+        {
+            return None;
+        }
+        let record_key = RecordKey::new(&self.hasher, *db, *at, key);
+        let may_go = |expire_at_ms: Option<u64>| expire_at_ms.is_some() || !policy.is_volatile();
+        if self.is_pending(*db, &record_key) {
+            // It has changed since the checkpoint. It is not spared, or a key that changes all the time could grow for ever.
+            let expire_at_ms = match database.find(*at, key) {
+                Some(entry) => entry.expire_at_ms(),
+                None => {
+                    Stored::decode(&self.layers(*db).waiting(&record_key)??)
+                        .ok()?
+                        .expire_at_ms
+                }
+            };
+            return may_go(expire_at_ms).then_some((LastUse::Recent, u64::MAX));
+        }
+        if is_expired(candidate.expire_at_ms, self.now_ms()) {
+            return Some((LastUse::Unknown, 0));
+        }
+        let order = match policy {
+            EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom => random::next(random),
+            EvictionPolicy::VolatileTtl => candidate.expire_at_ms?,
+            _ => candidate.written.get(),
+        };
+        let last_use = self.recent_uses()?.last_use(*db, *at);
+        may_go(candidate.expire_at_ms).then_some((last_use, order))
+    }
+}

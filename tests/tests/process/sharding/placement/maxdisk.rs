@@ -1,0 +1,40 @@
+//! `maxdisk` limits the sum of the Regions on each node, whoever leads them.
+
+use tests::process::until;
+
+use super::{Placed, say};
+use crate::process::maxdisk::{CACHE, KEYS, count, is_within_limit, write, write_until_full};
+use crate::process::settings::{PATIENT, ok, shows};
+
+#[test]
+fn every_node_of_a_cache_keeps_the_limit() {
+    let cluster = Placed::start(4, &PATIENT);
+    ok(&cluster.nodes[&1], &format!("RAFT.CLUSTER SET {CACHE}"));
+    shows(&cluster.nodes[&1], "INFO raft", "raft_is_cache:1");
+    let mut client = cluster.client(1);
+    write(&mut client, 0..3 * KEYS);
+    for node in cluster.nodes.values() {
+        is_within_limit(node, 40);
+    }
+    assert!(count(&mut client, 0..3 * KEYS) > KEYS * 9 / 10);
+}
+
+#[test]
+fn a_store_refuses_writes_for_a_follower_that_is_full() {
+    let cluster = Placed::start(3, &PATIENT);
+    ok(&cluster.nodes[&3], "CONFIG SET maxdisk 4mb");
+    let mut client = cluster.client(1);
+    let next = write_until_full(&mut client);
+    let write_all = |client: &mut _| {
+        let replies = (0..30).map(|key| say(client, &format!("SET small:{key} 1")));
+        replies.filter(|reply| reply == "OK").count()
+    };
+    until("all Regions refuse", || {
+        (write_all(&mut client) == 0).then_some(())
+    });
+    assert!(next > KEYS / 2);
+    ok(&cluster.nodes[&3], "CONFIG SET maxdisk 0");
+    until("all Regions accept", || {
+        (write_all(&mut client) == 30).then_some(())
+    });
+}
