@@ -86,7 +86,7 @@ impl Promotions {
 pub(super) struct WarmUp {
     next: DiskPosition,
     done: bool,
-    /// Set once objects were dropped, except in a cache in memory. Loading more would read the whole disk, and push out keys that clients use.
+    /// Set once objects were dropped, except in a cache in memory. Loading more would read the whole disk, and push out keys in use.
     has_filled_memory: bool,
 }
 

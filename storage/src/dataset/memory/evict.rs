@@ -437,8 +437,8 @@ impl Dataset {
         self.data_limit().unwrap_or(0) / SPARE_PARTS
     }
 
-    /// The bytes that are compared with the memory limit. For a cache in memory, these are its keys and values. Otherwise unsaved changes count
-    /// too, up to a quarter of the limit. Dropping more objects would not shrink them, and they are written soon
+    /// The bytes that are compared with the memory limit. For a cache in memory, these are its keys and values. Otherwise unsaved
+    /// changes count too, up to a quarter of the limit. Dropping more objects would not shrink them, and they are written soon
     /// ([`Self::checkpoint_bytes`]).
     pub(crate) fn bytes_to_weigh(&self) -> u64 {
         let counted = match self.is_memory_cache() {
@@ -531,8 +531,8 @@ impl Dataset {
         }
     }
 
-    /// The worst keys of a sample in memory, until their deletion frees about `bytes`; they may free less. Empty if no key may be deleted. `samples`
-    /// is Redis's `maxmemory-samples`: a higher value comes closer to the exact order.
+    /// The worst keys of a sample in memory, until their deletion frees about `bytes`; they may free less. Empty if no key may be deleted.
+    /// `samples` is Redis's `maxmemory-samples`: a higher value comes closer to the exact order.
     pub fn victims(
         &self,
         chooser: &mut Chooser,
