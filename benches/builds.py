@@ -29,12 +29,16 @@ ROWS = (
     ("MSET", "-t mset", 1, 20_000),
     ("MSET", "-t mset", 16, 40_000),
     ("HSET", "-t hset", 16, 200_000),
+    ("SET with an expiry", f"set key:{NUMBER} value ex 3600", 16, 200_000),
+    ("SADD", "-t sadd", 16, 200_000),
+    ("ZADD", f"zadd large {NUMBER} member:{NUMBER}", 16, 100_000),
+    ("ZRANGEBYSCORE of 50", f"zrangebyscore large {NUMBER} +inf limit 0 50", 16, 40_000),
     ("ZREMRANGEBYSCORE of nothing", "zremrangebyscore large -2 -1", 16, 100_000),
 )
 
 FILL_REQUESTS = 300_000
 
-RULES = ("on", ">pw", "~key:*", "~large", "~myhash", "+@read", "+@write", "-@dangerous", "+config|get")
+RULES = ("on", ">pw", "~key:*", "~large", "~myhash", "~myset", "+@read", "+@write", "-@dangerous", "+config|get")
 LOGIN = ("--user", "app", "-a", "pw")
 
 

@@ -24,7 +24,7 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "delay": cluster.delay,
     "joining": cluster.joining,
     "memory": memory.memory,
-    "collections": memory.collections,
+    "items": memory.items,
     "start": memory.start,
 }
 
@@ -43,7 +43,7 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")
     parts.add_argument("--joining", action="store_true", help="the leader's latencies while a node joins")
-    parts.add_argument("--memory", action="store_true", help="resident bytes per key, and per element of collections")
+    parts.add_argument("--memory", action="store_true", help="resident bytes for a key or an element of each kind")
     parts.add_argument("--start", action="store_true", help="the time from a restart to the first GET")
     parts.add_argument("--all", action="store_true", help="everything above")
     parts.add_argument("--smoke", action="store_true", help="everything, with tiny sizes: shows only that it works")
@@ -64,7 +64,7 @@ def parse_arguments() -> argparse.Namespace:
         "large_elements": "for --large: elements of each collection",
         "many_keys": "for --many: the larger number of keys",
         "joining_bytes": "for --joining: the size of the data",
-        "collections": "for --memory: small collections, and elements of a large one",
+        "items": "for --memory: keys or elements of each kind",
         "start_keys": "for --start: keys",
     }.items():
         sizes.add_argument(f"--{name.replace('_', '-')}", type=positive, metavar="N", help=f"{meaning} ({getattr(Plan, name)})")
@@ -73,7 +73,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def chosen_parts(given: argparse.Namespace) -> list[str]:
     """The names of the parts to run."""
-    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "six": given.nodes == 6, "collections": given.memory}
+    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "six": given.nodes == 6, "items": given.memory}
     return [part for part in PARTS if flags[part] or given.all or given.smoke] or ["single"]
 
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from .contenders import Contender
-from .data import KEY, VALUE_BYTES, Load, key_name, numbered, one_hash, one_list, one_set, one_sorted_set, strings
+from .data import KEY, VALUE_BYTES, Load, key_name, numbered, one_hash, one_list, one_set, one_sorted_set, one_stream, random_text, strings
 from .plan import Plan
 from .redis_benchmark import Benchmark
 from .servers import Server, until, wait_for_rest
@@ -21,35 +21,43 @@ from .wire import Reply
 MOST_ROUNDS = 3
 
 SMALL_ELEMENTS = 8
+SESSION_BYTES = 300
+
+# Ends the name of a row.
+AT_THE_PEAK = ", at the peak"
 
 # An idle server takes less than this share of a core. One that gives memory back takes more.
 IDLE_SHARE = 0.05
 
 
 @dataclass(frozen=True)
-class Collections:
-    """Data whose memory is compared."""
+class Items:
+    """Data whose memory is compared: keys, or the elements of one key."""
 
     load: Load
-    # The elements that `load` stores for each number that it is given.
-    elements_per_count: int = 1
+    # Large items are fewer than the plan's, by this factor.
+    fewer: int = 1
 
 
-def _small(command: str, element: str) -> Collections:
+def _small(command: str, element: str) -> Items:
     """Many collections of a few short elements. `element` holds the words of one, with {0} for its number."""
     words = [word for number in range(SMALL_ELEMENTS) for word in element.format(f"{number:02}").split()]
-    return Collections(numbered(command, KEY, *words), SMALL_ELEMENTS)
+    return Items(numbered(command, KEY, *words), fewer=4)
 
 
-COLLECTIONS = {
-    "small hashes": _small("HSET", "field:{0} value:{0}"),
-    "small sets": _small("SADD", "member:{0}"),
-    "small sorted sets": _small("ZADD", "{0} member:{0}"),
-    "small lists": _small("RPUSH", "element:{0}"),
-    "one hash": Collections(one_hash("large")),
-    "one set": Collections(one_set("large")),
-    "one sorted set": Collections(one_sorted_set("large")),
-    "one list": Collections(one_list("large")),
+ITEMS = {
+    "counter": Items(numbered("INCRBY", KEY, 1234)),
+    f"string of {VALUE_BYTES} bytes": Items(strings),
+    f"session of {SESSION_BYTES} bytes that expires": Items(numbered("SET", KEY, random_text(SESSION_BYTES), "EX", 3600), fewer=4),
+    f"hash of {SMALL_ELEMENTS} fields": _small("HSET", "field:{0} value:{0}"),
+    f"set of {SMALL_ELEMENTS} members": _small("SADD", "member:{0}"),
+    f"sorted set of {SMALL_ELEMENTS} members": _small("ZADD", "{0} member:{0}"),
+    f"list of {SMALL_ELEMENTS} elements": _small("RPUSH", "element:{0}"),
+    "field of a large hash": Items(one_hash("large")),
+    "member of a large set": Items(one_set("large")),
+    "member of a large sorted set": Items(one_sorted_set("large")),
+    "element of a large list": Items(one_list("large")),
+    "entry of a stream": Items(one_stream("large")),
 }
 
 
@@ -94,28 +102,27 @@ def _measure_strings(session: Session, plan: Plan, keys: int, results: Results[f
         _record(results, f"{keys:,} keys, peak, MB", servers, lambda server: server.peak_bytes() / 2**20)
 
 
-def collections(session: Session, plan: Plan) -> dict[str, Results[float]]:
-    """Resident memory of many small collections, and of one large collection."""
-    at_rest: Results[float] = {}
-    peak: Results[float] = {}
+def items(session: Session, plan: Plan) -> Results[float]:
+    """Resident bytes for one key or element of each kind, at rest and at the peak."""
+    results: Results[float] = {}
 
-    def measure(name: str, data: Collections) -> None:
+    def measure(name: str, data: Items) -> None:
         say(f"memory: {name}")
-        commands, elements = list(data.load(plan.collections)), plan.collections * data.elements_per_count
+        count = plan.items // data.fewer
+        commands = list(data.load(count))
         with _side_by_side(session) as servers:
             empty = {server: server.resident_bytes() for server in servers}
             _each_then_rest(servers, plan, lambda server: server.load(commands))
-            _record(at_rest, name, servers, lambda server: (server.resident_bytes() - empty[server]) / elements)
-            _record(peak, name, servers, lambda server: (server.peak_bytes() - empty[server]) / elements)
+            _record(results, name, servers, lambda server: (server.resident_bytes() - empty[server]) / count)
+            _record(results, name + AT_THE_PEAK, servers, lambda server: (server.peak_bytes() - empty[server]) / count)
 
-    for name, data in COLLECTIONS.items():
+    for name, data in ITEMS.items():
         for _ in range(min(plan.rounds, MOST_ROUNDS)):
             measure(name, data)
-    sizes = f"{plan.collections:,} small collections of {SMALL_ELEMENTS} elements, or one of {plan.collections:,} elements."
-    print_title("Memory of collections", f"Resident memory beyond that of the empty server. {sizes}")
-    print_comparison("bytes per element", at_rest, ".1f")
-    print_comparison("bytes per element at the peak", peak, ".1f")
-    return {"at_rest": at_rest, "peak": peak}
+    sizes = f"{plan.items:,} items; a quarter as many sessions and small collections."
+    print_title("Memory of an item", f"Resident memory beyond that of the empty server. {sizes}")
+    print_comparison("bytes for one", results, ".1f")
+    return results
 
 
 def start(session: Session, plan: Plan) -> Results[float]:

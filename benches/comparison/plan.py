@@ -19,7 +19,7 @@ class Plan:
     joining_requests: int = 10_000
     joining_rounds: int = 10
     memory_keys: tuple[int, ...] = (100_000, 1_000_000)
-    collections: int = 1_000_000
+    items: int = 1_000_000
     start_keys: int = 1_000_000
     # How long a server must be idle before its memory is read. TinyKV gives memory back after two pauses of a second.
     idle_seconds: float = 2.5
@@ -49,7 +49,7 @@ SMOKE = Plan(
     joining_requests=200,
     joining_rounds=1,
     memory_keys=(2000,),
-    collections=2000,
+    items=2000,
     start_keys=2000,
     idle_seconds=0,
     watched_seconds=0.1,

@@ -6,6 +6,7 @@ from statistics import median
 from ..beyond_memory import VALUE_BYTES as LARGE_VALUE_BYTES
 from ..data import VALUE_BYTES
 from ..failover import CUT, KILL
+from ..memory import AT_THE_PEAK, ITEMS
 from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
 from ..tables import Figures, mean_ratio, ratio, ratios_by_round, with_spread
@@ -129,9 +130,20 @@ def beyond_memory(part: Measured) -> list[str]:
 
 
 def memory(part: Measured) -> list[str]:
-    """A column for each server."""
-    rows = [[row, *(f"{median(each):,.0f}" for each in figures.values())] for row, figures in part.figures().items()]
-    return table(["resident", *map(product, [*part.rivals, part.tinykv])], rows)
+    """A line for each kind of item, with TinyKV's ratios to the better rival."""
+    figures = part.figures()
+
+    def to_the_better(row: str) -> float:
+        return median(figures[row][part.tinykv]) / min(median(figures[row][rival]) for rival in part.rivals)
+
+    rows, ratios = [], [(to_the_better(row), to_the_better(row + AT_THE_PEAK)) for row in ITEMS]
+    for row, (at_rest, peak) in zip(ITEMS, ratios, strict=True):
+        ours = median(figures[row + AT_THE_PEAK][part.tinykv])
+        rows.append([row, *(f"{median(each):,.0f}" for each in figures[row].values()), f"{at_rest:.2f}", f"{ours:,.0f}", f"{peak:.1f}"])
+    at_rest, peak = (mean_ratio(column) for column in zip(*ratios, strict=True))
+    rows.append(["**geometric mean**", *[""] * (len(part.rivals) + 1), f"**{at_rest:.2f}**", "", f"**{peak:.1f}**"])
+    head = ["bytes for one", *map(product, [*part.rivals, part.tinykv]), "to the better", "at the peak", "to the better"]
+    return [*table(head, rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
 
 
 OF_PARTS: dict[str, Callable[[Measured], list[str]]] = {

@@ -12,7 +12,7 @@ from ..plan import SMOKE, Plan
 from ..promise import same_promise
 from ..session import Session
 
-FULL = Plan(rounds=3, requests=50_000, memory_keys=(1_000_000,))
+FULL = Plan(rounds=3, requests=50_000)
 
 
 @dataclass(frozen=True)
@@ -39,5 +39,5 @@ PARTS = {
     "placed": Part(cluster.six_nodes, (REDIS,)),
     "one-node": Part(speed.single, (REDIS,), {"rows": ("mean",), "requests": 40_000}),
     "beyond-memory": Part(beyond_memory, (KVROCKS,), {"requests": 20_000}),
-    "memory": Part(memory.memory, (REDIS, VALKEY), {"rounds": 1}),
+    "memory": Part(memory.items, (REDIS, VALKEY), {"rounds": 1}),
 }
