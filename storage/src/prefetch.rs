@@ -16,8 +16,13 @@ pub const WARM_KEYS: usize = 16;
 /// Asks for the bytes of an object.
 #[inline(always)]
 pub(crate) fn object<T: ?Sized>(object: &T) {
-    let start: *const u8 = std::ptr::from_ref(object).cast();
-    let bytes = size_of_val(object).min(MOST_BYTES);
+    bytes(std::ptr::from_ref(object).cast(), size_of_val(object));
+}
+
+/// Asks for bytes that need not all exist, such as those of an object whose size is written in it.
+#[inline(always)]
+pub(crate) fn bytes(start: *const u8, bytes: usize) {
+    let bytes = bytes.min(MOST_BYTES);
     for offset in (0..bytes).step_by(LINE_BYTES) {
         line(start.wrapping_add(offset));
     }

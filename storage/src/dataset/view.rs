@@ -476,7 +476,7 @@ impl<'a> View<'a> {
                 return Ok(None);
             }
         }
-        self.dataset.note_cold_use(self.physical, key);
+        self.dataset.note_cold_use(self.physical, key, &stored);
         Ok(Some(Object::disk(stored, object, self.now_ms)))
     }
 

@@ -13,7 +13,7 @@ use super::memory::database::Database;
 use super::memory::entry::Entry;
 use crate::prefetch::{self, WARM_KEYS};
 use crate::random;
-use crate::types::table::{Keyed, LookupStage};
+use crate::types::table::LookupStage;
 use crate::types::{KeyHasher, Kind, Layout, Set, SortedSet};
 
 /// The key of a command that is about to run, and the arguments after the key.
@@ -71,8 +71,9 @@ impl Database {
             .map(|&(position, args)| self.slot(position.slot).map(|slot| (slot, position, args)));
         at.extend(slots.flatten());
         for step in LookupStage::TO_HASHES {
-            at.iter()
-                .for_each(|&(slot, position, _)| slot.prefetch(step, position.hash));
+            at.iter().for_each(|&(slot, position, _)| {
+                slot.prefetch(step, position.hash, Entry::prefetch)
+            });
         }
         if writes {
             positions
@@ -89,7 +90,7 @@ impl Database {
         let mut entries: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for (place, args) in places {
             if let Some(entry) = place.entry() {
-                Keyed::prefetch(entry);
+                entry.prefetch();
                 entries.push((entry, args));
             }
         }

@@ -161,7 +161,8 @@ impl LsmOptions {
     /// short, because the log is dropped after checkpoints.
     pub fn raft() -> Self {
         Self {
-            cache_bytes: 2 * 1024 * 1024,
+            // The log is read in order, so a few blocks are enough. They stay in memory long after their entries are gone.
+            cache_bytes: 512 * 1024,
             memtable_bytes: 256 * 1024 * 1024,
             ingests: false,
             block_bytes: 32 * 1024,

@@ -12,6 +12,8 @@
 //! | `kind`, `item`, `limits`, `hasher` | the list of types, and encodings; an element; when flat becomes large; the keyed hash |
 //! | [`listpack`], `intset` | the flat representations |
 //! | [`table`] | entries by keyed hash, in order of hashes |
+//! | `arena`, `element_table` | the elements of a large set, hash or sorted set: their bytes, and their table |
+//! | `multiset` | the order of expiries |
 //! | `edit` | the context of a change, which also collects its records |
 //! | `codec` | what the RDB encodings of all types share |
 //! | `room` | copies that take as much memory as the original |
@@ -22,10 +24,12 @@
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in chunks |
 
+mod arena;
 pub mod bloom;
 pub(crate) mod codec;
 mod drawn;
 mod edit;
+mod element_table;
 mod hash;
 mod hasher;
 mod intset;
@@ -35,6 +39,7 @@ mod kind;
 mod limits;
 mod list;
 pub mod listpack;
+mod multiset;
 mod murmur;
 mod quicklist;
 mod ranked;
@@ -64,6 +69,7 @@ pub(crate) use kind::collected;
 pub use kind::{Encoding, Kind, parse_int};
 pub use limits::Limits;
 pub use list::{End, List, ListBackIter, ListIter, ListRef};
+pub(crate) use multiset::Multiset;
 pub use murmur::murmur64a;
 pub use quicklist::QuickList;
 pub(crate) use quicklist::{JOINED_MAX_BYTES, ListEnds};
@@ -143,6 +149,11 @@ pub(crate) trait Large: Sized {
 
     /// Bytes allocated, without the key's own. O(1).
     fn memory_bytes(&self) -> usize;
+
+    /// At least the bytes of its elements' records, without their keys' hashes. O(1).
+    fn content_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
 
     /// The work of going through up to `elements` of them. A small element counts 1, and a long one more.
     fn work(&self, elements: usize) -> usize {

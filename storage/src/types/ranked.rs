@@ -3,6 +3,8 @@
 //!
 //! Leaves are arrays of about a hundred entries that grow by a little at a time: nearly all memory is entries. Iterating walks
 //! from array to array by rank, so that no leaf has to know its neighbours.
+//!
+//! The members' bytes are in an [`Arena`], which the methods are given. An entry must leave the tree before its member leaves the arena.
 
 mod node;
 #[cfg(test)]
@@ -10,48 +12,61 @@ mod tests;
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use std::sync::Arc;
 
-use super::table::Keyed;
-use crate::prefetch;
+use super::arena::{Address, Arena};
 use node::{Ends, EntryLocator, Inner, Node, Sibling, build};
 
-/// A member and its score.
-#[derive(Clone, Debug)]
+/// A score, and where its member is. Twelve bytes.
+#[derive(Clone, Copy, Debug)]
+#[repr(C, packed(4))]
 pub(super) struct Ranked {
     /// Never NaN.
     pub(super) score: f64,
-    /// Shared by the tree and the table of members.
-    pub(super) member: Arc<[u8]>,
+    pub(super) address: Address,
 }
 
 impl Ranked {
+    #[inline]
+    pub(super) fn member(self, arena: &Arena) -> Member<'_> {
+        Member::At(arena, self.address)
+    }
+
     /// True if it sorts before `member` with `score`.
     #[inline]
-    pub(super) fn is_before(&self, score: f64, member: &[u8]) -> bool {
-        order(self.score, &self.member, score, member) == Ordering::Less
+    fn is_before(self, arena: &Arena, score: f64, member: Member<'_>) -> bool {
+        order(self.score, self.member(arena), score, member).is_lt()
     }
 }
 
-impl Keyed for Ranked {
-    #[inline]
-    fn key(&self) -> &[u8] {
-        &self.member
-    }
+/// A member that is read only when it is needed. Reading it is a cache miss, and scores decide most comparisons.
+#[derive(Clone, Copy)]
+pub(super) enum Member<'a> {
+    Bytes(&'a [u8]),
+    At(&'a Arena, Address),
+}
 
+impl<'a> Member<'a> {
     #[inline]
-    fn prefetch(&self) {
-        prefetch::object(&*self.member);
+    pub(super) fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::At(arena, address) => arena.get(address).key,
+        }
     }
 }
 
 /// Compares two members by score, then by bytes. The two zeros are equal.
 #[inline]
-pub(super) fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> Ordering {
+pub(super) fn order(
+    score: f64,
+    member: Member<'_>,
+    other_score: f64,
+    other: Member<'_>,
+) -> Ordering {
     match score.partial_cmp(&other_score) {
         Some(Ordering::Less) => Ordering::Less,
         Some(Ordering::Greater) => Ordering::Greater,
-        _ => member.cmp(other),
+        _ => member.bytes().cmp(other.bytes()),
     }
 }
 
@@ -66,10 +81,10 @@ pub(super) struct Ranking {
 
 impl Ranking {
     /// A tree of entries that are in order already.
-    pub(super) fn from_sorted(entries: Vec<Ranked>) -> Self {
+    pub(super) fn from_sorted(entries: Vec<Ranked>, arena: &Arena) -> Self {
         let len = entries.len();
         let mut bytes = 0;
-        let root = build(entries, &mut bytes);
+        let root = build(entries, arena, &mut bytes);
         Self { root, len, bytes }
     }
 
@@ -85,12 +100,12 @@ impl Ranking {
     }
 
     /// Adds an entry that is not there.
-    pub(super) fn insert(&mut self, entry: Ranked) {
+    pub(super) fn insert(&mut self, entry: Ranked, arena: &Arena) {
         let ends = Ends {
             first: true,
             last: true,
         };
-        let sibling = self.root.insert(entry, ends, &mut self.bytes);
+        let sibling = self.root.insert(entry, ends, arena, &mut self.bytes);
         if let Some(sibling) = sibling {
             let node = std::mem::take(&mut self.root);
             let mut root = Inner::default();
@@ -108,17 +123,26 @@ impl Ranking {
     }
 
     /// Removes the entry of this member, whose score this is.
-    pub(super) fn remove(&mut self, score: f64, member: &[u8]) -> Option<Ranked> {
-        self.take(EntryLocator::Member(score, member))
+    pub(super) fn remove(&mut self, score: f64, member: &[u8], arena: &Arena) -> Option<Ranked> {
+        self.take(EntryLocator::Member(score, Member::Bytes(member)), arena)
     }
 
     /// Removes the entry at `rank`.
-    pub(super) fn remove_at(&mut self, rank: usize) -> Option<Ranked> {
-        self.take(EntryLocator::Rank(rank))
+    pub(super) fn remove_at(&mut self, rank: usize, arena: &Arena) -> Option<Ranked> {
+        self.take(EntryLocator::Rank(rank), arena)
     }
 
-    fn take(&mut self, place: EntryLocator<'_>) -> Option<Ranked> {
-        let taken = self.root.take(place, &mut self.bytes)?;
+    /// Notes that a member has moved to the address of `moved`. Its old address must still be valid.
+    pub(super) fn set_address(&mut self, moved: Ranked, arena: &Arena) {
+        let found = self.root.find_mut(moved.score, moved.member(arena), arena);
+        debug_assert!(found.is_some(), "the tree has every member");
+        if let Some(entry) = found {
+            *entry = moved;
+        }
+    }
+
+    fn take(&mut self, place: EntryLocator<'_>, arena: &Arena) -> Option<Ranked> {
+        let taken = self.root.take(place, arena, &mut self.bytes)?;
         self.len -= 1;
         while let Node::Inner(inner) = &mut self.root
             && inner.children.len() == 1
@@ -131,11 +155,18 @@ impl Ranking {
     }
 
     /// The length of the leading run of entries for which `before` is true. It must be false for all later entries.
-    pub(super) fn count_while(&self, before: impl Fn(&Ranked) -> bool) -> usize {
+    pub(super) fn count_while(
+        &self,
+        arena: &Arena,
+        before: impl Fn(f64, Member<'_>) -> bool,
+    ) -> usize {
         let (mut node, mut count) = (&self.root, 0);
         loop {
             match node {
-                Node::Leaf(entries) => return count + entries.partition_point(before),
+                Node::Leaf(entries) => {
+                    return count
+                        + entries.partition_point(|it| before(it.score, it.member(arena)));
+                }
                 Node::Inner(inner) => {
                     let at = inner.child_where(&before);
                     count += inner.counts.iter().take(at).sum::<usize>();
@@ -149,8 +180,11 @@ impl Ranking {
     }
 
     /// How many entries sort before this member.
-    pub(super) fn rank(&self, score: f64, member: &[u8]) -> usize {
-        self.count_while(|entry| entry.is_before(score, member))
+    pub(super) fn rank(&self, score: f64, member: &[u8], arena: &Arena) -> usize {
+        let member = Member::Bytes(member);
+        self.count_while(arena, |other_score, other| {
+            order(other_score, other, score, member).is_lt()
+        })
     }
 
     /// The entry at `rank`.

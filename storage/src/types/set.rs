@@ -1,19 +1,21 @@
 //! Sets: members, each once.
 
+use super::arena::Element;
 use super::codec::{self, Dialect, string};
 use super::drawn::DrawNumbers;
 use super::edit::Edit;
+use super::element_table::ElementTable;
 use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::{Cursors, HashRange, Keyed, LookupStage, Table, TableOrder};
+use super::table::{Cursors, HashRange, LookupStage, TableOrder};
 use super::{
     Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, ValueDigest,
     check_len, count_absent, digest, mean_bytes, split_key, unordered,
 };
+use crate::Result;
 use crate::level::Level;
-use crate::{Result, prefetch};
 
 /// A set.
 pub enum Set {
@@ -39,28 +41,11 @@ pub enum SetRef<'a> {
 /// A large set.
 #[derive(Clone, Default)]
 pub struct SetTable {
-    members: Table<SetMember>,
-    /// Allocated by the table and by each member.
-    bytes: usize,
+    members: ElementTable,
     /// For a part: the number of members that are only on disk.
     absent: usize,
     /// The ranges of hashes in which no member is absent.
     complete: Vec<HashRange>,
-}
-
-#[derive(Clone)]
-struct SetMember(Box<[u8]>);
-
-impl Keyed for SetMember {
-    #[inline]
-    fn key(&self) -> &[u8] {
-        &self.0
-    }
-
-    #[inline]
-    fn prefetch(&self) {
-        prefetch::object(&*self.0);
-    }
 }
 
 impl Default for Set {
@@ -267,7 +252,7 @@ impl<'a> SetRef<'a> {
                 let drawn = table.draw(random);
                 debug_assert!(drawn.is_ok(), "a part has what is drawn from it");
                 let (_, member) = drawn.ok().flatten()?;
-                Some(Item::Bytes(&member.0))
+                Some(Item::Bytes(member))
             }
         }
     }
@@ -283,7 +268,7 @@ impl<'a> SetRef<'a> {
             }
         };
         let drawn = drawn.into_iter().flatten();
-        drawn.map(|(hash, member)| (hash, member.key()))
+        drawn.map(|(hash, member)| (hash, member.key))
     }
 
     /// Continues a scan from a cursor (0: from the start) over about `count` members. Returns the next cursor, 0 at the end. A flat set is
@@ -292,9 +277,11 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
             Self::Table(table, _) => {
-                let (next, members) = table.members.scan_cursor(cursor, count, cursors);
-                let items = members.into_iter().map(|member| Item::Bytes(&member.0));
-                (next, items.collect())
+                let (next, members) = table.members.scan(cursor, count, cursors);
+                (
+                    next,
+                    members.map(|member| Item::Bytes(member.key)).collect(),
+                )
             }
         }
     }
@@ -306,7 +293,7 @@ pub struct SetIter<'a>(Source<'a>);
 enum Source<'a> {
     Intset(IntsetRef<'a>, usize),
     Listpack(listpack::Iter<'a>),
-    Table(Box<dyn Iterator<Item = &'a SetMember> + 'a>),
+    Table(Box<dyn Iterator<Item = Element<'a>> + 'a>),
 }
 
 impl<'a> Iterator for SetIter<'a> {
@@ -321,7 +308,7 @@ impl<'a> Iterator for SetIter<'a> {
                 Some(Item::Int(number))
             }
             Source::Listpack(members) => members.next(),
-            Source::Table(members) => members.next().map(|member| Item::Bytes(&member.0)),
+            Source::Table(members) => members.next().map(|member| Item::Bytes(member.key)),
         }
     }
 }
@@ -332,17 +319,15 @@ impl SetTable {
         for element in elements {
             let (key, _) = element?;
             let (hash, member) = split_key(&key)?;
-            table.add(hash, member);
+            table.members.insert(hash, member, &[]);
         }
         Ok(table)
     }
 
     /// Draws a member at random, with its hash. On a part, it fails if the draw needs absent members.
-    fn draw(
-        &self,
-        random: &mut dyn FnMut() -> u64,
-    ) -> Result<Option<(u32, &SetMember)>, HashRange> {
-        self.members.draw(self.absent, &self.complete, random)
+    fn draw(&self, random: &mut dyn FnMut() -> u64) -> Result<Option<(u32, &[u8])>, HashRange> {
+        let drawn = self.members.draw(self.absent, &self.complete, random)?;
+        Ok(drawn.map(|(hash, member)| (hash, member.key)))
     }
 
     fn insert(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
@@ -351,14 +336,9 @@ impl SetTable {
             return false;
         }
         edit.put(hash, member, &[]);
-        self.add(hash, member);
+        self.members.insert(hash, member, &[]);
+        self.members.compact(edit, |_, _| ());
         true
-    }
-
-    /// Adds a new member in memory only.
-    fn add(&mut self, hash: u32, member: &[u8]) {
-        let change = self.members.insert(hash, SetMember(member.into()));
-        self.bytes = (self.bytes + member.len()).wrapping_add_signed(change);
     }
 
     fn remove(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
@@ -366,20 +346,18 @@ impl SetTable {
         let was_there = self.forget(hash, member);
         if was_there {
             edit.delete(hash, member);
-            if edit.limits().tables_merge {
-                let change = self.members.merge_around(hash);
-                self.bytes = self.bytes.wrapping_add_signed(change);
-            }
+            self.members.merge_around(hash, edit);
+            self.members.compact(edit, |_, _| ());
         }
         was_there
     }
 
     /// Removes a member in memory only. True if it was there.
     fn forget(&mut self, hash: u32, member: &[u8]) -> bool {
-        let Some((removed, change)) = self.members.remove(hash, member) else {
+        let Some((address, _)) = self.members.find(hash, member) else {
             return false;
         };
-        self.bytes = (self.bytes - removed.0.len()).wrapping_add_signed(change);
+        self.members.remove(hash, address);
         true
     }
 }
@@ -392,7 +370,11 @@ impl Large for SetTable {
     }
 
     fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.bytes
+        size_of::<Self>() + self.members.memory_bytes()
+    }
+
+    fn content_bytes(&self) -> usize {
+        self.members.arena().content_bytes()
     }
 
     fn meta(&self, out: &mut Vec<u8>) {
@@ -419,18 +401,18 @@ impl Large for SetTable {
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
         let Drawn::Taken(taken) = draw.drawn else {
             return draw.missing_of(self.len(), |random| {
-                Ok(self.draw(random)?.map(|(_, member)| &member.0[..]))
+                Ok(self.draw(random)?.map(|(_, member)| member))
             });
         };
         let mut numbers = DrawNumbers::of(draw);
         let mut rest = self.clone();
         for to_draw in (1..=taken).rev() {
             let (hash, member) = match rest.draw(&mut || numbers.next()) {
-                Ok(Some((hash, member))) => (hash, member.0.clone()),
+                Ok(Some((hash, member))) => (hash, member.to_vec()),
                 Ok(None) => break,
                 Err(missing) => return numbers.missing(missing, rest.len(), to_draw),
             };
-            rest.members.remove(hash, &member);
+            rest.forget(hash, &member);
         }
         Vec::new()
     }
@@ -440,7 +422,7 @@ impl Large for SetTable {
         if record.is_none() {
             self.forget(hash, member);
         } else if self.members.find(hash, member).is_none() {
-            self.add(hash, member);
+            self.members.insert(hash, member, &[]);
         }
         Ok(())
     }
@@ -450,7 +432,7 @@ impl Large for SetTable {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for SetMember(member) in self.members.iter() {
+        for Element { key: member, .. } in self.members.iter() {
             edit.put(edit.hash(member), member, &[]);
         }
     }
@@ -462,7 +444,7 @@ impl Large for SetTable {
 
     fn digest(&self) -> u64 {
         let members = self.members.iter();
-        members.fold(0, |sum, member| sum.wrapping_add(digest(&member.0)))
+        members.fold(0, |sum, member| sum.wrapping_add(digest(member.key)))
     }
 }
 

@@ -1,6 +1,8 @@
 //! Entries by keyed hash, walked in order of hashes: extendible hashing (Fagin and others, 1979) over small segments. The keys
 //! of a slot are in such a table, and so are the members of large sets, hashes and sorted sets.
 //!
+//! The table does not know the keys: as with hashbrown's `HashTable`, the caller passes a test or an order.
+//!
 //! A table starts as one segment: a pair of dense arrays that grow in small steps. Power-of-two tables would leave a third of their places
 //! empty on average, and their outgrown allocations are too small to reuse. A full segment splits in two by the next upper bit of the hash.
 //! So growth never moves more than one segment, even when all keys of a cluster share a hash tag. The segments in prefix order give the
@@ -15,15 +17,6 @@ pub use self::draw::HashRange;
 pub(crate) use self::draw::drawn_from;
 use super::room::clone_with_room;
 use crate::prefetch;
-
-/// An entry of a table, which is found by its key.
-pub trait Keyed {
-    /// The bytes whose hash is the entry's.
-    fn key(&self) -> &[u8];
-
-    /// Prefetches the memory that the entry owns, without reading it.
-    fn prefetch(&self);
-}
 
 /// In which order the entries of a table come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,10 +64,10 @@ impl LookupStage {
 const SEGMENT_MAX_ENTRIES: usize = 64;
 /// The directory stops doubling here; segments grow instead. 2^24 segments hold billions of keys.
 const MAX_DEPTH: u32 = 24;
-/// A full segment grows by its length divided by this.
-const GROWTH_PARTS: usize = 8;
-/// The fewest entries by which a full segment grows.
-const GROWTH_MIN_ENTRIES: usize = 4;
+/// A full segment grows to the next multiple of this. Its arrays then fill the allocator's size classes.
+const GROWTH_ENTRIES: usize = 8;
+/// A segment with fewer entries grows in half steps. Most slots of a small database have one or two keys.
+const FEW_ENTRIES: usize = 16;
 /// A segment gives memory back when it uses less than its capacity divided by this.
 const SHRINK_BELOW: usize = 4;
 /// Hashes compared at a time: a width that the compiler turns into vector instructions.
@@ -147,7 +140,7 @@ impl<'a, T> Probable<'a, T> {
     }
 }
 
-impl<T: Keyed> Segment<T> {
+impl<T> Segment<T> {
     /// All entries, in no particular order.
     pub fn iter(&self) -> std::slice::Iter<'_, T> {
         self.entries.iter()
@@ -158,10 +151,10 @@ impl<T: Keyed> Segment<T> {
         self.hashes.iter().copied().zip(&self.entries)
     }
 
-    /// All entries with their hashes, ordered by hash and then by key.
-    fn sorted(&self) -> Vec<(u32, &T)> {
-        let mut entries: Vec<(u32, &T)> = self.hashed().collect();
-        entries.sort_unstable_by(by_hash);
+    /// The entries from hash `from` on with their hashes, ordered by hash and then by key.
+    fn sorted(&self, from: u32, by_key: impl Fn(&T, &T) -> Ordering) -> Vec<(u32, &T)> {
+        let mut entries: Vec<(u32, &T)> = self.hashed().filter(|(hash, _)| *hash >= from).collect();
+        entries.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| by_key(x, y)));
         entries
     }
 
@@ -187,15 +180,11 @@ impl<T: Keyed> Segment<T> {
     }
 
     #[inline]
-    fn place(&self, hash: u32, key: &[u8]) -> Option<usize> {
+    fn place(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<usize> {
         let mut from = 0;
         loop {
             let place = self.next_place(hash, from)?;
-            if self
-                .entries
-                .get(place)
-                .is_some_and(|entry| entry.key() == key)
-            {
+            if self.entries.get(place).is_some_and(&is_it) {
                 return Some(place);
             }
             from = place + 1;
@@ -207,7 +196,7 @@ impl<T: Keyed> Segment<T> {
     fn push(&mut self, hash: u32, entry: T) -> isize {
         let before = self.allocated_bytes();
         if self.entries.len() == self.entries.capacity() {
-            let more = (self.entries.len() / GROWTH_PARTS).max(GROWTH_MIN_ENTRIES);
+            let more = room_for(self.entries.len() + 1) - self.entries.len();
             self.hashes.reserve_exact(more);
             self.entries.reserve_exact(more);
         }
@@ -248,7 +237,7 @@ impl<T: Keyed> Segment<T> {
         }
         let before = self.allocated_bytes() as isize;
         // Room for half as many again, or a removal and an insertion in turn would move everything each time.
-        let room = self.entries.len() + self.entries.len() / 2;
+        let room = room_for(self.entries.len() + self.entries.len() / 2);
         self.hashes.shrink_to(room);
         self.entries.shrink_to(room);
         self.allocated_bytes() as isize - before
@@ -259,8 +248,12 @@ impl<T: Keyed> Segment<T> {
     }
 }
 
-fn by_hash<T: Keyed>((a, x): &(u32, &T), (b, y): &(u32, &T)) -> Ordering {
-    a.cmp(b).then_with(|| x.key().cmp(y.key()))
+/// The capacity of a segment with this many entries.
+fn room_for(entries: usize) -> usize {
+    match entries {
+        ..=FEW_ENTRIES => entries.next_multiple_of(GROWTH_ENTRIES / 2),
+        _ => entries.next_multiple_of(GROWTH_ENTRIES),
+    }
 }
 
 impl<T> Default for Table<T> {
@@ -269,7 +262,7 @@ impl<T> Default for Table<T> {
     }
 }
 
-impl<T: Keyed> Table<T> {
+impl<T> Table<T> {
     /// True without entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -307,18 +300,18 @@ impl<T: Keyed> Table<T> {
         }
     }
 
-    /// The entry of this key.
+    /// The entry with this hash that passes the test.
     #[inline]
-    pub fn find(&self, hash: u32, key: &[u8]) -> Option<&T> {
+    pub fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&T> {
         let segment = self.segment(hash)?;
-        segment.entries.get(segment.place(hash, key)?)
+        segment.entries.get(segment.place(hash, is_it)?)
     }
 
-    /// The entry of this key, to be changed; its key must stay.
+    /// As [`Self::find`], for a change that keeps the hash.
     #[inline]
-    pub fn find_mut(&mut self, hash: u32, key: &[u8]) -> Option<&mut T> {
+    pub fn find_mut(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         let segment = self.segment_mut(hash)?;
-        let place = segment.place(hash, key)?;
+        let place = segment.place(hash, is_it)?;
         segment.entries.get_mut(place)
     }
 
@@ -332,9 +325,10 @@ impl<T: Keyed> Table<T> {
         })
     }
 
-    /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived.
+    /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived. `owned` prefetches the
+    /// memory that an entry owns.
     #[inline]
-    pub fn prefetch(&self, step: LookupStage, hash: u32) {
+    pub fn prefetch(&self, step: LookupStage, hash: u32, owned: impl FnOnce(&T)) {
         match (step, self) {
             (LookupStage::Directory, Self::Many(directory)) => prefetch::object(&**directory),
             (LookupStage::Prefix, Self::Many(directory)) => directory.prefetch_prefix(hash),
@@ -357,7 +351,7 @@ impl<T: Keyed> Table<T> {
             }
             (LookupStage::Entry, _) => {
                 if let Some(entry) = self.probable(hash).and_then(Probable::entry) {
-                    entry.prefetch();
+                    owned(entry);
                 }
             }
         }
@@ -408,9 +402,9 @@ impl<T: Keyed> Table<T> {
     }
 
     /// Takes an entry out. Also returns the change in the segments' bytes.
-    pub fn remove(&mut self, hash: u32, key: &[u8]) -> Option<(T, isize)> {
+    pub fn remove(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<(T, isize)> {
         let segment = self.segment_mut(hash)?;
-        let (_, entry) = segment.swap_remove(segment.place(hash, key)?);
+        let (_, entry) = segment.swap_remove(segment.place(hash, is_it)?);
         let change = segment.shrink();
         self.count(-1);
         Some((entry, change))
@@ -444,15 +438,11 @@ impl<T: Keyed> Table<T> {
         self.segments_from(0).flat_map(Segment::iter)
     }
 
-    /// All entries.
-    pub fn iter_in(&self, order: TableOrder) -> Box<dyn Iterator<Item = &T> + '_> {
-        match order {
-            TableOrder::Any => Box::new(self.iter()),
-            TableOrder::Common => {
-                let segments = self.segments_from(0);
-                Box::new(segments.flat_map(Segment::sorted).map(|(_, entry)| entry))
-            }
-        }
+    /// All entries, ordered by hash and then by key.
+    pub fn sorted(&self, by_key: impl Fn(&T, &T) -> Ordering) -> impl Iterator<Item = &T> {
+        let segments = self.segments_from(0);
+        let entries = segments.flat_map(move |segment| segment.sorted(0, &by_key));
+        entries.map(|(_, entry)| entry)
     }
 
     /// The segments that hold the hashes from `hash` on, in ascending order of hashes.
@@ -462,13 +452,16 @@ impl<T: Keyed> Table<T> {
 
     /// About `count` entries from hash `from` on, ordered by hash and then by key. Entries with the same hash are never split between
     /// calls. Also returns the hash to continue from, or `None` at the end.
-    pub fn scan(&self, from: u32, count: usize, cursors: Cursors) -> (Option<u32>, Vec<&T>) {
+    pub fn scan(
+        &self,
+        from: u32,
+        count: usize,
+        cursors: Cursors,
+        by_key: impl Fn(&T, &T) -> Ordering,
+    ) -> (Option<u32>, Vec<&T>) {
         let (mut found, mut last) = (Vec::new(), None);
         for segment in self.segments_from(from) {
-            let mut entries: Vec<(u32, &T)> =
-                segment.hashed().filter(|(hash, _)| *hash >= from).collect();
-            entries.sort_unstable_by(by_hash);
-            for (hash, entry) in entries {
+            for (hash, entry) in segment.sorted(from, &by_key) {
                 if found.len() >= count && last.is_some_and(|last| last != hash) {
                     return (Some(hash), found);
                 }
@@ -482,20 +475,6 @@ impl<T: Keyed> Table<T> {
             }
         }
         (None, found)
-    }
-
-    /// [`Self::scan`] with a client's cursor, which is 0 at the start and at the end.
-    pub(super) fn scan_cursor(
-        &self,
-        cursor: u64,
-        count: usize,
-        cursors: Cursors,
-    ) -> (u64, Vec<&T>) {
-        let Ok(from) = u32::try_from(cursor) else {
-            return (0, Vec::new());
-        };
-        let (next, entries) = self.scan(from, count, cursors);
-        (next.map_or(0, u64::from), entries)
     }
 
     /// The segments that hold the hashes from `first` to `last`, in ascending order of hashes.
@@ -514,7 +493,7 @@ impl<T: Keyed> Table<T> {
     }
 }
 
-impl<T: Keyed> SegmentDirectory<T> {
+impl<T> SegmentDirectory<T> {
     #[inline]
     fn prefix(hash: u32, depth: u32) -> usize {
         // In 64 bits, because `depth` may be 0.
@@ -564,7 +543,12 @@ impl<T: Keyed> SegmentDirectory<T> {
                 return change;
             }
             let bit = 1u32 << (32 - depth);
-            let mut upper = Segment::default();
+            // All segments of a table grow at the same pace. In steps, they would leave one size class after the other nearly empty,
+            // and the allocator could give none of its pages back. That takes more memory than room for a full segment does.
+            let mut upper = Segment {
+                hashes: Vec::with_capacity(SEGMENT_MAX_ENTRIES),
+                entries: Vec::with_capacity(SEGMENT_MAX_ENTRIES),
+            };
             change += full.extract(
                 |hash, _| hash & bit != 0,
                 |hash, entry| {
@@ -617,17 +601,17 @@ mod tests {
     use super::*;
     use crate::types::KeyHasher;
 
-    #[derive(Clone, Debug, PartialEq)]
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
     pub(super) struct Entry(Vec<u8>);
 
-    impl Keyed for Entry {
-        fn key(&self) -> &[u8] {
+    impl Entry {
+        pub(super) fn key(&self) -> &[u8] {
             &self.0
         }
+    }
 
-        fn prefetch(&self) {
-            prefetch::object(self.0.as_slice());
-        }
+    pub(super) fn has(key: &[u8]) -> impl Fn(&Entry) -> bool {
+        move |entry| entry.key() == key
     }
 
     pub(super) fn entry(key: &[u8]) -> Entry {
@@ -643,10 +627,10 @@ mod tests {
             .map(|n| format!("key:{n}").into_bytes())
             .collect();
         for key in &keys {
-            assert!(table.find(hasher.hash(key), key).is_none());
+            assert!(table.find(hasher.hash(key), has(key)).is_none());
             bytes += table.insert(hasher.hash(key), entry(key));
             assert_eq!(
-                table.find(hasher.hash(key), key).map(Entry::key),
+                table.find(hasher.hash(key), has(key)).map(Entry::key),
                 Some(&key[..])
             );
         }
@@ -675,10 +659,10 @@ mod tests {
                 .count()
         );
         for key in &keys {
-            let (taken, change) = table.remove(hasher.hash(key), key).unwrap();
+            let (taken, change) = table.remove(hasher.hash(key), has(key)).unwrap();
             bytes += change;
             assert_eq!(taken.key(), &key[..]);
-            assert!(table.remove(hasher.hash(key), key).is_none());
+            assert!(table.remove(hasher.hash(key), has(key)).is_none());
         }
         assert_eq!((table.len(), bytes), (0, table.allocated_bytes() as isize));
         assert!(bytes < 25_000, "empty tables keep no buckets: {bytes}");
@@ -693,7 +677,7 @@ mod tests {
         assert_eq!(table.with_hash(42).count(), 3000);
         assert_eq!(table.with_hash(43).count(), 0);
         for n in 0..3000u32 {
-            assert!(table.find(42, &n.to_le_bytes()).is_some());
+            assert!(table.find(42, has(&n.to_le_bytes())).is_some());
         }
     }
 
@@ -726,9 +710,9 @@ mod tests {
                 table.insert(hasher.hash(&key), entry(&key));
             }
             for key in (1000..once).map(u32::to_le_bytes) {
-                table.remove(hasher.hash(&key), &key);
+                table.remove(hasher.hash(&key), has(&key));
             }
-            std::iter::successors(Some(0), |&from| table.scan(from, 10, cursors).0)
+            std::iter::successors(Some(0), |&from| table.scan(from, 10, cursors, Ord::cmp).0)
                 .collect::<Vec<_>>()
         };
         assert_eq!(walk(1000, Cursors::Common).len(), 100);
@@ -750,7 +734,7 @@ mod tests {
         for count in [1, 10, 1000, 10_000] {
             let (mut from, mut keys) = (0, Vec::new());
             loop {
-                let (next, found) = table.scan(from, count, Cursors::Common);
+                let (next, found) = table.scan(from, count, Cursors::Common, Ord::cmp);
                 keys.extend(found.iter().map(|entry| entry.key().to_vec()));
                 match next {
                     Some(next) => from = next,

@@ -6,13 +6,14 @@ mod tree;
 
 use std::ops::{Bound, Range};
 
+use super::arena::{Arena, Element};
 use super::codec::{self, Dialect, old, string};
 use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
-use super::ranked::{self, Ranked, order};
-use super::table::{Cursors, Keyed, TableOrder};
+use super::ranked::{self, Member, order};
+use super::table::{Cursors, TableOrder};
 use super::{
     Collection, DigestFn, Large, Layout, Parts, ValueDigest, mean_bytes, score, unordered,
 };
@@ -164,18 +165,12 @@ impl SortedSet {
         if let Self::Listpack(listpack) = self {
             edit.begin();
             let pairs = SortedSetRef::Listpack(listpack.as_ref()).iter();
-            let mut entries = Vec::with_capacity(pairs.len());
+            let mut tree = Box::<ZSetTree>::default();
             let mut buffer = itoa::Buffer::new();
             for (member, score) in pairs {
-                let member = member.bytes(&mut buffer);
-                edit.put_score(edit.hash(member), member, score, None);
-                entries.push(Ranked {
-                    score,
-                    member: member.into(),
-                });
+                tree.update(member.bytes(&mut buffer), edit, |_| Some(score));
             }
-            let tree = ZSetTree::from_sorted(entries, |member| edit.hash(member));
-            *self = Self::Tree(Box::new(tree));
+            *self = Self::Tree(tree);
         }
     }
 }
@@ -196,8 +191,15 @@ fn insert_flat(listpack: &mut Listpack, member: &[u8], score: f64) {
         let (Some(other), Some(other_score)) = (entries.next(), entries.next()) else {
             break at;
         };
-        let other = other.bytes(&mut buffer);
-        if order(score::of_item(other_score), other, score, member).is_gt() {
+        let other = Member::Bytes(other.bytes(&mut buffer));
+        if order(
+            score::of_item(other_score),
+            other,
+            score,
+            Member::Bytes(member),
+        )
+        .is_gt()
+        {
             break at;
         }
     };
@@ -231,7 +233,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn score(self, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<f64> {
         match self {
             Self::Listpack(listpack) => score_at(listpack, listpack.find(member, 2)?),
-            Self::Tree(tree) => Some(tree.members.find(hash(member), member)?.score),
+            Self::Tree(tree) => Some(tree.find(hash(member), member)?.1),
         }
     }
 
@@ -244,7 +246,7 @@ impl<'a> SortedSetRef<'a> {
                 Some((rank, score))
             }
             Self::Tree(tree) => {
-                let score = tree.members.find(hash(member), member)?.score;
+                let (_, score) = tree.find(hash(member), member)?;
                 Some((tree.rank(score, member), score))
             }
         }
@@ -269,29 +271,31 @@ impl<'a> SortedSetRef<'a> {
     pub fn ranks_by_member(self, min: MemberBound<'_>, max: MemberBound<'_>) -> Range<usize> {
         let start = match min {
             MemberBound::Lowest => 0,
-            MemberBound::Included(min) => self.count_while(|_, member| member < min),
-            MemberBound::Excluded(min) => self.count_while(|_, member| member <= min),
+            MemberBound::Included(min) => self.count_while(|_, member| member.bytes() < min),
+            MemberBound::Excluded(min) => self.count_while(|_, member| member.bytes() <= min),
             MemberBound::Highest => self.count_while(|_, _| true),
         };
         let end = match max {
             MemberBound::Lowest => 0,
-            MemberBound::Included(max) => self.count_while(|_, member| member <= max),
-            MemberBound::Excluded(max) => self.count_while(|_, member| member < max),
+            MemberBound::Included(max) => self.count_while(|_, member| member.bytes() <= max),
+            MemberBound::Excluded(max) => self.count_while(|_, member| member.bytes() < max),
             MemberBound::Highest => self.count_while(|_, _| true),
         };
         start..end.max(start)
     }
 
     /// The length of the leading run of members for which `before` is true. It must be false for all later members.
-    fn count_while(self, before: impl Fn(f64, &[u8]) -> bool) -> usize {
+    fn count_while(self, before: impl Fn(f64, Member<'_>) -> bool) -> usize {
         match self {
             Self::Listpack(_) => {
                 let mut buffer = itoa::Buffer::new();
                 self.iter()
-                    .take_while(|(member, score)| before(*score, member.bytes(&mut buffer)))
+                    .take_while(|(member, score)| {
+                        before(*score, Member::Bytes(member.bytes(&mut buffer)))
+                    })
                     .count()
             }
-            Self::Tree(tree) => tree.count_while(|entry| before(entry.score, &entry.member)),
+            Self::Tree(tree) => tree.count_while(before),
         }
     }
 
@@ -313,7 +317,7 @@ impl<'a> SortedSetRef<'a> {
                 }
                 Source::Listpack(entries)
             }
-            Self::Tree(tree) => Source::Tree(tree.range(start..end)),
+            Self::Tree(tree) => Source::Tree(tree.range(start..end), tree.members.arena()),
         };
         ZSetIter {
             source,
@@ -323,13 +327,15 @@ impl<'a> SortedSetRef<'a> {
 
     /// The members at these ranks, prefetched together. Empty for a flat sorted set.
     pub(crate) fn members_ahead(self, ranks: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
-        let entries = match self {
+        let members = match self {
             Self::Listpack(_) => None,
-            Self::Tree(tree) => Some(tree.range(ranks)),
+            Self::Tree(tree) => {
+                let (entries, arena) = (tree.range(ranks), tree.members.arena());
+                entries.clone().for_each(|it| arena.prefetch(it.address));
+                Some(entries.map(|it| it.member(arena).bytes()))
+            }
         };
-        let entries = entries.into_iter().flatten();
-        entries.clone().for_each(Keyed::prefetch);
-        entries.map(Keyed::key)
+        members.into_iter().flatten()
     }
 
     /// A member drawn with equal chances, and its score.
@@ -357,16 +363,17 @@ impl<'a> SortedSetRef<'a> {
         match self {
             Self::Listpack(_) => (0, self.iter().collect()),
             Self::Tree(tree) => {
-                let (next, members) = tree.members.scan_cursor(cursor, count, cursors);
-                let pairs = members.into_iter().map(pair);
-                (next, pairs.collect())
+                let (next, members) = tree.members.scan(cursor, count, cursors);
+                (next, members.map(pair).collect())
             }
         }
     }
 }
 
-fn pair(entry: &Ranked) -> (Item<'_>, f64) {
-    (Item::Bytes(&entry.member), entry.score)
+#[inline]
+fn pair(element: Element<'_>) -> (Item<'_>, f64) {
+    let (member, score) = tree::scored(element);
+    (Item::Bytes(member), score)
 }
 
 /// Members with scores, in order. See [`SortedSetRef::range`].
@@ -377,7 +384,7 @@ pub struct ZSetIter<'a> {
 
 enum Source<'a> {
     Listpack(listpack::Iter<'a>),
-    Tree(ranked::Iter<'a>),
+    Tree(ranked::Iter<'a>, &'a Arena),
 }
 
 impl<'a> Iterator for ZSetIter<'a> {
@@ -387,7 +394,7 @@ impl<'a> Iterator for ZSetIter<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let next = match &mut self.source {
             Source::Listpack(entries) => (entries.next()?, score::of_item(entries.next()?)),
-            Source::Tree(entries) => pair(entries.next()?),
+            Source::Tree(entries, arena) => pair(arena.get(entries.next()?.address)),
         };
         self.len -= 1;
         Some(next)
@@ -406,7 +413,7 @@ impl DoubleEndedIterator for ZSetIter<'_> {
                 let score = score::of_item(entries.next_back()?);
                 (entries.next_back()?, score)
             }
-            Source::Tree(entries) => pair(entries.next_back()?),
+            Source::Tree(entries, arena) => pair(arena.get(entries.next_back()?.address)),
         };
         self.len -= 1;
         Some(next)

@@ -144,7 +144,14 @@ fn a_key_that_is_used_much_on_disk_is_promoted_once() {
     assert_eq!(bench.dataset.stats().resident, 0);
     let uses = (1..1000).find(|_| {
         assert!(bench.get(0, &key(7)).is_some());
-        bench.dataset.promote(100).unwrap() > 0
+        let read = engine.gets.load(Ordering::Relaxed);
+        let is_promoted = bench.dataset.promote(100).unwrap() > 0;
+        assert_eq!(
+            engine.gets.load(Ordering::Relaxed),
+            read,
+            "no read under the exclusive lock"
+        );
+        is_promoted
     });
     assert!(uses.is_some_and(|uses| uses < 100), "{uses:?}");
     assert_eq!(bench.dataset.stats().resident, 1);
@@ -152,6 +159,85 @@ fn a_key_that_is_used_much_on_disk_is_promoted_once() {
     assert!(promoted > opened);
     assert!(bench.get(0, &key(7)).is_some());
     assert_eq!(engine.gets.load(Ordering::Relaxed), promoted);
+}
+
+#[test]
+fn a_promotion_does_not_bring_back_what_its_reader_saw() {
+    let delete = |bench: &mut Bench| assert!(bench.entry(0, |txn| txn.remove(b"{a}read")).unwrap());
+    let overwrite = |bench: &mut Bench| bench.set(b"{a}read", b"new");
+    let flush = |bench: &mut Bench| bench.entry(0, |txn| txn.flush_db());
+    let changes: [(fn(&mut Bench), _); 3] = [
+        (delete, None),
+        (overwrite, Some(&b"new"[..])),
+        (flush, None),
+    ];
+    for (change, expected) in changes {
+        for is_saved in [false, true] {
+            let (mut bench, _) = counting();
+            // The other key keeps the slot incomplete.
+            [b"{a}read", b"{a}cold"]
+                .iter()
+                .for_each(|key| bench.set(*key, b"old"));
+            bench.checkpoint();
+            bench.reopen();
+            (0..100).for_each(|_| assert!(bench.get(0, b"{a}read").is_some()));
+            change(&mut bench);
+            if is_saved {
+                bench.checkpoint();
+                bench.dataset.drop_all_clean();
+            }
+            assert!(bench.dataset.promote(100).unwrap() > 0);
+            assert_eq!(bench.get(0, b"{a}read").as_deref(), expected);
+        }
+    }
+}
+
+/// Replicas would differ if the decision depended on what each has in memory.
+#[test]
+fn a_collection_is_too_large_from_the_same_limit_in_memory_and_on_disk() {
+    let (mut bench, _) = counting();
+    let members = || {
+        (0..3000_usize).map(|n| {
+            (
+                n,
+                format!("{n}{}", "-".repeat(n % 50 * n % 7 * 50)).into_bytes(),
+            )
+        })
+    };
+    bench
+        .entry(0, |txn| {
+            txn.edit_set(b"set", |set, edit| {
+                members().for_each(|(_, member)| _ = set.insert(&member, edit));
+            })?;
+            txn.edit_hash(b"hash", |hash, edit| {
+                members().for_each(|(n, member)| _ = hash.set(&key(n), &member, edit));
+            })?;
+            txn.edit_zset(b"zset", |zset, edit| {
+                members().for_each(|(n, member)| _ = zset.insert(&member, n as f64, edit));
+            })
+        })
+        .unwrap();
+    let least_limits = |bench: &mut Bench| {
+        [&b"set"[..], b"hash", b"zset"].map(|key| {
+            let (mut low, mut high) = (0_u64, 1 << 24);
+            while low < high {
+                let limit = low.midpoint(high);
+                match bench
+                    .entry(0, |txn| txn.are_too_large(&[(key, None)], limit))
+                    .unwrap()
+                {
+                    true => low = limit + 1,
+                    false => high = limit,
+                }
+            }
+            low
+        })
+    };
+    bench.checkpoint();
+    let in_memory = least_limits(&mut bench);
+    assert_eq!(bench.dataset.drop_all_clean(), 3);
+    assert_eq!(least_limits(&mut bench), in_memory);
+    assert!(in_memory.iter().all(|limit| *limit > 3000 * 36));
 }
 
 /// On average one use in eight loads a string. The larger a collection is, the more rarely a use of its parts loads it.

@@ -78,6 +78,7 @@ pub(crate) fn run(
                     fatal("fsync of the Raft log failed", &error);
                 }
                 apply.push(ApplyMessage::CheckpointDone(done));
+                allocator::collect_own();
             }
             Err(error) => fatal("a checkpoint failed", &error),
         }

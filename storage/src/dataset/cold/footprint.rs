@@ -10,18 +10,15 @@ use crate::dataset::memory::collection::LargeValue;
 use crate::types::stream::StreamShape;
 use crate::types::{Kind, Layout};
 
-/// The bytes that the allocator adds to each member. [`LargeValue::memory_bytes`] leaves them out.
-const ROUNDING_BYTES: u64 = 16;
-
 /// The key of an element's record begins with a hash.
 const HASH_BYTES: usize = 4;
 
-/// The bytes that a member takes besides those of its record.
+/// The bytes that a member counts besides those of its record. A short member takes about half of that.
 fn of_member(kind: Kind) -> u64 {
     match kind.layout() {
         // A sorted set's member is in a table and in a tree.
-        Layout::Members if kind == Kind::ZSet => 60 + ROUNDING_BYTES,
-        Layout::Members => 20 + ROUNDING_BYTES,
+        Layout::Members if kind == Kind::ZSet => 76,
+        Layout::Members => 36,
         Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
     }
 }
@@ -45,9 +42,5 @@ pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -
 
 /// An upper bound of the estimate, for a collection in memory. Reads nothing from the disk.
 pub(crate) fn at_most(value: &LargeValue) -> u64 {
-    let members = match value.kind().layout() {
-        Layout::Members => value.len() as u64,
-        Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
-    };
-    value.memory_bytes() as u64 + members * ROUNDING_BYTES
+    value.content_bytes() as u64 + value.len() as u64 * of_member(value.kind())
 }

@@ -107,7 +107,9 @@ impl CollectionLoad {
     pub fn footprint(&self, most_bytes: u64) -> Result<u64> {
         match &self.source {
             LoadSource::Records(it) => footprint::of(&it.reader(), &it.stored, most_bytes),
-            LoadSource::Shared(shared) => Ok(footprint::at_most(shared)),
+            LoadSource::Shared(shared) => {
+                Ok(footprint::at_most(shared).max(shared.memory_bytes() as u64))
+            }
         }
     }
 

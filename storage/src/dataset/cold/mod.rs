@@ -8,40 +8,28 @@ pub(super) mod loading;
 pub(super) mod looking_ahead;
 pub(super) mod merge;
 pub(super) mod part;
+pub(super) mod promotion;
 pub(super) mod run;
 pub(super) mod snapshot;
 pub(super) mod sweep;
 pub(super) mod victims;
 pub(super) mod walk;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::Dataset;
 use super::format::position::Position;
-use super::format::record::{
-    self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored, elements_of,
-};
+use super::format::record::{self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored};
 use super::memory::access::Access;
 use super::memory::collection::LargeValue;
 use super::memory::database::SlotTable;
 use super::memory::entry::{BoxedValue, Entry, Flat};
 use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
-use crate::{Error, Result, keys, random};
+use crate::{Error, Result, keys};
 use layers::Layers;
-use loading::LOADED_PARTS;
 use part::LOADED_MAX_ELEMENTS;
-
-/// Keys that may be noted between two calls of [`Dataset::promote`]; further ones stay on disk.
-const WANTED_MAX: usize = 4096;
-/// A key on disk is loaded after this many uses, on average. So hot keys reach memory soon, and others are read only once.
-const USES_PER_LOAD: u64 = 8;
-/// Each read of a part of a collection pays for loading this many of its elements, on average.
-const ELEMENTS_PER_USE: u64 = 4;
 
 /// One call stops loading when memory has grown by this. It holds the lock, and one record may stand for thousands of elements.
 const SLICE_BYTES: u64 = 256 << 10;
@@ -50,36 +38,6 @@ const SLICE_BYTES: u64 = 256 << 10;
 const SAMPLE_ENTRIES: usize = 256;
 /// The most entries checked per object to be dropped. Most entries may be in the write set, and one call must not take long.
 const CHECKS_PER_DROP: usize = 32;
-
-/// Keys on disk that are to be loaded, because they were used.
-#[derive(Default)]
-pub(super) struct Promotions {
-    keys: Mutex<VecDeque<(PhysicalDb, Box<[u8]>)>>,
-    /// Counts the uses. It seeds the random choice of the uses that load their keys.
-    uses: AtomicU64,
-}
-
-impl Promotions {
-    /// True once in `uses` calls, on average.
-    fn is_drawn(&self, uses: u64) -> bool {
-        let mut state = self.uses.fetch_add(1, Ordering::Relaxed);
-        random::next(&mut state).is_multiple_of(uses)
-    }
-
-    /// Adds keys, ignoring `WANTED_MAX`.
-    pub(super) fn extend(&mut self, keys: impl IntoIterator<Item = (PhysicalDb, Box<[u8]>)>) {
-        self.keys.get_mut().extend(keys);
-    }
-
-    fn push(&self, db: PhysicalDb, key: &[u8]) {
-        // If the lock is taken, its holder is noting another key. Skipping this key does no harm.
-        if let Some(mut keys) = self.keys.try_lock()
-            && keys.len() < WANTED_MAX
-        {
-            keys.push_back((db, key.into()));
-        }
-    }
-}
 
 /// The progress of loading keys after the start.
 #[derive(Default)]
@@ -214,28 +172,6 @@ impl Dataset {
                 .is_some_and(|frozen| frozen.pending(db, key).is_some())
     }
 
-    /// Notes that a key's whole value was read from the disk. A random draw decides whether the key is loaded.
-    pub(super) fn note_cold_use(&self, db: PhysicalDb, key: &[u8]) {
-        if self.promotions.is_drawn(USES_PER_LOAD) {
-            self.promotions.push(db, key);
-        }
-    }
-
-    /// Notes that a part of a large collection was read from the disk. The more elements it has, the less likely it is to be loaded.
-    pub(super) fn note_use_of_part(&self, db: PhysicalDb, key: &[u8], stored: &Stored) {
-        let Ok(meta) = stored.meta() else {
-            return;
-        };
-        let elements = elements_of(meta);
-        if self
-            .promotions
-            .is_drawn((elements / ELEMENTS_PER_USE).max(USES_PER_LOAD))
-            && self.has_room_for(elements, LOADED_PARTS)
-        {
-            self.promotions.push(db, key);
-        }
-    }
-
     /// Takes a record into memory.
     pub(super) fn admit(
         &mut self,
@@ -255,7 +191,7 @@ impl Dataset {
             encoding: stored.encoding,
             expire_at_ms: stored.expire_at_ms,
         };
-        let entry = Entry::flat(at.hash, key, parts, Access::new(self.now_ms()));
+        let entry = Entry::flat(key, parts, Access::new(self.now_ms()));
         self.database_mut(db).insert(at, entry);
         self.counters.loads += 1;
         Ok(())
@@ -272,7 +208,7 @@ impl Dataset {
         self.note_size(at.slot, &object);
         let value = BoxedValue::Elements { place, object };
         let access = Access::new(self.now_ms());
-        let entry = Entry::large(at.hash, key, value, expire_at_ms, access);
+        let entry = Entry::large(key, value, expire_at_ms, access);
         let database = self.database_mut(place.db);
         database.write_set.forget_orders(&place.prefix());
         database.insert(at, entry);
@@ -290,22 +226,6 @@ impl Dataset {
         let reader = self.reader(place, stored);
         let object = LargeValue::load(stored.kind, meta, &mut reader.elements_from(0))?;
         Ok((place, object))
-    }
-
-    /// Loads the cold keys that were chosen because of their use: at most `budget`, fewer if they are large. Returns how many it checked.
-    pub fn promote(&mut self, budget: usize) -> Result<usize> {
-        let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
-        while seen < budget
-            && self.data_bytes() < end_bytes
-            && let Some((db, key)) = self.promotions.keys.get_mut().pop_front()
-        {
-            seen += 1;
-            let at = self.hasher.position(&key);
-            if let Some(stored) = self.read_if_cold(db, at, &key)? {
-                self.admit_now_or_later(db, at, &key, &stored)?;
-            }
-        }
-        Ok(seen)
     }
 
     /// Loads a record that no client waits for. If that would take long, it is left to the loader thread.
@@ -396,7 +316,7 @@ impl Dataset {
         if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
             // This record is outdated. A cache must count the key all the same, or one that is written all the time could grow for ever.
             if self.is_memory_cache() {
-                self.promotions.push(db, key);
+                self.promotions.push(db, key, None);
             }
             return Ok(());
         }
@@ -504,7 +424,7 @@ impl Dataset {
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
             let slots: Vec<u16> = self.used_slots(db, 0).collect();
             for slot in slots {
-                dropped += self.drop_from(db, slot, |_| true);
+                dropped += self.drop_from(db, slot, |_, _| true);
             }
         }
         self.counters.dropped += dropped as u64;
@@ -562,7 +482,7 @@ impl Dataset {
         let mut dropped = 0;
         for &(db, slot) in sample {
             let mut left = budget - dropped;
-            dropped += self.drop_from(db, slot, |entry| {
+            dropped += self.drop_from(db, slot, |_, entry| {
                 let goes = left > 0 && staleness(entry) >= threshold;
                 left -= usize::from(goes);
                 goes
@@ -577,15 +497,14 @@ impl Dataset {
         &mut self,
         db: PhysicalDb,
         slot: u16,
-        mut goes: impl FnMut(&Entry) -> bool,
+        mut goes: impl FnMut(u32, &Entry) -> bool,
     ) -> usize {
         let (frozen, index) = (&self.frozen, LogIndex(self.applied.applied_index));
         let Some(database) = self.databases.get_mut(usize::from(db.0)) else {
             return 0;
         };
         let mut unsaved = Vec::new();
-        let dropped = database.drop_entries(slot, |write_set, entry| {
-            let hash = entry.hash();
+        let dropped = database.drop_entries(slot, |write_set, hash, entry| {
             let key = RecordKey::new(&self.hasher, db, Position { slot, hash }, entry.key());
             let is_clean = || {
                 write_set.records.pending(&key).is_none()
@@ -593,7 +512,7 @@ impl Dataset {
                         .as_ref()
                         .is_none_or(|frozen| frozen.pending(db, &key).is_none())
             };
-            if !goes(entry) {
+            if !goes(hash, entry) {
                 return false;
             }
             if is_clean() {

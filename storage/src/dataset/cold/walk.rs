@@ -73,12 +73,12 @@ pub(crate) fn walk_slot<'a>(
             .as_ref()
             .and_then(|cold| cold.next.as_ref())
             .map(|(hash, _)| *hash);
-        let memory_hash = memory.peek().map(|entry| entry.hash());
+        let memory_hash = memory.peek().map(|(hash, _)| *hash);
         let Some(hash) = memory_hash.into_iter().chain(cold_hash).min() else {
             return Ok(ControlFlow::Continue(()));
         };
         group.clear();
-        while let Some(entry) = memory.next_if(|entry| entry.hash() == hash) {
+        while let Some((_, entry)) = memory.next_if(|(at, _)| *at == hash) {
             group.push(WalkedKey {
                 key: Cow::Borrowed(entry.key()),
                 object: Object::memory(entry, range.now_ms),
@@ -112,8 +112,8 @@ pub(crate) fn for_each<'a>(
     Ok(())
 }
 
-/// The entries of a slot in order of hashes, sorted segment by segment.
-fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = &Entry> {
+/// The entries of a slot with their hashes, in that order, sorted segment by segment.
+fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = (u32, &Entry)> {
     let hashes = range.from.hash..=range.last_hash;
     slot.segments_from(range.from.hash)
         .map_while(move |segment| {
@@ -134,7 +134,6 @@ fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = &Entry> {
             Some(entries)
         })
         .flatten()
-        .map(|(_, entry)| entry)
 }
 
 /// The keys of a slot that are only on disk, in order.

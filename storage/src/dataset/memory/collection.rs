@@ -47,6 +47,11 @@ macro_rules! large_values {
                 match self { $(Self::$name(object) => object.memory_bytes(),)* }
             }
 
+            /// See [`Large::content_bytes`].
+            pub(crate) fn content_bytes(&self) -> usize {
+                match self { $(Self::$name(object) => Large::content_bytes(&**object),)* }
+            }
+
             /// The work of going through up to `elements` elements, from [`Large::work`].
             pub(crate) fn work(&self, elements: usize) -> u64 {
                 match self { $(Self::$name(object) => object.work(elements) as u64,)* }

@@ -60,7 +60,7 @@ impl Database {
 
     #[inline]
     pub(crate) fn find(&self, at: Position, key: &[u8]) -> Option<&Entry> {
-        self.slot(at.slot)?.find(at.hash, key)
+        self.slot(at.slot)?.find(at.hash, has(key))
     }
 
     /// Whether every key of the slot is in memory. A miss then needs no disk read.
@@ -102,7 +102,7 @@ impl Database {
             .update(None, entry.next_field_expiry_ms(), at);
         self.entry_bytes += entry.allocated_bytes();
         if let Some(slot) = self.slot_mut(at.slot) {
-            let change = slot.insert(entry.hash(), entry);
+            let change = slot.insert(at.hash, entry);
             self.table_bytes = self.table_bytes.wrapping_add_signed(change);
             self.resident += 1;
         }
@@ -110,7 +110,7 @@ impl Database {
 
     /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
-        let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, key)?;
+        let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
         Some(entry)
@@ -124,27 +124,26 @@ impl Database {
             .update(entry.next_field_expiry_ms(), None, at);
     }
 
-    /// Drops the entries of a slot for which `goes` is true. Returns how many.
+    /// Drops the entries of a slot for which `goes`, given their hash, is true. Returns how many.
     pub(crate) fn drop_entries(
         &mut self,
         slot: u16,
-        mut goes: impl FnMut(&WriteSet, &Entry) -> bool,
+        mut goes: impl FnMut(&WriteSet, u32, &Entry) -> bool,
     ) -> usize {
         let mut dropped = Vec::new();
         let Some(table) = self.slots.get_mut(usize::from(slot)) else {
             return 0;
         };
         let change = table.extract(
-            |_, entry| goes(&self.write_set, entry),
-            |_, entry| dropped.push(entry),
+            |hash, entry| goes(&self.write_set, hash, entry),
+            |hash, entry| dropped.push((hash, entry)),
         );
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
-        for entry in &dropped {
-            let hash = entry.hash();
-            self.forget(Position { slot, hash }, entry);
-        }
         let count = dropped.len();
-        dropped.into_iter().for_each(|entry| self.discard(entry));
+        for (hash, entry) in dropped {
+            self.forget(Position { slot, hash }, &entry);
+            self.discard(entry);
+        }
         count
     }
 
@@ -199,7 +198,7 @@ impl Database {
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
-            .find_mut(at.hash, key)?;
+            .find_mut(at.hash, has(key))?;
         let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
         let old_fields = entry.next_field_expiry_ms();
         let result = change(entry);
@@ -222,7 +221,7 @@ impl Database {
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
-            .find_mut(at.hash, key)?;
+            .find_mut(at.hash, has(key))?;
         let old_bytes = entry.allocated_bytes();
         let old_fields = entry.next_field_expiry_ms();
         let result = change(entry, &mut self.write_set, &mut self.dead);
@@ -242,7 +241,7 @@ impl Database {
     pub(crate) fn create_flat(&mut self, at: Position, key: &[u8], parts: Flat<'_>, now_ms: u64) {
         self.counts.add(at.slot);
         self.count_expiring(None, parts.expire_at_ms);
-        self.insert(at, Entry::flat(at.hash, key, parts, Access::new(now_ms)));
+        self.insert(at, Entry::flat(key, parts, Access::new(now_ms)));
     }
 
     /// Writes the current state of an entry in memory to the write set.
@@ -251,7 +250,7 @@ impl Database {
         let Some(entry) = self
             .slots
             .get(usize::from(at.slot))
-            .and_then(|slot| slot.find(at.hash, key))
+            .and_then(|slot| slot.find(at.hash, has(key)))
         else {
             debug_assert!(false, "only what is in memory is written back");
             return;
@@ -339,6 +338,11 @@ impl Database {
             _entries: std::mem::take(&mut self.discarded),
         }
     }
+}
+
+#[inline]
+fn has(key: &[u8]) -> impl Fn(&Entry) -> bool {
+    move |entry| entry.key() == key
 }
 
 fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {

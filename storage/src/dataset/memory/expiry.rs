@@ -1,40 +1,28 @@
 //! The keys in memory that expire, earliest first.
 
-use std::collections::BTreeMap;
-
 use crate::dataset::format::position::Position;
+use crate::types::Multiset;
 
-/// Bytes that a key with an expiry costs here: 20 of key and count, in nodes that are two thirds full or better.
-const ENTRY_BYTES: usize = 30;
-
-/// Positions by expiry. Keys with the same position and expiry share one counted entry.
+/// Positions by expiry.
 #[derive(Default)]
 pub(crate) struct ExpiryIndex {
-    positions: BTreeMap<(u64, Position), u32>,
-    keys: u64,
+    positions: Multiset<(u64, Position)>,
     /// Sum of the expiries, for the average time to live.
     sum_ms: u128,
 }
 
 impl ExpiryIndex {
     pub(crate) fn insert(&mut self, expire_at_ms: u64, position: Position) {
-        *self.positions.entry((expire_at_ms, position)).or_insert(0) += 1;
-        self.keys += 1;
+        self.positions.insert((expire_at_ms, position));
         self.sum_ms += u128::from(expire_at_ms);
     }
 
     pub(crate) fn remove(&mut self, expire_at_ms: u64, position: Position) {
-        let place = (expire_at_ms, position);
-        let Some(count) = self.positions.get_mut(&place) else {
-            debug_assert!(false, "the index knows every key that expires");
-            return;
-        };
-        *count -= 1;
-        if *count == 0 {
-            self.positions.remove(&place);
+        let was_there = self.positions.remove((expire_at_ms, position));
+        debug_assert!(was_there, "the index knows every key that expires");
+        if was_there {
+            self.sum_ms -= u128::from(expire_at_ms);
         }
-        self.keys -= 1;
-        self.sum_ms -= u128::from(expire_at_ms);
     }
 
     /// Replaces one expiry of a key by another.
@@ -51,43 +39,47 @@ impl ExpiryIndex {
         }
     }
 
-    /// The positions of keys that have expired at `now_ms`, earliest first.
+    /// The positions of keys that have expired at `now_ms`, earliest first. Keys with the same position and expiry count as one.
     pub(crate) fn expired(&self, now_ms: u64) -> impl Iterator<Item = (u64, Position)> {
-        self.positions
-            .keys()
-            .take_while(move |(at_ms, _)| now_ms > *at_ms)
-            .copied()
+        let mut last = None;
+        let expired = self
+            .positions
+            .iter()
+            .take_while(move |(at_ms, _)| now_ms > *at_ms);
+        expired.filter(move |next| last.replace(*next) != Some(*next))
     }
 
     /// Up to `count` positions in order of expiry, wrapping around. They start at a time that `random` picks between the first and the last
     /// expiry.
     pub(crate) fn sample(&self, random: u64, count: usize) -> impl Iterator<Item = Position> {
-        let mut times = self.positions.keys().map(|(at_ms, _)| *at_ms);
-        let first = times.next().unwrap_or(0);
-        let last = times.next_back().unwrap_or(first);
+        let ends = [self.positions.first(), self.positions.last()];
+        let [first, last] = ends.map(|end| end.map_or(0, |(at_ms, _)| at_ms));
         let from = first + random % (last - first + 1);
         let start = (from, Position { slot: 0, hash: 0 });
-        let behind = self.positions.range(start..);
-        let before = self.positions.range(..start);
+        let behind = self.positions.iter_from(start);
+        let before = self.positions.iter().take_while(move |it| *it < start);
         let all = behind.chain(before).take(count);
-        all.map(|((_, position), _)| *position)
+        all.map(|(_, position)| position)
     }
 
     /// The number of keys in the index.
     pub(crate) fn keys(&self) -> u64 {
-        self.keys
+        self.positions.len() as u64
     }
 
     /// Average time to live of the keys in memory that expire.
     pub(crate) fn average_ttl_ms(&self, now_ms: u64) -> u64 {
-        let average = self.sum_ms.checked_div(u128::from(self.keys)).unwrap_or(0);
+        let average = self
+            .sum_ms
+            .checked_div(u128::from(self.keys()))
+            .unwrap_or(0);
         u64::try_from(average)
             .unwrap_or(u64::MAX)
             .saturating_sub(now_ms)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.positions.len() * ENTRY_BYTES
+        self.positions.memory_bytes()
     }
 }
 

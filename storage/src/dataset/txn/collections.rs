@@ -193,14 +193,14 @@ impl Txn<'_> {
                     encoding,
                     expire_at_ms: None,
                 };
-                Entry::flat(at.hash, key, parts, access)
+                Entry::flat(key, parts, access)
             }
             (Parts::Large(large), Some(place)) => {
                 let value = BoxedValue::Elements {
                     place,
                     object: C::wrap(large),
                 };
-                Entry::large(at.hash, key, value, None, access)
+                Entry::large(key, value, None, access)
             }
             (Parts::Large(_), None) => return Err(wrong_type(key)),
         };

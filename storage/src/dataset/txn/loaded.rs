@@ -99,9 +99,7 @@ impl Txn<'_> {
                     continue;
                 };
                 let is_loaded = |hash| of_slot.binary_search(&(db, slot, hash)).is_ok();
-                let dropped = self
-                    .dataset
-                    .drop_from(db, slot, |entry| is_loaded(entry.hash()));
+                let dropped = self.dataset.drop_from(db, slot, |hash, _| is_loaded(hash));
                 self.dataset.counters.dropped += dropped as u64;
             }
         }

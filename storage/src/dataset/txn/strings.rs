@@ -63,7 +63,7 @@ impl Txn<'_> {
             let parts = flat(expiry.after(old, expiry_ms));
             let mut gone = None;
             if entry.collected().is_some() {
-                let fresh = Entry::flat(at.hash, key, parts, entry.access().clone());
+                let fresh = Entry::flat(key, parts, entry.access().clone());
                 gone = Some(std::mem::replace(entry, fresh));
             } else {
                 entry.set_flat(parts);

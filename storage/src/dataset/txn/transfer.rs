@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::Txn;
 use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
+use crate::dataset::cold::footprint;
 use crate::dataset::cold::part::{ELEMENT_BYTES, LOADED_MAX_ELEMENTS};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored, elements_of};
@@ -137,10 +138,10 @@ impl Txn<'_> {
             return Ok(existed);
         };
         let to = TransferDestination { db, at, key };
-        let mut entry = entry.rekeyed(at.hash, key, Access::new(self.now_ms));
+        let mut entry = entry.rekeyed(key, Access::new(self.now_ms));
         if let Some((_, object)) = entry.collected() {
             let place = match records {
-                Some(records) => self.write_later(records, object.memory_bytes(), to),
+                Some(records) => self.write_later(records, footprint::at_most(object) as usize, to),
                 None => self.write_now(object, to),
             };
             entry.set_place(place);
@@ -205,7 +206,7 @@ impl Txn<'_> {
             return;
         };
         self.delete_name(at, from, entry.expire_at_ms());
-        let mut entry = entry.rekeyed(to.at.hash, to.key, Access::new(self.now_ms));
+        let mut entry = entry.rekeyed(to.key, Access::new(self.now_ms));
         if !elements_stay && let Some((old, object)) = entry.collected() {
             let place = self.write_elements(object, old, to);
             entry.set_place(place);
@@ -229,7 +230,7 @@ impl Txn<'_> {
         };
         let expire_at_ms = source.expire_at_ms();
         let Some((place, object)) = source.collected() else {
-            if let Some(entry) = source.with_key(to.at.hash, to.key, Access::new(self.now_ms)) {
+            if let Some(entry) = source.with_key(to.key, Access::new(self.now_ms)) {
                 self.create(to, entry);
             }
             return;
@@ -239,7 +240,7 @@ impl Txn<'_> {
             return self.copy_outline(Outline::of_object(object, place, expire_at_ms), to);
         }
         if object.kind().layout() != Layout::Chunks {
-            let bytes = object.memory_bytes();
+            let bytes = footprint::at_most(object) as usize;
             self.copied_bytes += bytes as u64;
             let limit = self.dataset.process_limit_bytes();
             if limit > 0
@@ -256,7 +257,7 @@ impl Txn<'_> {
         let place = self.write_elements(&object, place, to);
         let value = BoxedValue::Elements { place, object };
         let access = Access::new(self.now_ms);
-        let entry = Entry::large(to.at.hash, to.key, value, expire_at_ms, access);
+        let entry = Entry::large(to.key, value, expire_at_ms, access);
         self.create(to, entry);
     }
 
@@ -283,7 +284,7 @@ impl Txn<'_> {
     ) -> ElementPlace {
         if self.is_written_later(object, from) {
             let source = self.dataset.share_elements(from);
-            return self.write_later(source, object.memory_bytes(), to);
+            return self.write_later(source, footprint::at_most(object) as usize, to);
         }
         self.write_now(object, to)
     }

@@ -12,6 +12,7 @@ pub(crate) use rdb::read_valkey_hash;
 pub use table::HashTable;
 pub(crate) use table::{expiries_of_meta, expiry_bounds_of_meta, record_without_value};
 
+use super::arena::Element;
 use super::codec::{Dialect, ExpiringField};
 use super::edit::Edit;
 use super::item::Item;
@@ -21,7 +22,7 @@ use super::table::{Cursors, TableOrder};
 use super::{Collection, DigestFn, Large, Layout, Parts, ValueDigest, unordered};
 use crate::level::Level;
 use flat::Triples;
-use table::Field;
+use table::field_of;
 
 /// After this many random draws of expired fields, the first live field is taken instead.
 const EXPIRED_TRIES: usize = 100;
@@ -315,7 +316,7 @@ impl<'a> HashRef<'a> {
                 (value, expire_at_ms)
             }
             Source::Table(table) => {
-                let (_, value, expire_at_ms) = table.fields.find(hash(field), field)?.parts();
+                let (_, value, expire_at_ms) = field_of(table.fields.find(hash(field), field)?.1);
                 (Item::Bytes(value), expire_at_ms)
             }
         };
@@ -359,7 +360,7 @@ impl<'a> HashRef<'a> {
                 for _ in 0..EXPIRED_TRIES {
                     let drawn = table.draw(random);
                     debug_assert!(drawn.is_ok(), "a part has what is drawn from it");
-                    let (field, value, expire_at_ms) = drawn.ok().flatten()?.parts();
+                    let (field, value, expire_at_ms) = drawn.ok().flatten()?;
                     if !is_over(expire_at_ms, self.now_ms) {
                         return Some((Item::Bytes(field), Item::Bytes(value)));
                     }
@@ -380,8 +381,8 @@ impl<'a> HashRef<'a> {
         let Source::Table(table) = self.source else {
             return (0, self.iter().collect());
         };
-        let (next, fields) = table.fields.scan_cursor(cursor, count, cursors);
-        let fields = fields.into_iter().map(Field::parts);
+        let (next, fields) = table.fields.scan(cursor, count, cursors);
+        let fields = fields.map(field_of);
         let there = fields.filter(|(_, _, expire_at_ms)| !is_over(*expire_at_ms, self.now_ms));
         let items = there.map(|(field, value, _)| (Item::Bytes(field), Item::Bytes(value)));
         (next, items.collect())
@@ -416,7 +417,7 @@ pub struct HashIter<'a> {
 enum Walk<'a> {
     Listpack(listpack::Iter<'a>),
     ListpackEx(Triples<'a>),
-    Table(Box<dyn Iterator<Item = &'a Field> + 'a>),
+    Table(Box<dyn Iterator<Item = Element<'a>> + 'a>),
 }
 
 impl<'a> Iterator for HashIter<'a> {
@@ -429,7 +430,7 @@ impl<'a> Iterator for HashIter<'a> {
                 Walk::Listpack(entries) => return Some((entries.next()?, entries.next()?, None)),
                 Walk::ListpackEx(triples) => triples.next()?,
                 Walk::Table(fields) => {
-                    let (field, value, expire_at_ms) = fields.next()?.parts();
+                    let (field, value, expire_at_ms) = field_of(fields.next()?);
                     (Item::Bytes(field), Item::Bytes(value), expire_at_ms)
                 }
             };

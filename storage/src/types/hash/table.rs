@@ -1,27 +1,23 @@
 //! Large hashes: fields with records of their own.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::{EXPIRED_TRIES, is_over};
+use crate::types::arena::{Address, Element};
 use crate::types::edit::Edit;
+use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
-use crate::types::table::{HashRange, Keyed, LookupStage, Table};
+use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    Draw, Elements, Large, Missing, MissingExpiries, check_len, count_absent, digest, split_key,
+    Draw, Elements, Large, Missing, MissingExpiries, Multiset, check_len, count_absent, digest,
+    split_key,
 };
-use crate::{Error, Result, prefetch};
-
-/// Bytes that a field with an expiry costs in the index: 16 of time, hash and count, in nodes that are two thirds full or better.
-const INDEX_ENTRY_BYTES: usize = 24;
+use crate::{Error, Result};
 
 /// A large hash.
 #[derive(Clone, Default)]
 pub struct HashTable {
-    pub(super) fields: Table<Field>,
-    /// Allocated by the table and by each field.
-    bytes: usize,
+    pub(super) fields: ElementTable,
     expiries: Expiries,
     /// For a part: the number of fields that are only on disk.
     absent: usize,
@@ -38,124 +34,39 @@ struct AbsentExpiries {
     times: Option<MissingExpiries>,
 }
 
-/// When fields expire, earliest first, with their hashes. Fields with the same keyed hash and time share a counted entry.
+/// When fields expire, earliest first, with their hashes.
 #[derive(Clone, Default)]
-struct Expiries {
-    places: BTreeMap<(u64, u32), u32>,
-    fields: usize,
-}
+struct Expiries(Multiset<(u64, u32)>);
 
 impl Expiries {
+    #[inline]
     fn replace(&mut self, hash: u32, old: Option<u64>, new: Option<u64>) {
         if old == new {
             return;
         }
         if let Some(at_ms) = old {
-            self.fields -= 1;
-            if let Some(count) = self.places.get_mut(&(at_ms, hash)) {
-                *count -= 1;
-                if *count == 0 {
-                    self.places.remove(&(at_ms, hash));
-                }
-            }
+            let was_there = self.0.remove((at_ms, hash));
+            debug_assert!(was_there, "the index knows every field that expires");
         }
         if let Some(at_ms) = new {
-            self.fields += 1;
-            *self.places.entry((at_ms, hash)).or_insert(0) += 1;
+            self.0.insert((at_ms, hash));
         }
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.places.len() * INDEX_ENTRY_BYTES
     }
 }
 
-/// A varint (twice the field's length, plus one if it expires); the expiry, if there is one; the field; the value.
-#[derive(Clone)]
-pub(super) struct Field(Box<[u8]>);
+/// Field, value and expiry.
+pub(super) type Field<'a> = (&'a [u8], &'a [u8], Option<u64>);
 
-impl Field {
-    fn new(field: &[u8], value: &[u8], expire_at_ms: Option<u64>) -> Self {
-        let mut head = field.len() << 1 | usize::from(expire_at_ms.is_some());
-        let expiry_bytes = if expire_at_ms.is_some() { 8 } else { 0 };
-        let head_bytes = head.checked_ilog2().unwrap_or(0) as usize / 7 + 1;
-        let total = head_bytes + expiry_bytes + field.len() + value.len();
-        let mut bytes = Vec::with_capacity(total);
-        while head >= 0x80 {
-            bytes.push(head as u8 | 0x80);
-            head >>= 7;
-        }
-        bytes.push(head as u8);
-        if let Some(at_ms) = expire_at_ms {
-            bytes.extend_from_slice(&at_ms.to_le_bytes());
-        }
-        bytes.extend_from_slice(field);
-        bytes.extend_from_slice(value);
-        Self(bytes.into())
-    }
+/// The address and the expiry of a field that is there.
+type Found = (Address, Option<u64>);
 
-    /// The head, and the bytes after it.
-    #[inline]
-    fn head(&self) -> (usize, &[u8]) {
-        let (mut head, mut at) = (0usize, 0);
-        for (shift, &byte) in self.0.iter().enumerate() {
-            head |= usize::from(byte & 0x7f) << (7 * shift);
-            at = shift + 1;
-            if byte & 0x80 == 0 {
-                break;
-            }
-        }
-        (head, self.0.get(at..).unwrap_or_default())
-    }
-
-    /// Field, value and expiry.
-    #[inline]
-    pub(super) fn parts(&self) -> (&[u8], &[u8], Option<u64>) {
-        let (head, mut rest) = self.head();
-        let mut expire_at_ms = None;
-        if head & 1 != 0
-            && let Some((at_ms, behind)) = rest.split_first_chunk()
-        {
-            expire_at_ms = Some(u64::from_le_bytes(*at_ms));
-            rest = behind;
-        }
-        let (field, value) = rest.split_at_checked(head >> 1).unwrap_or((rest, &[]));
-        (field, value, expire_at_ms)
-    }
-
-    fn value_mut(&mut self) -> &mut [u8] {
-        let value_bytes = self.parts().1.len();
-        let start = self.0.len() - value_bytes;
-        self.0.get_mut(start..).unwrap_or_default()
-    }
-
-    /// Gives the field another value and expiry, in place where they fit. Returns the change in its size.
-    fn replace(&mut self, field: &[u8], value: &[u8], expire_at_ms: Option<u64>) -> isize {
-        let (_, old_value, old) = self.parts();
-        if old_value.len() == value.len() && old == expire_at_ms {
-            self.value_mut().copy_from_slice(value);
-            return 0;
-        }
-        let before = self.memory_bytes();
-        *self = Self::new(field, value, expire_at_ms);
-        self.memory_bytes() as isize - before as isize
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.0.len()
-    }
-}
-
-impl Keyed for Field {
-    #[inline]
-    fn key(&self) -> &[u8] {
-        self.parts().0
-    }
-
-    #[inline]
-    fn prefetch(&self) {
-        prefetch::object(&*self.0);
-    }
+/// Reads an element of the table. Its value is the field's record.
+#[inline]
+pub(super) fn field_of(element: Element<'_>) -> Field<'_> {
+    let parsed = RecordHead::parse(element.value);
+    debug_assert!(parsed.is_some(), "only valid records are stored");
+    let (expire_at_ms, value) = parsed.unwrap_or_default();
+    (element.key, value, expire_at_ms)
 }
 
 /// The bytes before the value in a field's record: whether it expires, and when.
@@ -178,15 +89,16 @@ impl RecordHead {
         self.0.get(..self.1).unwrap_or_default()
     }
 
-    /// Expiry and value of a record.
-    fn parse(record: &[u8]) -> Result<(Option<u64>, &[u8])> {
-        match record.split_first() {
-            Some((0, value)) => Ok((None, value)),
-            Some((1, rest)) => match rest.split_first_chunk() {
-                Some((at_ms, value)) => Ok((Some(u64::from_le_bytes(*at_ms)), value)),
-                None => Err(Error::corrupt("field of a hash", format!("{record:02x?}"))),
-            },
-            _ => Err(Error::corrupt("field of a hash", format!("{record:02x?}"))),
+    /// Expiry and value of a record. `None` if it is damaged.
+    #[inline]
+    fn parse(record: &[u8]) -> Option<(Option<u64>, &[u8])> {
+        match record.split_first()? {
+            (0, value) => Some((None, value)),
+            (1, rest) => {
+                let (at_ms, value) = rest.split_first_chunk()?;
+                Some((Some(u64::from_le_bytes(*at_ms)), value))
+            }
+            _ => None,
         }
     }
 }
@@ -206,18 +118,11 @@ impl HashTable {
         edit: &mut Edit<'_>,
     ) -> bool {
         let hash = edit.hash(field);
-        let Some(found) = self.fields.find_mut(hash, field) else {
-            self.put(hash, field, value, None, edit);
-            return true;
-        };
-        let old = found.parts().2;
-        let is_new = is_over(old, edit.expiry_ms());
+        let found = self.find(hash, field);
+        let old = found.and_then(|(_, old)| old);
+        let is_new = found.is_none() || is_over(old, edit.expiry_ms());
         let expire_at_ms = old.filter(|_| keeps && !is_new);
-        edit.put(hash, field, &[RecordHead::new(expire_at_ms).bytes(), value]);
-        edit.expire(hash, field, old, expire_at_ms);
-        let change = found.replace(field, value, expire_at_ms);
-        self.bytes = self.bytes.wrapping_add_signed(change);
-        self.expiries.replace(hash, old, expire_at_ms);
+        self.write(hash, found, (field, value, expire_at_ms), edit);
         is_new
     }
 
@@ -230,32 +135,41 @@ impl HashTable {
         expire_at_ms: Option<u64>,
         edit: &mut Edit<'_>,
     ) {
-        edit.put(hash, field, &[RecordHead::new(expire_at_ms).bytes(), value]);
-        let old = self.store(hash, field, value, expire_at_ms);
-        edit.expire(hash, field, old, expire_at_ms);
+        self.write(
+            hash,
+            self.find(hash, field),
+            (field, value, expire_at_ms),
+            edit,
+        );
     }
 
-    /// Sets a field in memory only; returns its previous expiry.
-    fn store(
-        &mut self,
-        hash: u32,
-        field: &[u8],
-        value: &[u8],
-        expire_at_ms: Option<u64>,
-    ) -> Option<u64> {
-        let Some(found) = self.fields.find_mut(hash, field) else {
-            let added = Field::new(field, value, expire_at_ms);
-            self.bytes += added.memory_bytes();
-            let change = self.fields.insert(hash, added);
-            self.bytes = self.bytes.wrapping_add_signed(change);
-            self.expiries.replace(hash, None, expire_at_ms);
-            return None;
-        };
-        let old = found.parts().2;
-        let change = found.replace(field, value, expire_at_ms);
-        self.bytes = self.bytes.wrapping_add_signed(change);
-        self.expiries.replace(hash, old, expire_at_ms);
-        old
+    #[inline]
+    fn find(&self, hash: u32, field: &[u8]) -> Option<Found> {
+        let (address, element) = self.fields.find(hash, field)?;
+        Some((address, field_of(element).2))
+    }
+
+    /// Sets a field and its records.
+    #[inline]
+    fn write(&mut self, hash: u32, found: Option<Found>, new: Field<'_>, edit: &mut Edit<'_>) {
+        let (field, value, expire_at_ms) = new;
+        edit.put(hash, field, &[RecordHead::new(expire_at_ms).bytes(), value]);
+        edit.expire(hash, field, found.and_then(|(_, old)| old), expire_at_ms);
+        self.store(hash, found, new);
+        self.fields.compact(edit, |_, _| ());
+    }
+
+    /// Sets a field in memory only.
+    #[inline]
+    fn store(&mut self, hash: u32, found: Option<Found>, (field, value, expire_at_ms): Field<'_>) {
+        let head = RecordHead::new(expire_at_ms);
+        let record = [head.bytes(), value];
+        match found {
+            Some((address, _)) => self.fields.set_value(hash, address, field, &record),
+            None => _ = self.fields.insert(hash, field, &record),
+        }
+        self.expiries
+            .replace(hash, found.and_then(|(_, old)| old), expire_at_ms);
     }
 
     /// Sets or clears the expiry of a field. True if the field is there.
@@ -266,10 +180,10 @@ impl HashTable {
         edit: &mut Edit<'_>,
     ) -> bool {
         let hash = edit.hash(field);
-        let Some(found) = self.fields.find(hash, field) else {
+        let Some((_, found)) = self.fields.find(hash, field) else {
             return false;
         };
-        let value = found.parts().1.to_vec();
+        let value = field_of(found).1.to_vec();
         self.put(hash, field, &value, expire_at_ms, edit);
         true
     }
@@ -277,34 +191,29 @@ impl HashTable {
     /// Removes a field. True if it was there at the entry's time.
     pub(super) fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
         let hash = edit.hash(field);
-        let Some(removed) = self.forget(hash, field) else {
+        let Some((_, expire_at_ms)) = self.forget(hash, field) else {
             return false;
         };
-        let expire_at_ms = removed.parts().2;
         edit.delete(hash, field);
         edit.expire(hash, field, expire_at_ms, None);
-        if edit.limits().tables_merge {
-            let change = self.fields.merge_around(hash);
-            self.bytes = self.bytes.wrapping_add_signed(change);
-        }
+        self.fields.merge_around(hash, edit);
+        self.fields.compact(edit, |_, _| ());
         !is_over(expire_at_ms, edit.expiry_ms())
     }
 
     /// Removes a field in memory only.
-    fn forget(&mut self, hash: u32, field: &[u8]) -> Option<Field> {
-        let (removed, change) = self.fields.remove(hash, field)?;
-        self.bytes = (self.bytes - removed.memory_bytes()).wrapping_add_signed(change);
-        self.expiries.replace(hash, removed.parts().2, None);
-        Some(removed)
+    fn forget(&mut self, hash: u32, field: &[u8]) -> Option<Found> {
+        let (address, expire_at_ms) = self.find(hash, field)?;
+        self.fields.remove(hash, address);
+        self.expiries.replace(hash, expire_at_ms, None);
+        Some((address, expire_at_ms))
     }
 
     fn gather(elements: &mut Elements<'_>) -> Result<Self> {
         let mut table = Self::default();
         for element in elements {
             let (key, record) = element?;
-            let (hash, field) = split_key(&key)?;
-            let (expire_at_ms, value) = RecordHead::parse(&record)?;
-            table.store(hash, field, value, expire_at_ms);
+            table.set_record(&key, Some(&record))?;
         }
         Ok(table)
     }
@@ -313,9 +222,9 @@ impl HashTable {
     pub(super) fn draw(
         &self,
         random: &mut dyn FnMut() -> u64,
-    ) -> Result<Option<&Field>, HashRange> {
+    ) -> Result<Option<Field<'_>>, HashRange> {
         let drawn = self.fields.draw(self.absent, &self.complete, random)?;
-        Ok(drawn.map(|(_, field)| field))
+        Ok(drawn.map(|(_, element)| field_of(element)))
     }
 
     /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; returns how many.
@@ -331,9 +240,9 @@ impl HashTable {
 
     /// The field that expired first; of several, the one that the index on disk has first.
     pub(super) fn first_over(&self, now_ms: u64) -> Option<Vec<u8>> {
-        let (&(at_ms, hash), _) = self.expiries.places.first_key_value()?;
+        let (at_ms, hash) = self.expiries.0.first()?;
         let expiry = Some(at_ms).filter(|at_ms| is_over(Some(*at_ms), now_ms))?;
-        let fields = self.fields.with_hash(hash).map(Field::parts);
+        let fields = self.fields.with_hash(hash).map(field_of);
         let found = fields
             .filter(|(_, _, expire_at_ms)| *expire_at_ms == Some(expiry))
             .min_by_key(|(field, ..)| *field);
@@ -349,8 +258,12 @@ impl HashTable {
     pub(super) fn count_expired(&self, now_ms: u64) -> usize {
         match self.next_expiry() {
             Some(at_ms) if is_over(Some(at_ms), now_ms) => {
-                let over = self.expiries.places.range(..(now_ms, 0));
-                let over: usize = over.map(|(_, count)| *count as usize).sum();
+                let over = self
+                    .expiries
+                    .0
+                    .iter()
+                    .take_while(|(at_ms, _)| *at_ms < now_ms)
+                    .count();
                 // A part is read only at the time for which it was made.
                 over + self.absent_expiries.times.map_or(0, |times| times.over)
             }
@@ -361,8 +274,7 @@ impl HashTable {
     /// The earliest expiry.
     #[inline]
     pub(super) fn next_expiry(&self) -> Option<u64> {
-        let own = self.expiries.places.first_key_value();
-        let own = own.map(|(&(at_ms, _), _)| at_ms);
+        let own = self.expiries.0.first().map(|(at_ms, _)| at_ms);
         match self.absent_expiries.times {
             None => own,
             Some(times) => Some(own.map_or(times.first, |own| own.min(times.first))),
@@ -377,14 +289,13 @@ impl HashTable {
 
     /// The latest expiry.
     fn latest_expiry(&self) -> Option<u64> {
-        let own = self.expiries.places.last_key_value();
-        let own = own.map(|(&(at_ms, _), _)| at_ms);
+        let own = self.expiries.0.last().map(|(at_ms, _)| at_ms);
         own.max(self.absent_expiries.times.map(|times| times.last))
     }
 
     /// How many fields expire.
     fn expiring(&self) -> usize {
-        self.expiries.fields + self.absent_expiries.fields
+        self.expiries.0.len() + self.absent_expiries.fields
     }
 }
 
@@ -396,7 +307,11 @@ impl Large for HashTable {
     }
 
     fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.bytes + self.expiries.memory_bytes()
+        size_of::<Self>() + self.fields.memory_bytes() + self.expiries.0.memory_bytes()
+    }
+
+    fn content_bytes(&self) -> usize {
+        self.fields.arena().content_bytes()
     }
 
     /// The number of fields; if some expire, how many, the earliest expiry, and the latest.
@@ -425,14 +340,15 @@ impl Large for HashTable {
         let expiring = numbers_of_meta(meta).map_or(0, |it| it.expiring);
         let absent = usize::try_from(expiring)
             .ok()
-            .and_then(|expiring| expiring.checked_sub(table.expiries.fields));
+            .and_then(|expiring| expiring.checked_sub(table.expiries.0.len()));
         let absent = absent.filter(|absent| (*absent > 0) == missing.expiries.is_some());
         let Some(fields) = absent else {
             return Err(Error::corrupt(
                 "hash",
                 format!(
                     "{expiring} fields expire, {} are here, of others {:?}",
-                    table.expiries.fields, missing.expiries
+                    table.expiries.0.len(),
+                    missing.expiries
                 ),
             ));
         };
@@ -447,10 +363,9 @@ impl Large for HashTable {
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
         draw.missing_of(self.len(), |random| {
             for _ in 0..EXPIRED_TRIES {
-                let Some(field) = self.draw(random)? else {
+                let Some((field, _, expire_at_ms)) = self.draw(random)? else {
                     return Ok(None);
                 };
-                let (field, _, expire_at_ms) = field.parts();
                 if !is_over(expire_at_ms, draw.now_ms) {
                     return Ok(Some(field));
                 }
@@ -463,8 +378,9 @@ impl Large for HashTable {
         let (hash, field) = split_key(key)?;
         match record {
             Some(record) => {
-                let (expire_at_ms, value) = RecordHead::parse(record)?;
-                self.store(hash, field, value, expire_at_ms);
+                let (expire_at_ms, value) = RecordHead::parse(record)
+                    .ok_or_else(|| Error::corrupt("field of a hash", format!("{record:02x?}")))?;
+                self.store(hash, self.find(hash, field), (field, value, expire_at_ms));
             }
             None => {
                 self.forget(hash, field);
@@ -487,7 +403,7 @@ impl Large for HashTable {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for (field, value, expire_at_ms) in self.fields.iter().map(Field::parts) {
+        for (field, value, expire_at_ms) in self.fields.iter().map(field_of) {
             let head = RecordHead::new(expire_at_ms);
             let hash = edit.hash(field);
             edit.put(hash, field, &[head.bytes(), value]);
@@ -501,7 +417,7 @@ impl Large for HashTable {
     }
 
     fn digest(&self) -> u64 {
-        let fields = self.fields.iter().map(Field::parts);
+        let fields = self.fields.iter().map(field_of);
         fields.fold(0, |sum, (field, value, expire_at_ms)| {
             // Two hashes, so that a byte that moves from field to value shows.
             let mixed = digest(field).rotate_left(32) ^ digest(value);

@@ -1,8 +1,7 @@
 //! Nodes of the tree: leaves and inner nodes, how they split and merge, and how whole trees are built.
 
-use std::cmp::Ordering;
-
-use super::{Ranked, order};
+use super::{Member, Ranked, order};
+use crate::types::arena::Arena;
 use crate::types::room::clone_with_room;
 
 /// The most entries of a leaf: removing the first moves all others. Small in tests, so that few entries make deep trees.
@@ -48,14 +47,38 @@ impl Default for Node {
 /// not. The first bound is unused.
 #[derive(Default)]
 pub(super) struct Inner {
-    pub(super) bounds: Vec<Ranked>,
+    pub(super) bounds: Vec<Bound>,
     pub(super) counts: Vec<usize>,
     pub(super) children: Vec<Node>,
 }
 
+/// Divides two children. Its bytes are not counted as memory: there is one for each leaf, and most are short.
+#[derive(Clone)]
+pub(super) struct Bound {
+    pub(super) score: f64,
+    pub(super) member: Box<[u8]>,
+}
+
+impl Bound {
+    /// The shortest bound above `last` that is not above `first`.
+    fn between(last: Option<Ranked>, first: Ranked, arena: &Arena) -> Self {
+        let member = first.member(arena).bytes();
+        let len = last
+            .filter(|last| last.score == first.score)
+            .map_or(0, |last| {
+                let pairs = last.member(arena).bytes().iter().zip(member);
+                pairs.take_while(|(a, b)| a == b).count() + 1
+            });
+        Self {
+            score: first.score,
+            member: member.get(..len).unwrap_or(member).into(),
+        }
+    }
+}
+
 /// A node to be inserted to the right of another.
 pub(super) struct Sibling {
-    pub(super) bound: Ranked,
+    pub(super) bound: Bound,
     pub(super) count: usize,
     pub(super) node: Node,
 }
@@ -64,7 +87,7 @@ pub(super) struct Sibling {
 #[derive(Clone, Copy)]
 pub(super) enum EntryLocator<'a> {
     Rank(usize),
-    Member(f64, &'a [u8]),
+    Member(f64, Member<'a>),
 }
 
 /// Whether a node is at an end of the whole tree, where entries in order arrive.
@@ -103,38 +126,63 @@ impl Node {
         &mut self,
         entry: Ranked,
         ends: Ends,
+        arena: &Arena,
         bytes: &mut usize,
     ) -> Option<Sibling> {
         let before = self.own_bytes();
         let cut = match self {
-            Self::Leaf(entries) => insert_into_leaf(entries, entry, ends),
-            Self::Inner(inner) => inner.insert(entry, ends, bytes),
+            Self::Leaf(entries) => insert_into_leaf(entries, entry, ends, arena),
+            Self::Inner(inner) => inner.insert(entry, ends, arena, bytes),
         };
-        let sibling = cut.and_then(|cut| self.split_off(cut));
+        let sibling = cut.and_then(|cut| self.split_off(cut, arena));
         let new = sibling.as_ref().map_or(0, |it| it.node.own_bytes());
         *bytes = *bytes + self.own_bytes() + new - before;
         sibling
     }
 
     /// Removes an entry.
-    pub(super) fn take(&mut self, place: EntryLocator<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(
+        &mut self,
+        place: EntryLocator<'_>,
+        arena: &Arena,
+        bytes: &mut usize,
+    ) -> Option<Ranked> {
         let before = self.own_bytes();
         let taken = match self {
-            Self::Leaf(entries) => take_from_leaf(entries, place),
-            Self::Inner(inner) => inner.take(place, bytes),
+            Self::Leaf(entries) => take_from_leaf(entries, place, arena),
+            Self::Inner(inner) => inner.take(place, arena, bytes),
         };
         *bytes = *bytes + self.own_bytes() - before;
         taken
     }
 
+    /// The entry of this member, whose score this is.
+    pub(super) fn find_mut(
+        &mut self,
+        score: f64,
+        member: Member<'_>,
+        arena: &Arena,
+    ) -> Option<&mut Ranked> {
+        match self {
+            Self::Leaf(entries) => {
+                let at = find_in_leaf(entries, score, member, arena)?;
+                entries.get_mut(at)
+            }
+            Self::Inner(inner) => {
+                let at = inner.child_of(score, member);
+                inner.children.get_mut(at)?.find_mut(score, member, arena)
+            }
+        }
+    }
+
     /// Splits off everything from `cut` on. `cut` is above 0 and below the node's width.
-    fn split_off(&mut self, cut: usize) -> Option<Sibling> {
+    fn split_off(&mut self, cut: usize, arena: &Arena) -> Option<Sibling> {
         match self {
             Self::Leaf(entries) => {
                 let right = entries.split_off(cut);
                 entries.shrink_to_fit();
                 Some(Sibling {
-                    bound: right.first()?.clone(),
+                    bound: Bound::between(entries.last().copied(), *right.first()?, arena),
                     count: right.len(),
                     node: Self::Leaf(right),
                 })
@@ -176,8 +224,14 @@ impl Node {
 
 /// Adds an entry; returns where the leaf must be cut if it became too long. At an end of the tree, where more is likely to follow in the
 /// same direction, the long part stays whole.
-fn insert_into_leaf(entries: &mut Vec<Ranked>, entry: Ranked, ends: Ends) -> Option<usize> {
-    let at = entries.partition_point(|other| other.is_before(entry.score, &entry.member));
+fn insert_into_leaf(
+    entries: &mut Vec<Ranked>,
+    entry: Ranked,
+    ends: Ends,
+    arena: &Arena,
+) -> Option<usize> {
+    let at =
+        entries.partition_point(|other| other.is_before(arena, entry.score, entry.member(arena)));
     let len = entries.len();
     if len == entries.capacity() {
         entries.reserve_exact((len / GROWTH_PARTS).max(GROWTH_MIN_ENTRIES));
@@ -194,16 +248,27 @@ fn insert_into_leaf(entries: &mut Vec<Ranked>, entry: Ranked, ends: Ends) -> Opt
     }
 }
 
-fn take_from_leaf(entries: &mut Vec<Ranked>, place: EntryLocator<'_>) -> Option<Ranked> {
+fn find_in_leaf(
+    entries: &[Ranked],
+    score: f64,
+    member: Member<'_>,
+    arena: &Arena,
+) -> Option<usize> {
+    let at = entries.partition_point(|entry| entry.is_before(arena, score, member));
+    let entry = entries.get(at)?;
+    order(entry.score, entry.member(arena), score, member)
+        .is_eq()
+        .then_some(at)
+}
+
+fn take_from_leaf(
+    entries: &mut Vec<Ranked>,
+    place: EntryLocator<'_>,
+    arena: &Arena,
+) -> Option<Ranked> {
     let at = match place {
         EntryLocator::Rank(rank) => rank,
-        EntryLocator::Member(score, member) => {
-            let at = entries.partition_point(|entry| entry.is_before(score, member));
-            entries
-                .get(at)
-                .filter(|entry| entry.score == score && *entry.member == *member)?;
-            at
-        }
+        EntryLocator::Member(score, member) => find_in_leaf(entries, score, member, arena)?,
     };
     if at >= entries.len() {
         return None;
@@ -218,23 +283,21 @@ fn take_from_leaf(entries: &mut Vec<Ranked>, place: EntryLocator<'_>) -> Option<
 impl Inner {
     pub(super) fn own_bytes(&self) -> usize {
         size_of::<Self>()
-            + self.bounds.capacity() * size_of::<Ranked>()
+            + self.bounds.capacity() * size_of::<Bound>()
             + self.counts.capacity() * size_of::<usize>()
             + self.children.capacity() * size_of::<Node>()
     }
 
     /// The child with the first entry that is not `before`.
     #[inline]
-    pub(super) fn child_where(&self, before: impl Fn(&Ranked) -> bool) -> usize {
+    pub(super) fn child_where(&self, before: impl Fn(f64, Member<'_>) -> bool) -> usize {
         let bounds = self.bounds.get(1..).unwrap_or_default();
-        bounds.partition_point(before)
+        bounds.partition_point(|bound| before(bound.score, Member::Bytes(&bound.member)))
     }
 
     /// The child where this member belongs.
-    fn child_of(&self, score: f64, member: &[u8]) -> usize {
-        self.child_where(|bound| {
-            order(bound.score, &bound.member, score, member) != Ordering::Greater
-        })
+    fn child_of(&self, score: f64, member: Member<'_>) -> usize {
+        self.child_where(|bound_score, bound| order(bound_score, bound, score, member).is_le())
     }
 
     /// The child with the entry at `rank`, which becomes its rank there.
@@ -252,14 +315,20 @@ impl Inner {
     }
 
     /// Adds an entry; returns where this node must be cut if it became too wide.
-    pub(super) fn insert(&mut self, entry: Ranked, ends: Ends, bytes: &mut usize) -> Option<usize> {
-        let at = self.child_of(entry.score, &entry.member);
+    pub(super) fn insert(
+        &mut self,
+        entry: Ranked,
+        ends: Ends,
+        arena: &Arena,
+        bytes: &mut usize,
+    ) -> Option<usize> {
+        let at = self.child_of(entry.score, entry.member(arena));
         let ends = Ends {
             first: ends.first && at == 0,
             last: ends.last && at + 1 == self.children.len(),
         };
         let child = self.children.get_mut(at)?;
-        let sibling = child.insert(entry, ends, bytes);
+        let sibling = child.insert(entry, ends, arena, bytes);
         let moved = sibling.as_ref().map_or(0, |sibling| sibling.count);
         if let Some(count) = self.counts.get_mut(at) {
             *count = *count + 1 - moved;
@@ -268,7 +337,12 @@ impl Inner {
         (self.children.len() > MAX_CHILDREN).then_some(self.children.len() / 2)
     }
 
-    pub(super) fn take(&mut self, place: EntryLocator<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(
+        &mut self,
+        place: EntryLocator<'_>,
+        arena: &Arena,
+        bytes: &mut usize,
+    ) -> Option<Ranked> {
         let (at, place) = match place {
             EntryLocator::Rank(mut rank) => {
                 (self.child_at_rank(&mut rank), EntryLocator::Rank(rank))
@@ -276,19 +350,19 @@ impl Inner {
             EntryLocator::Member(score, member) => (self.child_of(score, member), place),
         };
         let child = self.children.get_mut(at)?;
-        let taken = child.take(place, bytes)?;
+        let taken = child.take(place, arena, bytes)?;
         let is_small = child.width() * MERGE_BELOW < child.max_width();
         if let Some(count) = self.counts.get_mut(at) {
             *count -= 1;
         }
         if is_small {
-            self.merge(at.saturating_sub(1), bytes);
+            self.merge(at.saturating_sub(1), arena, bytes);
         }
         Some(taken)
     }
 
     /// Merges the child at `at` with the next one. If the result is too wide, splits it evenly.
-    fn merge(&mut self, at: usize, bytes: &mut usize) {
+    fn merge(&mut self, at: usize, arena: &Arena, bytes: &mut usize) {
         let Some(next) = self.remove_child(at + 1) else {
             return;
         };
@@ -301,7 +375,7 @@ impl Inner {
         child.append(next);
         let too_wide = child.width() > child.max_width();
         let cut = too_wide.then_some(child.width() / 2);
-        let sibling = cut.and_then(|cut| child.split_off(cut));
+        let sibling = cut.and_then(|cut| child.split_off(cut, arena));
         *bytes += child.own_bytes();
         if let Some(sibling) = sibling {
             *bytes += sibling.node.own_bytes();
@@ -326,14 +400,16 @@ impl Inner {
 }
 
 /// Builds nodes level by level, each filled evenly.
-pub(super) fn build(entries: Vec<Ranked>, bytes: &mut usize) -> Node {
+pub(super) fn build(entries: Vec<Ranked>, arena: &Arena, bytes: &mut usize) -> Node {
     let sizes = even_sizes(entries.len(), LEAF_MAX_ENTRIES * BUILT_PARTS_OF_8 / 8);
     let mut entries = entries.into_iter();
-    let mut level: Vec<Sibling> = Vec::new();
+    let (mut level, mut last) = (Vec::new(), None);
     for size in sizes {
         let mut leaf = Vec::with_capacity(size);
         leaf.extend(entries.by_ref().take(size));
-        if let Some(bound) = leaf.first().cloned() {
+        if let Some(&first) = leaf.first() {
+            let bound = Bound::between(last, first, arena);
+            last = leaf.last().copied();
             let node = Node::Leaf(leaf);
             *bytes += node.own_bytes();
             level.push(Sibling {

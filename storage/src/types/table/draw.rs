@@ -1,8 +1,10 @@
 //! Draws entries at random. The same random numbers give the same entries on every replica.
 
+use std::cmp::Ordering;
+
 use smallvec::SmallVec;
 
-use super::{Cursors, Keyed, LookupStage, Segment, Table};
+use super::{Cursors, LookupStage, Segment, Table};
 use crate::{prefetch, random};
 
 /// A random entry is drawn from a window of the hash space. On average a window holds between half this many entries and this many.
@@ -68,7 +70,7 @@ pub(crate) fn drawn_from(len: usize, drawn: u64) -> HashRange {
     window(drawn, windows(len))
 }
 
-impl<T: Keyed> Table<T> {
+impl<T> Table<T> {
     /// An entry drawn with equal chances from all; `None` for an empty table. The same numbers give the same entry on every replica,
     /// however its table came to be.
     ///
@@ -83,6 +85,7 @@ impl<T: Keyed> Table<T> {
         absent: usize,
         complete: &[HashRange],
         random: &mut dyn FnMut() -> u64,
+        by_key: impl Fn(&T, &T) -> Ordering,
     ) -> Result<Option<(u32, &T)>, HashRange> {
         let len = self.len() + absent;
         if len == 0 {
@@ -106,7 +109,7 @@ impl<T: Keyed> Table<T> {
                 if count > 0 && (accepted || attempt == WINDOW_TRIES) {
                     let hash = self.pick_in(window, salt);
                     let mut same: SmallVec<[&T; 1]> = self.with_hash(hash).collect();
-                    same.sort_unstable_by_key(|entry| entry.key());
+                    same.sort_unstable_by(|a, b| by_key(a, b));
                     let nth = chance.checked_rem(same.len()).unwrap_or(0);
                     return Ok(same.get(nth).map(|entry| (hash, *entry)));
                 }
@@ -118,20 +121,20 @@ impl<T: Keyed> Table<T> {
         }
         let from = random() as u32;
         let found = [from, 0].into_iter().find_map(|from| {
-            let (_, found) = self.scan(from, 1, Cursors::Common);
+            let (_, found) = self.scan(from, 1, Cursors::Common, &by_key);
             found.first().copied()
         });
         let mut entries = self.segments_from(0).flat_map(Segment::hashed);
         Ok(entries.find(|(_, entry)| found.is_some_and(|found| std::ptr::eq(*entry, found))))
     }
 
-    /// The entries that [`Table::draw`] will draw from each of these seeds, if nothing changes in between. Their cache misses overlap,
-    /// including those for the memory that the entries own.
+    /// The entries that [`Table::draw`] will draw from each of these seeds, if nothing changes in between. Their cache misses overlap.
     pub fn draw_ahead(
         &self,
         absent: usize,
         complete: &[HashRange],
         seeds: &[u64],
+        by_key: impl Fn(&T, &T) -> Ordering,
     ) -> SmallVec<[(u32, &T); USUAL_SEEDS]> {
         let windows = windows(self.len() + absent);
         let first_two = |&(mut seed): &u64| [random::next(&mut seed), random::next(&mut seed)];
@@ -142,15 +145,16 @@ impl<T: Keyed> Table<T> {
             .flat_map(|window| [window.first, window.last])
             .collect();
         for step in LookupStage::TO_HASHES {
-            hashes.iter().for_each(|&hash| self.prefetch(step, hash));
+            hashes
+                .iter()
+                .for_each(|&hash| self.prefetch(step, hash, |_| ()));
         }
         let draw = |&(mut seed): &u64| {
-            let drawn = self.draw(absent, complete, &mut || random::next(&mut seed));
+            let drawn = self.draw(absent, complete, &mut || random::next(&mut seed), &by_key);
             drawn.ok().flatten()
         };
         let drawn: SmallVec<[_; USUAL_SEEDS]> = seeds.iter().filter_map(draw).collect();
         drawn.iter().for_each(|(_, entry)| prefetch::object(*entry));
-        drawn.iter().for_each(|(_, entry)| entry.prefetch());
         drawn
     }
 
@@ -215,7 +219,7 @@ mod tests {
     use crate::types::KeyHasher;
 
     fn draw<'t>(table: &'t Table<Entry>, state: &mut u64) -> Option<&'t Entry> {
-        let drawn = table.draw(0, &[], &mut || random::next(state));
+        let drawn = table.draw(0, &[], &mut || random::next(state), Ord::cmp);
         drawn.expect("nothing is absent").map(|(_, entry)| entry)
     }
 
@@ -261,9 +265,9 @@ mod tests {
                 table.insert(hasher.hash(&n.to_le_bytes()), entry(&n.to_le_bytes()));
             }
             let seeds: Vec<u64> = (0..20).collect();
-            let ahead = table.draw_ahead(0, &[], &seeds);
+            let ahead = table.draw_ahead(0, &[], &seeds, Ord::cmp);
             let one_by_one = seeds.iter().filter_map(|&(mut seed)| {
-                let drawn = table.draw(0, &[], &mut || random::next(&mut seed));
+                let drawn = table.draw(0, &[], &mut || random::next(&mut seed), Ord::cmp);
                 drawn.unwrap()
             });
             assert!(ahead.into_iter().eq(one_by_one));

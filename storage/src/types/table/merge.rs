@@ -1,6 +1,6 @@
 //! Undoes splits while a table shrinks. Otherwise a draw or a scan in a table that once was large would visit all its empty segments.
 
-use super::{Keyed, SEGMENT_MAX_ENTRIES, Segment, SegmentDirectory, Table};
+use super::{SEGMENT_MAX_ENTRIES, Segment, SegmentDirectory, Table};
 
 /// A segment with more entries does not try to merge with its buddy.
 const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
@@ -8,7 +8,7 @@ const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
 /// The most entries of a merged segment. The room that is left keeps it from splitting again at once.
 const MERGED_MAX_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4 * 3;
 
-impl<T: Keyed> Table<T> {
+impl<T> Table<T> {
     /// Call it after removing an entry with this hash. Returns the change in the segments' bytes.
     #[inline]
     pub fn merge_around(&mut self, hash: u32) -> isize {
@@ -22,7 +22,7 @@ impl<T: Keyed> Table<T> {
     }
 }
 
-impl<T: Keyed> SegmentDirectory<T> {
+impl<T> SegmentDirectory<T> {
     /// Moves a sparse segment into its *buddy*, whose prefix differs in the last bit. `None` if it stays.
     fn merge(&mut self, hash: u32) -> Option<isize> {
         let len = self.segment(hash)?.entries.len();
@@ -67,7 +67,7 @@ impl<T: Keyed> SegmentDirectory<T> {
     }
 }
 
-impl<T: Keyed> Segment<T> {
+impl<T> Segment<T> {
     /// Takes over the entries of `other`. Returns the change in the bytes of both.
     fn absorb(&mut self, mut other: Self) -> isize {
         let before = self.allocated_bytes() + other.allocated_bytes();
@@ -83,7 +83,7 @@ impl<T: Keyed> Segment<T> {
 mod tests {
     use super::*;
     use crate::types::KeyHasher;
-    use crate::types::table::tests::entry;
+    use crate::types::table::tests::{entry, has};
 
     #[test]
     fn a_table_that_shrinks_and_grows_again_keeps_its_entries_in_few_segments() {
@@ -95,13 +95,13 @@ mod tests {
                 bytes += table.insert(hash, entry(&key));
             }
             for (hash, key) in (next..len).map(hashed) {
-                bytes += table.remove(hash, &key).unwrap().1 + table.merge_around(hash);
+                bytes += table.remove(hash, has(&key)).unwrap().1 + table.merge_around(hash);
             }
             len = next;
             assert!(
                 (0..len)
                     .map(hashed)
-                    .all(|(hash, key)| table.find(hash, &key).is_some())
+                    .all(|(hash, key)| table.find(hash, has(&key)).is_some())
             );
             assert_eq!(table.iter().count(), len as usize);
             assert_eq!(bytes, table.allocated_bytes() as isize);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::tree::SHARED_BYTES;
 use super::*;
 use crate::types::{Follower, Large, Limits, TestRecorder};
 
@@ -213,7 +212,8 @@ fn memory_is_that_of_its_parts() {
     let SortedSet::Tree(tree) = &set else {
         panic!("not flat");
     };
-    assert!(tree.memory_bytes() > 2000 * (2 * size_of::<Ranked>() + SHARED_BYTES + 4));
+    // The element, its hash and address, and its entry in the tree.
+    assert!(tree.memory_bytes() > 2000 * (14 + 8 + 12));
     recorder.edit(&limits, |edit| set.remove_ranks(0..2000, edit));
     let SortedSet::Tree(tree) = &set else {
         panic!("there is no way back");

@@ -1,25 +1,24 @@
 //! Large sorted sets.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::Change;
+use crate::types::arena::{Address, Arena, Element};
 use crate::types::edit::Edit;
+use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
-use crate::types::ranked::{self, Ranked, Ranking, order};
-use crate::types::table::{HashRange, LookupStage, Table, TableOrder};
+use crate::types::ranked::{self, Member, Ranked, Ranking, order};
+use crate::types::table::{HashRange, LookupStage, TableOrder};
 use crate::types::{
     Draw, Elements, Large, Missing, MissingScores, check_len, count_absent, digest, split_key,
 };
 use crate::{Error, Result};
 
-/// A large sorted set: each member in a table and, sharing its bytes, in a tree.
+/// A large sorted set: a table of members, whose values are their scores, and a tree of their addresses.
 #[derive(Clone, Default)]
 pub struct ZSetTree {
-    pub(super) members: Table<Ranked>,
-    pub(super) ranking: Ranking,
-    /// Allocated by the table and by members.
-    bytes: usize,
+    pub(super) members: ElementTable,
+    ranking: Ranking,
     /// For a part: the members that are only on disk.
     absent: Option<Box<AbsentMembers>>,
 }
@@ -35,33 +34,25 @@ struct AbsentMembers {
     complete: Vec<HashRange>,
 }
 
-/// The `Arc`'s counters before the bytes of a shared member.
-pub(super) const SHARED_BYTES: usize = 2 * size_of::<usize>();
+/// A member of the table, and its score.
+#[inline]
+pub(super) fn scored(element: Element<'_>) -> (&[u8], f64) {
+    let score = element.value.first_chunk().copied();
+    debug_assert!(score.is_some(), "every member has a score");
+    (element.key, score.map_or(0.0, f64::from_le_bytes))
+}
 
 impl ZSetTree {
-    /// Builds the set from sorted entries.
-    pub(super) fn from_sorted(entries: Vec<Ranked>, hash: impl Fn(&[u8]) -> u32) -> Self {
-        let mut tree = Self::default();
-        for entry in &entries {
-            tree.add(hash(&entry.member), entry.clone());
-        }
-        tree.ranking = Ranking::from_sorted(entries);
-        tree
-    }
-
     /// Adds a new member to the table only.
-    fn add(&mut self, hash: u32, entry: Ranked) {
-        self.bytes += entry.member.len() + SHARED_BYTES;
-        let change = self.members.insert(hash, entry);
-        self.bytes = self.bytes.wrapping_add_signed(change);
+    fn add(&mut self, hash: u32, member: &[u8], score: f64) -> Ranked {
+        let address = self.members.insert(hash, member, &[&score.to_le_bytes()]);
+        Ranked { score, address }
     }
 
     /// Adds a new member to the table and the tree, without putting its record.
     fn insert(&mut self, hash: u32, member: &[u8], score: f64) {
-        let member: Arc<[u8]> = member.into();
-        let entry = Ranked { score, member };
-        self.ranking.insert(entry.clone());
-        self.add(hash, entry);
+        let entry = self.add(hash, member, score);
+        self.ranking.insert(entry, self.members.arena());
     }
 
     fn gather(elements: &mut Elements<'_>) -> Result<Self> {
@@ -70,15 +61,19 @@ impl ZSetTree {
         for element in elements {
             let (key, value) = element?;
             let (hash, member) = split_key(&key)?;
-            let score = score_of(&value)?;
-            let member: Arc<[u8]> = member.into();
-            let entry = Ranked { score, member };
-            tree.add(hash, entry.clone());
-            entries.push(entry);
+            entries.push(tree.add(hash, member, score_of(&value)?));
         }
-        entries.sort_unstable_by(|a, b| order(a.score, &a.member, b.score, &b.member));
-        tree.ranking = Ranking::from_sorted(entries);
+        let arena = tree.members.arena();
+        entries.sort_unstable_by(|a, b| order(a.score, a.member(arena), b.score, b.member(arena)));
+        tree.ranking = Ranking::from_sorted(entries, arena);
         Ok(tree)
+    }
+
+    /// The address and the score of a member.
+    #[inline]
+    pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<(Address, f64)> {
+        let (address, element) = self.members.find(hash, member)?;
+        Some((address, scored(element).1))
     }
 
     pub(super) fn update(
@@ -88,57 +83,63 @@ impl ZSetTree {
         decide: impl FnOnce(Option<f64>) -> Option<f64>,
     ) -> Change {
         let hash = edit.hash(member);
-        let Some(entry) = self.members.find_mut(hash, member) else {
+        let Some((address, old)) = self.find(hash, member) else {
             let Some(score) = decide(None) else {
                 return Change::None;
             };
             edit.put_score(hash, member, score, None);
             self.insert(hash, member, score);
+            self.compact(edit);
             return Change::Added;
         };
-        let old = entry.score;
-        let Some(new) = decide(Some(old)).filter(|&new| new != old) else {
+        let Some(score) = decide(Some(old)).filter(|&new| new != old) else {
             return Change::None;
         };
-        entry.score = new;
-        edit.put_score(hash, member, new, Some(old));
-        if let Some(mut entry) = self.ranking.remove(old, member) {
-            entry.score = new;
-            self.ranking.insert(entry);
-        }
+        edit.put_score(hash, member, score, Some(old));
+        self.members
+            .set_value(hash, address, member, &[&score.to_le_bytes()]);
+        self.ranking.remove(old, member, self.members.arena());
+        self.ranking
+            .insert(Ranked { score, address }, self.members.arena());
         Change::Moved
     }
 
     pub(super) fn remove(&mut self, member: &[u8], edit: &mut Edit<'_>) -> Option<f64> {
-        let score = self.forget(member, edit)?;
-        self.ranking.remove(score, member);
+        let hash = edit.hash(member);
+        let score = self.forget(hash, member)?;
+        edit.delete_score(hash, member, score);
+        self.members.merge_around(hash, edit);
+        self.compact(edit);
         Some(score)
     }
 
     pub(super) fn remove_at(&mut self, rank: usize, edit: &mut Edit<'_>) {
-        if let Some(entry) = self.ranking.remove_at(rank - self.absent_before()) {
-            self.forget(&entry.member, edit);
-        }
+        let (rank, arena) = (rank - self.absent_before(), self.members.arena());
+        let Some(entry) = self.ranking.remove_at(rank, arena) else {
+            return;
+        };
+        let member = entry.member(arena).bytes();
+        let hash = edit.hash(member);
+        edit.delete_score(hash, member, entry.score);
+        self.members.remove(hash, entry.address);
+        self.members.merge_around(hash, edit);
+        self.compact(edit);
     }
 
-    /// Removes a member from the table only. Returns its score.
-    fn forget(&mut self, member: &[u8], edit: &mut Edit<'_>) -> Option<f64> {
-        let hash = edit.hash(member);
-        let score = self.drop_member(hash, member)?;
-        edit.delete_score(hash, member, score);
-        if edit.limits().tables_merge {
-            let change = self.members.merge_around(hash);
-            self.bytes = self.bytes.wrapping_add_signed(change);
-        }
+    /// Removes a member in memory only. Returns its score.
+    fn forget(&mut self, hash: u32, member: &[u8]) -> Option<f64> {
+        let (address, score) = self.find(hash, member)?;
+        self.ranking.remove(score, member, self.members.arena());
+        self.members.remove(hash, address);
         Some(score)
     }
 
-    /// Removes a member from the table, without deleting its record.
-    fn drop_member(&mut self, hash: u32, member: &[u8]) -> Option<f64> {
-        let (entry, change) = self.members.remove(hash, member)?;
-        self.bytes -= member.len() + SHARED_BYTES;
-        self.bytes = self.bytes.wrapping_add_signed(change);
-        Some(entry.score)
+    #[inline]
+    fn compact(&mut self, edit: &Edit<'_>) {
+        self.members.compact(edit, |arena: &Arena, address| {
+            let (_, score) = scored(arena.get(address));
+            self.ranking.set_address(Ranked { score, address }, arena);
+        });
     }
 
     /// The number of absent members that rank before all members of the part.
@@ -150,12 +151,12 @@ impl ZSetTree {
 
     /// How many members sort before `member`, which is here.
     pub(super) fn rank(&self, score: f64, member: &[u8]) -> usize {
-        self.absent_before() + self.ranking.rank(score, member)
+        self.absent_before() + self.ranking.rank(score, member, self.members.arena())
     }
 
     /// See [`super::SortedSetRef::count_while`]. In a part, an absent member satisfies `before` if the loaded members after it do.
-    pub(super) fn count_while(&self, before: impl Fn(&Ranked) -> bool) -> usize {
-        let here = self.ranking.count_while(before);
+    pub(super) fn count_while(&self, before: impl Fn(f64, Member<'_>) -> bool) -> usize {
+        let here = self.ranking.count_while(self.members.arena(), before);
         match &self.absent {
             None => here,
             Some(absent) if here > 1 => here + absent.scores.before + absent.scores.behind_first,
@@ -176,13 +177,14 @@ impl ZSetTree {
         &self,
         order: TableOrder,
         random: &mut dyn FnMut() -> u64,
-    ) -> Result<Option<&Ranked>, HashRange> {
+    ) -> Result<Option<Element<'_>>, HashRange> {
         let drawn = match &self.absent {
             Some(absent) => self.members.draw(absent.count, &absent.complete, random)?,
             None if order == TableOrder::Common => self.members.draw(0, &[], random)?,
             None => {
                 let rank = random().checked_rem(self.ranking.len() as u64);
-                return Ok(rank.and_then(|rank| self.ranking.get(rank as usize)));
+                let entry = rank.and_then(|rank| self.ranking.get(rank as usize));
+                return Ok(entry.map(|entry| self.members.arena().get(entry.address)));
             }
         };
         Ok(drawn.map(|(_, member)| member))
@@ -229,7 +231,11 @@ impl Large for ZSetTree {
     }
 
     fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.bytes + self.ranking.memory_bytes()
+        size_of::<Self>() + self.members.memory_bytes() + self.ranking.memory_bytes()
+    }
+
+    fn content_bytes(&self) -> usize {
+        self.members.arena().content_bytes()
     }
 
     fn meta(&self, out: &mut Vec<u8>) {
@@ -274,17 +280,13 @@ impl Large for ZSetTree {
 
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
         draw.missing_of(self.len(), |random| {
-            Ok(self
-                .draw(TableOrder::Any, random)?
-                .map(|entry| &entry.member[..]))
+            Ok(self.draw(TableOrder::Any, random)?.map(|member| member.key))
         })
     }
 
     fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
         let (hash, member) = split_key(key)?;
-        if let Some(score) = self.drop_member(hash, member) {
-            self.ranking.remove(score, member);
-        }
+        self.forget(hash, member);
         if let Some(record) = record {
             self.insert(hash, member, score_of(record)?);
         }
@@ -297,8 +299,8 @@ impl Large for ZSetTree {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for Ranked { score, member } in self.members.iter() {
-            edit.put_score(edit.hash(member), member, *score, None);
+        for (member, score) in self.members.iter().map(scored) {
+            edit.put_score(edit.hash(member), member, score, None);
         }
     }
 
@@ -308,9 +310,9 @@ impl Large for ZSetTree {
     }
 
     fn digest(&self) -> u64 {
-        let members = self.members.iter();
-        members.fold(0, |sum, Ranked { score, member }| {
-            sum.wrapping_add(digest(&[&score.to_le_bytes(), &member[..]].concat()))
+        let members = self.members.iter().map(scored);
+        members.fold(0, |sum, (member, score)| {
+            sum.wrapping_add(digest(&[&score.to_le_bytes(), member].concat()))
         })
     }
 }

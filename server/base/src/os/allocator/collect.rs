@@ -71,6 +71,11 @@ pub fn collect_if_asked() {
     }
 }
 
+/// Collects without a request, for a thread that waits long after much work.
+pub fn collect_own() {
+    collect_at(Instant::now(), ASKED.load(Ordering::Relaxed));
+}
+
 /// The CPU time that the calling thread has taken.
 fn thread_cpu() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);

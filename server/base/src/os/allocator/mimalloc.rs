@@ -171,8 +171,9 @@ pub fn statistics() -> Vec<u8> {
 
 #[expect(unsafe_code, reason = "mimalloc has no other way")]
 fn recheck() {
+    // Unless it is forced, a collection keeps an empty page of each size class, and those of large blocks take up to 4 MB.
     // SAFETY: looks at the calling thread's own pages, and may be called at any time.
-    unsafe { mi_collect(false) };
+    unsafe { mi_collect(true) };
 }
 
 #[cfg(test)]

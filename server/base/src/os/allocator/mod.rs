@@ -6,5 +6,5 @@ mod large;
 mod mimalloc;
 pub mod resident;
 
-pub use collect::{ask_all, ask_for_freed, collect_if_asked, note_freed};
+pub use collect::{ask_all, ask_for_freed, collect_if_asked, collect_own, note_freed};
 pub use mimalloc::{Mimalloc, set_up, statistics};

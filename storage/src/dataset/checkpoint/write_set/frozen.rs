@@ -27,7 +27,7 @@ pub(crate) struct FrozenSet {
 #[derive(Clone, Copy)]
 pub(crate) struct FrozenRecord {
     /// Slot, database, kind; then hash and start of the key, or incarnation and hash of the element.
-    pub(crate) order: u128,
+    pub(crate) order: (u64, u64),
     place: RecordPlace,
 }
 

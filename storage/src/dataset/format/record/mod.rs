@@ -386,6 +386,7 @@ impl RecordHeader<'_> {
 }
 
 /// A record as read from the disk.
+#[derive(Clone)]
 pub(crate) struct Stored {
     pub(crate) kind: Kind,
     pub(crate) encoding: Encoding,
@@ -451,12 +452,14 @@ pub(crate) fn elements_of(meta: &[u8]) -> u64 {
     meta.first_chunk().map_or(0, |len| u64::from_le_bytes(*len))
 }
 
-/// The first bytes of an engine key as a number. It decides nearly all comparisons without reading the keys.
-pub(crate) fn sort_prefix(key: &[u8]) -> u128 {
+/// The first bytes of an engine key as numbers. They decide nearly all comparisons without reading the keys. The alignment of a `u128`
+/// would make each item of a sort up to half as large again.
+pub(crate) fn sort_prefix(key: &[u8]) -> (u64, u64) {
     // All keys share the first byte.
     let key = key.get(1..).unwrap_or_default();
     let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
-    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
+    let prefix = u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded));
+    ((prefix >> u64::BITS) as u64, prefix as u64)
 }
 
 /// The write index of a record's value, without decoding the rest.
