@@ -24,7 +24,7 @@ from comparison.data import key_name
 from comparison.servers import Group, Server, disk_bytes
 from comparison.session import Session, arguments, positive, start
 from comparison.tables import print_head, print_row, print_title, say
-from comparison.wire import encode
+from comparison.wire import Client, encode
 
 MB = 2**20
 EVERYSEC = ("--appendfsync", "everysec")
@@ -39,7 +39,7 @@ COLD_CLIENTS = 16
 COLD_KEYS_PER_CLIENT = 20_000
 # The time between two drops of the server's files from the page cache.
 DROP_SECONDS = 0.05
-LATENCY_SECONDS = 5.0
+LATENCY_SECONDS = 10.0
 
 
 @dataclass
@@ -125,40 +125,47 @@ def running(*processes: multiprocessing.Process) -> Iterator[None]:
             process.join()
 
 
-def time_hot_reads(server: Server, row: str) -> None:
-    """Prints the latency of GETs that hit in memory, and the rate of those that hit on disk meanwhile."""
-    gets, seconds = itertools.cycle([encode("GET", f"hot:{number}") for number in range(HOT_KEYS)]), []
-    with server.connect() as client:
+def time_hot_reads(server: Server, idle: Server, row: str) -> None:
+    """Prints the latency of GETs that hit in memory, and the rate of those that hit on disk meanwhile.
+
+    GETs at an idle server take turns with them. Their latency is the part that comes from the load on the machine's cores.
+    """
+    gets = itertools.cycle([encode("GET", f"hot:{number}") for number in range(HOT_KEYS)])
+    with server.connect() as client, idle.connect() as control:
+        seconds: dict[Client, list[float]] = {client: [], control: []}
         # Each key is read often enough to be loaded, and the other clients begin.
         for get in itertools.islice(gets, 200 * HOT_KEYS):
             client.pipeline([get])
         before, began = int(client.info("stats")["keyspace_hits_disk"]), time.perf_counter()
-        while (sent := time.perf_counter()) - began < LATENCY_SECONDS:
-            client.pipeline([next(gets)])
-            seconds.append(time.perf_counter() - sent)
+        for each in itertools.cycle(seconds):
+            if (sent := time.perf_counter()) - began > LATENCY_SECONDS:
+                break
+            each.pipeline([next(gets)])
+            seconds[each].append(time.perf_counter() - sent)
             # Without a pause, this client would send few of its requests while the server is busy.
             time.sleep(0.001)
         on_disk = int(client.info("stats")["keyspace_hits_disk"]) - before
-    percentiles = quantiles(seconds, n=100)
-    print_row(row, f"{1e3 * percentiles[49]:.2f}", f"{1e3 * percentiles[98]:.2f}", f"{on_disk / LATENCY_SECONDS:,.0f}")
+    ours, at_idle = (quantiles(each, n=100) for each in seconds.values())
+    print_row(row, *(f"{1e3 * each:.2f}" for each in (ours[49], ours[98], at_idle[98])), f"{on_disk / LATENCY_SECONDS:,.0f}")
 
 
 def measure_latency(session: Session, given: argparse.Namespace) -> None:
     """Prints the table of latencies."""
     print_title("Latency", f"One client reads keys in memory. {COLD_CLIENTS} others read random keys, each one at a time.")
-    print_head("other clients", "p50, ms", "p99, ms", "hits on disk per second")
-    with tinykv(session, given.policies[0], argparse.Namespace(**vars(given) | {"nodes": 1})) as group:
-        server = group.leader
+    print_head("other clients", "p50, ms", "p99, ms", "p99 at an idle server, ms", "hits on disk per second")
+    one_node = argparse.Namespace(**vars(given) | {"nodes": 1})
+    with tinykv(session, given.policies[0], one_node) as group, session.launcher.single(session.tinykv) as other:
+        server, idle = group.leader, other.leader
         keys = int(server.info("memory")["maxdisk"]) * 8 // 10 // given.value_bytes
         server.load(encode("SET", key_name(number), random.randbytes(given.value_bytes)) for number in range(keys))
         server.load(encode("SET", f"hot:{number}", random.randbytes(given.value_bytes)) for number in range(HOT_KEYS))
         group.settle()
-        time_hot_reads(server, "none")
+        time_hot_reads(server, idle, "none")
         server.cache_files()
         with running(multiprocessing.Process(target=read_cold, args=(server, keys))):
-            time_hot_reads(server, "read from the page cache")
+            time_hot_reads(server, idle, "read from the page cache")
             with running(multiprocessing.Process(target=keep_files_uncached, args=(server,))):
-                time_hot_reads(server, "read from the device")
+                time_hot_reads(server, idle, "read from the device")
 
 
 def main() -> None:
