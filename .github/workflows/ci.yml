@@ -14,7 +14,7 @@ jobs:
   # The gate for each push and pull request. The full run once a week, and when started by hand.
   tests:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 60 || 180 }}
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 60 || 360 }}
     # The suites need root and the packages of Debian 12: Ubuntu's Chromium is a snap, and its Redis changes with each release.
     # In this image root has cargo, and RUSTUP_HOME and CARGO_HOME do not depend on HOME, which GitHub changes.
     container:
