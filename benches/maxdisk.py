@@ -2,7 +2,7 @@
 """A cache that is larger than its memory: TinyKV with maxdisk, beside a server that has several times the memory.
 
 Hits: a client reads keys with a zipfian distribution, and stores the keys that it misses, as in cache.py. The later half of the requests
-counts. With --nodes, TinyKV is a cluster whose leader is killed again and again; with more than three nodes it is placed.
+counts. TinyKV's leader is killed again and again. With --nodes it is a cluster, and with more than three nodes it is placed.
 
 Latency: one client reads keys in memory, while others read keys on disk. The servers run with `appendfsync everysec`.
 """
@@ -31,8 +31,6 @@ EVERYSEC = ("--appendfsync", "everysec")
 
 # Pipelines between two looks at memory and disk.
 LOOK_EVERY = 200
-# How often the leader of a cluster is killed during the requests.
-KILLS = 8
 
 HOT_KEYS = 100
 COLD_CLIENTS = 16
@@ -55,6 +53,10 @@ class Peaks:
         self.resident_bytes = max(self.resident_bytes, server.resident_bytes())
         self.used_disk_bytes = max(self.used_disk_bytes, int(server.info("memory").get("used_disk", 0)))
         self.file_bytes = max(self.file_bytes, sum(map(disk_bytes, server.data.rglob("kv"))))
+
+    def megabytes(self) -> list[str]:
+        """The three figures, for a table."""
+        return [f"{size / MB:.0f}" for size in (self.resident_bytes, self.used_disk_bytes, self.file_bytes)]
 
 
 def tinykv(session: Session, policy: str, given: argparse.Namespace) -> AbstractContextManager[Group]:
@@ -83,7 +85,9 @@ def measure_hits(session: Session, policy: str, given: argparse.Namespace) -> No
         groups.append(stack.enter_context(tinykv(session, policy, given)))
         clients = [stack.enter_context(group.leader.connect()) for group in groups]
         hits, peaks = [0] * len(groups), [Peaks() for _ in groups]
+        began = time.monotonic()
         for number, reads in enumerate(itertools.islice(load.pipelines(), 2 * half), 1):
+            time.sleep(max(began + 60 * given.minutes * number / (2 * half) - time.monotonic(), 0))
             for nth, client in enumerate(clients):
                 found = load.send(client, reads)
                 hits[nth] += found if number > half else 0
@@ -91,12 +95,13 @@ def measure_hits(session: Session, policy: str, given: argparse.Namespace) -> No
                 for group, peak in zip(groups, peaks, strict=True):
                     for server in group.servers:
                         peak.look(server)
-            if given.nodes > 1 and number % max(2 * half // KILLS, 1) == 0:
+            if number % max(2 * half // given.kills, 1) == 0:
+                say(f"{number * DEPTH:,} requests; at most {', '.join(peaks[-1].megabytes())} MB resident, used and in files")
                 kill_leader(groups[-1])
                 clients[-1] = stack.enter_context(groups[-1].servers[-1].connect())
         for group, found, peak in zip(groups, hits, peaks, strict=True):
-            sizes = (f"{size / MB:.0f}" for size in (peak.resident_bytes, peak.used_disk_bytes, peak.file_bytes))
-            print_row(policy, group.leader.contender.name, f"{100 * found / (half * DEPTH):.2f}", f"{group.leader.key_count():,}", *sizes)
+            hit_rate = f"{100 * found / (half * DEPTH):.2f}"
+            print_row(policy, group.leader.contender.name, hit_rate, f"{group.leader.key_count():,}", *peak.megabytes())
 
 
 def read_cold(server: Server, keys: int) -> None:
@@ -179,6 +184,8 @@ def main() -> None:
     parser.add_argument("--keys", type=positive, default=1_000_000, help="keys that are read (%(default)s)")
     parser.add_argument("--value-bytes", type=positive, default=2000, help="the size of a value (%(default)s)")
     parser.add_argument("--requests", type=positive, default=4_000_000, help="for each policy and server (%(default)s)")
+    parser.add_argument("--minutes", type=float, default=0, help="spread the requests over this time, for a run of hours")
+    parser.add_argument("--kills", type=positive, default=8, help="of TinyKV's leader during the requests (%(default)s)")
     parser.add_argument("--skew", type=float, default=0.99, help="the exponent of the zipfian distribution (%(default)s)")
     parser.add_argument("--seed", type=int, default=1, help="of the requests (%(default)s)")
     parser.add_argument("--only", choices=["hits", "latency"], help="only this table")
