@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use base::config::{AppendFsync, Settings};
 use base::insight::{Insight, LatencyEvent};
+use base::os::allocator;
 use base::os::{open_files, privacy};
 use machine::Machine;
 use node::services::cache;
@@ -87,6 +88,7 @@ pub(super) fn open_engines(
         unsynced_tail: settings.appendfsync != AppendFsync::Always,
         zeros_ahead: settings.appendfsync == AppendFsync::Always,
         reserve: Some(Arc::clone(&kv.reserve)),
+        before_rest: allocator::collect_own,
         ..LsmOptions::raft()
     };
     Ok(Engines {
@@ -137,6 +139,7 @@ impl KvEngines {
             reserve: Some(Arc::clone(&self.reserve)),
             stopwatch: Some(self.insight.stopwatch(LatencyEvent::Compaction)),
             read_timer: Some(self.insight.read_timer()),
+            before_rest: allocator::collect_own,
             ..LsmOptions::kv()
         };
         open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)

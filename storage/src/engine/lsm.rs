@@ -121,6 +121,8 @@ pub struct LsmOptions {
     pub stopwatch: Option<Stopwatch>,
     /// Times the reads of single keys.
     pub read_timer: Option<ReadTimer>,
+    /// Called by a background thread before it waits for more work, so that the allocator can release the thread's memory.
+    pub before_rest: fn(),
 }
 
 /// A block cache for several engines. lsm-tree numbers the trees of a process, so their blocks do not mix.
@@ -151,6 +153,7 @@ impl LsmOptions {
             obsolete: None,
             stopwatch: None,
             read_timer: None,
+            before_rest: || {},
         }
     }
 
@@ -246,6 +249,7 @@ impl LsmEngine {
                 keeper: Arc::clone(&keeper),
                 space: space.clone(),
                 state: Arc::default(),
+                before_rest: options.before_rest,
             })?);
         } else {
             trimmer = Some(Trimmer::start(trim::TrimWorker {
@@ -256,6 +260,7 @@ impl LsmEngine {
                 presync: presync.clone(),
                 space: space.clone(),
                 keeper: Arc::clone(&keeper),
+                before_rest: options.before_rest,
             })?);
         }
         Ok(Self {

@@ -325,6 +325,19 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
     while bench.dataset.load_next(1000).unwrap() {}
     assert_eq!(bench.dataset.stats().resident, 1, "only the short one");
     assert!(load_next(&mut bench, |_, _| ()));
+    // It would fit, but use alone gives it no more than an eighth.
+    bench.options.maxmemory_bytes = 64 << 20;
+    bench.reopen();
+    let use_once = |seed| {
+        let mut view = bench.view(0);
+        view.focus([KeyNeed::new(b"long", [])], seed);
+        view.lookup(b"long").unwrap();
+        drop(view);
+        bench.dataset.promote(1).unwrap();
+        bench.dataset.next_load().unwrap()
+    };
+    let load = (0..10_000).find_map(use_once).expect("it is used much");
+    assert!(load.read(|_| ()).unwrap().is_none());
     // Memory has no room for it.
     bench.options.maxmemory_bytes = 8 << 20;
     bench.reopen();

@@ -100,6 +100,18 @@ fn keys_in_use_outlive_newer_ones_that_are_not() {
 }
 
 #[test]
+fn keys_in_use_outlive_a_much_lower_limit() {
+    let mut bench = filled(EvictionPolicy::AllKeysLru);
+    let used = 0..KEYS / 20;
+    used.clone().for_each(|n| drop(bench.get(0, &key(n))));
+    let fifth = bench.dataset.used_disk() / 5;
+    limit(&mut bench, fifth, EvictionPolicy::AllKeysLru);
+    evict(&mut bench, &mut DiskChooser::default());
+    assert!(count(&bench, 0..KEYS) <= KEYS / 5 + 10);
+    assert_eq!(count(&bench, used), KEYS / 20);
+}
+
+#[test]
 fn there_are_victims_even_if_all_keys_are_in_use_or_changing() {
     let mut bench = filled(EvictionPolicy::AllKeysLru);
     for n in 0..KEYS {

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use tests::process::{Client, Server, until};
 
+use super::limits::usage;
+
 /// Keys, or fields of the one hash.
 const ITEMS: usize = 40_000;
 const VALUE_BYTES: usize = 1000;
@@ -94,4 +96,31 @@ fn deleting_a_large_hash_gives_the_disk_back() {
 #[test]
 fn overwriting_a_large_hash_gives_the_disk_back() {
     leaves_the_disk(&["HSET", "stays"], &["SET", "stays", "v"]);
+}
+
+#[test]
+fn deleting_a_large_hash_does_not_bring_its_values_into_memory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = ["--maxmemory", "16mb", "--checkpoint-interval-ms", "1000"];
+    let mut server = Server::start(dir.path(), &options);
+    Items { seed: 42 }.load(&mut server.client(), &["HSET", "hash"]);
+    run(&mut server.client(), &["RAFT.SNAPSHOT"]);
+    // A new process has no peak from the writes.
+    server.kill();
+    server.start_again();
+    server.wait_until_it_answers();
+    let (mut client, tables) = (server.client(), dir.path().join("kv/keyspaces"));
+    let process = client.info("server", "process_id");
+    let peak_mb = || usage(&process).expect("the server lives").0;
+    let (before_mb, full) = (peak_mb(), disk_bytes(&tables));
+    run(&mut client, &["DEL", "hash"]);
+    until("the tables are nearly empty", || {
+        (disk_bytes(&tables) < full / 10).then_some(())
+    });
+    let values_mb = ((ITEMS * VALUE_BYTES) >> 20) as u64;
+    assert!(
+        peak_mb() < before_mb + values_mb * 2 / 3,
+        "{before_mb} MB became {}",
+        peak_mb()
+    );
 }

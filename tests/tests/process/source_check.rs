@@ -330,6 +330,24 @@ fn bloom_filters_of_both_servers_have_a_place_here() {
 }
 
 #[test]
+fn a_store_must_have_room_for_the_source_within_maxdisk() {
+    let (server, _dir) = start(&["--maxdisk", "8mb"]);
+    for (used, is_obstacle) in [(4 << 20, false), (9 << 20, true)] {
+        let line = |it: &str| match it.starts_with("used_memory:") {
+            true => format!("used_memory:{used}\r\n"),
+            false => format!("{it}\r\n"),
+        };
+        let info: String = INFO.lines().map(line).collect();
+        let mut replies = usual_replies();
+        replies.retain(|(command, _)| command.starts_with("INFO "));
+        replies.push(("INFO", bulk(info)));
+        let source = Imitation::start(replies);
+        let report = check(&server, source.port, "0");
+        assert_eq!(report.contains("and maxdisk is 8"), is_obstacle, "{report}");
+    }
+}
+
+#[test]
 fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
     let (server, _dir) = start(&[]);
     for (version, finding) in [

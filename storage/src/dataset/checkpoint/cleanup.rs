@@ -120,7 +120,8 @@ impl Cleanup {
                     let evicted = &mut usage.evicted_element_bytes;
                     *evicted = evicted.saturating_sub(size_of_record(&key, &value));
                 }
-                deleted.push((key, None));
+                // The key would keep its whole block in memory, with the values.
+                deleted.push((Bytes::copy_from_slice(&key), None));
             }
             if deleted.len() - before == room {
                 deleted_up_to.extend(deleted.last().map(|(key, _)| (place, key.clone())));

@@ -34,10 +34,19 @@ const CHANGES_AT_ONCE: usize = 2048;
 /// A load reports its progress each time it has read this many bytes.
 const PROGRESS_BYTES: u64 = 256 << 10;
 
+/// How much memory a load may take that no client waits for.
+#[derive(Clone, Copy)]
+pub(crate) enum LoadRoom {
+    /// `maxmemory` divided by [`LOADED_PARTS`]. The collection is in use, and other keys make room for it.
+    Share,
+    /// All free memory, if that is more.
+    Free,
+}
+
 /// The loads that have not begun, and the counter that numbers loads.
 #[derive(Default)]
 pub(crate) struct PendingLoads {
-    due: VecDeque<(PhysicalDb, Box<[u8]>)>,
+    due: VecDeque<(PhysicalDb, Box<[u8]>, LoadRoom)>,
     /// Copies of shared collections. Their changes are tracked already.
     copies: VecDeque<CollectionLoad>,
     begun: u64,
@@ -292,13 +301,13 @@ impl Dataset {
     }
 
     /// Queues the load of a collection that no client waits for.
-    pub(crate) fn load_later(&mut self, db: PhysicalDb, key: &[u8]) {
+    pub(crate) fn load_later(&mut self, db: PhysicalDb, key: &[u8], room: LoadRoom) {
         let due = &mut self.loads.due;
         if !due
             .iter()
-            .any(|(other, known)| (*other, &**known) == (db, key))
+            .any(|(other, known, _)| (*other, &**known) == (db, key))
         {
-            due.push_back((db, key.into()));
+            due.push_back((db, key.into(), room));
         }
     }
 
@@ -307,7 +316,7 @@ impl Dataset {
         if let Some(copy) = self.loads.copies.pop_front() {
             return Ok(Some(copy));
         }
-        while let Some((db, key)) = self.loads.due.pop_front() {
+        while let Some((db, key, room)) = self.loads.due.pop_front() {
             let at = self.hasher.position(&key);
             if self.database(db).find(at, &key).is_some() {
                 continue;
@@ -316,7 +325,7 @@ impl Dataset {
             let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) else {
                 continue;
             };
-            let room_bytes = self.room_for_load();
+            let room_bytes = self.room_for_load(room);
             let bytes = record::elements_of(stored.meta()?).saturating_mul(ELEMENT_BYTES);
             if bytes < room_bytes {
                 let load = self.load_of(db, at.slot, &key, stored)?;
@@ -380,11 +389,14 @@ impl Dataset {
         self.database_mut(id.db).write_set.unfollow(id.number);
     }
 
-    /// The most bytes for a load that no client waits for: a small share of the memory, or all free memory if that is more.
-    fn room_for_load(&self) -> u64 {
-        let free_bytes = self
-            .drop_above_bytes()
-            .saturating_sub(self.bytes_to_weigh());
+    /// The most bytes for a load that no client waits for.
+    fn room_for_load(&self, room: LoadRoom) -> u64 {
+        let free_bytes = match room {
+            LoadRoom::Share => 0,
+            LoadRoom::Free => self
+                .drop_above_bytes()
+                .saturating_sub(self.bytes_to_weigh()),
+        };
         self.share_bytes(LOADED_PARTS)
             .map_or(u64::MAX, |share| share.max(free_bytes))
     }

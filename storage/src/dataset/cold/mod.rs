@@ -29,6 +29,7 @@ use super::memory::entry::{BoxedValue, Entry, Flat};
 use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys};
 use layers::Layers;
+use loading::LoadRoom;
 use part::LOADED_MAX_ELEMENTS;
 
 /// One call stops loading when memory has grown by this. It holds the lock, and one record may stand for thousands of elements.
@@ -235,6 +236,7 @@ impl Dataset {
         at: Position,
         key: &[u8],
         stored: &Stored,
+        room: LoadRoom,
     ) -> Result<()> {
         if stored.encoding.is_flat() {
             return self.admit(db, at, key, stored);
@@ -242,7 +244,7 @@ impl Dataset {
         let (place, _) = stored.elements(db, at.slot)?;
         match self.read_if_short(db, at.slot, stored, LOADED_MAX_ELEMENTS + 1)? {
             Some(object) => self.admit_large((at, key), place, object, stored.expire_at_ms),
-            None => self.load_later(db, key),
+            None => self.load_later(db, key, room),
         }
         Ok(())
     }
@@ -324,7 +326,7 @@ impl Dataset {
             self.moving.arrived.insert((db, key.into()));
             return Ok(());
         }
-        self.admit_now_or_later(db, at, key, &stored)?;
+        self.admit_now_or_later(db, at, key, &stored, LoadRoom::Free)?;
         if let Some(idle_ms) = self.unknown_idle_ms()
             && let Some(entry) = self.database(db).find(at, key)
         {

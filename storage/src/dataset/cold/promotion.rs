@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::SLICE_BYTES;
-use super::loading::LOADED_PARTS;
+use super::loading::{LOADED_PARTS, LoadRoom};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored, elements_of};
@@ -138,7 +138,7 @@ impl Dataset {
                 None => self.read_if_cold(db, at, &key)?,
             };
             if let Some(stored) = stored {
-                self.admit_now_or_later(db, at, &key, &stored)?;
+                self.admit_now_or_later(db, at, &key, &stored, LoadRoom::Share)?;
             }
         }
         Ok(seen)

@@ -32,6 +32,9 @@ const LEAST_PARTS: usize = 16;
 /// Uses age each time that the data's size divided by this has been evicted. So a use counts until half to all of the data is replaced.
 const AGING_PARTS: u64 = 2;
 
+/// If more than the data's size divided by this has to go, the limit was lowered. No data is replaced then, so uses do not age.
+const CUT_PARTS: u64 = 4;
+
 /// The leader's place among the records on disk.
 #[derive(Debug, Default)]
 pub struct DiskChooser {
@@ -91,7 +94,9 @@ impl DiskChooser {
                 element_bytes,
             });
         }
-        self.chosen_bytes += freed;
+        if bytes <= used_bytes / CUT_PARTS {
+            self.chosen_bytes += freed;
+        }
         if let Some(uses) = uses.filter(|_| self.chosen_bytes >= used_bytes / AGING_PARTS) {
             self.chosen_bytes = 0;
             uses.age();

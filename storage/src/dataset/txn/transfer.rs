@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::Txn;
 use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
 use crate::dataset::cold::footprint;
+use crate::dataset::cold::loading::LoadRoom;
 use crate::dataset::cold::part::{ELEMENT_BYTES, LOADED_MAX_ELEMENTS};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored, elements_of};
@@ -383,7 +384,7 @@ impl Txn<'_> {
             self.dataset.moving.arrived.insert((to.db, to.key.into()));
         } else if self.dataset.process_limit_bytes() == 0 {
             // A cache, and a store without a limit, keep all keys in memory.
-            self.dataset.load_later(to.db, to.key);
+            self.dataset.load_later(to.db, to.key, LoadRoom::Free);
         }
     }
 

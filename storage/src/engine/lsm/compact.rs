@@ -217,6 +217,7 @@ pub(super) struct CompactionWorker {
     pub(super) keeper: Arc<FileKeeper>,
     pub(super) space: DiskSpace,
     pub(super) state: Arc<CompactionState>,
+    pub(super) before_rest: fn(),
 }
 
 impl CompactionWorker {
@@ -229,6 +230,7 @@ impl CompactionWorker {
             } else if duties.waits > 0 {
                 requests.recv_timeout(RETRY_INTERVAL)
             } else {
+                (self.before_rest)();
                 requests.recv().map_err(RecvTimeoutError::from)
             };
             match request {

@@ -203,6 +203,7 @@ mod tests {
         let full = tables(&engine);
         ingest(&engine, 0, 5_000, false);
         let worker = CompactionWorker {
+            before_rest: || {},
             stopwatch: None,
             database: engine.database.clone(),
             keyspace: engine.keyspace.clone(),

@@ -125,6 +125,7 @@ pub(super) struct TrimWorker {
     pub(super) presync: Option<Presync>,
     pub(super) space: DiskSpace,
     pub(super) keeper: Arc<FileKeeper>,
+    pub(super) before_rest: fn(),
 }
 
 impl TrimWorker {
@@ -140,6 +141,7 @@ impl TrimWorker {
             let range = if flushing.is_some() || !round.logs.is_empty() {
                 ranges.recv_timeout(interval)
             } else {
+                (self.before_rest)();
                 ranges.recv().map_err(RecvTimeoutError::from)
             };
             let is_complete = match range {

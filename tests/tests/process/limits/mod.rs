@@ -132,7 +132,7 @@ impl Step {
 }
 
 /// The most megabytes that a process has had, and its seconds of CPU time.
-fn usage(process: &str) -> Option<(u64, u64)> {
+pub(super) fn usage(process: &str) -> Option<(u64, u64)> {
     let read = |file| std::fs::read_to_string(format!("/proc/{process}/{file}")).ok();
     let (status, stat) = (read("status")?, read("stat")?);
     let kilobytes: u64 = status

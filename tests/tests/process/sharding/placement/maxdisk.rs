@@ -17,6 +17,11 @@ fn every_node_of_a_cache_keeps_the_limit() {
         is_within_limit(node, 40);
     }
     assert!(count(&mut client, 0..3 * KEYS) > KEYS * 9 / 10);
+    let report = say(&mut client, "RAFT.SHARD OFF DRYRUN");
+    assert!(
+        report.contains("would hold all data, within its maxdisk"),
+        "{report}"
+    );
 }
 
 #[test]

@@ -280,6 +280,16 @@ pub(super) async fn of_off(shared: &Shared) -> String {
     } else {
         report.warning(text, "Free some space first.");
     }
+    let settings = shared.store.config.snapshot();
+    let (directive, bytes) = settings.cache_limit();
+    let limits_data =
+        settings.maxdisk_bytes > 0 || (bytes > 0 && settings.maxmemory_policy.evicts());
+    if limits_data && shared.regions.root().shard().map().is_placed() {
+        report.warning(
+            format!("each node would hold all data, within its {directive} of {}", human(bytes)),
+            format!("Raise {directive} if the data does not fit. A cache would evict the rest, and a store would refuse writes."),
+        );
+    }
     report.turn_to("programs");
     report.fine("no command would fail. One thread would execute all writes");
     if !overview.pins.is_empty() {

@@ -94,6 +94,15 @@ pub(super) fn size(check: &mut Check<'_>) -> SourceResult<()> {
         );
     }
     let used = check.for_each_node(check.info()?.number("used_memory")?);
+    let settings = check.shared.store.config.snapshot();
+    let maxdisk = settings.maxdisk_bytes;
+    if (1..used).contains(&maxdisk) && !settings.maxmemory_policy.evicts() {
+        let (used, maxdisk) = (human(used), human(maxdisk));
+        check.report.obstacle(
+            format!("the source uses {used} of memory{}, and maxdisk is {maxdisk}", of_node(check)),
+            "Raise maxdisk before the copy. The copy does not stop at the limit, so writes may be refused right after the switch.",
+        );
+    }
     let free = check.shared.store.reserve.check();
     let free = free.map_err(|error| SourceError::Other(format!("this node's disk: {error}")))?;
     let text = format!(
