@@ -168,6 +168,9 @@ pub const SHORT_WAITS: Level = Level(15);
 /// From here on `maxdisk` may be a setting of the cluster, and a request may say that the data exceeds it.
 pub const MAXDISK: Level = Level(15);
 
+/// From here on every leader answers a follower's question for a read index. Execution is not affected.
+pub const FOLLOWER_READS: Level = Level(15);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -19,10 +19,16 @@ fi
 
 TORTURE=(torture --seed "${2:-1}" --seconds 3600)
 trials "${TORTURE[@]}" --cycles "$CYCLES" || fail "with proxies, see above"
-if TMPDIR=$WORK trials "${TORTURE[@]}" --cycles 5 --ignore-watch >"$WORK/ignored"; then
-    fail "a WATCH that is ignored is not noticed"
-fi
-grep -q "a watched balance\|balances of accounts\|is not linearizable" "$WORK/ignored" ||
-    { cat "$WORK/ignored"; fail "the run without WATCH failed for another reason"; }
-echo "a WATCH that is ignored is noticed"
+
+# is_noticed SABOTAGE PATTERN: a run with that option must fail with such a message.
+is_noticed() {
+    if TMPDIR=$WORK trials "${TORTURE[@]}" --cycles 5 "$1" >"$WORK/sabotaged"; then
+        fail "$1 is not noticed"
+    fi
+    grep -q "$2" "$WORK/sabotaged" || { cat "$WORK/sabotaged"; fail "the run with $1 failed for another reason"; }
+    echo "$1 is noticed"
+}
+
+is_noticed --ignore-watch "a watched balance\|balances of accounts\|is not linearizable"
+is_noticed --stale-reads "a watched balance\|balances of accounts\|is not linearizable"
 unshare --net --mount "$TINYKV_TRIALS" "${TORTURE[@]}" --cycles $((CYCLES / 2)) --namespaces || fail "in namespaces, see above"

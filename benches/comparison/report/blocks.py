@@ -6,6 +6,7 @@ from statistics import median
 from ..beyond_memory import VALUE_BYTES as LARGE_VALUE_BYTES
 from ..data import VALUE_BYTES
 from ..failover import CUT, KILL
+from ..follower_reads import AT_A_FOLLOWER, AT_THE_LEADER, BESIDE_WRITERS, FORWARDED
 from ..memory import AT_THE_PEAK, ITEMS
 from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
@@ -96,6 +97,17 @@ def rates_and_costs(part: Measured) -> list[str]:
     return table(["", "per second", *(f"to {product(rival)}" for rival in part.rivals), "p99", "CPU"], rows)
 
 
+def follower_reads(part: Measured) -> list[str]:
+    """A line for each load, with forwarded reads beside those on the follower."""
+    cpu, p50, p99 = (part.figures(field) for field in ("cpu_us", "p50_ms", "p99_ms"))
+    ways, rows = (FORWARDED, AT_A_FOLLOWER), []
+    for row in cpu:
+        shares = ["" if row == BESIDE_WRITERS else f"{ratio(cpu[row][way], cpu[row][AT_THE_LEADER]):.2f}" for way in ways]
+        rows.append([row, *shares, *(f"{median(p50[row][way]):.2f}; {median(p99[row][way]):.2f}" for way in ways)])
+    head = ["", "CPU, forwarded", "on the follower", "p50; p99 in ms, forwarded", "on the follower"]
+    return [*table(head, rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
+
+
 def same_promise(part: Measured) -> list[str]:
     """The rate of each way, and TinyKV's ratio to the faster of the others."""
     figures = part.figures()
@@ -149,6 +161,7 @@ def memory(part: Measured) -> list[str]:
 OF_PARTS: dict[str, Callable[[Measured], list[str]]] = {
     "one-node": one_node,
     "three-nodes": rates_and_costs,
+    "follower-reads": follower_reads,
     "same-promise": same_promise,
     "placed": rates_and_costs,
     "failover": failover,

@@ -8,6 +8,7 @@ from .. import cluster, memory, speed
 from ..beyond_memory import beyond_memory
 from ..conda import KVROCKS, REDIS, VALKEY, Package
 from ..failover import failovers
+from ..follower_reads import follower_reads
 from ..plan import SMOKE, Plan
 from ..promise import same_promise
 from ..session import Session
@@ -36,6 +37,7 @@ PARTS = {
     "failover": Part(failovers, (REDIS, VALKEY, KVROCKS)),
     "same-promise": Part(same_promise, (REDIS,)),
     "three-nodes": Part(cluster.replicated, (REDIS, VALKEY)),
+    "follower-reads": Part(follower_reads, (), {"rounds": 5}),
     "placed": Part(cluster.six_nodes, (REDIS,)),
     "one-node": Part(speed.single, (REDIS,), {"rows": ("mean",), "requests": 40_000}),
     "beyond-memory": Part(beyond_memory, (KVROCKS,), {"requests": 20_000}),

@@ -39,7 +39,7 @@ use bytes::{Bytes, BytesMut};
 use commands::effects::Effects;
 use commands::error::CommandResult;
 use commands::table::data_commands;
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use prost::Message;
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
@@ -92,6 +92,7 @@ pub struct Machine {
     /// Whether some keys may be only on disk, as of the last slice of upkeep.
     cold: Arc<AtomicBool>,
     large_slots: Arc<LargeSlots>,
+    last_begun: Arc<Mutex<(LogIndex, Term)>>,
     /// The highest level seen in force.
     level: Arc<AtomicU32>,
     reserved_bytes: Arc<AtomicUsize>,
@@ -136,6 +137,7 @@ impl Machine {
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
             large_slots,
+            last_begun: Arc::default(),
             level: Arc::default(),
             reserved_bytes: Arc::default(),
             pending_requests: Arc::default(),
@@ -297,6 +299,22 @@ impl Machine {
         level
     }
 
+    /// Whether this level is known to be in force. Never waits for the lock.
+    pub fn has_level(&self, level: Level) -> bool {
+        if self.level.load(Ordering::Relaxed) < level.0
+            && let Some(dataset) = self.dataset.try_read()
+        {
+            self.level.store(dataset.level().0, Ordering::Relaxed);
+        }
+        self.level.load(Ordering::Relaxed) >= level.0
+    }
+
+    /// The last entry whose commands have begun to run in this process. No reply has left for a later one. Every read from now on sees
+    /// all of it, because an entry holds the lock to its end.
+    pub fn last_begun(&self) -> (LogIndex, Term) {
+        *self.last_begun.lock()
+    }
+
     /// Whether some keys may be only on disk. Takes no lock, because writers hold the Region's lock for a whole entry.
     pub fn may_be_cold(&self) -> bool {
         self.cold.load(Ordering::Relaxed)
@@ -392,6 +410,7 @@ impl Machine {
         data: &Bytes,
         answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
     ) -> storage::Result<()> {
+        *self.last_begun.lock() = (index, term);
         self.pending_requests.enter(term);
         if data.is_empty() {
             // The entry that opens a term.

@@ -33,7 +33,8 @@
 //!
 //! A connection runs the read under the shared lock, and then checks [`Lease::is_valid`]. Without a lease it waits for
 //! [`RaftRouter::read_index`]: a round of heartbeats confirms the leader's commit index, and this node applies the log up to it. While the
-//! lease holds, no follower has executed more than its leader (`commit_notices`).
+//! lease holds, no follower has executed more than its leader (`commit_notices`). A follower usually gets the leader's index from outside
+//! of Raft, and then only calls [`RaftRouter::await_committed`].
 //!
 //! # The life of a Peer
 //!

@@ -14,6 +14,9 @@ use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use transport::{ForwardError, ForwardReply, ForwardResult};
 
+/// Whatever has failed with a question about a Region, the other node looks for the leader and asks again.
+const ASK_AGAIN: ForwardError = ForwardError::NotLeader { leader: None };
+
 /// Dispatches a request without blocking. `reply` is called when the request is done, or at once with a refusal.
 pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let regions = &shared.regions;
@@ -66,7 +69,7 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             QuestionKind::Script => spawn(shared, reply, |shared| async move {
                 Ok(RUNNING_SCRIPT.respond(shared.regions.serve_script_question(&request)))
             }),
-            QuestionKind::Region => spawn(shared, reply, |shared| about_region(shared, request)),
+            QuestionKind::Region => about_region(shared, request, reply),
         },
     }
 }
@@ -80,13 +83,28 @@ where
     background.spawn(async move { reply(answer.await) });
 }
 
-async fn about_region(shared: Arc<Shared>, request: Request) -> ForwardResult {
-    let Some(call) = RegionCall::decode(request.commands) else {
-        let reason = "this node does not know the question: update it".to_owned();
-        return Err(ForwardError::Refused { reason });
-    };
+fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let from = StoreId(request.origin.unwrap_or_default().store_id);
     let region = RegionId(request.region);
+    match RegionCall::decode(request.commands) {
+        Some(RegionCall::ReadIndex(_, method)) => {
+            let answer = shared.regions.read_index(region).ok_or(ASK_AGAIN);
+            reply(answer.map(|it| method.respond(it)));
+        }
+        Some(call) => spawn(shared, reply, |shared| answer(shared, from, region, call)),
+        None => {
+            let reason = "this node does not know the question: update it".to_owned();
+            reply(Err(ForwardError::Refused { reason }));
+        }
+    }
+}
+
+async fn answer(
+    shared: Arc<Shared>,
+    from: StoreId,
+    region: RegionId,
+    call: RegionCall,
+) -> ForwardResult {
     let answer = match call {
         RegionCall::Poll(poll, method) => feeds::answer(&shared, region, poll)
             .await
@@ -96,6 +114,5 @@ async fn about_region(shared: Arc<Shared>, request: Request) -> ForwardResult {
         }
         call => shared.regions.answer(from, region, call).await,
     };
-    // Whatever has failed, the other node looks for the leader and asks again.
-    answer.map_err(|_| ForwardError::NotLeader { leader: None })
+    answer.map_err(|_| ASK_AGAIN)
 }

@@ -92,7 +92,7 @@ pub use unlocked::large_slots::LargeSlots;
 pub use unlocked::read_snapshot::ReadSnapshot;
 pub use unlocked::speculation::{Speculation, TargetKey};
 pub use unlocked::speculative_results::{SpeculativeEffect, SpeculativeResult};
-pub use view::{ScannedKey, View};
+pub use view::{NotedUses, ScannedKey, View};
 pub use warm::{Ahead, Taken};
 pub use watch::changed::Changed;
 pub use watch::touches::Touches;

@@ -58,10 +58,25 @@ pub struct View<'a> {
     /// Bytes of the collections that the view has read whole. Counted only after [`Self::limit_loads`].
     loaded_bytes: Cell<Option<u64>>,
     notes_missed: bool,
-    notes_used: bool,
+    noted_uses: NotedUses,
     fetched: &'a [Fetched],
     /// Whether fetched parts are used even if their keys have changed since.
     as_of_fetch: bool,
+}
+
+/// The uses of keys that a view notes, for another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotedUses {
+    /// No use.
+    None,
+    /// A key's first use in each interval of ten seconds. That is enough to know its idle time.
+    First,
+    /// Every use.
+    All,
+}
+
+impl NotedUses {
+    const INTERVAL_SECONDS: u64 = 10;
 }
 
 /// The keys that a view has noted during its lookups.
@@ -105,7 +120,7 @@ impl<'a> View<'a> {
             loads: true,
             loaded_bytes: Cell::new(None),
             notes_missed: false,
-            notes_used: false,
+            noted_uses: NotedUses::None,
             fetched: &[],
             as_of_fetch: false,
         }
@@ -125,22 +140,29 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Sets whether the view notes each use of a key, for [`Self::take_used`].
-    pub fn noting_used(mut self, notes: bool) -> Self {
-        self.notes_used = notes;
+    /// Sets which uses of keys the view notes, for [`Self::take_used`].
+    pub fn noting_used(mut self, noted: NotedUses) -> Self {
+        self.noted_uses = noted;
         self
     }
 
-    /// Keys that were used, once for each use. `None` if they are not noted.
+    /// Keys that were used, once for each noted use. `None` if no uses are noted.
     #[inline]
     pub fn take_used(&self) -> Option<Vec<Box<[u8]>>> {
-        self.notes_used
+        (self.noted_uses != NotedUses::None)
             .then(|| std::mem::take(&mut self.met.borrow_mut().used))
     }
 
+    /// Notes a use of `object`, before it is touched.
     #[cold]
-    fn note_used(&self, key: &[u8]) {
-        self.met.borrow_mut().used.push(key.into());
+    fn note_used(&self, key: &[u8], at: Position, object: &Object<'_>) {
+        // Each key has its own intervals, so that not all are noted at the same moment.
+        let interval = |ms: u64| (ms / 1000 + u64::from(at.hash)) / NotedUses::INTERVAL_SECONDS;
+        let is_first =
+            || interval(self.now_ms.saturating_sub(object.idle_ms())) != interval(self.now_ms);
+        if self.noted_uses == NotedUses::All || is_first() {
+            self.met.borrow_mut().used.push(key.into());
+        }
     }
 
     /// Declares the elements that the command will ask for, like [`super::Txn::focus`]. `seed` seeds the random draws of elements.
@@ -169,7 +191,7 @@ impl<'a> View<'a> {
         view.loads = self.loads;
         view.loaded_bytes.set(self.loaded_bytes.get().map(|_| 0));
         view.notes_missed = self.notes_missed;
-        view.notes_used = self.notes_used;
+        view.noted_uses = self.noted_uses;
         view.fetched = self.fetched;
         view
     }
@@ -410,13 +432,13 @@ impl<'a> View<'a> {
                     self.disk_hits.set(self.disk_hits.get() + 1);
                 }
                 if touch {
+                    if self.noted_uses != NotedUses::None {
+                        self.note_used(key, at, object);
+                    }
                     let mut state = self.random.get();
                     object.touch(random::next(&mut state));
                     self.random.set(state);
                     self.dataset.note_use(self.physical, at);
-                    if self.notes_used {
-                        self.note_used(key);
-                    }
                 }
             }
             None if self.met.borrow().unread.is_some() || self.has_refused_load() => {}

@@ -4,7 +4,7 @@
 pub struct Question {
     #[prost(
         oneof = "question::About",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub about: ::core::option::Option<question::About>,
 }
@@ -56,7 +56,25 @@ pub mod question {
         /// ReplicaState
         #[prost(message, tag = "15")]
         ReplicaState(super::super::shard::Empty),
+        /// ReadIndex
+        #[prost(message, tag = "16")]
+        ReadIndex(super::super::shard::Empty),
     }
+}
+/// Read index: a follower that has executed this entry may answer the reads that it got before it asked.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadIndex {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// of the entry, which is committed
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// the Region's time
+    #[prost(uint64, tag = "3")]
+    pub now_ms: u64,
+    /// by how much that time is ahead of Unix time
+    #[prost(uint64, tag = "4")]
+    pub ahead_ms: u64,
 }
 /// A catalog that is on the disks of a majority of the Root.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

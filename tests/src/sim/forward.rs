@@ -24,6 +24,7 @@ use storage::shard::Owners;
 use transport::ForwardError;
 
 use super::client::{Client, Outcome, decode, request};
+use super::follower_reads::{self, ReadIndex};
 use super::route::{HOLD, Sender, SimRoute, reported};
 use super::sabotage::Sabotage;
 use super::world::{SimEvent, World, lookup_in};
@@ -53,6 +54,8 @@ pub(super) enum Wake {
     Ready,
     /// The leader has answered, or the connection is given up.
     Answer(Result<Outcome, Failure>),
+    /// The leader has named the entry that a follower must execute before it reads.
+    ReadIndex(ReadIndex),
     /// The wait for an outcome from the log has timed out.
     Timeout,
 }
@@ -208,7 +211,19 @@ impl World {
             ..
         } = *routed;
         match routed.sender.handle(event, &view) {
-            Action::Prepare => self.drive(id, Event::Ready),
+            Action::Prepare => match routed.sender.route().leader() {
+                Some(leader)
+                    if action == Client::Read && leader != store && !routed.sender.is_retry() =>
+                {
+                    routed.tried = Some(Some(leader));
+                    self.wake_after(id, SILENCE, Wake::Ready);
+                    if let Some(after_ns) = self.first_delay_ns(store, leader) {
+                        let question = SimEvent::AskedForReadIndex(store, id, attempt);
+                        self.schedule_own(leader, after_ns, question);
+                    }
+                }
+                _ => self.drive(id, Event::Ready),
+            },
             Action::RunHere => {
                 let request = routed.sender.batch().request.clone();
                 let respond = self.respond(id, attempt, store, store);
@@ -255,6 +270,47 @@ impl World {
         if let Some(after_ns) = self.first_delay_ns(asker, leader) {
             self.schedule_own(leader, after_ns, SimEvent::Forwarded(Box::new(forwarded)));
         }
+    }
+
+    /// Answers a follower's question. Without a read index, the follower forwards its read.
+    pub(super) fn give_read_index(
+        &mut self,
+        store: StoreId,
+        asker: StoreId,
+        id: u64,
+        attempt: u64,
+    ) {
+        let node = &self.nodes[&store];
+        let (now_ns, sabotage) = (node.now(self.time_ns).monotonic_ns, self.options.sabotage);
+        let answer = node.running.as_ref();
+        let answer = answer.and_then(|it| it.read_index(now_ns, sabotage));
+        if let Some(after_ns) = self.first_delay_ns(store, asker) {
+            let wake = answer.map_or(Wake::Ready, Wake::ReadIndex);
+            self.schedule_own(asker, after_ns, SimEvent::Wake(id, attempt, wake));
+        }
+    }
+
+    fn read_as_follower(&mut self, id: u64, at: ReadIndex) {
+        let Routed {
+            store,
+            key,
+            attempt,
+            ..
+        } = self.routed[&id];
+        self.wake_after(id, follower_reads::LONGEST_WAIT, Wake::Ready);
+        let (respond, sabotage) = (
+            self.respond(id, attempt, store, store),
+            self.options.sabotage,
+        );
+        let running = self.node(store.get()).running.as_mut();
+        let running = running.expect("its clients end with a node");
+        let machine = running.machine.clone();
+        let read = Box::new(move |result: Result<(), Error>| {
+            if result.is_ok() {
+                respond(Ok(Outcome::Value(lookup_in(&machine, key))));
+            }
+        });
+        follower_reads::await_entry(&mut running.peer, at, sabotage, read);
     }
 
     fn wake_after(&mut self, id: u64, delay: Duration, wake: Wake) {
@@ -386,6 +442,7 @@ impl World {
             .map(|it| it.listen(&self.view(routed.store)));
         match wake {
             Wake::Ready => self.drive(id, Event::Ready),
+            Wake::ReadIndex(at) => self.read_as_follower(id, at),
             Wake::Timeout => self.drive_forwarded(id, ForwardEvent::Timeout),
             // The connection was given up.
             Wake::Answer(_) if listen.is_some_and(|it| !it.answer) => {}

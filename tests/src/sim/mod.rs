@@ -25,6 +25,7 @@ mod accounts;
 mod client;
 mod clocks;
 mod faults;
+mod follower_reads;
 mod forward;
 mod network;
 mod node;

@@ -52,6 +52,12 @@ pub enum Sabotage {
     IgnoreLease,
     /// Any replica answers reads from its current state.
     SkipReadIndex,
+    /// Any node that believes it leads gives a follower a read index.
+    ReadIndexWithoutLease,
+    /// A follower reads before it has executed the entry that its leader has named.
+    ReadBeforeReadIndex,
+    /// A follower commits its own entry at that index, whatever its term.
+    CommitInAnyTerm,
     /// EXEC executes even if a watched key has changed.
     IgnoreWatch,
     /// Watched keys are checked when EXEC arrives, not when its entry is applied.

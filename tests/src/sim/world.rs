@@ -80,6 +80,8 @@ pub(super) enum SimEvent {
     DeliverSnapshot(u64),
     /// A request that another node forwards.
     Forwarded(Box<Forwarded>),
+    /// A follower asks for a read index: the follower, the operation's id, and its attempt.
+    AskedForReadIndex(StoreId, u64, u64),
     /// An event for one attempt of an operation: the operation's id, the attempt, and the event.
     Wake(u64, u64, Wake),
 }
@@ -509,6 +511,9 @@ impl World {
             SimEvent::Apply => self.apply_one(store),
             SimEvent::Checkpoint => self.finish_checkpoint(store),
             SimEvent::Forwarded(forwarded) => self.run_forwarded(store, *forwarded),
+            SimEvent::AskedForReadIndex(asker, id, attempt) => {
+                self.give_read_index(store, asker, id, attempt)
+            }
             SimEvent::Wake(id, attempt, wake) => self.wake(id, attempt, wake),
             SimEvent::Deliver(message) => self.deliver(store, *message, None),
             SimEvent::DeliverSnapshot(number) => self.deliver_snapshot(number),

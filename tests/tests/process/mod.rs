@@ -16,6 +16,7 @@ mod databases;
 mod dialects;
 mod encodings;
 mod encryption;
+mod follower_reads;
 mod full_cache;
 mod hangup;
 mod import;

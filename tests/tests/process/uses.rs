@@ -65,6 +65,42 @@ fn reads_on_a_follower_count_unless_they_do_not_touch() {
     }
 }
 
+/// Programs delete keys that seem idle, and `redis-cli --hotkeys` goes by the frequency.
+#[test]
+fn without_eviction_the_leader_learns_which_keys_a_follower_reads() {
+    let cluster = Cluster::start(&COUNTING[2..]);
+    let at = cluster.leader(None);
+    let (mut leader, mut client) = (
+        cluster.nodes[at].client(),
+        cluster.nodes[(at + 1) % 3].client(),
+    );
+    leader.text(&["SET", "hot", "v"]);
+    let restore =
+        "return redis.call('restore', KEYS[1], 0, redis.call('dump', 'hot'), 'IDLETIME', 5000)";
+    for key in ["used", "unused"] {
+        leader.text(&["EVAL", restore, "1", key]);
+    }
+    cluster.wait_until_all_have_everything();
+    // This read is certain to run on the follower.
+    let mut local = cluster.nodes[(at + 1) % 3].client();
+    say(&mut local, "READONLY\r\nGET used");
+    let mut idle_seconds = |key| {
+        client
+            .text(&["OBJECT", "IDLETIME", key])
+            .parse::<u64>()
+            .expect("a number")
+    };
+    until("the one read counts", || {
+        (idle_seconds("used") < 5000).then_some(())
+    });
+    assert!(idle_seconds("unused") >= 5000);
+    let before = frequency(&mut leader, "hot");
+    until("a sample counts", || {
+        (0..100).for_each(|_| say(&mut local, "GET hot"));
+        (frequency(&mut client, "hot") >= before + 64).then_some(())
+    });
+}
+
 /// Both run on a copy of their keys.
 #[test]
 fn long_reads_and_writes_count() {

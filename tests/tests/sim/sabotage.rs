@@ -126,6 +126,76 @@ fn reads_without_read_index_are_noticed() {
     assert_swarm_notices(Sabotage::SkipReadIndex, NOT_LINEARIZABLE);
 }
 
+/// A leader and one follower of five are frozen, and miss an election and a write. Then that follower reads.
+fn read_in_a_deposed_minority(sabotage: Sabotage) {
+    let mut world = World::new(Options {
+        stores: 5,
+        sabotage,
+        ..Options::new(1)
+    });
+    let old = world.elect();
+    let minority = [old, old % 5 + 1];
+    world.write(old, 1, 1);
+    for frozen in minority {
+        world.pause(frozen, 900);
+        for other in (1..=5).filter(|other| !minority.contains(other)) {
+            world.cut(frozen, other);
+            world.cut(other, frozen);
+        }
+    }
+    world.run_until(800, "another leader", |world| world.leader() != Some(old));
+    let new = world.elect();
+    world.write(new, 1, 2);
+    world.run_ms(1);
+    world.ask(minority[1], 1, Client::Read);
+    world.run_ms(LONG_MS);
+    world.assert_linearizable();
+}
+
+#[test]
+fn a_read_index_without_a_lease_is_noticed() {
+    let sabotage = Sabotage::ReadIndexWithoutLease;
+    assert_noticed(read_in_a_deposed_minority, sabotage, NOT_LINEARIZABLE);
+}
+
+#[test]
+fn a_follower_that_reads_too_early_is_noticed() {
+    assert_swarm_notices(Sabotage::ReadBeforeReadIndex, NOT_LINEARIZABLE);
+}
+
+/// A deposed leader hears of its successor and reads, before its own last entries are replaced.
+fn read_with_a_stale_tail(sabotage: Sabotage) {
+    let mut world = world(1, sabotage);
+    let old = world.elect();
+    world.write(old, 1, 1);
+    world.isolate(old);
+    for value in [100, 101] {
+        world.invoke(old, 1, Client::Write(value));
+        world.run_ms(1);
+    }
+    world.run_until(LONG_MS, "another leader", |world| {
+        world.leader().is_some_and(|leader| leader != old)
+    });
+    let new = world.elect();
+    world.write(new, 1, 2);
+    world.heal();
+    world.hold(new, old);
+    while world.term(old) < world.term(new) {
+        world.run_ms(1);
+        world.release_one();
+    }
+    let read = world.ask(old, 1, Client::Read);
+    world.run_ms(100);
+    assert_eq!(world.outcome(read), Some(Outcome::Value(Some(2))));
+    world.converge();
+}
+
+#[test]
+fn a_follower_that_commits_another_entry_at_the_read_index_is_noticed() {
+    let sabotage = Sabotage::CommitInAnyTerm;
+    assert_noticed(read_with_a_stale_tail, sabotage, COMMITTED_TWICE);
+}
+
 #[test]
 fn a_watch_that_is_ignored_is_noticed() {
     assert_swarm_notices(Sabotage::IgnoreWatch, NOT_LINEARIZABLE);

@@ -228,4 +228,13 @@ pub(super) const ROWS: &[Directive] = &[
     )
     .run_time()
     .own(),
+    Directive::new(
+        "follower-reads",
+        "yes",
+        bool_of!(follower_reads),
+        "Lets a follower answer reads from its own memory, after one short question to the leader. They stay linearizable. While \
+         clients write, a read may wait up to 2 ms for the follower's disk. With `no`, the leader executes all reads.",
+    )
+    .run_time()
+    .own(),
 ];

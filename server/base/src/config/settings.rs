@@ -165,6 +165,7 @@ pub struct Settings {
     pub heartbeat_interval_ms: u64,
     pub heartbeat_interval_min_ms: u64,
     pub election_hold_ms: u64,
+    pub follower_reads: bool,
 }
 
 /// When the raft log is made durable.
@@ -438,6 +439,7 @@ impl Settings {
             heartbeat_interval_ms: 0,
             heartbeat_interval_min_ms: 0,
             election_hold_ms: 0,
+            follower_reads: false,
         }
     }
 

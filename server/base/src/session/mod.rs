@@ -33,10 +33,10 @@ use crate::notify::pubsub::{PushSupport, Subscriptions};
 /// Where the reads of a connection run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
-    /// At the leader.
+    /// On the connection's node if it is caught up, and otherwise at the leader.
     #[default]
     Leader,
-    /// On the connection's node, after a ReadIndex round, so still linearizable (READONLY).
+    /// On the connection's node even if it lags, and still linearizable (READONLY).
     Here,
     /// On the connection's node, with data that is at most this old (CLIENT STALENESS).
     Stale(Duration),

@@ -42,6 +42,8 @@ pub struct BatchProperties {
     pub finds_scripts: bool,
     /// A command counts keys.
     pub counts_keys: bool,
+    /// The reply to a command differs between replicas.
+    pub is_local: bool,
     /// There is only one command, and it reads one key.
     pub is_of_one_key: bool,
 }
@@ -55,6 +57,7 @@ impl BatchProperties {
         runs_script: false,
         finds_scripts: false,
         counts_keys: false,
+        is_local: false,
         is_of_one_key: false,
     };
 
@@ -81,6 +84,7 @@ impl BatchProperties {
             runs_script: self.runs_script || more.runs_script,
             finds_scripts: self.finds_scripts || more.finds_scripts,
             counts_keys: self.counts_keys || more.counts_keys,
+            is_local: self.is_local || more.is_local,
             is_of_one_key: self.commands == 0 && more.is_of_one_key,
         };
     }
@@ -94,6 +98,7 @@ impl BatchProperties {
         self.runs_script |= call.runs_script();
         self.finds_scripts |= call.command.traits.finds_scripts;
         self.counts_keys |= call.command.traits.counts_keys;
+        self.is_local |= call.command.traits.is_local;
         self.is_of_one_key =
             self.commands == 1 && !self.writes && call.command.has_one_key(call.args);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use machine::{Call, framing};
+use storage::dataset::NotedUses;
 use storage::proto::command::Request;
 
 use super::read::{self, ReadProof};
@@ -79,7 +80,7 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
     }
     let mut reader = CommandReader::of(region, request, OnDisk::REFUSED);
     // Uses of keys in the read snapshot do not reach the memory.
-    reader.notes_used = true;
+    reader.noted_uses = (NotedUses::All, 1);
     let Some(read_snapshot) = dataset.read_snapshot(machine::database(request.db)?, &keys)? else {
         return Ok(Err(NoReply::NotLoaded));
     };

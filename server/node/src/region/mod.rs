@@ -3,6 +3,7 @@
 //! | to | call | file |
 //! |---|---|---|
 //! | read | [`Region::read`] and its variants, or [`Region::under_lease`] with a [`CommandReader`] | `read`: the checks for linearizable reads |
+//! | read as a follower | [`Region::read_as_follower`]; the leader's end is [`Region::read_index`] | `follower_reads` |
 //! | try a script as a read | [`Region::read_script`] | `script` |
 //! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write`: the only admission |
 //! | wait for an element | [`Region::wait`] | `wait` |
@@ -28,6 +29,7 @@ pub mod cold_expiry;
 mod control;
 pub mod eviction;
 pub mod failure;
+mod follower_reads;
 mod freshness;
 pub mod gather;
 mod lazy_expiry;
@@ -73,6 +75,7 @@ pub struct Region {
     machine: Machine,
     engines: Engines,
     freshness: Arc<freshness::Freshness>,
+    backoff: follower_reads::Backoff,
     lazy_expiry: Arc<lazy_expiry::LazyExpiry>,
     load_turn: loading::LoadTurn,
     prefetches: Semaphore,
@@ -107,6 +110,7 @@ impl Region {
             machine,
             engines,
             freshness: Arc::default(),
+            backoff: Default::default(),
             lazy_expiry: Arc::default(),
             load_turn: Default::default(),
             prefetches: Semaphore::new(prefetch::AT_ONCE),

@@ -1,6 +1,7 @@
 //! Reads on this node's memory.
 //!
 //! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
+//! `follower_reads` has a quicker way for followers.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -158,7 +159,7 @@ impl Region {
     }
 
     /// A reader that leaves long reads unanswered, if it `may_defer`.
-    fn deferring<'r>(
+    pub(super) fn deferring<'r>(
         &'r self,
         request: &Request,
         on_disk: OnDisk<'r>,
@@ -181,7 +182,7 @@ pub(super) enum DeferredRead {
 }
 
 /// The replies to reads.
-type Replies = std::result::Result<Bytes, DeferredRead>;
+pub(super) type Replies = std::result::Result<Bytes, DeferredRead>;
 
 /// Whether the replies are large enough to stop early. The sender then resends the remaining reads.
 #[inline]
@@ -210,12 +211,26 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
     lock: impl Fn() -> Option<D>,
     request: &Request,
     mut reader: CommandReader<'_>,
-    mut replies: BytesMut,
+    replies: BytesMut,
 ) -> storage::Result<Option<Replies>> {
     if let Some(asked) = &request.transaction {
         let read = |dataset: D| run_transaction(&dataset, reader, request, asked);
         return lock().map(read).transpose();
     }
+    let replies = run_commands(lock, request, &mut reader, replies)?;
+    if matches!(replies, Some(Ok(_))) {
+        reader.finish();
+    }
+    Ok(replies)
+}
+
+/// [`run`] for a request that is no transaction. The caller finishes the reader.
+pub(super) fn run_commands<D: Deref<Target = Dataset>>(
+    lock: impl Fn() -> Option<D>,
+    request: &Request,
+    reader: &mut CommandReader<'_>,
+    mut replies: BytesMut,
+) -> storage::Result<Option<Replies>> {
     let mut commands = framing::iter(&request.commands).peekable();
     while commands.peek().is_some() && !has_enough(request, &replies) {
         let Some(dataset) = lock() else {
@@ -234,12 +249,11 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
                 break;
             }
             let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-            if let Some(why) = run_one(&mut reader, &dataset, args, &mut out)? {
+            if let Some(why) = run_one(reader, &dataset, args, &mut out)? {
                 return Ok(Some(Err(why)));
             }
         }
     }
-    reader.finish();
     Ok(Some(Ok(replies.freeze())))
 }
 

@@ -5,7 +5,7 @@ use base::notify::tracking::TrackingClient;
 use commands::budget;
 use machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
 use resp::Writer;
-use storage::dataset::{Dataset, Fetched, UnreadKey, View};
+use storage::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::skew::ClockSkew;
@@ -45,10 +45,10 @@ pub struct CommandReader<'l> {
     pub on_disk: OnDisk<'l>,
     /// The work to do after the lock is released: see [`Self::finish`].
     pub effects: ReadEffects,
-    /// Whether to record the keys that are read, so that the leader does not evict them as unused: see `region::uses`.
-    pub notes_used: bool,
+    /// The uses of keys that the leader is told of, and for how many each counts: see `region::uses`.
+    pub(super) noted_uses: (NotedUses, u16),
     region: &'l Region,
-    skew: ClockSkew,
+    pub(super) skew: ClockSkew,
     no_touch: bool,
 }
 
@@ -80,7 +80,7 @@ impl<'l> CommandReader<'l> {
                 databases: region.store.databases,
                 ..ReadEffects::default()
             },
-            notes_used: region.uses.are_wanted(),
+            noted_uses: region.uses.to_note(|| region.store.random()),
             region,
             skew: region.store.time.skew_at(now_ms),
             no_touch,
@@ -89,10 +89,11 @@ impl<'l> CommandReader<'l> {
 
     #[inline(always)]
     fn view<'d>(&self, dataset: &'d Dataset) -> View<'d> {
+        // An entry may have been executed since the clock was read. A time to live that it has set must not seem longer.
         let view = dataset
-            .view(self.db, self.now_ms)
+            .view(self.db, self.now_ms.max(dataset.now_ms()))
             .noting_missed(self.region.events().misses_are_wanted())
-            .noting_used(self.notes_used);
+            .noting_used(self.noted_uses.0);
         match self.no_touch {
             true => view.without_touching(),
             false => view,
@@ -180,7 +181,7 @@ impl<'l> CommandReader<'l> {
         }
         region.events().keep(effects.missed);
         if !effects.used.is_empty() {
-            region.uses.note(effects.used);
+            region.uses.note(effects.used, self.noted_uses.1);
         }
         for called in effects.called {
             region.store.called.add(called, &region.store.users.log);

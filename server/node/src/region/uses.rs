@@ -1,8 +1,10 @@
 //! Reports to the leader which keys were read elsewhere. The leader chooses the keys to evict, and must not treat these keys as unused.
 //!
-//! A read counts as a use only in the memory that it runs on. With CLIENT TRACKING, READONLY and CLIENT STALENESS that is a follower's
-//! memory, and for a long read a read snapshot. Such reads record their keys here. The keys are sent ten times a second, each once with its
-//! number of uses. A follower records them only if its own `maxmemory-policy` or the leader's evicts keys.
+//! A read counts as a use only in the memory that it runs on. That may be a follower's memory, or for a long read a read snapshot. Such
+//! reads record their keys here. The keys are sent ten times a second, each once with its number of uses.
+//!
+//! A follower records all uses only if its own `maxmemory-policy` or the leader's evicts keys. Otherwise it sends once a second what
+//! OBJECT needs: each key's first use in ten seconds for IDLETIME, and a sample for FREQ.
 //!
 //! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. A new leader knows
 //! all writes, and the reads of its own clients.
@@ -17,6 +19,7 @@ use base::os::logging::Recurring;
 use bytes::{Bytes, BytesMut};
 use machine::framing;
 use parking_lot::Mutex;
+use storage::dataset::NotedUses;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::sync::Notify;
@@ -27,8 +30,11 @@ use crate::rpc::marks::REPORT_USES;
 /// How long uses are gathered. The time of a key's last use is kept in seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The interval for polling a leader that evicts nothing: its policy may change.
+/// The interval for a leader that evicts nothing. It is asked even without uses, because its policy may change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Without eviction, the uses of one in this many batches of reads are recorded, and count this many times.
+const SAMPLE_OF: u16 = 64;
 
 /// The timeout for the leader's response.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,7 +62,8 @@ pub(super) type UsedKey = (DbIndex, Box<[u8]>);
 /// The key uses that are not yet reported to the leader.
 #[derive(Debug, Default)]
 pub(super) struct Uses {
-    are_wanted: AtomicBool,
+    follows: AtomicBool,
+    may_evict: AtomicBool,
     gathered: Mutex<GatheredUses>,
     are_many: Notify,
 }
@@ -69,22 +76,30 @@ struct GatheredUses {
 }
 
 impl Uses {
-    /// Whether reads on this node's memory are to note their keys.
+    /// Which uses a batch of reads on this node's memory is to note, and for how many each counts.
     #[inline]
-    pub(super) fn are_wanted(&self) -> bool {
-        self.are_wanted.load(Ordering::Relaxed)
+    pub(super) fn to_note(&self, random: impl FnOnce() -> u64) -> (NotedUses, u16) {
+        if !self.follows.load(Ordering::Relaxed) {
+            (NotedUses::None, 1)
+        } else if self.may_evict.load(Ordering::Relaxed) {
+            (NotedUses::All, 1)
+        } else if random().is_multiple_of(SAMPLE_OF.into()) {
+            (NotedUses::All, SAMPLE_OF)
+        } else {
+            (NotedUses::First, 1)
+        }
     }
 
-    /// Notes one use for each of these keys.
+    /// Notes `weight` uses for each of these keys.
     #[cold]
-    pub(super) fn note(&self, used: Vec<UsedKey>) {
+    pub(super) fn note(&self, used: Vec<UsedKey>, weight: u16) {
         let gathered = &mut *self.gathered.lock();
         for key in used {
             if let Some(times) = gathered.times.get_mut(&key) {
-                *times = times.saturating_add(1);
+                *times = times.saturating_add(weight);
             } else if gathered.bytes < MOST_BYTES {
                 gathered.bytes += KEY_BYTES + key.1.len();
-                gathered.times.insert(key, 1);
+                gathered.times.insert(key, weight);
             } else {
                 gathered.dropped += 1;
             }
@@ -103,8 +118,9 @@ pub(super) async fn serve(region: Arc<Region>) {
         let leader = *leaders.borrow_and_update();
         let other = leader.filter(|leader| *leader != region.store.id);
         let may_evict = leader_evicts || evicts(&region);
-        let are_wanted = may_evict && leader != Some(region.store.id);
-        uses.are_wanted.store(are_wanted, Ordering::Relaxed);
+        let follows = leader != Some(region.store.id);
+        uses.follows.store(follows, Ordering::Relaxed);
+        uses.may_evict.store(may_evict, Ordering::Relaxed);
         tokio::select! {
             () = beat::next(if may_evict { INTERVAL } else { IDLE_INTERVAL }) => {}
             () = uses.are_many.notified() => {}
@@ -117,7 +133,7 @@ pub(super) async fn serve(region: Arc<Region>) {
         let gathered = std::mem::take(&mut *uses.gathered.lock());
         if gathered.dropped > 0 {
             DROPPED.warn(
-                "reads on this node do not count for eviction: the leader cannot be told of them fast enough",
+                "reads on this node do not count as uses of their keys: the leader cannot be told of them fast enough",
                 format!("{} reads", gathered.dropped),
             );
         }
@@ -210,7 +226,7 @@ mod tests {
     fn beyond_the_limit_only_known_keys_are_counted() {
         let uses = Uses::default();
         let large = vec![b'x'; MOST_BYTES];
-        uses.note(vec![key(b"a"), key(&large), key(b"b"), key(b"a")]);
+        uses.note(vec![key(b"a"), key(&large), key(b"b"), key(b"a")], 1);
         let gathered = uses.gathered.lock();
         assert_eq!((gathered.times[&key(b"a")], gathered.dropped), (2, 1));
         assert!(!gathered.times.contains_key(&key(b"b")));

@@ -81,7 +81,7 @@ impl Regions {
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, self) {
-                Action::Prepare if sender.is_retry() || !needs_preparing(sender.batch(), reads) => {
+                Action::Prepare if sender.is_retry() || !needs_preparing(sender, reads) => {
                     Event::Ready
                 }
                 Action::Prepare => Box::pin(self.prepare(sender, reads))
@@ -155,7 +155,7 @@ impl Regions {
         }
     }
 
-    /// Answers a stale read from this node's replica, or brings the Region what a script or a transaction needs.
+    /// Answers reads from this node's replica, or brings the Region what a script or a transaction needs.
     async fn prepare(&self, sender: &mut Sender<'_>, reads: Reads) -> Result<Event, Failure> {
         let (target, batch) = (sender.route(), sender.batch());
         let (request, properties) = (&batch.request, batch.properties);
@@ -173,6 +173,11 @@ impl Regions {
         {
             let replies = region.read_stale(request, bound).await;
             let replies = replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??;
+            return Ok(Event::Answer(Ok(response_of(replies))));
+        }
+        if let Some(region) = follower_for(sender)
+            && let Some(replies) = region.read_as_follower(batch).await
+        {
             return Ok(Event::Answer(Ok(response_of(replies))));
         }
         if is_addressed && may_publish(batch) {
@@ -348,10 +353,18 @@ pub(super) fn replica_of<'s>(sender: &'s Sender<'_>) -> &'s Arc<Region> {
     replica.expect("only a replica runs requests")
 }
 
+/// This node's replica, if it follows and may answer the reads.
+#[inline]
+fn follower_for<'s>(sender: &'s Sender<'_>) -> Option<&'s Arc<Region>> {
+    let replica = sender.route().replica();
+    replica.filter(|region| region.may_read_as_follower(sender.batch()))
+}
+
 /// False if [`Regions::prepare`] certainly has nothing to do.
 #[inline]
-fn needs_preparing(batch: &CommandBatch, reads: Reads) -> bool {
-    (batch.reads_only() && matches!(reads, Reads::Stale(_)))
+fn needs_preparing(sender: &Sender<'_>, reads: Reads) -> bool {
+    let batch = sender.batch();
+    (batch.reads_only() && (matches!(reads, Reads::Stale(_)) || follower_for(sender).is_some()))
         || (batch.request.region != 0 && (batch.properties.finds_scripts || may_publish(batch)))
 }
 

@@ -84,6 +84,13 @@ impl<R> Rpc<R> {
         (self.method.decode)(transport.forward(to, self.request(store.id)).await?)
     }
 
+    /// [`Self::call`] on an I/O thread: see [`transport::Transport::forward_gathered`].
+    pub async fn call_gathered(&self, store: &Store, to: StoreId) -> Result<R, ForwardError> {
+        let transport = store.transport().ok_or(ForwardError::NotSent)?;
+        let response = transport.forward_gathered(to, self.request(store.id));
+        (self.method.decode)(response.await?)
+    }
+
     /// Asks these nodes at the same time. A node that exceeds `timeout` counts as silent. Without a timeout, waits for slow but live nodes.
     pub async fn call_each(
         &self,

@@ -56,6 +56,7 @@ questions!(RegionCall from About in std::convert::identity, {
     Fits => data_fits(u64) -> bool,
     Link => get_link(Empty) -> pb::PrimaryInfo,
     ReplicaState => get_replica_state(Empty) -> pb::ReplicaState,
+    ReadIndex => get_read_index(Empty) -> pb::ReadIndex,
     ..RemoteSnapshotQuery
 });
 

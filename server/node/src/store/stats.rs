@@ -68,6 +68,10 @@ pub struct Stats {
     pub net_input_bytes: AtomicU64,
     /// Bytes written to clients.
     pub net_output_bytes: AtomicU64,
+    /// Commands that this node has answered from its memory as a follower.
+    pub follower_reads: AtomicU64,
+    /// How often it has stopped that for a while.
+    pub follower_read_backoffs: AtomicU64,
     /// Error replies.
     pub error_replies: AtomicU64,
     /// Microseconds for which memory was seen above its limit while eviction was due.
@@ -186,6 +190,8 @@ impl Stats {
             &self.output_limit_disconnections,
             &self.net_input_bytes,
             &self.net_output_bytes,
+            &self.follower_reads,
+            &self.follower_read_backoffs,
             &self.error_replies,
             &self.eviction_exceeded_us,
         ] {

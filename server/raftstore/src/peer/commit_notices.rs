@@ -6,6 +6,7 @@
 //! |---|---|
 //! | has committed an entry that other nodes act on | notifies them at once, and suspends its lease |
 //! | answers a follower's ReadIndex | holds the answer |
+//! | is asked for its read index under the lease | names the entry only once it holds the lock for it, so that its own reads wait |
 //! | sends any other message | names at most its applied index as the commit index |
 //!
 //! **A follower normally learns of a commit from the next append or heartbeat,** because a separate message per commit would be half of all

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use raft::ReadState;
-use storage::ids::LogIndex;
+use raft::{ReadState, StateRole};
+use storage::ids::{LogIndex, Term};
 
 use crate::apply::ReadCallback;
 use crate::error::Error;
@@ -29,6 +29,8 @@ pub(crate) struct PendingReads {
     rounds: Vec<ReadIndexRound>,
     /// Confirmed reads, which wait until their index is applied here.
     confirmed: VecDeque<(LogIndex, Vec<ReadCallback>)>,
+    /// Committed entries that reads wait for, and that Raft does not know as committed yet.
+    committed: Vec<(LogIndex, Term)>,
 }
 
 impl PendingReads {
@@ -89,8 +91,32 @@ impl Peer {
         self.reads.waiting.push(callback);
     }
 
+    /// Calls back when this Peer has executed an entry that the leader has named as committed. Raft learns of the commit from this call,
+    /// and need not wait for the leader's next message.
+    pub fn await_committed(&mut self, index: LogIndex, term: Term, callback: ReadCallback) {
+        if self.stopped {
+            callback(Err(Error::Stopped));
+            return;
+        }
+        self.reads.committed.push((index, term));
+        self.reads.confirm(index, vec![callback]);
+        self.reads.on_applied(self.applied);
+    }
+
+    /// Commits the awaited entries that have arrived. An entry with the same index and term is the same entry, as are all before it.
+    fn commit_awaited(&mut self) {
+        let raft = &mut self.raw.raft;
+        self.reads.committed.retain(|(index, term)| {
+            if raft.state == StateRole::Follower {
+                raft.raft_log.maybe_commit(index.get(), term.get());
+            }
+            raft.raft_log.committed < index.get()
+        });
+    }
+
     /// Starts one round for everything that waits. Called by the driver after it has drained its inbox.
     pub fn flush_reads(&mut self) {
+        self.commit_awaited();
         let is_overdue = self
             .reads
             .rounds

@@ -186,6 +186,9 @@ impl Driver {
                 StoreMessage::Step(..) if !takes_part => {}
                 StoreMessage::Propose(proposal) => proposals.push(proposal),
                 StoreMessage::Read(callback) => self.peer.read_index(callback),
+                StoreMessage::AwaitCommitted(index, term, callback) => {
+                    self.peer.await_committed(index, term, callback)
+                }
                 StoreMessage::Step(message, file) => {
                     if let StepResult::Ignored(why) = self.peer.step(*message, file, now) {
                         tracing::debug!("ignored a Raft message {why}");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::os::notifier::{self, Notifier};
 use parking_lot::Mutex;
-use storage::ids::{LogIndex, StoreId};
+use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
@@ -24,6 +24,8 @@ const MAX_WAITING_PROPOSAL_BYTES: usize = 256 << 20;
 pub(crate) enum StoreMessage {
     Propose(Proposal),
     Read(ReadCallback),
+    /// Reads wait for this entry, which the leader has named as committed.
+    AwaitCommitted(LogIndex, Term, ReadCallback),
     Step(Box<RaftMessage>, Option<ReceivedSnapshot>),
     /// A large entry of the next message.
     Large(LargeEntry),
@@ -55,7 +57,9 @@ impl StoreMessage {
     pub(crate) fn refuse(self) {
         match self {
             Self::Propose(proposal) => (proposal.callback)(Err(crate::Error::Stopped)),
-            Self::Read(callback) => callback(Err(crate::Error::Stopped)),
+            Self::Read(callback) | Self::AwaitCommitted(.., callback) => {
+                callback(Err(crate::Error::Stopped))
+            }
             _ => {}
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-use storage::ids::{LogIndex, StoreId};
+use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
@@ -114,6 +114,12 @@ impl RaftRouter {
     /// Calls back when local memory reflects everything that was acknowledged anywhere before this call.
     pub fn read_index(&self, callback: ReadCallback) {
         self.inbox.push(StoreMessage::Read(callback));
+    }
+
+    /// See [`crate::Peer::await_committed`].
+    pub fn await_committed(&self, index: LogIndex, term: Term, callback: ReadCallback) {
+        self.inbox
+            .push(StoreMessage::AwaitCommitted(index, term, callback));
     }
 
     /// Whether this node leads and may propose only deletions, because its disk or the disks of a majority are nearly full.

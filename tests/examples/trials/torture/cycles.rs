@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Clients watch nothing, as if the server ignored WATCH: the checks must fail.
     #[arg(long)]
     ignore_watch: bool,
+    /// Clients allow stale reads, as if followers did not wait for the leader's read index: the checks must fail.
+    #[arg(long)]
+    stale_reads: bool,
     /// Each node in a network namespace of its own, between which packets are lost, instead of proxies between the nodes. Run it under
     /// `unshare --net --mount` as root.
     #[arg(long)]
@@ -116,6 +119,7 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     let habits = Habits {
         epoch: started,
         watch: !options.ignore_watch,
+        stale_reads: options.stale_reads,
         sharded: options.sharded,
     };
     let digest_every = match options.sharded {

@@ -71,6 +71,8 @@ pub(crate) struct Habits {
     pub(crate) epoch: Instant,
     /// Whether they watch what they are about to change.
     pub(crate) watch: bool,
+    /// Whether they let followers read without asking the leader.
+    pub(crate) stale_reads: bool,
     /// Whether keys that are used together need a hash tag.
     pub(crate) sharded: bool,
 }
@@ -179,7 +181,7 @@ impl Worker {
         while !self.stop.load(Ordering::Relaxed) {
             let address = self.addresses[at % self.addresses.len()];
             let Some(connection) = client.as_mut() else {
-                client = Client::connect_to(address).ok();
+                client = self.connect(address).ok();
                 if client.is_none() {
                     at += 1;
                     std::thread::sleep(RETRY_INTERVAL);
@@ -199,6 +201,14 @@ impl Worker {
             std::thread::sleep(Duration::from_millis(pause));
         }
         self.seen
+    }
+
+    fn connect(&self, address: SocketAddr) -> std::io::Result<Client> {
+        let mut client = Client::connect_to(address)?;
+        if self.habits.stale_reads {
+            client.call(&["CLIENT", "STALENESS", "60000"])?;
+        }
+        Ok(client)
     }
 
     fn now(&self) -> u64 {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
+use bytes::Bytes;
 use commands::spread::Cover;
 use futures_util::future::join_all;
 use node::region::batch::{CommandBatch, response_of};
@@ -24,10 +25,13 @@ use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::shard::Owner;
 use storage::shard::Owners;
+use tokio::sync::oneshot;
 use transport::ForwardError;
 
+use super::serve;
 use super::store::Store;
 use crate::sim::Sabotage;
+use crate::sim::follower_reads::{LONGEST_WAIT, await_entry};
 use crate::sim::route::{HOLD, Sender, SimRoute, reported};
 
 /// A connection is given up after this silence. It is short, so that late requests arrive after it.
@@ -174,7 +178,10 @@ impl Store {
                 Action::Prepare => {
                     // The checker of cuts reads from the log when a request was sent.
                     sender.request_mut().client = self.scene.tasks.time_ns();
-                    Event::Ready
+                    match self.read_as_follower(sender).await {
+                        Some(replies) => Event::Answer(Ok(response_of(replies))),
+                        None => Event::Ready,
+                    }
                 }
                 Action::RunHere => {
                     let mut batch = sender.batch().clone();
@@ -212,6 +219,32 @@ impl Store {
                 Action::Done(answer) => return answer,
             };
         }
+    }
+
+    /// Answers reads from this node's replica, if it follows. `None` if they must go to the leader.
+    async fn read_as_follower(&self, sender: &Sender) -> Option<Bytes> {
+        let (route, batch) = (sender.route(), sender.batch());
+        let is_plain = batch.reads_only() && batch.request.transaction.is_none();
+        let is_tried = is_plain && route.remote().is_none() && !sender.is_retry();
+        let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
+        let (region, sabotage) = (route.region(), self.scene.options.sabotage);
+        let question = self.call(leader, async move |leader| {
+            let now_ns = leader.now().monotonic_ns;
+            leader.inspect(region, |it| it.read_index(now_ns, sabotage))?
+        });
+        let at = tokio::select! {
+            biased;
+            answer = question => answer.ok()??,
+            () = self.until(|| self.leader_on(route) != Some(leader)) => return None,
+        };
+        let (done, executed) = oneshot::channel();
+        let done = Box::new(|result| drop(done.send(result)));
+        self.with_peer(region, |peer, _| await_entry(peer, at, sabotage, done));
+        let executed = self.scene.tasks.timeout(LONGEST_WAIT, executed).await;
+        executed?.ok()?.ok()?;
+        let machine = self.machine(region)?;
+        let is_served = machine.shard().accepts(&batch.request);
+        is_served.then(|| serve::read(&machine.dataset().read(), &batch.request))
     }
 
     async fn forward(

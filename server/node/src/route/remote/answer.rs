@@ -1,4 +1,4 @@
-//! Answers the questions of other nodes about a placed Region.
+//! Answers the questions of other nodes about a Region.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,9 +79,17 @@ impl Regions {
             Call::ReplicaState(_, method) => {
                 method.respond(region()?.replica_state().await.ok_or(AGAIN)?)
             }
-            // `services` answers these.
-            Call::Poll(..) | Call::RemoteSnapshotQuery(_) => return Err(AGAIN),
+            // `net::forwarded` hands these to others.
+            Call::ReadIndex(..) | Call::Poll(..) | Call::RemoteSnapshotQuery(_) => {
+                return Err(AGAIN);
+            }
         })
+    }
+
+    /// The answer to a follower that is about to read. Does not block. `None` during a long script, so that the reads get `BUSY`.
+    pub fn read_index(&self, id: RegionId) -> Option<pb::ReadIndex> {
+        self.check_busy().ok()?;
+        self.get(id)?.read_index()
     }
 
     /// This node's replica, once it has everything that was acknowledged.

@@ -216,6 +216,8 @@ pub struct CounterFacts {
     pub objects_loaded: u64,
     /// Objects dropped from memory because of `maxmemory`.
     pub objects_dropped: u64,
+    pub follower_reads: u64,
+    pub follower_read_backoffs: u64,
 }
 
 impl CounterFacts {

@@ -212,6 +212,8 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         acl_denials: shared.store.users.log.totals(),
         objects_loaded: data.loads,
         objects_dropped: data.dropped,
+        follower_reads: stats.follower_reads.load(Ordering::Relaxed),
+        follower_read_backoffs: stats.follower_read_backoffs.load(Ordering::Relaxed),
     }
 }
 

@@ -346,6 +346,8 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     text.field("keyspace_hits_disk", counters.keyspace_hits_disk);
     text.field("objects_loaded", counters.objects_loaded);
     text.field("objects_dropped", counters.objects_dropped);
+    text.field("follower_reads", counters.follower_reads);
+    text.field("follower_read_backoffs", counters.follower_read_backoffs);
 }
 
 /// The CPU time of the process. There are no child processes to count.

@@ -53,6 +53,8 @@ const PLAIN: &[Plain] = &[
     ("keyspace_hits_memory_total", "Reads that found their key in memory.", |f| f.counters.keyspace_hits_memory()),
     ("keyspace_hits_disk_total", "Reads that found their key only on disk.", |f| f.counters.keyspace_hits_disk),
     ("keyspace_misses_total", "Reads that did not find their key.", |f| f.counters.keyspace_misses),
+    ("follower_reads_total", "Reads that this node has answered as a follower.", |f| f.counters.follower_reads),
+    ("follower_read_backoffs_total", "Times that it has sent all reads to the leader for a while.", |f| f.counters.follower_read_backoffs),
     ("raft_is_leader", "1 if this node leads.", |f| (f.raft.role == Role::Leader).into()),
     ("raft_has_leader", "1 if this node knows the leader of every Region.", |f| f.rafts().all(|it| it.leader.is_some()).into()),
     ("raft_has_lease", "1 if this node may answer reads on its own.", |f| (f.lease_ns > 0).into()),
