@@ -15,6 +15,7 @@ from comparison.data import NUMBER
 from comparison.redis_benchmark import Benchmark
 from comparison.servers import Group
 from comparison.session import arguments, positive, start
+from comparison.sharded import shard
 from comparison.tables import print_head, print_row, ratios_by_round
 from comparison.turns import rotations
 
@@ -69,6 +70,8 @@ def main() -> None:
     parser.add_argument("before", type=Path, help="a tinykv-server")
     parser.add_argument("binary", metavar="after", type=Path, help="another one")
     parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="with three, the CPU time is their sum (%(default)s)")
+    parser.add_argument("--regions", type=positive, default=0, metavar="N", help="shards the two builds, with N Regions for each node")
+    parser.add_argument("--rows", default="", metavar="TEXT", help="only the rows whose name begins so, such as 'SET -P'")
     parser.add_argument("--follower", action="store_true", help="clients of the two builds use a follower; implies --nodes 3")
     parser.add_argument("--restricted", action="store_true", help="clients of the second build log in as a user with ACL rules")
     parser.add_argument("--shorter", type=positive, default=1, metavar="N", help="divides all numbers of requests by N")
@@ -78,10 +81,12 @@ def main() -> None:
     with start(given) as session:
         launch = session.launcher.three if given.nodes == 3 or given.follower else session.launcher.single
         print_head("CPU per command, ns", "before", "after", *(rival.name for rival in session.rivals), "after / before", "quartiles")
-        for name, sends, depth, requests in ROWS:
+        for name, sends, depth, requests in (row for row in ROWS if f"{row[0]} -P {row[2]}".startswith(given.rows)):
             turn = Benchmark(sends.split(), depth, max(requests // given.shorter, 1), KEYS)
             with ExitStack() as stack:
                 groups = [stack.enter_context(launch(each)) for each in (before, session.tinykv, *session.rivals)]
+                for group in groups[:2] if given.regions else ():
+                    shard(group, given.regions)
                 turns = [(prepared(group, turn, given.shorter), turn) for group in groups]
                 if given.restricted:
                     with groups[1].leader.connect() as client:

@@ -37,14 +37,19 @@ def order(group: Group, *words: str | int) -> Span:
         return Span(began, time.monotonic())
 
 
+def shard(group: Group, regions_per_node: int) -> None:
+    """Turns sharding on, and waits until the slots are balanced."""
+    with group.leader.connect() as client:
+        until("the setting is taken", lambda: client.call("RAFT.CLUSTER", "SET", "regions-per-node", regions_per_node))
+    order(group, "ON")
+
+
 @contextmanager
 def cluster(session: Session, regions: int, nodes: int = 1) -> Iterator[Group]:
     """An empty cluster. With one Region it is not sharded."""
     with session.launcher.single(session.tinykv) if nodes == 1 else session.launcher.cluster(session.tinykv) as group:
         if regions > 1:
-            with group.leader.connect() as client:
-                until("the setting is taken", lambda: client.call("RAFT.CLUSTER", "SET", "regions-per-node", regions // nodes))
-            order(group, "ON")
+            shard(group, regions // nodes)
         if (found := int(group.leader.info("raft")["raft_regions"])) != regions:
             raise RuntimeError(f"there are {found} Regions instead of {regions}")
         yield group

@@ -1,7 +1,9 @@
 //! Raft messages: one connection per direction and pair of nodes, in order, lost when they cannot be sent.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
+use base::os::notifier::{self, Notifier};
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use prost::Message;
@@ -18,9 +20,6 @@ use crate::counters::MessageCounters;
 use crate::frame::{FrameError, FrameKind};
 use crate::link::{FINISH_LIMIT, LinkDriver, TransportContext};
 use crate::shortcut::Shortcut;
-
-/// A larger message is left to the link's task, which sends it while the store thread writes the log.
-const SHORTCUT_MAX_BYTES: usize = 64 * 1024;
 
 /// More messages are encoded while fewer bytes than this are unwritten. One system call writes about this much.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -71,7 +70,8 @@ impl RaftLink {
     }
 
     /// Sends or queues a message, without blocking. If the queue is full, the message is dropped, and the link's task notifies Raft.
-    pub(crate) fn push(&self, message: RaftMessage) {
+    /// Small messages within one [`notifier::together`] share a packet.
+    pub(crate) fn push(self: &Arc<Self>, message: RaftMessage) {
         let bytes = size_bytes(&message);
         if bytes > FrameKind::Raft.max_bytes() {
             error!(
@@ -87,14 +87,12 @@ impl RaftLink {
         }
         let was_empty = queue.messages.is_empty();
         if was_empty
-            && bytes <= SHORTCUT_MAX_BYTES
-            && let Some(shortcut) = queue.shortcut.as_mut().filter(|it| it.is_open())
+            && let Some(shortcut) = queue.shortcut.as_mut().filter(|it| it.has_room_for(bytes))
         {
             self.counters.sent.increment(1);
-            if !shortcut.write(&message) {
-                self.wake.notify_one();
-            }
-            return;
+            shortcut.add(&message);
+            drop(queue);
+            return notifier::notify(self);
         }
         let counted = bytes.min(self.max_bytes / LARGEST_PARTS);
         if queue.messages.len() >= self.max_messages || queue.bytes + counted > self.max_bytes {
@@ -148,6 +146,15 @@ impl RaftLink {
             count += 1;
         }
         self.counters.sent.increment(count);
+    }
+}
+
+impl Notifier for RaftLink {
+    fn notify(&self) {
+        let is_written = self.queue.lock().shortcut.as_mut().map(Shortcut::write);
+        if is_written == Some(false) {
+            self.wake.notify_one();
+        }
     }
 }
 
@@ -225,21 +232,9 @@ pub(crate) async fn serve(context: &TransportContext, connection: &mut Connectio
     let nobody = Notify::new();
     let run = async {
         loop {
-            if connection.step(&nobody, true).await? != IoEvent::Read {
-                continue;
-            }
-            while let Some(frame) = connection.next(&[FrameKind::Raft, FrameKind::Ping])? {
-                let payload = frame.payload;
-                let mut message = RaftMessage::decode(payload.clone())
-                    .map_err(|_| FrameError::Payload(FrameKind::Raft))?;
-                if payload.len() >= LARGE_ENTRY_BYTES
-                    && let Some(entry) = take_large(payload, &mut message)
-                {
-                    context
-                        .handler
-                        .large_entry(RegionId(message.region_id), entry);
-                }
-                receive(context, connection.peer, message);
+            if connection.step(&nobody, true).await? == IoEvent::Read {
+                // The messages of one packet then share a turn of the store thread, and its fsync.
+                notifier::together(|| receive_all(context, connection))?;
             }
         }
     };
@@ -248,6 +243,23 @@ pub(crate) async fn serve(context: &TransportContext, connection: &mut Connectio
         () = context.closing() => Err(LinkError::Shutdown),
     };
     end.expect_err("a link runs until an error")
+}
+
+fn receive_all(context: &TransportContext, connection: &mut Connection) -> Result<(), LinkError> {
+    while let Some(frame) = connection.next(&[FrameKind::Raft, FrameKind::Ping])? {
+        let payload = frame.payload;
+        let mut message = RaftMessage::decode(payload.clone())
+            .map_err(|_| FrameError::Payload(FrameKind::Raft))?;
+        if payload.len() >= LARGE_ENTRY_BYTES
+            && let Some(entry) = take_large(payload, &mut message)
+        {
+            context
+                .handler
+                .large_entry(RegionId(message.region_id), entry);
+        }
+        receive(context, connection.peer, message);
+    }
+    Ok(())
 }
 
 /// Prepares a message's large entry for the log, in the buffer in which it arrived.
@@ -368,7 +380,7 @@ mod tests {
 
     #[test]
     fn a_message_larger_than_the_bound_goes_between_small_ones() {
-        let link = RaftLink::new(StoreId(2), 10, 4000);
+        let link = Arc::new(RaftLink::new(StoreId(2), 10, 4000));
         for (bytes, waiting) in [(1, 1), (5000, 2), (1, 3), (5000, 4), (5000, 5), (5000, 5)] {
             link.push(message(&[bytes]));
             assert_eq!(link.queue.lock().messages.len(), waiting);

@@ -14,10 +14,13 @@ use crate::counters::ByteCounters;
 use crate::frame::FrameKind;
 use crate::outbox::SendBuffer;
 
+/// More is left to the link's task, which sends it while the store thread writes the log.
+const MAX_BYTES: usize = 64 * 1024;
+
 /// A second handle of a link's socket.
 pub(crate) struct Shortcut {
     socket: TcpStream,
-    /// Empty, or the rest of one frame.
+    /// Frames that wait for [`Self::write`], or the rest that it has left.
     unwritten: SendBuffer,
     bytes: ByteCounters,
     is_open: bool,
@@ -34,9 +37,9 @@ impl Shortcut {
         }
     }
 
-    /// Whether a message may be written.
-    pub(crate) fn is_open(&self) -> bool {
-        self.is_open
+    /// Whether a message of this size may be added.
+    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+        self.is_open && self.unwritten.remaining() + bytes <= MAX_BYTES
     }
 
     /// Opens the shortcut. The link's task must have written all its bytes, and write no more before [`Self::close`].
@@ -44,16 +47,23 @@ impl Shortcut {
         self.is_open = true;
     }
 
-    /// Closes the shortcut. Returns the unwritten rest of a frame, which must be written before anything else.
+    /// Closes the shortcut. Returns the unwritten bytes, which must be written before anything else.
     pub(crate) fn close(&mut self) -> Bytes {
         self.is_open = false;
         self.unwritten.copy_to_bytes(self.unwritten.remaining())
     }
 
-    /// Writes a message. Returns false if a part is left for the link's task.
-    pub(crate) fn write(&mut self, message: &RaftMessage) -> bool {
+    /// Adds a message to those that [`Self::write`] sends together.
+    pub(crate) fn add(&mut self, message: &RaftMessage) {
         assert!(self.is_open, "two writers would mix their frames");
         self.unwritten.push_copy(FrameKind::Raft, message);
+    }
+
+    /// Writes the added messages, unless the link's task has taken them. Returns false if a part is left for that task.
+    pub(crate) fn write(&mut self) -> bool {
+        if !self.is_open || !self.unwritten.has_remaining() {
+            return true;
+        }
         let written = self.socket.write(self.unwritten.chunk()).unwrap_or(0);
         self.unwritten.advance(written);
         self.bytes.sent.increment(written as u64);

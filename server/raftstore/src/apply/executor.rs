@@ -4,11 +4,15 @@
 //! A leader's driver must send heartbeats, and a follower's driver must receive them. So the driver executes nothing that may be slow, and
 //! waits only briefly for readers. If there are other nodes, it does not read from disk either: even a quick command may have to load
 //! a large collection.
+//!
+//! A follower may postpone small tasks until its next tick, and execute them together. After each wait for the disk or the network, the
+//! processor's caches are cold, so a few commands cost several times as much each as many do.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crossbeam_channel::Sender;
 use machine::Machine;
 
 use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
@@ -49,6 +53,9 @@ const OWN_TIMEOUT: Duration = Duration::from_millis(2);
 /// due, or objects must be dropped from memory.
 const WORKER_CHECKS_EVERY_BYTES: usize = 256 << 10;
 
+/// Postponed entries are executed at once from this size on. More would delay the acknowledgement of the next entry.
+const POSTPONED_MAX_BYTES: usize = 16 << 10;
+
 /// The state that the driver and the apply worker share.
 #[derive(Clone, Default)]
 pub(crate) struct ApplyProgress {
@@ -66,6 +73,9 @@ pub(crate) struct Executor {
     drives: DriverThread,
     /// Other nodes expect timely messages from the driver.
     has_others: bool,
+    /// Whether nobody waits for the tasks that come now.
+    may_postpone: bool,
+    postponed: ApplyTask,
     /// Tasks that were handed to the worker and are not reported yet.
     in_flight: usize,
     /// How far the driver has executed since [`Executor::take_applied`].
@@ -86,6 +96,8 @@ impl Executor {
             progress,
             drives: DriverThread::Free,
             has_others: false,
+            may_postpone: false,
+            postponed: ApplyTask::default(),
             in_flight: 0,
             applied: None,
             unseen_bytes: 0,
@@ -98,8 +110,41 @@ impl Executor {
         self.has_others = has_others;
     }
 
-    /// Executes a task, or hands it to the worker.
-    pub(crate) fn execute(&mut self, task: ApplyTask) {
+    /// Sets whether the next tasks may wait for later ones. If not, the postponed ones are executed.
+    pub(crate) fn allow_postponing(&mut self, is_allowed: bool) {
+        self.may_postpone = is_allowed;
+        if !is_allowed && !self.postponed.entries.is_empty() {
+            let task = std::mem::take(&mut self.postponed);
+            self.execute_now(task);
+        }
+    }
+
+    /// Executes a task, hands it to the worker, or postpones it.
+    pub(crate) fn execute(&mut self, mut task: ApplyTask) {
+        let is_plain = |it: &CommittedEntry| {
+            it.callbacks.is_empty() && it.configuration.is_none() && !it.takes_long()
+        };
+        let may_wait = self.may_postpone && task.entries.iter().all(is_plain);
+        if !self.postponed.entries.is_empty() {
+            self.postponed.entries.append(&mut task.entries);
+            task = std::mem::take(&mut self.postponed);
+        }
+        match may_wait && task.size_bytes() < POSTPONED_MAX_BYTES {
+            true => self.postponed = task,
+            false => self.execute_now(task),
+        }
+    }
+
+    /// Asks the worker to answer when all tasks so far are executed, and no checkpoint is under way.
+    pub(crate) fn quiesce(&mut self, done: Sender<()>) {
+        if !self.postponed.entries.is_empty() {
+            let task = std::mem::take(&mut self.postponed);
+            self.hand_over(task);
+        }
+        self.notify(ApplyMessage::Quiesce(done));
+    }
+
+    fn execute_now(&mut self, task: ApplyTask) {
         let bytes = task.size_bytes();
         if bytes > self.drives.own_max_bytes()
             || task.takes_long()
@@ -248,6 +293,34 @@ mod tests {
             matches!(outcome(&mut executor).1[..], [ApplyMessage::Task(_)]),
             "it is large"
         );
+    }
+
+    #[test]
+    fn postponed_tasks_run_in_order_when_they_are_many_or_awaited() {
+        let mut executor = executor();
+        let execute = |executor: &mut Executor, task| {
+            executor.execute(task);
+            executor.take_applied().map(|it| it.index.get())
+        };
+        executor.allow_postponing(true);
+        assert_eq!(execute(&mut executor, task(1, b"value", false)), None);
+        assert_eq!(execute(&mut executor, task(2, b"value", false)), None);
+        executor.allow_postponing(false);
+        assert_eq!(outcome(&mut executor).0, Some(LogIndex(2)));
+        executor.allow_postponing(true);
+        let half = [0; POSTPONED_MAX_BYTES / 2];
+        assert_eq!(execute(&mut executor, task(3, &half, false)), None);
+        assert_eq!(execute(&mut executor, task(4, &half, false)), Some(4));
+        assert_eq!(execute(&mut executor, task(5, b"value", false)), None);
+        executor.execute(task(6, b"value", true));
+        executor.execute(task(7, b"value", false));
+        executor.quiesce(crossbeam_channel::bounded(1).0);
+        let sizes = |message: &ApplyMessage| match message {
+            ApplyMessage::Task(task) => task.entries.len(),
+            _ => 0,
+        };
+        let given = outcome(&mut executor).1;
+        assert_eq!(given.iter().map(sizes).collect::<Vec<_>>(), [2, 1, 0]);
     }
 
     #[test]

@@ -146,6 +146,7 @@ impl CommittedEntry {
 }
 
 /// Committed entries in log order.
+#[derive(Default)]
 pub struct ApplyTask {
     /// The entries.
     pub entries: Vec<CommittedEntry>,

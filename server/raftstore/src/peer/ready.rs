@@ -1,8 +1,10 @@
 //! Handles Raft's Ready: persists, sends and applies it. The order matters.
 
-use raft::Ready;
+use base::os::notifier;
 use raft::eraftpb::{Entry, EntryType, Message};
 use raft::prelude::MessageType;
+use raft::{Ready, StateRole};
+use smallvec::SmallVec;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LogWrite};
 use storage::proto::command::RaftMessage;
@@ -43,25 +45,37 @@ pub trait Outbox {
     fn reopen(&mut self) -> storage::Result<()>;
 }
 
-/// [`Peer::handle_raft_ready`] for several Peers of one node: their Readies share one write and one sync of the raft engine. False if
-/// none was handled. A Ready that brings a snapshot, or has waited for room, is saved by itself.
-pub fn handle_raft_readies(
-    peers: &mut [(&mut Peer, &mut dyn Outbox)],
+/// [`Peer::handle_raft_ready`] for several Peers of one node: their Readies share one write and one sync of the raft engine, and their
+/// messages share packets. False if none was handled. A Ready that brings a snapshot, or has waited for room, is saved by itself.
+pub fn handle_raft_readies<'p>(
+    peers: &'p mut [(&mut Peer, &mut dyn Outbox)],
     now: Now,
 ) -> storage::Result<bool> {
     let (mut write, mut waiting, mut handled) = (LogWrite::default(), Vec::new(), false);
-    let is_single = peers.len() == 1;
+    let (is_single, mut sharing) = (peers.len() == 1, SmallVec::<[_; 8]>::new());
     for (peer, out) in peers {
-        let _named = peer.span.clone().entered();
         if is_single || peer.waits_for_room() || peer.installs_next(now) {
+            let _named = peer.span.clone().entered();
             handled |= peer.handle_raft_ready(now, *out)?;
-        } else if let Some(ready) = peer.take_ready(now, *out)? {
-            match peer.raw.mut_store().stage_ready_state(&ready, &mut write)? {
-                Some(staged) => waiting.push((peer, out, ready, staged)),
-                None => {
-                    peer.advance(ready, false, now, *out)?;
-                    handled = true;
-                }
+        } else {
+            sharing.push((&mut **peer, &mut **out as &mut dyn Outbox));
+        }
+    }
+    let take = |(peer, out): (&'p mut Peer, &'p mut dyn Outbox)| {
+        let _named = peer.span.clone().entered();
+        let ready = peer.take_ready(now, out).transpose()?;
+        Some(ready.map(|ready| (peer, out, ready)))
+    };
+    let taken: storage::Result<Vec<_>> =
+        notifier::together(|| sharing.into_iter().filter_map(take).collect());
+    for (peer, out, mut ready) in taken? {
+        let _named = peer.span.clone().entered();
+        peer.hand_over(ready.take_committed_entries(), now, out)?;
+        match peer.raw.mut_store().stage_ready_state(&ready, &mut write)? {
+            Some(staged) => waiting.push((peer, out, ready, staged)),
+            None => {
+                peer.advance(ready, false, now, out)?;
+                handled = true;
             }
         }
     }
@@ -88,11 +102,18 @@ pub fn handle_raft_readies(
     if synced {
         out.note_fsync(written.took_ns());
     }
-    for (peer, out, ready, staged) in waiting {
+    let acknowledge =
+        |(peer, out, mut ready, staged): (&'p mut Peer, &'p mut dyn Outbox, Ready, _)| {
+            let _named = peer.span.clone().entered();
+            peer.raw.mut_store().on_written(staged);
+            peer.note_written(written);
+            peer.send_all(ready.take_persisted_messages(), now, out);
+            (peer, out, ready)
+        };
+    let saved: Vec<_> = notifier::together(|| waiting.into_iter().map(acknowledge).collect());
+    for (peer, out, ready) in saved {
         let _named = peer.span.clone().entered();
-        peer.raw.mut_store().on_written(staged);
-        peer.note_written(written);
-        peer.advance(ready, false, now, *out)?;
+        peer.advance(ready, false, now, out)?;
     }
     Ok(true)
 }
@@ -134,7 +155,9 @@ impl Peer {
     ///
     /// An error is fatal: state that Raft believes to be on disk may be missing, so nothing may be sent any more.
     pub fn handle_raft_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<bool> {
-        if let Some(ready) = self.take_ready(now, out)? {
+        if let Some(mut ready) = self.take_ready(now, out)? {
+            // These were persisted by an earlier Ready and committed since: they need not wait for this one's fsync.
+            self.hand_over(ready.take_committed_entries(), now, out)?;
             let saved = self.save(ready, false, now, out)?;
             if !saved {
                 report_full_disk();
@@ -152,6 +175,15 @@ impl Peer {
         Ok(saved)
     }
 
+    /// Whether this Peer follows, more entries are arriving, and no client of its node waits for it to execute them.
+    pub(crate) fn may_execute_later(&self) -> bool {
+        let raft = &self.raw.raft;
+        raft.state == StateRole::Follower
+            && !raft.raft_log.unstable_entries().is_empty()
+            && self.reads.is_empty()
+            && !self.notices.has_listeners
+    }
+
     /// Whether [`Self::handle_raft_ready`] would try to install a snapshot now, which may take minutes.
     pub(crate) fn installs_next(&self, now: Now) -> bool {
         self.raw.snap().is_some()
@@ -161,7 +193,8 @@ impl Peer {
                 .is_none_or(|unsaved| unsaved.is_due(now))
     }
 
-    /// The first half of handling a Ready: the work that does not wait for the disk. `None` if there is no Ready, or the last is unsaved.
+    /// The first half of handling a Ready: sends the messages that need not wait for the disk. `None` if there is no Ready, or the last is
+    /// unsaved. The caller hands over the committed entries.
     fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
         self.settle_bootstrap(out)?;
         self.send_log_ends(out);
@@ -176,8 +209,6 @@ impl Peer {
         // `advance_append` (Raft thesis, section 10.2.1). Raft keeps everybody else's in `persisted_messages`.
         self.send_all(ready.take_messages(), now, out);
         self.on_read_states(ready.take_read_states());
-        // These were persisted by an earlier Ready and committed since: they need not wait for this one's fsync.
-        self.hand_over(ready.take_committed_entries(), now, out)?;
         if let Some(first) = ready.entries().first() {
             self.synced.on_append(LogIndex(first.index));
         }

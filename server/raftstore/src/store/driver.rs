@@ -80,7 +80,7 @@ impl Outbox for DriverOutbox {
 
     fn quiesce(&mut self) {
         let (done, wait) = bounded(1);
-        self.executor.notify(ApplyMessage::Quiesce(done));
+        self.executor.quiesce(done);
         // An error means that the worker has stopped, and with it everything that could touch the engine.
         let _ = wait.recv();
     }
@@ -140,14 +140,24 @@ impl Driver {
             self.publish_status();
         }
         self.peer.flush_reads();
+        self.allow_postponing(self.peer.may_execute_later());
+    }
+
+    fn allow_postponing(&mut self, is_allowed: bool) {
+        self.output.executor.allow_postponing(is_allowed);
+        self.report_applied();
+    }
+
+    fn report_applied(&mut self) {
+        if let Some(applied) = self.output.executor.take_applied() {
+            self.peer.on_applied(applied, Now::read());
+        }
     }
 
     /// Called after a Ready may have been handled.
     pub(crate) fn after_ready(&mut self) {
         self.publish_members();
-        if let Some(applied) = self.output.executor.take_applied() {
-            self.peer.on_applied(applied, Now::read());
-        }
+        self.report_applied();
     }
 
     /// Called when Raft has no more Readies.
@@ -233,6 +243,7 @@ impl Driver {
 
     pub(crate) fn tick(&mut self, now: Now) {
         let _named = self.named();
+        self.allow_postponing(false);
         self.peer.note_listeners(self.machine.has_listeners());
         self.peer
             .note_arriving(self.output.transport.arrival(self.output.region));
