@@ -19,8 +19,8 @@ pub struct Edit<'e> {
 pub(crate) trait Records {
     /// The collection has no records yet, or only obsolete ones: a new incarnation begins.
     fn begin(&mut self);
-    /// An element's record. Its engine key is the incarnation, `hash` (big endian), `rest`.
-    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]);
+    /// An element's record. Its engine key is the incarnation, `hash` (big endian), `rest`. With `is_new`, it certainly does not exist.
+    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool);
     /// Prefetches records: see [`Edit::warm`].
     fn warm(&self, _hashes: &[u32]) {}
     /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
@@ -100,8 +100,14 @@ impl<'e> Edit<'e> {
     /// The record of an element becomes `value`, its parts concatenated.
     #[inline]
     pub(crate) fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]) {
+        self.put_element(hash, rest, value, false);
+    }
+
+    /// [`Self::put`] for elements that often come and go. If one `is_new`, and is deleted before the next checkpoint, it costs no record.
+    #[inline]
+    pub(crate) fn put_element(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
         self.changed = true;
-        self.records.put(hash, rest, value);
+        self.records.put(hash, rest, value, is_new);
     }
 
     /// The record of an element becomes `value`, which must not change while others hold it.
@@ -268,13 +274,14 @@ impl Records for TestRecorder {
         self.end();
     }
 
-    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]) {
-        self.records
-            .insert([&hash.to_be_bytes()[..], rest].concat(), value.concat());
+    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
+        let key = [&hash.to_be_bytes()[..], rest].concat();
+        let was = self.records.insert(key, value.concat());
+        assert!(was.is_none() || !is_new, "a new element has no record");
     }
 
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
-        self.put(hash, &[], &[value]);
+        self.put(hash, &[], &[value], false);
     }
 
     fn delete(&mut self, hash: u32, rest: &[u8]) {

@@ -335,7 +335,7 @@ impl SetTable {
         if self.members.find(hash, member).is_some() {
             return false;
         }
-        edit.put(hash, member, &[]);
+        edit.put_element(hash, member, &[], true);
         self.members.insert(hash, member, &[]);
         self.members.compact(edit, |_, _| ());
         true

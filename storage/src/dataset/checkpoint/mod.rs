@@ -88,6 +88,7 @@ impl Checkpoint {
     /// may be run again. Any other error is fatal.
     pub fn run(&self, engine: &dyn Engine) -> Result<CheckpointDone> {
         engine.check_room(self.frozen.disk_bytes() as u64)?;
+        debug_assert!(self.leaves_no_live_record(engine)?, "a record was not new");
         let sets = &self.frozen.sets;
         let mut order = Vec::with_capacity(self.records());
         for set in sets {
@@ -128,6 +129,21 @@ impl Checkpoint {
             flushed_at: Box::new(flushed_at),
             usage: usage.map(Box::new),
         })
+    }
+
+    /// Whether the deletions that it leaves out are indeed needless.
+    fn leaves_no_live_record(&self, engine: &dyn Engine) -> Result<bool> {
+        for (set, flushed_at) in self.frozen.sets.iter().zip(self.frozen.flushed_at) {
+            for key in set.needless_deletions() {
+                let written = engine
+                    .get(key)?
+                    .and_then(|value| record::written_at(key, &value));
+                if written.is_some_and(|(_, index)| index >= flushed_at) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -277,7 +277,7 @@ impl Records for ElementRecords<'_> {
         });
     }
 
-    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]) {
+    fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
         let Some(place) = self.place else {
             debug_assert!(false, "only large collections have elements' records");
             return;
@@ -285,13 +285,13 @@ impl Records for ElementRecords<'_> {
         let key = RecordKey::element(self.hasher, place, hash, rest);
         let head = record::element_head(rest);
         match value {
-            [] => self.write_set.put(&key, &[&head]),
-            [one] => self.write_set.put(&key, &[&head, one]),
+            [] => self.write_set.put(&key, &[&head], is_new),
+            [one] => self.write_set.put(&key, &[&head, one], is_new),
             parts => {
                 let mut all = smallvec::SmallVec::<[&[u8]; 8]>::with_capacity(parts.len() + 1);
                 all.push(&head);
                 all.extend_from_slice(parts);
-                self.write_set.put(&key, &all);
+                self.write_set.put(&key, &all, is_new);
             }
         }
     }
@@ -339,7 +339,8 @@ impl Records for ElementRecords<'_> {
         if let Some(place) = self.place {
             let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
             let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
-            self.write_set.put(&key, &[&record::element_head(&rest)]);
+            self.write_set
+                .put(&key, &[&record::element_head(&rest)], true);
         }
     }
 

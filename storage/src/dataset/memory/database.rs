@@ -245,7 +245,13 @@ impl Database {
     }
 
     /// Writes the current state of an entry in memory to the write set.
-    pub(crate) fn write_back(&mut self, record_key: &RecordKey<'_>, key: &[u8], index: LogIndex) {
+    pub(crate) fn write_back(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        key: &[u8],
+        index: LogIndex,
+        is_new: bool,
+    ) {
         let at = record_key.position;
         let Some(entry) = self
             .slots
@@ -258,14 +264,17 @@ impl Database {
         let head = head(entry, index);
         if let Some((place, object)) = entry.collected() {
             let payload = collection::payload(place, at.slot, object);
-            self.write_set.put(record_key, &[&head.encode(), &payload]);
+            self.write_set
+                .put(record_key, &[&head.encode(), &payload], is_new);
             return;
         }
         let payload = entry.bytes();
         if payload.len() > LARGE_BYTES {
-            self.write_set.put_large(record_key, key, payload.len());
+            self.write_set
+                .put_large(record_key, key, payload.len(), is_new);
         } else {
-            self.write_set.put(record_key, &[&head.encode(), payload]);
+            self.write_set
+                .put(record_key, &[&head.encode(), payload], is_new);
         }
     }
 
@@ -277,9 +286,11 @@ impl Database {
         key: &[u8],
         parts: Flat<'_>,
         index: LogIndex,
+        is_new: bool,
     ) {
         if parts.value.len() > LARGE_BYTES {
-            self.write_set.put_large(record_key, key, parts.value.len());
+            self.write_set
+                .put_large(record_key, key, parts.value.len(), is_new);
             return;
         }
         let head = RecordHeader {
@@ -290,7 +301,7 @@ impl Database {
             key,
         };
         self.write_set
-            .put(record_key, &[&head.encode(), parts.value]);
+            .put(record_key, &[&head.encode(), parts.value], is_new);
     }
 
     /// The head and bytes of a large value, to be kept by a checkpoint.

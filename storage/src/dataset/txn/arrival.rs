@@ -58,7 +58,7 @@ impl Txn<'_> {
             let record_key = self.record_key(db, to.at, key);
             let database = self.dataset.database_mut(db);
             database.create_flat(to.at, key, parts, self.now_ms);
-            database.write_flat(&record_key, key, parts, self.index);
+            database.write_flat(&record_key, key, parts, self.index, false);
             return Ok(());
         }
         let place = self.place_of_arrival(to, moved)?;
@@ -118,7 +118,7 @@ impl Txn<'_> {
             element.record.as_deref(),
             old.as_deref().map(split_score).transpose()?,
         ) {
-            (Some(record), _) if !has_score => write_set.put(&key, &[record]),
+            (Some(record), _) if !has_score => write_set.put(&key, &[record], false),
             (None, _) if !has_score => write_set.delete(&key),
             (Some(record), old) => {
                 let (head, score) = split_score(record)?;

@@ -145,7 +145,7 @@ impl Txn<'_> {
             self.erase(db, at, key);
             self.note_change(db, at, key, Happened::Deleted);
         } else if changed {
-            self.write_back_later(db, at, key);
+            self.write_back_later(db, at, key, false);
             self.note_edit(db, at, key);
         }
         Ok(result)
@@ -207,7 +207,7 @@ impl Txn<'_> {
         database.counts.add(at.slot);
         database.insert(at, entry);
         self.note_new(db, key);
-        self.write_back_later(db, at, key);
+        self.write_back_later(db, at, key, true);
         self.note_change(db, at, key, Happened::Written);
         Ok(result)
     }

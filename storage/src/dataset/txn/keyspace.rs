@@ -103,7 +103,7 @@ impl Txn<'_> {
         let record_key = self.record_key(db, at, key);
         let database = self.dataset.database_mut(db);
         database.update(at, key, |entry| entry.set_expire(expire_at_ms));
-        database.write_back(&record_key, key, index);
+        database.write_back(&record_key, key, index, false);
         self.note_change(db, at, key, Happened::Written);
         Ok(true)
     }

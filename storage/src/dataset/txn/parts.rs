@@ -229,7 +229,7 @@ impl Txn<'_> {
             let payload = collection::payload(place, at.slot, &C::wrap(large));
             database
                 .write_set
-                .put(&record_key, &[&head.encode(), &payload]);
+                .put(&record_key, &[&head.encode(), &payload], false);
             self.note_edit(db, at, key);
         }
         Ok(result)
@@ -257,7 +257,7 @@ impl Txn<'_> {
         database.count_expiring(part.stored.expire_at_ms, expire_at_ms);
         database
             .write_set
-            .put(&record_key, &[&head.encode(), &part.stored.payload]);
+            .put(&record_key, &[&head.encode(), &part.stored.payload], false);
     }
 
     /// Deletes a key that is only on disk.

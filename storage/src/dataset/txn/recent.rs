@@ -68,13 +68,21 @@ pub(super) struct Unwritten {
     db: PhysicalDb,
     at: Position,
     key: SmallVec<[u8; KEY_MAX_BYTES]>,
+    /// The key did not exist before.
+    is_new: bool,
 }
 
 impl Txn<'_> {
     /// Defers writing the record of a collection in memory until another collection is changed, or the entry ends. The collection's own
     /// deferred records are written with it. This writes the state at that moment, not at the call. Code that deletes or replaces the key
     /// must handle its records. Code that gives its value to another key must write them first.
-    pub(super) fn write_back_later(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
+    pub(super) fn write_back_later(
+        &mut self,
+        db: PhysicalDb,
+        at: Position,
+        key: &[u8],
+        is_new: bool,
+    ) {
         let is_same = |unwritten: &Unwritten| unwritten.db == db && *unwritten.key == *key;
         if self.unwritten.as_ref().is_some_and(is_same) {
             return;
@@ -84,12 +92,19 @@ impl Txn<'_> {
             db,
             at,
             key: SmallVec::from_slice(key),
+            is_new,
         });
     }
 
     /// Writes the record that [`Self::write_back_later`] deferred, and the collection's own deferred records, if the key still exists.
     pub(super) fn write_back_now(&mut self) {
-        let Some(Unwritten { db, at, key }) = self.unwritten.take() else {
+        let Some(Unwritten {
+            db,
+            at,
+            key,
+            is_new,
+        }) = self.unwritten.take()
+        else {
             return;
         };
         let (now_ms, index) = (self.now_ms, self.index);
@@ -119,7 +134,7 @@ impl Txn<'_> {
             }
         });
         if there.is_some() {
-            database.write_back(&record_key, &key, index);
+            database.write_back(&record_key, &key, index, is_new);
         }
     }
 }

@@ -71,6 +71,7 @@ impl Txn<'_> {
             entry.access().touch(now_ms, access::chance(at.hash, index));
             (old, parts, gone)
         });
+        let is_new = replaced.is_none() && database.is_complete(at.slot);
         let (old_expire, parts) = match replaced {
             Some((old, parts, gone)) => {
                 if let Some(gone) = gone {
@@ -79,7 +80,7 @@ impl Txn<'_> {
                 }
                 (old, parts)
             }
-            None if database.is_complete(at.slot) => {
+            None if is_new => {
                 let parts = flat(expiry.after(None, expiry_ms));
                 database.create_flat(at, key, parts, now_ms);
                 self.note_new(db, key);
@@ -89,7 +90,7 @@ impl Txn<'_> {
         };
         self.dataset
             .database_mut(db)
-            .write_flat(&record_key, key, parts, self.index);
+            .write_flat(&record_key, key, parts, self.index, is_new);
         self.note_change(db, at, key, Happened::Written);
         if is_expired(old_expire, expiry_ms) {
             self.note_expired(db, key);

@@ -352,7 +352,7 @@ impl Txn<'_> {
         let record_key = self.record_key(to.db, to.at, to.key);
         let database = self.dataset.database_mut(to.db);
         database.insert(to.at, entry);
-        database.write_back(&record_key, to.key, self.index);
+        database.write_back(&record_key, to.key, self.index, false);
     }
 
     /// Creates a key by its record alone.
@@ -376,7 +376,7 @@ impl Txn<'_> {
         let database = self.dataset.database_mut(to.db);
         database
             .write_set
-            .put(&record_key, &[&head.encode(), &place, &outline.meta]);
+            .put(&record_key, &[&head.encode(), &place, &outline.meta], false);
         database
             .unsaved_cold_keys
             .insert(record_key.to_vec(), self.index);

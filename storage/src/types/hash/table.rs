@@ -153,7 +153,8 @@ impl HashTable {
     #[inline]
     fn write(&mut self, hash: u32, found: Option<Found>, new: Field<'_>, edit: &mut Edit<'_>) {
         let (field, value, expire_at_ms) = new;
-        edit.put(hash, field, &[RecordHead::new(expire_at_ms).bytes(), value]);
+        let head = RecordHead::new(expire_at_ms);
+        edit.put_element(hash, field, &[head.bytes(), value], found.is_none());
         edit.expire(hash, field, found.and_then(|(_, old)| old), expire_at_ms);
         self.store(hash, found, new);
         self.fields.compact(edit, |_, _| ());

@@ -101,7 +101,7 @@ impl Group {
         {
             load::delete_pending(self.number, id, before, edit);
         }
-        load::put_pending(self.number, id, &pending, edit);
+        load::put_pending(self.number, id, &pending, before.is_none(), edit);
         self.insert(id, pending);
         before.is_none()
     }

@@ -86,7 +86,13 @@ pub(super) fn kind_of(pending: &Pending) -> u32 {
     }
 }
 
-pub(super) fn put_pending(group: u64, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
+pub(super) fn put_pending(
+    group: u64,
+    id: StreamId,
+    pending: &Pending,
+    is_new: bool,
+    edit: &mut Edit<'_>,
+) {
     let value = [
         &pending.turn.to_le_bytes()[..],
         &[pending.is_released.into()],
@@ -100,7 +106,8 @@ pub(super) fn put_pending(group: u64, id: StreamId, pending: &Pending, edit: &mu
     } else {
         &value
     };
-    edit.put(kind_of(pending), &in_group(group, &id.to_bytes()), value);
+    let rest = in_group(group, &id.to_bytes());
+    edit.put_element(kind_of(pending), &rest, value, is_new);
 }
 
 pub(super) fn delete_pending(group: u64, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
@@ -410,7 +417,7 @@ impl Large for StreamLog {
                 put_consumer(group.number, name, consumer, edit);
             }
             for (&id, pending) in &group.pending {
-                put_pending(group.number, id, pending, edit);
+                put_pending(group.number, id, pending, true, edit);
             }
         }
         self.idmp.write_all(edit);

@@ -3,6 +3,9 @@
 //! Small records are copied, in their disk format, into an append-only arena with a hash index. Writing a key again overwrites its record
 //! in place if it fits. A large value is only marked: its bytes are shared with the checkpoint when the set is frozen. A freeze moves the
 //! structures without walking them. It walks only the marks of large values.
+//!
+//! A writer may say that a record `is_new`: its key does not exist. If this set has not written the key before, no older layer has a live
+//! record for it either. So if it is deleted again, the checkpoint need not write anything. That is the fate of most records of a queue.
 
 mod changed;
 mod chunk;
@@ -41,6 +44,8 @@ const LAST_CHUNK_BYTES: usize = 1 << 20;
 
 /// Lengths before each record: of the key, of the room for the value, of the value.
 const LENGTHS_BYTES: usize = 12;
+/// This bit of the key's length is set if the record was new at its first write.
+const WAS_NEW: u32 = 1 << 31;
 /// Markers that are stored in place of the value's length.
 const TOMBSTONE: u32 = u32::MAX;
 const LARGE: u32 = u32::MAX - 1;
@@ -82,6 +87,7 @@ struct Lengths {
     key: usize,
     room: usize,
     value: u32,
+    was_new: bool,
 }
 
 impl ChunkedRecords {
@@ -91,8 +97,10 @@ impl ChunkedRecords {
             .get(place.offset as usize..)?
             .first_chunk::<LENGTHS_BYTES>()?;
         let &[a, b, c, d, e, f, g, h, i, j, k, l] = bytes;
+        let key = u32::from_le_bytes([a, b, c, d]);
         Some(Lengths {
-            key: u32::from_le_bytes([a, b, c, d]) as usize,
+            was_new: key & WAS_NEW != 0,
+            key: (key & !WAS_NEW) as usize,
             room: u32::from_le_bytes([e, f, g, h]) as usize,
             value: u32::from_le_bytes([i, j, k, l]),
         })
@@ -383,7 +391,7 @@ impl WriteSet {
         if let Some(place) = self.records.find(key) {
             return place;
         }
-        let place = self.append(key, length + SCORE_BYTES);
+        let place = self.append(key, length + SCORE_BYTES, old.is_none());
         let was = old.unwrap_or(f64::NAN).to_le_bytes();
         self.write_room(place, key.len() + length, &was);
         self.records.index.insert(key.position.hash, place);
@@ -409,15 +417,21 @@ impl WriteSet {
 
     /// Sets the record to the concatenation of `parts`.
     #[inline]
-    pub(crate) fn put(&mut self, key: &RecordKey<'_>, parts: &[&[u8]]) {
+    pub(crate) fn put(&mut self, key: &RecordKey<'_>, parts: &[&[u8]], is_new: bool) {
         let length = parts.iter().map(|part| part.len()).sum();
-        let place = self.place(key, length);
+        let place = self.place(key, length, is_new);
         self.write_value(place, length as u32, parts, key.len());
     }
 
     /// Marks the value of `key` as too large to copy now. The freeze takes it from memory.
-    pub(crate) fn put_large(&mut self, key: &RecordKey<'_>, full_key: &[u8], bytes: usize) {
-        let place = self.place(key, 0);
+    pub(crate) fn put_large(
+        &mut self,
+        key: &RecordKey<'_>,
+        full_key: &[u8],
+        bytes: usize,
+        is_new: bool,
+    ) {
+        let place = self.place(key, 0, is_new);
         self.write_value(place, LARGE, &[], key.len());
         let key = full_key.into();
         self.large.insert(place, LargeMark { key, bytes });
@@ -431,7 +445,7 @@ impl WriteSet {
         head: SmallVec<[u8; 32]>,
         bytes: Arc<Vec<u8>>,
     ) {
-        let place = self.place(key, 0);
+        let place = self.place(key, 0, false);
         self.write_value(place, SHARED, &[], key.len());
         self.large_bytes += bytes.len();
         let value = SharedValue { head, bytes };
@@ -440,7 +454,7 @@ impl WriteSet {
 
     /// The record is to be deleted.
     pub(crate) fn delete(&mut self, key: &RecordKey<'_>) {
-        let place = self.place(key, 0);
+        let place = self.place(key, 0, false);
         self.write_value(place, TOMBSTONE, &[], key.len());
     }
 
@@ -460,23 +474,25 @@ impl WriteSet {
 
     /// A place for the key with room for `length` bytes of value. Releases the key's old value.
     #[inline]
-    fn place(&mut self, key: &RecordKey<'_>, length: usize) -> RecordPlace {
+    fn place(&mut self, key: &RecordKey<'_>, length: usize, is_new: bool) -> RecordPlace {
         self.note_change(key);
         let hash = key.position.hash;
         let Some(old) = self.records.find(key) else {
-            let place = self.append(key, length + SPARE_BYTES);
+            let place = self.append(key, length + SPARE_BYTES, is_new);
             self.records.index.insert(hash, place);
             self.note_element(key, place, false);
             return place;
         };
         let lengths = self.records.lengths(old);
-        let (room, was) = lengths.map_or((0, 0), |lengths| (lengths.room, lengths.value));
+        let (room, was, was_new) =
+            lengths.map_or((0, 0, false), |it| (it.room, it.value, it.was_new));
         self.unmark(old, was);
         if room >= length {
             return old;
         }
         // A value that has grown is likely to grow again. With doubling, all abandoned copies together are no larger than the last one.
-        let place = self.append(key, (2 * length).min(length.max(LARGE_BYTES)) + SPARE_BYTES);
+        let room = (2 * length).min(length.max(LARGE_BYTES)) + SPARE_BYTES;
+        let place = self.append(key, room, was_new);
         self.records.index.replace(hash, old, place);
         self.note_element(key, place, false);
         place
@@ -501,7 +517,7 @@ impl WriteSet {
         }
     }
 
-    fn append(&mut self, key: &RecordKey<'_>, room: usize) -> RecordPlace {
+    fn append(&mut self, key: &RecordKey<'_>, room: usize, was_new: bool) -> RecordPlace {
         let total = LENGTHS_BYTES + key.len() + room;
         let chunks = &mut self.records.chunks;
         if chunks
@@ -523,7 +539,8 @@ impl WriteSet {
             };
         };
         let offset = chunk.len();
-        chunk.extend_from_slice(&(key.len() as u32).to_le_bytes());
+        let mark = if was_new { WAS_NEW } else { 0 };
+        chunk.extend_from_slice(&(key.len() as u32 | mark).to_le_bytes());
         chunk.extend_from_slice(&(room as u32).to_le_bytes());
         chunk.extend_from_slice(&0u32.to_le_bytes());
         chunk.extend_from_slice(key.head());

@@ -26,6 +26,26 @@ fn contents(set: &FrozenSet) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
 }
 
 #[test]
+fn a_record_that_comes_and_goes_is_not_written() {
+    let mut set = WriteSet::default();
+    with_key(b"old", |key| set.put(key, &[b"1"], false));
+    with_key(b"deleted and new", |key| set.delete(key));
+    for name in [&b"deleted and new"[..], b"new", b"grows", b"stays"] {
+        with_key(name, |key| set.put(key, &[b"1"], true));
+    }
+    with_key(b"grows", |key| set.put(key, &[&[0; 100]], false));
+    for name in [&b"old"[..], b"deleted and new", b"new", b"grows"] {
+        with_key(name, |key| set.delete(key));
+    }
+    let expected = [
+        (b"deleted and new".to_vec(), None),
+        (b"old".to_vec(), None),
+        (b"stays".to_vec(), Some(b"1".to_vec())),
+    ];
+    assert_eq!(contents(&set.freeze(&[], |_| None)), expected.into());
+}
+
+#[test]
 fn the_last_write_of_a_key_counts() {
     let mut set = WriteSet::default();
     let mut expected = BTreeMap::new();
@@ -39,12 +59,12 @@ fn the_last_write_of_a_key_counts() {
                     expected.insert(key.clone(), None);
                 }
                 1 => {
-                    set.put_large(record_key, &key, 9000);
+                    set.put_large(record_key, &key, 9000, false);
                     expected.insert(key.clone(), Some([&b"H"[..], &key].concat()));
                 }
                 _ => {
                     let payload = vec![b'p'; n % 40 * (round + 1)];
-                    set.put(record_key, &[b"head", &payload]);
+                    set.put(record_key, &[b"head", &payload], false);
                     expected.insert(key.clone(), Some([&b"head"[..], &payload].concat()));
                 }
             });
@@ -92,7 +112,7 @@ fn overwriting_in_place_costs_no_memory() {
     let mut set = WriteSet::default();
     for n in 0..10_000u64 {
         with_key(b"counter", |key| {
-            set.put(key, &[b"h", n.to_string().as_bytes()])
+            set.put(key, &[b"h", n.to_string().as_bytes()], false)
         });
     }
     assert!(set.size_bytes() < 500, "{}", set.size_bytes());
@@ -106,7 +126,7 @@ fn a_key_larger_than_a_chunk_is_kept() {
     let mut key = RecordKey::new(&hasher, PhysicalDb(0), position, b"");
     key.rest = (&long).into();
     let mut set = WriteSet::default();
-    set.put(&key, &[b"h", b"value"]);
+    set.put(&key, &[b"h", b"value"], false);
     assert_eq!(
         contents(&set.freeze(&[], |_| None))[&long],
         Some(b"hvalue".to_vec())
@@ -129,7 +149,7 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
     let mut set = WriteSet::default();
     let write = |set: &mut WriteSet, number: u32, value: &[u8]| {
         let key = RecordKey::element(&hasher, PLACE, number.wrapping_mul(0x9e37_79b9), b"m");
-        set.put(&key, &[value]);
+        set.put(&key, &[value], false);
     };
     let elements = |set: &WriteSet| -> RecordList {
         set.records.range(&PLACE.prefix(), ALL).unwrap().collect()
