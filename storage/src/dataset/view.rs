@@ -69,14 +69,15 @@ pub struct View<'a> {
 pub enum NotedUses {
     /// No use.
     None,
-    /// A key's first use in each interval of ten seconds. That is enough to know its idle time.
+    /// A key's first use in each minute. That is enough to tell idle keys. With ten seconds, a leader's work for the reads of its
+    /// followers was three times that without any reports.
     First,
     /// Every use.
     All,
 }
 
 impl NotedUses {
-    const INTERVAL_SECONDS: u64 = 10;
+    const INTERVAL_SECONDS: u64 = 60;
 }
 
 /// The keys that a view has noted during its lookups.

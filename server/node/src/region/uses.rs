@@ -4,7 +4,7 @@
 //! reads record their keys here. The keys are sent ten times a second, each once with its number of uses.
 //!
 //! A follower records all uses only if its own `maxmemory-policy` or the leader's evicts keys. Otherwise it sends once a second what
-//! OBJECT needs: each key's first use in ten seconds for IDLETIME, and a sample for FREQ.
+//! OBJECT needs: each key's first use in a minute for IDLETIME, and a sample for FREQ.
 //!
 //! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. A new leader knows
 //! all writes, and the reads of its own clients.

@@ -18,7 +18,6 @@ pub fn slot_of(key: &[u8]) -> Slot {
     Slot(CRC16.checksum(hash_tag(key)) % SLOT_COUNT)
 }
 
-#[inline]
 /// The cursor of SCAN before all keys of a slot.
 pub fn first_cursor(slot: Slot) -> u64 {
     Position {
