@@ -166,6 +166,26 @@ fn the_limit_of_a_running_cache_can_be_set_raised_lowered_and_unset() {
 }
 
 #[test]
+fn keys_in_use_outlive_a_limit_that_is_much_higher_and_then_much_lower() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    ok(
+        &server,
+        "RAFT.CLUSTER SET maxmemory 64mb maxdisk 8mb maxmemory-policy allkeys-lru",
+    );
+    shows(&server, "INFO raft", "raft_is_cache:1");
+    let (mut client, used) = (server.client(), 0..KEYS / 10);
+    write(&mut client, 0..KEYS / 2);
+    each(&mut client, "STRLEN", used.clone(), &[]);
+    ok(&server, "RAFT.CLUSTER SET maxdisk 40mb");
+    write(&mut client, KEYS / 2..4 * KEYS);
+    ok(&server, "RAFT.SNAPSHOT");
+    ok(&server, "RAFT.CLUSTER SET maxdisk 8mb");
+    is_within_limit(&server, 90);
+    assert_eq!(count(&mut client, used), KEYS / 10);
+}
+
+#[test]
 fn a_full_store_refuses_what_grows_and_takes_deletions() {
     let cluster = Cluster::start(&[&PATIENT[..], &["--maxdisk", "8mb"]].concat());
     let leader = cluster.leader(None);

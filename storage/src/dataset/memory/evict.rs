@@ -67,7 +67,7 @@ const UPLOAD_CHECKPOINT_BYTES: usize = 16 << 20;
 const USES_DISK_PARTS: u64 = 256;
 /// They take at most `maxmemory` divided by this.
 const USES_MEMORY_PARTS: u64 = 16;
-/// The bounds of their size in one Region. A new leader clears them under the lock.
+/// The bounds of their size in one Region. They are made and resized under the lock.
 const LEAST_USES_BYTES: u64 = 4 << 10;
 const MOST_USES_BYTES: u64 = 64 << 20;
 
@@ -284,11 +284,13 @@ impl Dataset {
         let bytes = bytes.clamp(LEAST_USES_BYTES, MOST_USES_BYTES) as usize;
         let are_needed =
             self.eviction.chooses && self.eviction.policy.evicts() && self.maxdisk() > 0;
-        // New filters know no uses, so a small change of a limit keeps the old ones.
-        let fits = |uses: &Arc<RecentUses>| (bytes / 2..=bytes * 2).contains(&uses.memory_bytes());
-        let kept = self.eviction.recent_uses.take().filter(fits);
-        self.eviction.recent_uses =
-            are_needed.then(|| kept.unwrap_or_else(|| Arc::new(RecentUses::new(bytes))));
+        let before = self.eviction.recent_uses.take();
+        self.eviction.recent_uses = are_needed.then(|| match before {
+            // Each resizing makes more unused keys seem used, so a small change of a limit keeps the size.
+            Some(uses) if (bytes / 2..=bytes * 2).contains(&uses.memory_bytes()) => uses,
+            Some(uses) => Arc::new(uses.resized(bytes)),
+            None => Arc::new(RecentUses::new(bytes)),
+        });
     }
 
     /// The uses that guide eviction from the disk. `None` unless this node chooses victims there.

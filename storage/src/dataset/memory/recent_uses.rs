@@ -40,6 +40,23 @@ impl RecentUses {
         }
     }
 
+    /// Filters that take `bytes` together, and know all uses that these know.
+    pub(crate) fn resized(&self, bytes: usize) -> Self {
+        let mut resized = Self::new(bytes);
+        *resized.second_is_newer.get_mut() = self.second_is_newer.load(Ordering::Relaxed);
+        let (before, now) = (self.words.len() as u64, resized.words.len() as u64);
+        for (nth, pair) in (0..).zip(&mut resized.words) {
+            // Words are in the order of their keys' hashes, so a new word has the keys of a range of old ones.
+            let (first, end) = (nth * before / now, ((nth + 1) * before).div_ceil(now));
+            for old in self.words.iter().take(end as usize).skip(first as usize) {
+                for (word, old) in pair.iter_mut().zip(old) {
+                    *word.get_mut() |= old.load(Ordering::Relaxed);
+                }
+            }
+        }
+        resized
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         size_of_val(&*self.words)
     }
@@ -113,5 +130,26 @@ mod tests {
         assert_eq!(count(1, LastUse::Earlier), 4000);
         uses.age();
         assert_eq!(count(1, LastUse::Unknown), 4000);
+    }
+
+    #[test]
+    fn filters_of_any_other_size_know_the_same_uses() {
+        let uses = RecentUses::new(16_000);
+        let keys = |slot| (0..300).map(move |hash| Position { slot, hash });
+        keys(1).for_each(|at| uses.note(DB, at));
+        uses.age();
+        keys(2).for_each(|at| uses.note(DB, at));
+        for bytes in [4096, 7000, 16_000, 33_000, 1 << 20] {
+            let resized = uses.resized(bytes);
+            let count = |slot, least| {
+                keys(slot)
+                    .filter(|at| resized.last_use(DB, *at) >= least)
+                    .count()
+            };
+            assert_eq!(count(1, LastUse::Earlier), 300, "{bytes}");
+            assert_eq!(count(2, LastUse::Recent), 300, "{bytes}");
+            assert!(count(1, LastUse::Recent) < 15, "{bytes}");
+            assert!(count(3, LastUse::Earlier) < 15, "{bytes}");
+        }
     }
 }
