@@ -111,7 +111,11 @@ fn an_empty_node_that_runs_joins_by_a_command() {
     let text = error(&mut client, &["RAFT.CLUSTER", "JOIN", &there]);
     assert!(text.contains("1 keys"), "{text}");
     client.text(&["FLUSHALL"]);
-    assert_eq!(client.text(&["RAFT.CLUSTER", "JOIN", &there]), "OK");
+    let pipeline = format!("RAFT.CLUSTER JOIN {there}\r\nSET lost write\r\n");
+    client.send(pipeline.as_bytes()).expect("sent");
+    assert_eq!(client.reply().expect("a reply").as_str(), Some("OK"));
+    let written = client.reply();
+    assert!(written.is_err(), "the old data took a write: {written:?}");
     wait_for_voters(&second, "2");
     let mut client = second.client();
     assert_eq!(client.info("raft", "raft_node_id"), "2");

@@ -38,7 +38,7 @@ use crate::rpc::{self, Answer, Method, NoAnswer, Rpc};
 pub use command::{ClientCommand, arrived};
 pub use filter::ClientFilter;
 pub use late::Late;
-pub use pause::{pause, unpause};
+pub use pause::{DataPause, pause, unpause};
 
 /// A live node scans its clients within this time.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -153,6 +153,36 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
         .map_err(|failure| NotLogged::Failed(failure::text(&failure)))
 }
 
+/// A pause of the data commands on this node alone, for a node whose data is about to be replaced. It ends when this is dropped.
+pub struct DataPause<'s>(&'s Shared);
+
+impl<'s> DataPause<'s> {
+    /// Begins the pause, and waits for the writes under way.
+    pub async fn begin(shared: &'s Shared) -> Self {
+        pause::begin(
+            &shared.store,
+            PauseMode::Data,
+            Duration::MAX,
+            &[],
+            ANY_VERSION,
+        );
+        let pause = Self(shared);
+        settled(shared).await;
+        pause
+    }
+
+    /// Lets it last until the node stops.
+    pub fn keep(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for DataPause<'_> {
+    fn drop(&mut self) {
+        self.0.store.pause.end();
+    }
+}
+
 /// Waits for the writes that had begun before a pause.
 pub(super) async fn settled(shared: &Shared) {
     fence(Ordering::SeqCst);

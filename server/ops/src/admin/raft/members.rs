@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::failure::{Failure, Refusal, text};
+use node::services::clients::DataPause;
 use node::services::{AdminCall, Shared};
 use raftstore::Members;
 use storage::ids::{FIRST_REGION, StoreId};
@@ -298,6 +299,8 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
+    // A later write would be lost, and a later read would miss the cluster's data.
+    let pause = DataPause::begin(&call.shared).await;
     let keys: u64 = call
         .shared
         .regions
@@ -320,7 +323,7 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     let asked = tokio::task::spawn_blocking(move || join::ask(&settings, &tls)).await;
     let joined = asked.unwrap_or_else(|error| Err(error.into()));
     let joined = joined.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
-    recover::restart(call, &NextStart::Join(joined))
+    recover::restart(call, &NextStart::Join(joined)).inspect(|_| pause.keep())
 }
 
 fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
