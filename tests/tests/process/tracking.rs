@@ -91,6 +91,32 @@ fn copies_are_reported_by_every_node() {
     }
 }
 
+/// An entry is committed as soon as one follower has it, so the other one acknowledges it later.
+#[test]
+fn neither_follower_waits_for_a_heartbeat_to_invalidate() {
+    let options =
+        "--heartbeat-interval-ms 500 --election-timeout-min-ms 1500 --election-timeout-ms 1500";
+    let cluster = Cluster::start(&Vec::from_iter(options.split(' ')));
+    let at = cluster.leader(None);
+    let mut leader = cluster.nodes[at].client();
+    let mut caches = [1, 2].map(|nth| Cache::of(&cluster.nodes[(at + nth) % 3]));
+    let mut is_prompt = || {
+        for cache in &mut caches {
+            cache.ask(&["GET", "k"]);
+        }
+        let began = Instant::now();
+        leader.text(&["INCR", "k"]);
+        for cache in &mut caches {
+            let pushed = cache.client.reply().expect("the connection stands");
+            assert!(matches!(pushed, Frame::Push(_)), "{pushed:?}");
+        }
+        began.elapsed() < Duration::from_millis(250)
+    };
+    until("many invalidations in a row are prompt", || {
+        (0..30).all(|_| is_prompt()).then_some(())
+    });
+}
+
 /// PFCOUNT is a read that goes through the log where it writes its estimate.
 #[test]
 fn a_count_that_may_write_is_remembered_by_every_node() {

@@ -14,7 +14,7 @@
 //! scripts would arrive that much later on one node than on another. So a follower reports in its heartbeat responses that it has clients
 //! for them. The leader then sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use raft::eraftpb::{Entry, Message, MessageType};
 use storage::ids::PeerId;
@@ -30,10 +30,8 @@ const MAX_HELD_ANSWERS: usize = 1024;
 pub(crate) struct CommitNotices {
     /// This node has clients that wait for notifications of changes.
     pub(crate) has_listeners: bool,
-    /// Followers that have such clients.
-    listening: BTreeSet<PeerId>,
-    /// The greatest commit index that was sent to followers.
-    reported: u64,
+    /// Followers that have such clients, each with the greatest commit index that it was sent.
+    listening: BTreeMap<PeerId, u64>,
     /// The newest entry whose commit is announced even before it is applied.
     urgent: u64,
     /// ReadIndex responses that wait until their index is applied.
@@ -44,7 +42,7 @@ impl CommitNotices {
     /// Records whether a follower has listeners.
     pub(crate) fn record(&mut self, follower: PeerId, has_listeners: bool) {
         if has_listeners {
-            self.listening.insert(follower);
+            self.listening.entry(follower).or_default();
         } else {
             self.listening.remove(&follower);
         }
@@ -65,7 +63,11 @@ impl Peer {
         let (applied, notices) = (self.applied.get(), &mut self.notices);
         message.commit = message.commit.min(applied.max(notices.urgent));
         match message.get_msg_type() {
-            MessageType::MsgAppend => notices.reported = notices.reported.max(message.commit),
+            MessageType::MsgAppend => {
+                if let Some(reported) = notices.listening.get_mut(&PeerId(message.to)) {
+                    *reported = message.commit.max(*reported);
+                }
+            }
             // A lower index would not do: the apply worker answers clients before it reports to this Peer.
             MessageType::MsgReadIndexResp if message.index > applied => {
                 if notices.held.len() < MAX_HELD_ANSWERS {
@@ -109,13 +111,20 @@ impl Peer {
     /// Notifies followers of a new commit, if any of them has listeners and this leader is idle. Returns true if there is something to
     /// send.
     pub(crate) fn notify_listeners(&mut self, is_idle: impl Fn() -> bool) -> bool {
-        let applied = self.applied.get();
-        let is_due = applied > self.notices.reported && !self.notices.listening.is_empty();
-        if !is_due || !self.is_leader() || !is_idle() {
+        if self.notices.listening.is_empty() || !self.is_leader() || !is_idle() {
             return false;
         }
-        self.notices.reported = applied;
-        self.raw.ping();
-        true
+        let mut is_due = false;
+        for (follower, reported) in &mut self.notices.listening {
+            // A heartbeat commits only what its follower has acknowledged, and the other follower may have been faster.
+            let matched = self.raw.raft.prs().get(follower.get()).map(|it| it.matched);
+            let commit = matched.unwrap_or(0).min(self.applied.get());
+            is_due |= commit > *reported;
+            *reported = commit.max(*reported);
+        }
+        if is_due {
+            self.raw.ping();
+        }
+        is_due
     }
 }

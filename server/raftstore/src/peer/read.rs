@@ -64,10 +64,17 @@ impl PendingReads {
     }
 
     pub(crate) fn fail_all(&mut self, error: &Error) {
+        self.fail_beyond(LogIndex(0), error);
+    }
+
+    /// Fails all reads but the confirmed ones that need no entry after `index`.
+    fn fail_beyond(&mut self, index: LogIndex, error: &Error) {
         self.on_leader_change();
+        self.committed.clear();
+        let kept = self.confirmed.partition_point(|(at, _)| *at <= index);
         let confirmed = self
             .confirmed
-            .drain(..)
+            .drain(kept..)
             .flat_map(|(_, callbacks)| callbacks);
         for callback in self.waiting.drain(..).chain(confirmed) {
             callback(Err(error.clone()));
@@ -98,7 +105,9 @@ impl Peer {
             callback(Err(Error::Stopped));
             return;
         }
-        self.reads.committed.push((index, term));
+        if index > self.applied {
+            self.reads.committed.push((index, term));
+        }
         self.reads.confirm(index, vec![callback]);
         self.reads.on_applied(self.applied);
     }
@@ -114,23 +123,25 @@ impl Peer {
         });
     }
 
-    /// Starts one round for everything that waits. Called by the driver after it has drained its inbox.
+    /// Starts one round for everything that waits, or fails the reads that need a leader while there is none. Called by the driver after it
+    /// has drained its inbox.
     pub fn flush_reads(&mut self) {
+        if self.reads.is_empty() {
+            return;
+        }
         self.commit_awaited();
+        // A removed member remembers its last leader for ever.
+        if self.leader_store().is_none() || self.members().excludes(self.config.store) {
+            let committed = LogIndex(self.raw.raft.raft_log.committed);
+            let leaderless = Error::NotLeader { leader: None };
+            return self.reads.fail_beyond(committed, &leaderless);
+        }
         let is_overdue = self
             .reads
             .rounds
             .last()
             .is_some_and(|round| round.ticks >= RETRY_TICKS);
         if self.reads.waiting.is_empty() && !is_overdue {
-            return;
-        }
-        if self.raw.raft.leader_id == raft::INVALID_ID {
-            self.reads.on_leader_change();
-            let leaderless = Error::NotLeader { leader: None };
-            for callback in self.reads.waiting.drain(..) {
-                callback(Err(leaderless.clone()));
-            }
             return;
         }
         if self.is_leader() && !self.raw.raft.commit_to_current_term() {
