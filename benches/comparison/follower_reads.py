@@ -1,5 +1,6 @@
 """What the reads of a follower's clients cost the leader, and how long they take."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from threading import Event
@@ -18,6 +19,10 @@ AT_THE_LEADER, FORWARDED, AT_A_FOLLOWER = WAYS = ("at the leader", "forwarded", 
 
 BESIDE_WRITERS = "one client, beside writers"
 WRITERS = 4
+
+# The rows of caches, each with its `maxmemory-policy`.
+CACHES = {f"GET -P 16, {policy}": policy for policy in ("allkeys-lru", "allkeys-lfu")}
+REPORT_SECONDS = 1.1
 
 
 def _read(group: Group, way: str, reads: Benchmark) -> Sample:
@@ -53,6 +58,7 @@ def follower_reads(session: Session, plan: Plan) -> Results[Sample]:
     alone = replace(Row(GET, 1, "always").benchmark(max(plan.requests // 10, 1), plan.random_keys), clients=1)
     writes = replace(Row(SET, 1, "always").benchmark(alone.requests, plan.random_keys), clients=WRITERS)
     rows = {f"GET -P {depth}": Row(GET, depth, "always").benchmark(plan.requests, plan.random_keys) for depth in (1, 16)}
+    rows |= dict.fromkeys(CACHES, rows["GET -P 16"])
     rows |= {"one client": alone, BESIDE_WRITERS: alone}
     results: Results[Sample] = {row: {way: [] for way in WAYS} for row in rows}
     with session.launcher.cluster(session.tinykv) as group:
@@ -61,6 +67,10 @@ def follower_reads(session: Session, plan: Plan) -> Results[Sample]:
         for number, ways in enumerate(rotations(WAYS, plan.rounds), 1):
             say(f"round {number} of {plan.rounds}: follower reads")
             for row, reads in rows.items():
+                for server in group.servers:
+                    server.call("CONFIG", "SET", "maxmemory-policy", CACHES.get(row, "noeviction"))
+                # Followers learn of a new policy with their next report.
+                time.sleep(REPORT_SECONDS)
                 for way in ways:
                     sample = _read_beside(writes, group, way, reads) if row == BESIDE_WRITERS else _read(group, way, reads)
                     results[row][way].append(sample)

@@ -12,20 +12,20 @@ use node::rpc::remote::RegionCall;
 use node::services::{Shared, clients, feeds, pubsub, remote_snapshots, settings, users};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
-use transport::{ForwardError, ForwardReply, ForwardResult};
+use transport::{ForwardError, ForwardReply, ForwardResult, LinkRoom};
 
 /// Whatever has failed with a question about a Region, the other node looks for the leader and asks again.
 const ASK_AGAIN: ForwardError = ForwardError::NotLeader { leader: None };
 
 /// Dispatches a request without blocking. `reply` is called when the request is done, or at once with a refusal.
-pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+pub fn run(shared: &Arc<Shared>, request: Request, room: LinkRoom, reply: ForwardReply) {
     let regions = &shared.regions;
     match RequestKind::of(&request) {
         RequestKind::Commands
         | RequestKind::Transaction(_)
         | RequestKind::Waiting(_)
         | RequestKind::Upload(_) => {
-            regions.serve(request, reply);
+            regions.serve(request, room, reply);
         }
         RequestKind::Primary(_)
         | RequestKind::Users(_)

@@ -19,7 +19,7 @@ use storage::proto::store::StoreAddress;
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use transport::{ForwardReply, LinkEvent, Transport, TransportConfig, TransportOptions};
+use transport::{ForwardReply, LinkEvent, LinkRoom, Transport, TransportConfig, TransportOptions};
 
 use super::{current_thread_runtime, reload};
 use crate::net::forwarded;
@@ -284,8 +284,8 @@ impl transport::Handler for LinkHandler {
         self.shared.remote_snapshots.end_all_of(store);
     }
 
-    fn forwarded(&self, request: Request, reply: ForwardReply) {
-        forwarded::run(&self.shared, request, reply);
+    fn forwarded(&self, request: Request, room: LinkRoom, reply: ForwardReply) {
+        forwarded::run(&self.shared, request, room, reply);
     }
 
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot) {

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use transport::{
-    ForwardError, ForwardReply, Handler, Transport, TransportConfig, TransportOptions,
+    ForwardError, ForwardReply, Handler, LinkRoom, Transport, TransportConfig, TransportOptions,
 };
 
 /// Nothing here takes longer, however busy the machine is.
@@ -81,7 +81,7 @@ impl Handler for Recorder {
         self.gone.lock().push(store);
     }
 
-    fn forwarded(&self, request: Request, reply: ForwardReply) {
+    fn forwarded(&self, request: Request, _: LinkRoom, reply: ForwardReply) {
         match &*self.on_forward.lock() {
             Some(answer) => answer(request, reply),
             None => self.kept.lock().push((request, reply)),

@@ -19,11 +19,37 @@ use crate::link::{FINISH_LIMIT, TransportContext};
 /// More answers are encoded while fewer bytes than this are unwritten.
 const BATCH_BYTES: usize = 256 * 1024;
 
+/// Reads wait while a connection has more bytes of unsent answers than this.
+const ROOM_BYTES: usize = 4 << 20;
+
+/// The room for answers on the link of a request. A few short reads may have any amount of replies, so they run only while there is room.
+pub struct LinkRoom(Arc<ResponseQueue>);
+
+impl LinkRoom {
+    /// Whether the link keeps up with its answers, or has ended.
+    pub fn is_free(&self) -> bool {
+        self.0.queue.lock().bytes <= ROOM_BYTES
+    }
+
+    /// Waits until [`Self::is_free`].
+    pub async fn until_free(&self) {
+        loop {
+            let freed = self.0.freed.notified();
+            if self.is_free() {
+                return;
+            }
+            freed.await;
+        }
+    }
+}
+
 /// Answers that wait for one connection.
 #[derive(Default)]
 struct ResponseQueue {
     queue: Mutex<ResponseQueueState>,
     wake: Arc<Notify>,
+    /// Notified when the answers shrink to [`ROOM_BYTES`].
+    freed: Notify,
     /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they do not count towards the limit of open requests.
     blocked: AtomicUsize,
 }
@@ -56,7 +82,11 @@ impl ResponseQueue {
     fn pop(&self) -> Option<(u64, ForwardResult)> {
         let mut queue = self.queue.lock();
         let (id, result) = queue.answers.pop_front()?;
+        let was_full = queue.bytes > ROOM_BYTES;
         queue.bytes -= answer_bytes(&result);
+        if was_full && queue.bytes <= ROOM_BYTES {
+            self.freed.notify_waiters();
+        }
         Some((id, result))
     }
 }
@@ -121,9 +151,11 @@ struct Serving<'s> {
 
 impl Drop for Serving<'_> {
     fn drop(&mut self) {
-        let mut queue = self.answers.queue.lock();
-        queue.closed = true;
-        queue.answers.clear();
+        *self.answers.queue.lock() = ResponseQueueState {
+            closed: true,
+            ..ResponseQueueState::default()
+        };
+        self.answers.freed.notify_waiters();
     }
 }
 
@@ -178,7 +210,10 @@ impl Serving<'_> {
             Some(request) if self.connection.is_late() && !handler.takes_late(&request) => {
                 promise.keep(Err(ForwardError::Busy))
             }
-            Some(request) => handler.forwarded(request, Box::new(|result| promise.keep(result))),
+            Some(request) => {
+                let room = LinkRoom(Arc::clone(&self.answers));
+                handler.forwarded(request, room, Box::new(|result| promise.keep(result)));
+            }
             None => promise.keep(Err(ForwardError::Refused {
                 reason: "the request does not decode".to_owned(),
             })),

@@ -117,6 +117,7 @@ use tracing::{info, warn};
 
 pub use auth::ProcessId;
 pub use forward::{ForwardError, ForwardResult};
+pub use forward_serve::LinkRoom;
 pub use options::{StartError, TransportConfig, TransportOptions};
 pub use progress::SnapshotProgress;
 
@@ -167,7 +168,7 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
     /// A peer forwards a request. If it was certainly not appended, reply with an error other than `Unknown`.
-    fn forwarded(&self, request: Request, reply: ForwardReply);
+    fn forwarded(&self, request: Request, room: LinkRoom, reply: ForwardReply);
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot);
     /// A snapshot transfer has ended. If `ok`, the snapshot is verified and durable at the receiver. Otherwise it did not arrive.

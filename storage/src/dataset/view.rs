@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU8, NonZeroUsize};
 use std::ops::ControlFlow;
 
 use super::Dataset;
@@ -69,15 +69,10 @@ pub struct View<'a> {
 pub enum NotedUses {
     /// No use.
     None,
-    /// A key's first use in each minute. That is enough to tell idle keys. With ten seconds, a leader's work for the reads of its
-    /// followers was three times that without any reports.
-    First,
+    /// A key's first use in each interval of this many seconds.
+    FirstIn(NonZeroU8),
     /// Every use.
     All,
-}
-
-impl NotedUses {
-    const INTERVAL_SECONDS: u64 = 60;
 }
 
 /// The keys that a view has noted during its lookups.
@@ -157,13 +152,14 @@ impl<'a> View<'a> {
     /// Notes a use of `object`, before it is touched.
     #[cold]
     fn note_used(&self, key: &[u8], at: Position, object: &Object<'_>) {
-        // Each key has its own intervals, so that not all are noted at the same moment.
-        let interval = |ms: u64| (ms / 1000 + u64::from(at.hash)) / NotedUses::INTERVAL_SECONDS;
-        let is_first =
-            || interval(self.now_ms.saturating_sub(object.idle_ms())) != interval(self.now_ms);
-        if self.noted_uses == NotedUses::All || is_first() {
-            self.met.borrow_mut().used.push(key.into());
+        if let NotedUses::FirstIn(seconds) = self.noted_uses {
+            // Each key has its own intervals, so that not all are noted at the same moment.
+            let interval = |ms: u64| (ms / 1000 + u64::from(at.hash)) / u64::from(seconds.get());
+            if interval(self.now_ms.saturating_sub(object.idle_ms())) == interval(self.now_ms) {
+                return;
+            }
         }
+        self.met.borrow_mut().used.push(key.into());
     }
 
     /// Declares the elements that the command will ask for, like [`super::Txn::focus`]. `seed` seeds the random draws of elements.

@@ -2,6 +2,8 @@
 
 use tests::process::{Client, Cluster, until};
 
+use super::limits::usage;
+
 /// Clients of the leader and of a follower, which has answered a read itself.
 fn connect(cluster: &Cluster) -> (Client, Client) {
     let at = cluster.leader(None);
@@ -43,6 +45,82 @@ fn a_follower_sees_each_acknowledged_write_and_the_leader_looks_nothing_up() {
         local += 1 - forwarded;
         (local == 20).then_some(())
     });
+}
+
+#[test]
+fn a_follower_reads_whole_collections_unless_they_are_large() {
+    let cluster = Cluster::start(&[]);
+    let (mut leader, mut follower) = connect(&cluster);
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    for (write, read) in [
+        ("HSET hash field 1", "HGETALL hash"),
+        ("RPUSH list a b", "LRANGE list 0 -1"),
+        ("SADD set 1 2", "SMEMBERS set"),
+        ("ZADD zset 1 a", "ZRANGE zset 0 -1 WITHSCORES"),
+        ("XADD stream 1-1 field 1", "XREAD STREAMS stream 0"),
+        ("JSON.SET json $ [1]", "JSON.GET json"),
+        ("SET string text", "GETRANGE string 1 2"),
+    ] {
+        leader.text(&words(write));
+        let (expected, before) = (
+            leader.call(&words(read)).expect("a reply"),
+            stat(&mut follower, "follower_reads"),
+        );
+        until(read, || {
+            assert_eq!(follower.call(&words(read)).expect("a reply"), expected);
+            (stat(&mut follower, "follower_reads") > before).then_some(())
+        });
+    }
+    let members = Vec::from_iter((0..60_000).map(|n| format!("m{n}")));
+    let mut add = words("SADD large");
+    add.extend(members.iter().map(String::as_str));
+    leader.text(&add);
+    read_locally(&mut follower, &words("SCARD large"));
+    let counted = read(&mut follower, &words("SINTERCARD 2 large large"));
+    assert_eq!(counted, ("60000".to_owned(), false));
+}
+
+#[test]
+fn reads_under_way_end_when_their_node_is_removed() {
+    let cluster = Cluster::start(&[]);
+    let (mut leader, mut follower) = connect(&cluster);
+    let id = follower.info("raft", "raft_node_id");
+    follower.text(&["READONLY"]);
+    std::thread::scope(|threads| {
+        threads.spawn(|| {
+            let mut replies = std::iter::repeat_with(|| follower.text(&["EXISTS", "key"]));
+            let error = replies.find(|reply| reply != "0").expect("it is endless");
+            assert!(error.contains("removed"), "{error}");
+        });
+        assert_eq!(leader.text(&["RAFT.NODE", "REMOVE", &id]), "OK");
+    });
+}
+
+#[test]
+fn large_replies_to_a_follower_do_not_pile_up_at_the_leader() {
+    let cluster = Cluster::start(&["--follower-reads", "no"]);
+    let at = cluster.leader(None);
+    let (mut leader, value) = (cluster.nodes[at].client(), "v".repeat(1 << 20));
+    leader.text(&["RPUSH", "list", &value, &value]);
+    leader.text(&["SET", "string", &value.repeat(2)]);
+    let process = leader.info("server", "process_id");
+    let peak_mb = || usage(&process).expect("the leader lives").0;
+    let before_mb = peak_mb();
+    let mut clients = [(); 200].map(|()| cluster.nodes[(at + 1) % 3].client());
+    // The leader runs the first on the thread of its links, and the second on another one.
+    for read in ["GET string\r\n", "LRANGE list 0 -1\r\n"] {
+        for client in &mut clients {
+            client.send(read.as_bytes()).expect("sent");
+        }
+        for client in &mut clients {
+            assert!(!client.reply().expect("a reply").is_error());
+        }
+    }
+    assert!(
+        peak_mb() < before_mb + 120,
+        "{before_mb}, then {}",
+        peak_mb()
+    );
 }
 
 #[test]

@@ -101,6 +101,33 @@ fn without_eviction_the_leader_learns_which_keys_a_follower_reads() {
     });
 }
 
+#[test]
+fn with_lru_the_leader_learns_the_second_of_each_last_use() {
+    let cluster = Cluster::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let at = cluster.leader(None);
+    let [mut leader, mut local] = [at, (at + 1) % 3].map(|at| cluster.nodes[at].client());
+    let keys = Vec::from_iter((0..20).map(|n| format!("key{n}")));
+    let restore =
+        "return redis.call('restore', KEYS[1], 0, redis.call('dump', 'any'), 'IDLETIME', 5)";
+    leader.text(&["SET", "any", "v"]);
+    say(&mut local, "READONLY");
+    for key in &keys {
+        leader.text(&["EVAL", restore, "1", key]);
+    }
+    leader.text(&["SET", "last", "v"]);
+    cluster.wait_until_all_have_everything();
+    // A store would report few of these reads, because the keys were used a moment ago.
+    keys.iter()
+        .for_each(|key| say(&mut local, &format!("GET {key}")));
+    for key in &keys {
+        until(key, || {
+            let idle: u64 = leader.text(&["OBJECT", "IDLETIME", key]).parse().ok()?;
+            let since_write: u64 = leader.text(&["OBJECT", "IDLETIME", "last"]).parse().ok()?;
+            (idle < since_write + 3).then_some(())
+        });
+    }
+}
+
 /// Both run on a copy of their keys.
 #[test]
 fn long_reads_and_writes_count() {

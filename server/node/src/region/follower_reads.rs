@@ -114,8 +114,7 @@ impl Region {
         let is_plain = batch.reads_only()
             && !(properties.runs_script || properties.finds_scripts)
             && !(properties.counts_keys || properties.is_local)
-            && request.transaction.is_none()
-            && !request.takes_long;
+            && request.transaction.is_none();
         is_plain
             && !self.leads()
             && self.store.config.load().follower_reads

@@ -3,15 +3,21 @@
 //! A read counts as a use only in the memory that it runs on. That may be a follower's memory, or for a long read a read snapshot. Such
 //! reads record their keys here. The keys are sent ten times a second, each once with its number of uses.
 //!
-//! A follower records all uses only if its own `maxmemory-policy` or the leader's evicts keys. Otherwise it sends once a second what
-//! OBJECT needs: each key's first use in a minute for IDLETIME, and a sample for FREQ.
+//! A follower records only the uses that the leader needs:
+//!
+//! | the leader evicts | recorded |
+//! |---|---|
+//! | nothing | each key's first use in a minute for OBJECT IDLETIME, and a sample for OBJECT FREQ. They are sent once a second |
+//! | from memory, without LFU | each key's first use in a second, and that sample |
+//! | with LFU, from the disk, or by a policy that the follower lacks | all |
 //!
 //! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. A new leader knows
 //! all writes, and the reads of its own clients.
 
 use std::collections::HashMap;
+use std::num::NonZeroU8;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use base::os::beat;
@@ -33,7 +39,11 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The interval for a leader that evicts nothing. It is asked even without uses, because its policy may change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Without eviction, the uses of one in this many batches of reads are recorded, and count this many times.
+/// Without eviction, a key's first use in this time is recorded. With ten seconds, the reports triple a leader's work for the reads of its
+/// followers.
+const IDLE_SECONDS: u8 = 60;
+
+/// Unless all uses are recorded, those of one in this many batches of reads are recorded, and count this many times.
 const SAMPLE_OF: u16 = 64;
 
 /// The timeout for the leader's response.
@@ -63,7 +73,8 @@ pub(super) type UsedKey = (DbIndex, Box<[u8]>);
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     follows: AtomicBool,
-    may_evict: AtomicBool,
+    /// A key's first use in this many seconds is recorded. 0 means all uses.
+    first_in_seconds: AtomicU8,
     gathered: Mutex<GatheredUses>,
     are_many: Notify,
 }
@@ -80,13 +91,12 @@ impl Uses {
     #[inline]
     pub(super) fn to_note(&self, random: impl FnOnce() -> u64) -> (NotedUses, u16) {
         if !self.follows.load(Ordering::Relaxed) {
-            (NotedUses::None, 1)
-        } else if self.may_evict.load(Ordering::Relaxed) {
-            (NotedUses::All, 1)
-        } else if random().is_multiple_of(SAMPLE_OF.into()) {
-            (NotedUses::All, SAMPLE_OF)
-        } else {
-            (NotedUses::First, 1)
+            return (NotedUses::None, 1);
+        }
+        match NonZeroU8::new(self.first_in_seconds.load(Ordering::Relaxed)) {
+            None => (NotedUses::All, 1),
+            Some(_) if random().is_multiple_of(SAMPLE_OF.into()) => (NotedUses::All, SAMPLE_OF),
+            Some(seconds) => (NotedUses::FirstIn(seconds), 1),
         }
     }
 
@@ -120,7 +130,12 @@ pub(super) async fn serve(region: Arc<Region>) {
         let may_evict = leader_evicts || evicts(&region);
         let follows = leader != Some(region.store.id);
         uses.follows.store(follows, Ordering::Relaxed);
-        uses.may_evict.store(may_evict, Ordering::Relaxed);
+        let seconds = match may_evict {
+            true if evicts_by_last_use(&region) => 1,
+            true => 0,
+            false => IDLE_SECONDS,
+        };
+        uses.first_in_seconds.store(seconds, Ordering::Relaxed);
         tokio::select! {
             () = beat::next(if may_evict { INTERVAL } else { IDLE_INTERVAL }) => {}
             () = uses.are_many.notified() => {}
@@ -161,6 +176,13 @@ pub(super) async fn serve(region: Arc<Region>) {
 
 fn evicts(region: &Region) -> bool {
     region.store.config.load().maxmemory_policy.evicts()
+}
+
+/// Whether eviction needs only the second of a key's last use. With `maxdisk`, it also tells a new key from one that was read at once.
+fn evicts_by_last_use(region: &Region) -> bool {
+    let config = region.store.config.load();
+    let policy = config.maxmemory_policy;
+    policy.evicts() && !policy.is_lfu() && config.maxdisk_bytes == 0
 }
 
 /// [`USES`], then one command for each key: its database, its uses as `u16` in little endian, and its name.

@@ -13,7 +13,7 @@ use resp::Writer;
 use storage::ids::{RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
-use transport::{ForwardError, ForwardReply};
+use transport::{ForwardError, ForwardReply, LinkRoom};
 
 use super::Regions;
 use super::wait::still_waiting;
@@ -34,8 +34,8 @@ impl Regions {
         }
     }
 
-    /// Runs data commands. `reply` is called when that is done, or at once with a refusal.
-    pub fn serve(&self, request: Request, reply: ForwardReply) {
+    /// Runs data commands. `reply` is called when that is done, or at once with a refusal. Reads wait for `room`.
+    pub fn serve(&self, request: Request, room: LinkRoom, reply: ForwardReply) {
         let Some(region) = &self.named_by(&request) else {
             let root = self.root.shard();
             if root.map().is_placed() && !root.map().has_ended(RegionId(request.region)) {
@@ -93,6 +93,7 @@ impl Regions {
         } else if may_only_read && region.has_lease() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
+                room.until_free().await;
                 match region.read_script(&batch.request).await {
                     Ok(None) => submit(&region, batch, arrived_ns, reply),
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
@@ -105,11 +106,14 @@ impl Regions {
             reply(Err(ForwardError::NotLeader {
                 leader: region.leader(),
             }));
-        } else if let Some(replies) = region.read_at_once(&batch) {
+        } else if room.is_free()
+            && let Some(replies) = region.read_at_once(&batch)
+        {
             reply(Ok(response(replies, db)));
         } else {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
+                room.until_free().await;
                 let replies = region.read(&batch).await.map_err(to_forward_error);
                 reply(replies.map(|replies| response(replies, db)));
             });
