@@ -21,7 +21,7 @@ from comparison.turns import rotations
 
 KEYS = 100_000
 
-# The name, what is sent, the pipeline depth, and the requests of one turn.
+# The name, what is sent, the pipeline depth, and the requests of one load. A turn may have several loads, with a semicolon between them.
 ROWS = (
     ("GET", "-t get", 1, 40_000),
     ("GET", "-t get", 16, 400_000),
@@ -30,8 +30,11 @@ ROWS = (
     ("MSET", "-t mset", 1, 20_000),
     ("MSET", "-t mset", 16, 40_000),
     ("HSET", "-t hset", 16, 200_000),
+    ("SET with an expiry", f"set key:{NUMBER} value ex 3600", 1, 30_000),
     ("SET with an expiry", f"set key:{NUMBER} value ex 3600", 16, 200_000),
     ("SADD", "-t sadd", 16, 200_000),
+    ("SADD and SPOP", "-t sadd; -t spop", 16, 100_000),
+    ("LPUSH and LPOP", "-t lpush; -t lpop", 16, 100_000),
     ("ZADD", f"zadd large {NUMBER} member:{NUMBER}", 16, 100_000),
     ("ZRANGEBYSCORE of 50", f"zrangebyscore large {NUMBER} +inf limit 0 50", 16, 40_000),
     ("ZREMRANGEBYSCORE of nothing", "zremrangebyscore large -2 -1", 16, 100_000),
@@ -42,25 +45,28 @@ FILL_REQUESTS = 300_000
 RULES = ("on", ">pw", "~key:*", "~large", "~myhash", "~myset", "+@read", "+@write", "-@dangerous", "+config|get")
 LOGIN = ("--user", "app", "-a", "pw")
 
+Turn = list[Benchmark]
 
-def prepared(group: Group, turn: Benchmark, divisor: int) -> Group:
+
+def prepared(group: Group, turn: Turn, divisor: int) -> Group:
     """The same servers at rest with the data of a row."""
-    fills = [("-t", "set")] + ([("zadd", "large", NUMBER, f"member:{NUMBER}")] if "large" in turn.sends else [])
+    fills = [("-t", "set")] + ([("zadd", "large", NUMBER, f"member:{NUMBER}")] if "large" in turn[0].sends else [])
     for sends in fills:
         Benchmark(sends, 16, max(FILL_REQUESTS // divisor, 1), KEYS).run(group.leader)
     group.settle()
     return group
 
 
-def costs_ns(turns: list[tuple[Group, Benchmark]], rounds: int, at_follower: bool) -> list[list[float]]:
+def costs_ns(turns: list[tuple[Group, Turn]], rounds: int, at_follower: bool) -> list[list[float]]:
     """The CPU time per command of each group in each round. The first two change places every round."""
     costs: list[list[float]] = [[] for _ in turns]
     for builds in rotations([0, 1], rounds):
         for nth in [*builds, *range(2, len(turns))]:
             group, turn = turns[nth]
             before = group.cpu_seconds()
-            turn.run(group.servers[1] if at_follower and nth in builds else group.leader)
-            costs[nth].append((group.cpu_seconds() - before) * 1e9 / turn.requests)
+            for load in turn:
+                load.run(group.servers[1] if at_follower and nth in builds else group.leader)
+            costs[nth].append((group.cpu_seconds() - before) * 1e9 / sum(load.requests for load in turn))
     return costs
 
 
@@ -82,7 +88,7 @@ def main() -> None:
         launch = session.launcher.three if given.nodes == 3 or given.follower else session.launcher.single
         print_head("CPU per command, ns", "before", "after", *(rival.name for rival in session.rivals), "after / before", "quartiles")
         for name, sends, depth, requests in (row for row in ROWS if f"{row[0]} -P {row[2]}".startswith(given.rows)):
-            turn = Benchmark(sends.split(), depth, max(requests // given.shorter, 1), KEYS)
+            turn = [Benchmark(load.split(), depth, max(requests // given.shorter, 1), KEYS) for load in sends.split(";")]
             with ExitStack() as stack:
                 groups = [stack.enter_context(launch(each)) for each in (before, session.tinykv, *session.rivals)]
                 for group in groups[:2] if given.regions else ():
@@ -91,7 +97,7 @@ def main() -> None:
                 if given.restricted:
                     with groups[1].leader.connect() as client:
                         client.call("ACL", "SETUSER", "app", *RULES)
-                    turns[1] = groups[1], replace(turn, sends=[*LOGIN, *turn.sends])
+                    turns[1] = groups[1], [replace(load, sends=[*LOGIN, *load.sends]) for load in turn]
                 costs = costs_ns(turns, given.rounds, given.follower)
             ratios = ratios_by_round(costs[1], costs[0])
             low, middle, high = quantiles(ratios) if len(ratios) > 1 else ratios * 3

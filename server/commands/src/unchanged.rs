@@ -40,7 +40,9 @@ impl Unchanged {
 #[derive(Clone, Copy, Debug)]
 pub struct Probe {
     /// A request with fewer arguments, the name included, is not probed.
-    pub least_args: usize,
+    least_args: usize,
+    /// Nor is a request that lacks this option after its key and value.
+    option: Option<&'static str>,
     /// The check, for all other requests.
     pub ask: ProbeFn,
 }
@@ -48,7 +50,21 @@ pub struct Probe {
 impl Probe {
     /// A probe for requests with at least `least_args` arguments, the name included.
     pub const fn new(least_args: usize, ask: ProbeFn) -> Self {
-        Self { least_args, ask }
+        Self {
+            least_args,
+            option: None,
+            ask,
+        }
+    }
+
+    /// Whether a request with these arguments is probed.
+    #[inline]
+    pub fn is_for(&self, args: &[&[u8]]) -> bool {
+        let has = |option: &str| {
+            let mut options = args.iter().skip(3);
+            options.any(|arg| arg.eq_ignore_ascii_case(option.as_bytes()))
+        };
+        args.len() >= self.least_args && self.option.is_none_or(has)
     }
 }
 
@@ -68,7 +84,10 @@ pub const NO_KEYS: Probe = Probe::new(2, no_keys);
 /// SETNX key value: the key exists.
 pub const KEY_IS_THERE: Probe = Probe::new(3, key_is_there);
 /// SET key value NX, alone or with EX or PX and a positive number: the key exists.
-pub const LOCK_IS_HELD: Probe = Probe::new(4, lock_is_held);
+pub const LOCK_IS_HELD: Probe = Probe {
+    option: Some("NX"),
+    ..Probe::new(4, lock_is_held)
+};
 /// SADD key member [member ...]: all members exist.
 pub const ALL_MEMBERS: Probe = Probe::new(3, |ctx, args| members(ctx, args, true));
 /// SREM key member [member ...]: none of the members exists.

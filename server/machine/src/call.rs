@@ -256,7 +256,7 @@ impl<'a> Call<'a> {
     /// The check of whether this write would change anything. `None` if there is no check, or it is not worth running.
     pub fn probe(&self) -> Option<Probe> {
         let probe = self.command.traits.probe;
-        probe.filter(|probe| self.args.len() >= probe.least_args)
+        probe.filter(|probe| probe.is_for(self.args))
     }
 
     /// Runs a long script under the shared lock, until it ends or is killed.

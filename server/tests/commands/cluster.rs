@@ -148,10 +148,7 @@ impl Cluster {
 
     /// If the command's probe says that it would change nothing: the answer that it tells, and the digest of the state.
     fn probe(&self, command: &DataCommand, args: &[&[u8]]) -> Option<(Bytes, u64)> {
-        let probe = command
-            .traits
-            .probe
-            .filter(|probe| args.len() >= probe.least_args)?;
+        let probe = command.traits.probe.filter(|probe| probe.is_for(args))?;
         let dataset = self.leader.dataset.read();
         let view = dataset.view(DbIndex(self.db as u8), self.now_ms.max(dataset.now_ms()));
         let context = ReadContext::new(view, self.index.get(), ClockSkew::default());

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::Shutdown;
 
 use bytes::BytesMut;
-use resp::encode_command;
+use resp::{Frame, encode_command};
 use tests::process::{Authority, Client, Server, free_port, until};
 
 /// Requests of [`echoes`]: with [`VALUE_BYTES`], more than the sockets of both sides hold.
@@ -36,6 +36,59 @@ fn listed(judge: &mut Client, id: &str, name: &str) -> usize {
     let mut fields = line.split_ascii_whitespace();
     let value = fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
     value.expect("a field").parse().expect("a number")
+}
+
+/// For each reply to a pipeline: `ok`, or the first letters of its error.
+fn kinds(client: &mut Client, lines: &[&str]) -> Vec<String> {
+    let pipeline = lines.join("\r\n") + "\r\n";
+    client.send(pipeline.as_bytes()).expect("sent");
+    let kind = |reply: Frame| match reply.is_error() {
+        true => reply.as_str().unwrap_or_default()[..3].to_owned(),
+        false => "ok".to_owned(),
+    };
+    let replies = lines.iter().map(|_| client.reply().expect("a reply"));
+    replies.map(kind).collect()
+}
+
+#[test]
+fn each_call_of_a_repeated_command_is_checked() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    client.text(&["ACL", "SETUSER", "app", "on", ">pw", "~a*", "+@all"]);
+    client.text(&["AUTH", "app", "pw"]);
+    for call in ["SET {} v", "GET {}", "DEL {}", "OBJECT ENCODING {}"] {
+        let [allowed, forbidden] = ["a", "b"].map(|key| call.replace("{}", key));
+        let name = call.split(' ').next().expect("a name");
+        let lines = [&allowed, &allowed, &forbidden, &allowed, name, &allowed];
+        let replies = kinds(&mut client, &lines);
+        assert_eq!(replies, ["ok", "ok", "NOP", "ok", "ERR", "ok"], "{call}");
+    }
+}
+
+#[test]
+fn the_old_name_of_a_renamed_command_does_not_follow_its_new_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &["--rename-command", "set", "put"]);
+    let lines = ["put a 1", "put a 2", "set a 3", "put a 4"];
+    let replies = kinds(&mut server.client(), &lines);
+    assert_eq!(replies, ["ok", "ok", "ERR", "ok"]);
+}
+
+#[test]
+fn pipelines_that_change_nothing_leave_the_log_again_after_a_real_write() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    let mut is_logged = || {
+        let before = client.info("raft", "raft_current_index");
+        kinds(&mut client, &["SADD set member"; 10]);
+        client.info("raft", "raft_current_index") != before
+    };
+    until("the first write is logged", || is_logged().then_some(()));
+    until("the others are not", || {
+        (0..20).all(|_| !is_logged()).then_some(())
+    });
 }
 
 #[test]

@@ -112,6 +112,8 @@ pub struct Session {
     pub multi: Multi,
     /// The most commands with long replies that it may put into one log entry.
     pub window: Window,
+    /// How many of its next long pipelines go to the log without a check whether they would change anything.
+    pub unprobed_pipelines: u8,
     /// The keys that it watches.
     pub watch: Option<SessionWatch>,
     /// Its feed of commands, after MONITOR.
@@ -143,6 +145,7 @@ impl Session {
             tracks: ClientTracking::default(),
             multi: Multi::No,
             window: Window::default(),
+            unprobed_pipelines: 0,
             watch: None,
             monitor: None,
             publishes_in_entry: false,

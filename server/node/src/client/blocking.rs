@@ -27,11 +27,12 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
 use super::builder::BatchBuilder;
+use super::dispatch::Passed;
 use super::hang_up::{has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
-use super::runner::{Passed, PipelineRunner, note_sent};
+use super::runner::{PipelineRunner, note_sent};
 use crate::region::failure::{self, Failure};
 use crate::services::{Shared, users};
 

@@ -23,23 +23,41 @@ pub fn pass<'r>(
     args: &[&[u8]],
 ) -> CommandResult<(&'r RegistryEntry, usize)> {
     let (entry, first) = exists(&shared.registry, args)?;
+    check_call(entry, first, shared, session, args)?;
+    check_command(entry, shared, session)?;
+    Ok((entry, first))
+}
+
+/// The first half of the chain, which sees the arguments.
+#[inline]
+pub(super) fn check_call(
+    entry: &RegistryEntry,
+    first: usize,
+    shared: &Shared,
+    session: &Session,
+    args: &[&[u8]],
+) -> CommandResult {
     arity(entry, args)?;
     authenticated(entry, session)?;
     permitted(entry, shared, session, args)?;
     redirect::check(entry, shared, session, args)?;
     check_atomic(entry, first, shared, session, args)?;
     memory(entry, first, shared, args)?;
+    unsupervised(entry, shared, session, args)
+}
+
+/// The second half. Its result holds for all calls of the command that run together.
+#[inline]
+fn check_command(entry: &RegistryEntry, shared: &Shared, session: &Session) -> CommandResult {
     disk(entry, shared)?;
     replicated(entry, shared, session)?;
     writable(entry, shared)?;
-    unsupervised(entry, shared, session, args)?;
     heard(entry, shared)?;
     subscribed(entry, session)?;
     fresh(entry, shared, session)?;
     loading(entry, shared)?;
     busy(entry, shared)?;
-    monitoring(entry, session)?;
-    Ok((entry, first))
+    monitoring(entry, session)
 }
 
 /// Whether this session's user may run the command `name`, which has no keys.

@@ -6,7 +6,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `pipeline`, `read_ahead`, `hang_up` | the parsed requests; reads input while a command waits; detects that the client has gone |
-//! | `runner`, `reads`, `builder` | the pipeline runner; runs the leading reads under the lease; builds the batches |
+//! | `runner`, `dispatch`, `reads`, `builder` | the pipeline runner; finds the way of each request; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
 //! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
@@ -19,6 +19,7 @@ pub mod browser;
 mod builder;
 pub mod closing;
 pub mod commands;
+mod dispatch;
 pub mod gates;
 mod hang_up;
 mod monitored;

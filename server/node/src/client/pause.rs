@@ -7,10 +7,12 @@ use base::session::{Multi, Session};
 use commands::spec::Flags;
 use machine::{counts_as_write, declares_no_writes};
 
+use super::dispatch::{Dispatch, gate};
 use super::hang_up::hang_up;
-use super::runner::{Dispatch, PipelineRunner, gate};
+use super::runner::PipelineRunner;
 use crate::services::Shared;
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
+use crate::store::StopMode;
 use crate::store::pause::PauseMode;
 
 impl PipelineRunner<'_> {
@@ -34,13 +36,15 @@ impl PipelineRunner<'_> {
         !is_paused
     }
 
-    /// Waits until a pause of this mode is over, or the client has gone.
+    /// Waits until a pause of this mode is over, the client has gone, or the node stops.
     pub(super) async fn wait_for_pause(&mut self, entry: &RegistryEntry, mode: PauseMode) {
         let client = &self.session.client;
         client.note_command(entry.id);
         client.is_held.store(true, Ordering::Relaxed);
+        let mut stop = self.shared.store.stop.subscribe();
         tokio::select! {
             () = self.shared.store.pause.over(mode) => {}
+            _ = stop.wait_for(|stop| *stop == StopMode::Now) => self.session.closing = true,
             () = hang_up(self.stream.socket()) => self.session.closing = true,
         }
         // The wait is cancelled only when the connection ends, so no guard is needed.

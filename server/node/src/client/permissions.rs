@@ -8,8 +8,9 @@ use base::session::{Multi, MultiQueue, Reads, Session};
 use commands::error::{CommandError, CommandResult};
 use storage::ids::DbIndex;
 
+use super::dispatch::{Dispatch, Passed};
 use super::plan;
-use super::runner::{Dispatch, Passed, PipelineRunner};
+use super::runner::PipelineRunner;
 use crate::services::registry::{CommandHandler, Lookup, RegistryEntry};
 use crate::services::{Shared, users};
 

@@ -163,6 +163,16 @@ impl Pipeline {
         request.args(&self.buffer[*start..])
     }
 
+    /// Replaces `args` with the arguments of a request of this round. A loop saves a move of them that way.
+    #[inline]
+    pub(crate) fn read_args<'p>(&'p self, nth: usize, args: &mut RequestArgs<'p>) {
+        let (start, request) = &self.requests[nth];
+        args.clear();
+        for arg in request.iter(&self.buffer[*start..]) {
+            args.push(arg);
+        }
+    }
+
     /// Forgets the requests of this round; true if more bytes wait.
     pub fn finish(&mut self) -> bool {
         let parsed = self.count > 0 || self.consumed > 0;

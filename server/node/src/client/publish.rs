@@ -9,8 +9,9 @@ use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 use storage::level::PUBLISHING_TRANSACTIONS;
 
+use super::dispatch::{Dispatch, gate};
 use super::pipeline::RequestArgs;
-use super::runner::{Dispatch, PipelineRunner, gate};
+use super::runner::PipelineRunner;
 use crate::services::pubsub;
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
 

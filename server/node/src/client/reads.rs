@@ -9,7 +9,8 @@ use resp::Writer;
 use smallvec::smallvec;
 use storage::dataset::{ColdKeys, UnreadKey, WARM_KEYS};
 
-use super::runner::{Dispatch, FLUSH_BYTES, Passed, PipelineRunner, Row, gate};
+use super::dispatch::{Passed, Row};
+use super::runner::{FLUSH_BYTES, PipelineRunner};
 use crate::region::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
@@ -100,13 +101,12 @@ impl<'c> PipelineRunner<'c> {
         first: &Passed<'c, 'c>,
         from: usize,
     ) -> ColdKeys {
-        let mut behind = Row::new();
-        self.add_reads(&mut behind, from);
-        let reads = std::iter::once(first).chain(&behind);
-        region.cold_keys(self.session.db, reads.map(Passed::call))
+        let mut reads = smallvec![first.clone()];
+        self.add_reads(&mut reads, from);
+        region.cold_keys(self.session.db, reads.iter().map(Passed::call))
     }
 
-    /// Adds the reads after the one at `from`, as many as run under one lock. This includes writes that may turn out to change nothing.
+    /// `reads` holds the read at `from`. Adds those after it, as many as run under one lock, and writes that may turn out to change nothing.
     fn add_reads(&self, reads: &mut Row<'c, 'c>, from: usize) {
         // A suppressed reply must be kept apart from the next one. And CLIENT CACHING applies to one command only.
         if !matches!(self.session.reply, ReplyMode::On | ReplyMode::Off)
@@ -117,15 +117,17 @@ impl<'c> PipelineRunner<'c> {
         let behind = from + 1..self.pipeline.len().min(from + READS_PER_LOCK);
         reads.reserve_exact(behind.len());
         for at in behind {
-            let Dispatch::Data(next) = gate(self.shared, self.session, self.pipeline.args(at))
-            else {
-                break;
-            };
+            reads.push(reads[at - from - 1].name_only());
+            let next = &mut reads[at - from];
             // A command that counts keys does not run together with reads, which may meet expired keys.
-            if next.must_write() || next.counts_keys() || next.timeout_ms().is_some() {
+            if !self.pass_next(next, at)
+                || next.must_write()
+                || next.counts_keys()
+                || next.timeout_ms().is_some()
+            {
+                reads.pop();
                 break;
             }
-            reads.push(next);
         }
     }
 

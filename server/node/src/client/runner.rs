@@ -10,10 +10,8 @@ use base::session::{Client, Multi, Reads, ReplyMode, Session};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{DataCommand, Group};
-use commands::spread::{Cover, Spread};
+use commands::spec::Group;
 use futures_util::future::join_all;
-use machine::Call;
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::WARM_KEYS;
@@ -22,26 +20,29 @@ use tokio::time::sleep;
 
 use super::batch_stats::{BatchStats, request_bytes};
 use super::builder::{self, BatchBoundary, BatchBuilder, LongFinder};
+use super::dispatch::{Dispatch, Passed, gate};
 use super::hang_up::hang_up;
-use super::pipeline::{Pipeline, RequestArgs};
+use super::pipeline::Pipeline;
 use super::read_ahead::ClientStream;
 use super::reads::ReadProgress;
-use super::{browser, gates, pause, upload};
+use super::{browser, upload};
 use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, Failure};
 use crate::region::{ReadLoads, Region};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
-use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
+use crate::services::registry::RegistryEntry;
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
-use crate::store::pause::PauseMode;
 use crate::store::unreadable;
 
 /// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
 pub(crate) const FLUSH_BYTES: usize = 256 << 10;
 
-/// From this pipeline length on, a write to a key on disk gets no *probe*: the check whether it would change anything.
+/// From this pipeline length on, a write may get no *probe*: the check whether it would change anything.
 const LONG_PIPELINE: usize = 8;
+
+/// When the probes of a long pipeline have met a real write, this many long pipelines of the connection get none.
+const UNPROBED_PIPELINES: u8 = 15;
 
 /// A client's hang-up cancels an admin command only after this time. Most admin commands are quicker.
 const GRACE: Duration = Duration::from_millis(250);
@@ -78,69 +79,6 @@ impl<'c> PipelineRunner<'c> {
             stream,
             has_written: false.into(),
         }
-    }
-}
-
-/// A data command of a pipeline that has passed the gates.
-pub(crate) struct Passed<'r, 'p> {
-    pub(crate) entry: &'r RegistryEntry,
-    pub(crate) command: &'static DataCommand,
-    /// The position in `args` of the first argument after the command's name.
-    pub(crate) first: usize,
-    pub(crate) args: RequestArgs<'p>,
-}
-
-impl Passed<'_, '_> {
-    pub(super) fn call(&self) -> Call<'_> {
-        Call {
-            command: self.command,
-            args: &self.args,
-            first: self.first,
-        }
-    }
-
-    /// True if it cannot be answered as a read: a write without a probe, and not a script.
-    pub(super) fn must_write(&self) -> bool {
-        !self.call().may_only_read()
-    }
-
-    /// The command's timeout in milliseconds, 0 for ever. `None` if it does not block.
-    #[inline]
-    pub(crate) fn timeout_ms(&self) -> Option<u64> {
-        self.command.timeout_ms(&self.args)
-    }
-
-    pub(super) fn counts_keys(&self) -> bool {
-        self.command.traits.counts_keys
-    }
-}
-
-/// Consecutive data commands: nearly always one, or those of a pipeline.
-pub(super) type Row<'r, 'p> = SmallVec<[Passed<'r, 'p>; 1]>;
-
-/// A request after the gates, by the way in which it runs.
-pub(crate) enum Dispatch<'r, 'p> {
-    Data(Passed<'r, 'p>),
-    Session(
-        &'r RegistryEntry,
-        &'static SessionCommand,
-        usize,
-        RequestArgs<'p>,
-    ),
-    Admin(&'r RegistryEntry, &'static AdminCommand, RequestArgs<'p>),
-    Transaction(&'r RegistryEntry, Verb, RequestArgs<'p>),
-    Refused(CommandError, RequestArgs<'p>),
-    /// It waits while a pause of this mode lasts.
-    Paused(&'r RegistryEntry, PauseMode),
-}
-
-impl Dispatch<'_, '_> {
-    /// Whether this is CLIENT, with any subcommand.
-    fn is_about_client(&self) -> bool {
-        matches!(
-            self,
-            Dispatch::Session(entry, ..) | Dispatch::Admin(entry, ..) if entry.spec.name.starts_with("client")
-        )
     }
 }
 
@@ -225,6 +163,7 @@ impl<'c> PipelineRunner<'c> {
                     if region.needs_prefetch() && region.has_lease() {
                         Box::pin(region.prefetch(self.cold_keys(&region, &first, at))).await;
                     }
+                    let is_long_probe = self.begins_long_probe(&first, at);
                     let ReadProgress {
                         reads,
                         rest,
@@ -245,6 +184,9 @@ impl<'c> PipelineRunner<'c> {
                     } else if takes_long {
                         at = Box::pin(self.run_long(at, &rest[0])).await;
                     } else if !rest.is_empty() {
+                        if is_long_probe {
+                            self.session.unprobed_pipelines = UNPROBED_PIPELINES;
+                        }
                         at = self.run_batch(at, &rest).await;
                     }
                     continue;
@@ -319,20 +261,29 @@ impl<'c> PipelineRunner<'c> {
         self.take_messages();
     }
 
-    /// Whether a write goes to the log without a check whether it would change anything. The check may read the disk, which blocks this
-    /// thread, and a long pipeline shares an entry anyway.
+    /// Whether the request at `at` is a write with a probe, and begins a long pipeline. One real write among them needs an entry anyway.
     #[inline]
-    fn skips_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
-        let (regions, call) = (&self.shared.regions, first.call());
-        if self.pipeline.len() - at < LONG_PIPELINE || !regions.any(Region::may_be_cold) {
+    fn begins_long_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
+        self.pipeline.len() - at >= LONG_PIPELINE && first.call().probe().is_some()
+    }
+
+    /// Whether a write goes to the log without its probe, because that has lately been in vain, or would block this thread with the disk.
+    #[inline]
+    fn skips_probe(&mut self, first: &Passed<'_, '_>, at: usize) -> bool {
+        if !self.begins_long_probe(first, at) {
             return false;
         }
+        if self.session.unprobed_pipelines > 0 {
+            self.session.unprobed_pipelines -= 1;
+            return true;
+        }
+        let (regions, call) = (&self.shared.regions, first.call());
         let is_cold = |key| {
             regions
                 .of_call(call)
                 .is_some_and(|region| region.memory().is_cold(self.session.db, key))
         };
-        call.probe().is_some() && call.keys().any(is_cold)
+        regions.any(Region::may_be_cold) && call.keys().any(is_cold)
     }
 
     /// Resets CLIENT CACHING after the command or transaction that it applies to.
@@ -353,7 +304,7 @@ impl<'c> PipelineRunner<'c> {
 
     /// Runs consecutive data commands as one batch, on whichever node must run it. Returns the next position. The first commands, `passed`,
     /// have passed the gates already.
-    async fn run_batch(&mut self, from: usize, passed: &[Passed<'_, 'c>]) -> usize {
+    async fn run_batch(&mut self, from: usize, passed: &[Passed<'c, 'c>]) -> usize {
         let shared = self.shared;
         if let Some(value) = upload::position(shared, passed[0].call()) {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
@@ -451,7 +402,7 @@ impl<'c> PipelineRunner<'c> {
     }
 
     /// Runs `first`, which is a long read. Returns the next position.
-    async fn run_long(&mut self, at: usize, first: &Passed<'_, 'c>) -> usize {
+    async fn run_long(&mut self, at: usize, first: &Passed<'c, 'c>) -> usize {
         let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let mut builder = BatchBuilder::on(shared, 1);
@@ -479,7 +430,7 @@ impl<'c> PipelineRunner<'c> {
     fn batch(
         &self,
         from: usize,
-        passed: &[Passed<'_, 'c>],
+        passed: &[Passed<'c, 'c>],
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
     ) -> BatchBuilder {
         let shared = self.shared;
@@ -487,13 +438,15 @@ impl<'c> PipelineRunner<'c> {
         // SCRIPT and FUNCTION can change which code the later scripts name.
         let mut names_change = false;
         let mut long = LongFinder::new(&shared.regions, self.pipeline.len() - from);
+        let mut newest = None;
         for at in from..self.pipeline.len() {
-            let gated;
             let next = match passed.get(at - from) {
                 Some(next) => next,
                 None => {
-                    gated = gate(shared, self.session, self.pipeline.args(at));
-                    let Dispatch::Data(next) = &gated else { break };
+                    let next = newest.get_or_insert_with(|| passed[passed.len() - 1].name_only());
+                    if !self.pass_next(next, at) {
+                        break;
+                    }
                     next
                 }
             };
@@ -641,44 +594,6 @@ impl<'c> PipelineRunner<'c> {
         if !self.session.reply.settle() {
             self.out.truncate(mark);
         }
-    }
-}
-
-/// Passes a request through the [gates], and finds the way in which it runs.
-pub(crate) fn gate<'r, 'p>(
-    shared: &'r Shared,
-    session: &Session,
-    mut args: RequestArgs<'p>,
-) -> Dispatch<'r, 'p> {
-    let (entry, first) = match gates::pass(shared, session, &args) {
-        Ok(passed) => passed,
-        Err(error) => return Dispatch::Refused(error, args),
-    };
-    if let Some(mode) = pause::holds(shared, session, entry, &args) {
-        return Dispatch::Paused(entry, mode);
-    }
-    match entry.runs {
-        CommandHandler::Data(command) => {
-            if shared.registry.has_renamed() {
-                // The log and other nodes know it by its own name only.
-                let name = command.spec.name.split('|').next();
-                args[0] = name.unwrap_or_default().as_bytes();
-            }
-            if shared.store.cluster_enabled
-                && command.traits.spread == Spread::Everywhere(Cover::Scan)
-            {
-                args[1] = shared.regions.cursor_for(args[1], session.client.connected);
-            }
-            Dispatch::Data(Passed {
-                entry,
-                command,
-                first,
-                args,
-            })
-        }
-        CommandHandler::Session(command) => Dispatch::Session(entry, command, first, args),
-        CommandHandler::Admin(command) => Dispatch::Admin(entry, command, args),
-        CommandHandler::Transaction(command) => Dispatch::Transaction(entry, command.handler, args),
     }
 }
 

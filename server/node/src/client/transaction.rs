@@ -12,8 +12,9 @@ use resp::Writer;
 use storage::level::TRANSACTIONS;
 
 use super::builder::{self, BatchBuilder};
+use super::dispatch::{Dispatch, Passed, gate};
 use super::plan;
-use super::runner::{Dispatch, Passed, PipelineRunner, gate};
+use super::runner::PipelineRunner;
 use crate::region::Region;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
