@@ -1,4 +1,4 @@
-"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below 16 minutes on two cores."""
+"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below 20 minutes on two cores."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
