@@ -22,20 +22,29 @@ pub struct ProcessMemory {
 }
 
 /// Reads the CPU time used so far.
+pub fn cpu_times() -> CpuTimes {
+    let usage = usage(libc::RUSAGE_SELF);
+    CpuTimes {
+        user: duration(usage.ru_utime),
+        system: duration(usage.ru_stime),
+    }
+}
+
+/// The blocks that the calling thread has read from devices, and not from the page cache.
+pub(super) fn blocks_read_by_thread() -> libc::c_long {
+    usage(libc::RUSAGE_THREAD).ru_inblock
+}
+
 #[expect(
     unsafe_code,
     reason = "getrusage has no safe form in the standard library"
 )]
-pub fn cpu_times() -> CpuTimes {
+fn usage(who: libc::c_int) -> libc::rusage {
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
     // SAFETY: `usage` is valid for a write of an rusage; all zeroes is a valid one if the call fails.
-    let usage = unsafe {
-        libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
+    unsafe {
+        libc::getrusage(who, usage.as_mut_ptr());
         usage.assume_init()
-    };
-    CpuTimes {
-        user: duration(usage.ru_utime),
-        system: duration(usage.ru_stime),
     }
 }
 
