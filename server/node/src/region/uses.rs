@@ -25,7 +25,7 @@ use base::os::logging::Recurring;
 use bytes::{Bytes, BytesMut};
 use machine::framing;
 use parking_lot::Mutex;
-use storage::dataset::NotedUses;
+use storage::dataset::{NotedUses, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::sync::Notify;
@@ -198,6 +198,16 @@ fn request(gathered: &GatheredUses) -> Request {
     }
 }
 
+/// The database, the key and the uses in one command of a [`request`].
+fn decode(args: framing::Arguments<'_>) -> Option<(DbIndex, &[u8], u16)> {
+    match args[..] {
+        [&[db], &[low, high], key] if db < DB_COUNT => {
+            Some((DbIndex(db), key, u16::from_le_bytes([low, high])))
+        }
+        _ => None,
+    }
+}
+
 impl Region {
     /// Counts the uses that another node sends. Returns whether this node wants more.
     pub async fn count_uses(self: Arc<Self>, request: Request) -> bool {
@@ -213,15 +223,18 @@ async fn count(region: &Arc<Region>, commands: Bytes) {
     let region = Arc::clone(region);
     // It waits for the lock.
     let counted = tokio::task::spawn_blocking(move || {
-        let mut commands = framing::iter(&commands).map_while(Result::ok).peekable();
-        while commands.peek().is_some() {
+        let uses: Vec<_> = framing::iter(&commands)
+            .flatten()
+            .filter_map(decode)
+            .collect();
+        for some in uses.chunks(KEYS_PER_LOCK) {
             let (dataset, now_ms) = (region.memory(), region.store.time.now_ms());
-            for args in commands.by_ref().take(KEYS_PER_LOCK) {
-                if let [&[db], &[low, high], key] = args[..]
-                    && db < DB_COUNT
-                {
-                    let times = u16::from_le_bytes([low, high]);
-                    dataset.count_uses(DbIndex(db), key, times, now_ms, region.store.random());
+            for window in some.chunks(WARM_KEYS) {
+                // Nearly all keys are in one database. Prefetching a wrong key does no harm.
+                let view = dataset.view(window[0].0, now_ms);
+                view.warm(window.iter().map(|(_, key, _)| *key));
+                for &(db, key, times) in window {
+                    dataset.count_uses(db, key, times, now_ms, region.store.random());
                 }
             }
         }
