@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
-use commands::spec::DataCommand;
+use commands::spec::{DataCommand, Group};
 use machine::{Call, Machine, Ran, ReadEffects, framing, protocol};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
-use storage::dataset::{Dataset, DatasetOptions, KeyEvent};
+use storage::dataset::{ChangeSet, Dataset, DatasetOptions, KeyEvent, MISSED, PrivateDataset};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
@@ -26,6 +26,55 @@ pub(crate) enum Mode {
     Direct,
     /// Reads travel in entries too; a checkpoint to the LSM engine and a reopening come between commands.
     Reopened,
+    /// Every command runs on a private data set, and the leader gets its change set. With `is_cold`, it is reopened as above.
+    Private { is_cold: bool },
+}
+
+impl Mode {
+    fn reopens(self) -> bool {
+        matches!(self, Self::Reopened | Self::Private { is_cold: true })
+    }
+}
+
+/// Executes an entry on a private data set over `region`. Returns the replies and the changes, or `None` if a transaction across Regions
+/// cannot have its commands.
+pub(super) fn run_privately(
+    region: &Arc<RwLock<Dataset>>,
+    entry: &RaftCmdRequest,
+) -> Option<(Vec<Bytes>, ChangeSet)> {
+    let changes_catalog =
+        |call: Call<'_>| call.command.spec.group == Group::Scripting && !call.runs_script();
+    if entry
+        .requests
+        .iter()
+        .any(|it| Call::any(it, changes_catalog))
+    {
+        return None;
+    }
+    let private = PrivateDataset::over(region).unwrap();
+    let index = LogIndex(private.dataset().read().apply_state().applied_index).next();
+    let replies = apply(
+        private.dataset(),
+        index,
+        &entry.encode_to_vec().into(),
+        true,
+    );
+    Some((replies, private.into_changes().unwrap()?))
+}
+
+fn apply(
+    dataset: &Arc<RwLock<Dataset>>,
+    index: LogIndex,
+    entry: &Bytes,
+    answer: bool,
+) -> Vec<Bytes> {
+    let machine = Machine::new(dataset.clone());
+    let responses = machine.apply(&mut dataset.write(), index, Term(1), entry, answer);
+    responses
+        .unwrap()
+        .into_iter()
+        .map(|it| it.replies)
+        .collect()
 }
 
 /// One replica.
@@ -49,16 +98,17 @@ impl Replica {
         }
     }
 
-    fn apply(&self, index: LogIndex, entry: &Bytes, answer: bool) -> Vec<Bytes> {
-        let machine = Machine::new(self.dataset.clone());
+    /// Applies a change set, and loads the collections that it has brought.
+    fn release(&self, index: LogIndex, now_ms: u64, changes: &ChangeSet) {
         let mut dataset = self.dataset.write();
-        let responses = machine
-            .apply(&mut dataset, index, Term(1), entry, answer)
-            .unwrap();
-        responses
-            .into_iter()
-            .map(|response| response.replies)
-            .collect()
+        let mut txn = dataset.begin(index, Term(1), now_ms, 0);
+        txn.raise_level(level::NEWEST).unwrap();
+        txn.apply_changes(changes).unwrap();
+        drop(txn);
+        while let Some(load) = dataset.next_load().unwrap() {
+            let loaded = load.read(|_| ()).unwrap().expect("it fits");
+            dataset.admit_loaded(loaded).unwrap();
+        }
     }
 
     /// Makes everything durable, forgets it, and opens it again.
@@ -78,6 +128,7 @@ pub(crate) struct Cluster {
     follower: Replica,
     mode: Mode,
     index: LogIndex,
+    events: Vec<KeyEvent>,
     /// What the leader's clock shows, in milliseconds of Unix time.
     pub(crate) now_ms: u64,
     /// The database of the connection.
@@ -89,15 +140,16 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// An empty one; the LSM engine works in `dir`.
     pub(crate) fn new(mode: Mode, dir: &Path) -> Self {
-        let engine: Arc<dyn Engine> = match mode {
-            Mode::Direct => MemoryEngine::new(),
-            Mode::Reopened => Arc::new(LsmEngine::open(dir, LsmOptions::kv()).unwrap()),
+        let engine: Arc<dyn Engine> = match mode.reopens() {
+            false => MemoryEngine::new(),
+            true => Arc::new(LsmEngine::open(dir, LsmOptions::kv()).unwrap()),
         };
         Self {
             leader: Replica::open(engine),
             follower: Replica::open(MemoryEngine::new()),
             mode,
             index: LogIndex(0),
+            events: Vec::new(),
             now_ms: 1_700_000_000_000,
             db: 0,
             protocol: 2,
@@ -140,7 +192,7 @@ impl Cluster {
             let after = self.leader.dataset.read().digest().unwrap();
             assert_eq!(after, digest, "{:?} was to change nothing", args);
         }
-        if self.mode == Mode::Reopened {
+        if self.mode.reopens() {
             self.leader.reopen();
         }
         only_frame(&replies)
@@ -184,18 +236,31 @@ impl Cluster {
             seed,
             ..Default::default()
         });
+        let is_private = matches!(self.mode, Mode::Private { .. }) && !entry.requests.is_empty();
+        let ran = is_private.then(|| run_privately(&self.leader.dataset, &entry));
         let entry = Bytes::from(entry.encode_to_vec());
         assert!(
-            self.follower.apply(self.index, &entry, false).is_empty(),
+            apply(&self.follower.dataset, self.index, &entry, false).is_empty(),
             "nobody waits at the follower"
         );
-        let replies = self.leader.apply(self.index, &entry, true);
+        let replies = match ran.flatten() {
+            Some((replies, changes)) => {
+                self.leader.release(self.index, self.now_ms, &changes);
+                replies
+            }
+            None => apply(&self.leader.dataset, self.index, &entry, true),
+        };
         self.check();
         replies
     }
 
-    /// Both replicas have the same state.
-    fn check(&self) {
+    /// Both replicas have the same state, and had the same events.
+    fn check(&mut self) {
+        let [mut of_leader, mut events] =
+            [&self.leader, &self.follower].map(|it| it.dataset.write().take_events());
+        of_leader.retain(|event| event.kind != MISSED);
+        assert_eq!(of_leader, events, "in entry {}", self.index);
+        self.events.append(&mut events);
         let digest = |replica: &Replica| replica.dataset.read().digest().unwrap();
         assert_eq!(
             digest(&self.leader),
@@ -207,7 +272,7 @@ impl Cluster {
 
     /// What happened to keys since the last call.
     pub(crate) fn take_events(&mut self) -> Vec<KeyEvent> {
-        self.follower.dataset.write().take_events()
+        std::mem::take(&mut self.events)
     }
 }
 

@@ -120,12 +120,28 @@ fn scripts_on_memory() {
     }
 }
 
-#[test]
-fn scripts_across_checkpoints_and_reopenings_of_the_lsm_engine() {
+/// Runs the scripts that do not depend on what is in memory.
+fn run_anywhere(mode: Mode) {
     for path in scripts()
         .iter()
         .filter(|path| !name(path).starts_with("memory_"))
     {
-        goldenscript::run(&mut Script::new(Mode::Reopened), path).unwrap();
+        println!("{}", name(path));
+        goldenscript::run(&mut Script::new(mode), path).unwrap();
     }
+}
+
+#[test]
+fn scripts_across_checkpoints_and_reopenings_of_the_lsm_engine() {
+    run_anywhere(Mode::Reopened);
+}
+
+#[test]
+fn scripts_on_private_data_sets_over_memory() {
+    run_anywhere(Mode::Private { is_cold: false });
+}
+
+#[test]
+fn scripts_on_private_data_sets_over_cold_keys() {
+    run_anywhere(Mode::Private { is_cold: true });
 }

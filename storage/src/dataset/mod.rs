@@ -33,6 +33,7 @@
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
+//! | `private` | a data set on which transactions run in a Region's place; `held` (the Region as its disk) |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
 mod catalog;
@@ -42,6 +43,7 @@ mod cold;
 mod format;
 mod memory;
 mod object;
+mod private;
 mod sharded;
 mod stats;
 mod txn;
@@ -84,10 +86,11 @@ pub use memory::database::Garbage;
 pub use memory::evict::{Chooser, EvictionPolicy, Victim};
 pub use memory::headroom::{Headroom, StoreMemory};
 pub use object::Object;
+pub use private::PrivateDataset;
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
 pub use stats::{DatasetStats, Lookups};
-pub use txn::{Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
+pub use txn::{ChangeSet, Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
 pub use unlocked::large_slots::LargeSlots;
 pub use unlocked::read_snapshot::ReadSnapshot;
 pub use unlocked::speculation::{Speculation, TargetKey};

@@ -1,6 +1,7 @@
 //! Writes: the execution of one log entry.
 
 mod arrival;
+mod change_set;
 mod collections;
 mod fields;
 mod keyspace;
@@ -19,6 +20,7 @@ mod upload;
 
 use std::sync::Arc;
 
+pub use self::change_set::ChangeSet;
 pub use self::too_large::SourceKey;
 use super::Dataset;
 use super::catalog::programs::{Digest, Program};

@@ -3,10 +3,8 @@
 //!
 //! `MOVE_SEEDS=100..900` runs other seeds.
 
-mod load;
-mod replica;
-
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::BytesMut;
 use machine::{Call, Reach, framing};
@@ -15,18 +13,17 @@ use ops::sharding::mover::Mover;
 use prost::Message;
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
-use storage::level;
-use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHeader};
+use storage::proto::command::{DeleteExpired, Request};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Move, MovedKey, ShardCommandResult, SlotRange};
 use storage::shard::Slots;
-use storage::types::{Kind, Limits};
+use storage::types::Kind;
 
-use self::load::{Load, TAGS};
-use self::replica::Replica;
+use super::load::{self, Load, TAGS, comparable, entry, seeds};
 use super::random::{Arguments, text};
+use super::replica::Replica;
 
-const SEEDS: &str = "0..18";
+const SEEDS: Range<u64> = 0..18;
 const MOVES: usize = 8;
 const REGIONS: usize = 3;
 
@@ -48,20 +45,6 @@ struct Trial {
 
 fn id(at: usize) -> RegionId {
     RegionId(at as u64 + 1)
-}
-
-/// The lines of a reply, without what depends on whether a collection was loaded from disk.
-fn comparable(command: &str, reply: &[u8]) -> Vec<String> {
-    let mut lines: Vec<_> = reply
-        .split(|byte| *byte == b'\n')
-        .map(|line| line.escape_ascii().to_string())
-        .collect();
-    match command.split(' ').next().unwrap() {
-        "HGETALL" | "HKEYS" | "HVALS" | "SMEMBERS" | "SUNION" | "SINTER" | "SDIFF" => lines.sort(),
-        "HRANDFIELD" | "SRANDMEMBER" | "ZRANDMEMBER" | "DUMP" => lines.clear(),
-        _ => {}
-    }
-    lines
 }
 
 impl Trial {
@@ -102,37 +85,15 @@ impl Trial {
         trial
     }
 
-    fn entry(&self, requests: Vec<Request>) -> RaftCmdRequest {
-        // Collections of a few elements are large.
-        let limits = Limits {
-            hash_max_listpack_entries: 6,
-            set_max_intset_entries: 6,
-            set_max_listpack_entries: 6,
-            zset_max_listpack_entries: 6,
-            list_max_listpack_size: 4,
-            stream_node_max_entries: 3,
-            ..Limits::default()
-        };
-        let header = RequestHeader {
-            now_ms: self.now_ms,
-            seed: self.now_ms,
-            limits: Some(limits.into()),
-            ..RequestHeader::default()
-        };
-        RaftCmdRequest {
-            header: Some(header),
-            raise_level: level::NEWEST.0,
-            requests,
-            ..RaftCmdRequest::default()
-        }
-    }
-
     fn apply_shard_command(&mut self, region: RegionId, action: Action) -> ShardCommandResult {
-        let entry = self.entry(vec![shard_request(
-            region,
-            action,
-            self.regions[0].machine.shard().map().revision,
-        )]);
+        let entry = entry(
+            self.now_ms,
+            vec![shard_request(
+                region,
+                action,
+                self.regions[0].machine.shard().map().revision,
+            )],
+        );
         ShardCommandResult::decode(
             self.regions[region.get() as usize - 1]
                 .append(&entry)
@@ -178,7 +139,7 @@ impl Trial {
                 slots,
                 ..Request::default()
             };
-            let entry = self.entry(vec![request]);
+            let entry = entry(self.now_ms, vec![request]);
             (
                 self.regions[at].append(&entry).replies,
                 self.reference.append(&entry).replies,
@@ -201,7 +162,10 @@ impl Trial {
 
     /// Active expiry. The reference removes only what the Region may.
     fn expire(&mut self, at: usize) {
-        let (mut entry, shard) = (self.entry(Vec::new()), self.regions[at].machine.shard());
+        let (mut entry, shard) = (
+            entry(self.now_ms, Vec::new()),
+            self.regions[at].machine.shard(),
+        );
         let mut keys = self.regions[at].machine.change().expired(self.now_ms, 100);
         entry.delete_expired = Some(DeleteExpired { keys: keys.clone() });
         self.regions[at].append(&entry);
@@ -355,11 +319,8 @@ fn run(seed: u64) -> BTreeSet<String> {
 
 #[test]
 fn data_that_moves_stays_equal_to_data_that_does_not() {
-    let seeds = std::env::var("MOVE_SEEDS").unwrap_or(SEEDS.to_owned());
-    let (first, end) = seeds.split_once("..").expect("MOVE_SEEDS=FIRST..END");
-    let carried: BTreeSet<_> = (first.parse().unwrap()..end.parse().unwrap())
-        .flat_map(run)
-        .collect();
+    let seeds = seeds("MOVE_SEEDS", SEEDS);
+    let carried: BTreeSet<_> = seeds.clone().flat_map(run).collect();
     for what in CARRIED.split(", ").filter(|_| seeds == SEEDS) {
         assert!(
             carried.contains(what),

@@ -45,6 +45,7 @@ impl Program {
     }
 }
 
+#[derive(Clone)]
 struct Script {
     program: Arc<Program>,
     /// The sequence number of a script that was only run. `None` for a loaded script, which is never evicted.
@@ -52,7 +53,7 @@ struct Script {
 }
 
 /// All scripts and libraries.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Programs {
     scripts: BTreeMap<Digest, Script>,
     /// The scripts that may be evicted, oldest first.

@@ -133,7 +133,7 @@ impl Reader for PendingCopy {
 }
 
 /// Moves an engine key from one collection to another. Order records and range ends keep their offset from the incarnation.
-fn relocate(key: &[u8], from: ElementPlace, to: ElementPlace) -> Vec<u8> {
+pub(crate) fn relocate(key: &[u8], from: ElementPlace, to: ElementPlace) -> Vec<u8> {
     let (prefix, element) = key.split_at(ELEMENTS_PREFIX_BYTES);
     debug_assert!((&from.prefix()[..]..=&from.end_of_all()[..]).contains(&prefix));
     let own = prefix.last_chunk().copied().map_or(0, u64::from_be_bytes);

@@ -24,6 +24,7 @@ use crate::dataset::memory::collection::LargeValue;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 use crate::ids::{DbIndex, LogIndex};
+use crate::proto::shard::MovedKey;
 use crate::types::{Kind, Layout, Limits};
 use crate::{Result, level};
 
@@ -171,9 +172,27 @@ fn read_records(
 }
 
 impl Loaded {
-    /// Applies the changes to the collection, in the order that `Large::set_record` requires.
-    pub fn catch_up(&mut self, ChangedElements(changes): &ChangedElements) -> Result<()> {
-        let object = &mut self.object;
+    /// Applies the changes to the collection.
+    pub fn catch_up(&mut self, changes: &ChangedElements) -> Result<()> {
+        changes.apply_to(&mut self.object)
+    }
+}
+
+impl ChangedElements {
+    /// The changes that an export has for the collection at `place`. `None` if a long element is deleted: its truncated key cannot name it.
+    pub(crate) fn of_moved(place: ElementPlace, moved: &MovedKey) -> Option<Self> {
+        let elements = moved.elements.iter().filter(|it| !it.is_expiry);
+        let changes = elements.map(|it| {
+            let key = Bytes::from([&place.prefix()[..], &it.key].concat());
+            let is_named = it.record.is_some() || !RecordKey::of_element(&key)?.is_cut();
+            is_named.then(|| (key, it.record.clone()))
+        });
+        changes.collect::<Option<_>>().map(Self)
+    }
+
+    /// Applies them in the order that `Large::set_record` requires.
+    pub(crate) fn apply_to(&self, object: &mut LargeValue) -> Result<()> {
+        let Self(changes) = self;
         let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
         for (key, _) in gone {
             object.set_record(&key.slice(ELEMENTS_PREFIX_BYTES..), None)?;

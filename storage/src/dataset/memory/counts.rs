@@ -11,6 +11,7 @@ const CHUNK_SLOTS: usize = 128;
 pub(crate) const CHUNKS: usize = SLOT_COUNT as usize / CHUNK_SLOTS;
 
 /// Keys per slot, with sums.
+#[derive(Clone)]
 pub(crate) struct SlotCounts {
     per_slot: Vec<u32>,
     per_chunk: [u64; CHUNKS],

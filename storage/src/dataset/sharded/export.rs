@@ -13,7 +13,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::copies::CopySnapshot;
 use crate::dataset::checkpoint::write_set::Departures;
@@ -27,7 +26,8 @@ use crate::engine::Reader;
 use crate::ids::{DB_COUNT, Slot};
 use crate::proto::shard::{MovedElement, MovedKey};
 use crate::shard::Slots;
-use crate::types::Kind;
+use crate::types::{Encoding, Kind};
+use crate::{Error, Result};
 
 /// The bytes that a record counts in a chunk besides its own, for the work that it causes.
 const RECORD_BYTES: usize = 160;
@@ -94,10 +94,16 @@ pub struct Export {
     /// The engine key of the last change that was taken.
     last_change: Vec<u8>,
     copying: Option<Copying>,
-    /// The collections that the target has, by the engine keys of their own records.
-    places: BTreeMap<Vec<u8>, ElementPlace>,
-    /// The long keys that the target has. Their truncated engine keys cannot name them.
-    long_keys: BTreeMap<(PhysicalDb, Position), BTreeSet<Vec<u8>>>,
+    known: KnownKeys,
+}
+
+/// What an export must know of the keys that its target has.
+#[derive(Clone, Default)]
+pub(crate) struct KnownKeys {
+    /// The large collections, by the engine keys of their own records.
+    pub(crate) places: BTreeMap<Vec<u8>, ElementPlace>,
+    /// The long keys. Their truncated engine keys cannot name them.
+    pub(crate) long_keys: BTreeMap<(PhysicalDb, Position), BTreeSet<Vec<u8>>>,
 }
 
 /// A large collection whose elements are being sent from a snapshot.
@@ -119,14 +125,8 @@ impl Dataset {
         let departures = Arc::new(Mutex::new(Departures::of(slots)));
         self.note_departures(Some(&departures));
         Some(Export {
-            departures,
             unvisited,
-            visited_keys: 0,
-            due: VecDeque::new(),
-            last_change: Vec::new(),
-            copying: None,
-            places: BTreeMap::new(),
-            long_keys: BTreeMap::new(),
+            ..Export::of_changes(departures, KnownKeys::default())
         })
     }
 
@@ -138,6 +138,19 @@ impl Dataset {
 }
 
 impl Export {
+    /// An export of only the changes that `departures` notes.
+    pub(crate) fn of_changes(departures: Arc<Mutex<Departures>>, known: KnownKeys) -> Self {
+        Self {
+            departures,
+            unvisited: VecDeque::new(),
+            visited_keys: 0,
+            due: VecDeque::new(),
+            last_change: Vec::new(),
+            copying: None,
+            known,
+        }
+    }
+
     /// The number of keys that the pass has copied completely so far.
     pub fn copied_keys(&self) -> u64 {
         self.visited_keys
@@ -247,7 +260,11 @@ impl Export {
             self.due.push_back((db, rest.to_vec()));
             return Ok(());
         }
-        let mut keys = self.long_keys.remove(&(db, position)).unwrap_or_default();
+        let mut keys = self
+            .known
+            .long_keys
+            .remove(&(db, position))
+            .unwrap_or_default();
         let range = Range::of_names(db, position, position.hash);
         walk::for_each(dataset, range, |found| {
             keys.insert(found.key.into_owned());
@@ -267,7 +284,8 @@ impl Export {
         let record_key = RecordKey::new(&dataset.hasher, db, dataset.hasher.position(key), key);
         let (head, place) = read(dataset, db, record_key.position, key)?;
         if record_key.is_cut() && head.payload.is_some() {
-            self.long_keys
+            self.known
+                .long_keys
                 .entry((db, record_key.position))
                 .or_default()
                 .insert(key.to_vec());
@@ -275,6 +293,7 @@ impl Export {
         let (engine_key, mut departures) = (record_key.to_vec(), self.departures.lock());
         // After a RENAME, the place may be tracked for another key.
         let sent = self
+            .known
             .places
             .remove(&engine_key)
             .filter(|sent| departures.follows(*sent, &engine_key));
@@ -285,7 +304,7 @@ impl Export {
             chunk.push(head);
             return Ok(());
         };
-        self.places.insert(engine_key.clone(), place);
+        self.known.places.insert(engine_key.clone(), place);
         if sent == Some(place) {
             chunk.push(MovedKey {
                 goes_on: true,
@@ -352,7 +371,7 @@ fn send_changes(
 }
 
 /// A key as it is now, even if it has expired, and the place of its elements if it is large.
-fn read(
+pub(crate) fn read(
     dataset: &Dataset,
     db: PhysicalDb,
     at: Position,
@@ -383,6 +402,18 @@ fn read(
         None => object.payload(),
     };
     Ok((moved(name, &object, payload), place))
+}
+
+/// The type and the encoding of a key that has a payload.
+pub(crate) fn type_of(moved: &MovedKey) -> Result<(Kind, Encoding)> {
+    let kind = Kind::from_code(moved.kind as u8).ok_or_else(|| malformed("no such type"))?;
+    let encoding = Encoding::from_code(kind, moved.encoding as u8);
+    Ok((kind, encoding.ok_or_else(|| malformed("no such encoding"))?))
+}
+
+/// The error for a key that no export has made.
+pub(crate) fn malformed(what: &str) -> Error {
+    Error::corrupt("piece of a move", what)
 }
 
 /// A key with only its name. Without a payload, it means that the key is deleted.

@@ -6,47 +6,59 @@ use std::ops::ControlFlow;
 
 use super::Txn;
 use super::transfer::{Outline, TransferDestination};
+use crate::Result;
 use crate::dataset::cold::DiskPosition;
 use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::entry::Flat;
+use crate::dataset::sharded::export::{malformed, type_of};
 use crate::ids::{DB_COUNT, DbIndex};
 use crate::proto::shard::{MovedElement, MovedKey};
-use crate::types::{Encoding, Kind};
-use crate::{Error, Result};
-
-fn malformed(what: &str) -> Error {
-    Error::corrupt("piece of a move", what)
-}
+use crate::types::Kind;
 
 impl Txn<'_> {
     /// Copies a key from the move's source. A large collection gets only records, because it is incomplete until the last chunk.
     pub(super) fn arrive(&mut self, moved: &MovedKey) -> Result<()> {
-        let db = u8::try_from(moved.db)
-            .ok()
-            .filter(|db| *db < DB_COUNT)
-            .ok_or_else(|| malformed("no such database"))?;
-        let (db, key) = (self.dataset.physical(DbIndex(db)), &moved.key[..]);
-        let to = TransferDestination {
-            db,
-            at: self.position(key),
-            key,
-        };
+        let to = self.destination(moved)?;
         assert!(
             !self.dataset.owns(to.at.slot),
             "a move brings a key of slot {}, which is here already",
             to.at.slot
         );
+        self.write_moved(to, moved)
+    }
+
+    /// Where a key of an export belongs.
+    pub(super) fn destination<'k>(
+        &mut self,
+        moved: &'k MovedKey,
+    ) -> Result<TransferDestination<'k>> {
+        let db = u8::try_from(moved.db)
+            .ok()
+            .filter(|db| *db < DB_COUNT)
+            .ok_or_else(|| malformed("no such database"))?;
+        Ok(TransferDestination {
+            db: self.dataset.physical(DbIndex(db)),
+            at: self.position(&moved.key),
+            key: &moved.key,
+        })
+    }
+
+    /// Writes a key of an export. A collection that `goes_on` must not be in memory.
+    pub(super) fn write_moved(
+        &mut self,
+        to: TransferDestination<'_>,
+        moved: &MovedKey,
+    ) -> Result<()> {
+        let (db, key) = (to.db, to.key);
         if !moved.goes_on {
             self.erase_unseen(db, to.at, key)?;
         }
         let Some(payload) = &moved.payload else {
             return Ok(());
         };
-        let kind = Kind::from_code(moved.kind as u8).ok_or_else(|| malformed("no such type"))?;
-        let encoding = Encoding::from_code(kind, moved.encoding as u8)
-            .ok_or_else(|| malformed("no such encoding"))?;
+        let (kind, encoding) = type_of(moved)?;
         let expire_at_ms = moved.expire_at_ms;
         if encoding.is_flat() {
             let parts = Flat {
@@ -62,18 +74,28 @@ impl Txn<'_> {
             return Ok(());
         }
         let place = self.place_of_arrival(to, moved)?;
+        let outline = self.put_moved_elements(place, moved)?;
+        self.write_cold(to, &outline);
+        Ok(())
+    }
+
+    /// Writes the element records of a large collection. Returns the rest of it.
+    pub(super) fn put_moved_elements(
+        &mut self,
+        place: ElementPlace,
+        moved: &MovedKey,
+    ) -> Result<Outline> {
+        let (kind, encoding) = type_of(moved)?;
         for element in &moved.elements {
             self.put_element(place, kind, element)?;
         }
-        let outline = Outline {
+        Ok(Outline {
             kind,
             encoding,
-            expire_at_ms,
+            expire_at_ms: moved.expire_at_ms,
             place,
-            meta: payload.to_vec(),
-        };
-        self.write_cold(to, &outline);
-        Ok(())
+            meta: moved.payload.as_deref().unwrap_or_default().to_vec(),
+        })
     }
 
     /// Counts an arriving large collection, and returns the place for its elements.
@@ -110,7 +132,11 @@ impl Txn<'_> {
             .ok_or_else(|| malformed("an element without a hash"))?;
         let has_score = kind == Kind::ZSet;
         let old = match has_score && element.is_change {
-            true => self.dataset.layers(place.db).get(&key)?,
+            true => self
+                .dataset
+                .layers(place.db)
+                .of_collection(place)
+                .get(&key)?,
             false => None,
         };
         let write_set = &mut self.dataset.database_mut(place.db).write_set;

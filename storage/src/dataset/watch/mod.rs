@@ -149,6 +149,21 @@ impl RecentChanges {
         self.changes.iter().map(happened).collect()
     }
 
+    /// The changes of keys, if the list has all of them after the entry `since`, and no others.
+    pub(super) fn all_after(&self, since: LogIndex) -> Option<Vec<(DbIndex, Position, Happened)>> {
+        let decode = |&(_, change): &(LogIndex, KeyChange)| {
+            let db = DbIndex((change.place() >> PLACE_BITS) as u8);
+            let at = Position::from_cursor(change.place() % (1 << PLACE_BITS))?;
+            let mut kinds = [Happened::Written, Happened::Deleted].into_iter();
+            Some((
+                db,
+                at,
+                kinds.find(|it| change == KeyChange::new(db, at, *it))?,
+            ))
+        };
+        (self.known_since == since).then(|| self.changes.iter().map(decode).collect())?
+    }
+
     fn has_changed(&self, since: LogIndex, place: u64, was_there: bool) -> bool {
         let newer = self.changes.iter().rev();
         since < self.known_since

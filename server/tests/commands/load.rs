@@ -1,8 +1,13 @@
 //! Commands that build and change values of every type, on few keys.
 
+use std::ops::Range;
+
 use machine::Call;
 use proptest::prelude::{BoxedStrategy, Rng, Strategy};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use storage::level;
+use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
+use storage::types::Limits;
 
 use crate::commands::random::{self, Arguments};
 
@@ -130,4 +135,52 @@ pub(super) fn name(letter: char, number: usize) -> String {
         "{letter}{}{number}",
         "_".repeat(if number % 8 == 2 { PADDING_BYTES } else { 0 })
     )
+}
+
+/// An entry with these requests.
+pub(super) fn entry(now_ms: u64, requests: Vec<Request>) -> RaftCmdRequest {
+    // Collections of a few elements are large.
+    let limits = Limits {
+        hash_max_listpack_entries: 6,
+        set_max_intset_entries: 6,
+        set_max_listpack_entries: 6,
+        zset_max_listpack_entries: 6,
+        list_max_listpack_size: 4,
+        stream_node_max_entries: 3,
+        ..Limits::default()
+    };
+    let header = RequestHeader {
+        now_ms,
+        seed: now_ms,
+        limits: Some(limits.into()),
+        ..RequestHeader::default()
+    };
+    RaftCmdRequest {
+        header: Some(header),
+        raise_level: level::NEWEST.0,
+        requests,
+        ..RaftCmdRequest::default()
+    }
+}
+
+/// The lines of a reply, without what depends on whether a collection was loaded from disk.
+pub(super) fn comparable(command: &str, reply: &[u8]) -> Vec<String> {
+    let mut lines: Vec<_> = reply
+        .split(|byte| *byte == b'\n')
+        .map(|line| line.escape_ascii().to_string())
+        .collect();
+    match command.split(' ').next().unwrap() {
+        "HGETALL" | "HKEYS" | "HVALS" | "SMEMBERS" | "SUNION" | "SINTER" | "SDIFF" => lines.sort(),
+        "HRANDFIELD" | "SRANDMEMBER" | "ZRANDMEMBER" | "DUMP" => lines.clear(),
+        _ => {}
+    }
+    lines
+}
+
+/// The seeds that an environment variable names as `FIRST..END`, or else the usual ones.
+pub(super) fn seeds(variable: &str, usual: Range<u64>) -> Range<u64> {
+    std::env::var(variable).map_or(usual, |seeds| {
+        let (first, end) = seeds.split_once("..").expect("FIRST..END");
+        first.parse().unwrap()..end.parse().unwrap()
+    })
 }

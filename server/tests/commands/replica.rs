@@ -7,7 +7,7 @@ use machine::{Call, Machine, Ran, ReadEffects};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Protocol, Writer};
-use storage::dataset::{Checkpoint, Dataset, DatasetOptions};
+use storage::dataset::{ChangeSet, Checkpoint, Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse};
@@ -46,8 +46,22 @@ impl Replica {
 
     /// The response to the entry's last request.
     pub(super) fn append(&mut self, entry: &RaftCmdRequest) -> RaftCmdResponse {
+        self.append_all(entry).pop().unwrap_or_default()
+    }
+
+    pub(super) fn append_all(&mut self, entry: &RaftCmdRequest) -> Vec<RaftCmdResponse> {
         self.log.push(entry.encode_to_vec().into());
-        self.execute(self.log.len()).pop().unwrap_or_default()
+        self.execute(self.log.len())
+    }
+
+    /// Applies a change set in place of an entry. A restart cannot replay it, so a checkpoint must come first.
+    pub(super) fn release(&mut self, now_ms: u64, changes: &ChangeSet) {
+        self.log.push(Bytes::new());
+        let (index, mut dataset) = (LogIndex(self.log.len() as u64), self.machine.change());
+        dataset
+            .begin(index, Term(1), now_ms, 0)
+            .apply_changes(changes)
+            .unwrap();
     }
 
     fn execute(&self, index: usize) -> Vec<RaftCmdResponse> {

@@ -1,0 +1,197 @@
+//! Batches of commands run on private data sets, and their change sets go to a Region. A data set that executes the same entries itself
+//! must have the same replies, events, digests and answers to WATCH.
+//!
+//! `PRIVATE_SEEDS=100..900` runs other seeds.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use machine::{Call, framing};
+use storage::dataset::{ChangeSet, Dataset, MISSED};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex};
+use storage::proto::command::{RaftCmdRequest, Request, WatchedKey};
+use storage::types::Kind;
+
+use super::cluster::run_privately;
+use super::load::{Load, comparable, entry, seeds};
+use super::random::{Arguments, text};
+use super::replica::Replica;
+
+const SEEDS: Range<u64> = 0..18;
+const BATCHES: usize = 120;
+
+/// The collections whose elements the usual seeds must change in place, or the test shows little.
+const CHANGED: &str = "Bloom Hash List Set Stream String ZSet";
+
+struct Trial {
+    load: Load,
+    region: Replica,
+    reference: Replica,
+    now_ms: u64,
+    changed: BTreeSet<String>,
+}
+
+fn request(db: u8, command: &Arguments) -> Request {
+    let mut commands = BytesMut::new();
+    framing::push(
+        &mut commands,
+        &Vec::from_iter(command.iter().map(Vec::as_slice)),
+    );
+    Request {
+        db: db.into(),
+        protocol: 2,
+        commands: commands.freeze(),
+        ..Request::default()
+    }
+}
+
+impl Trial {
+    fn new(seed: u64) -> Self {
+        let mut trial = Self {
+            load: Load::new(seed),
+            region: Replica::new(FIRST_REGION),
+            reference: Replica::new(FIRST_REGION),
+            now_ms: 1_700_000_000_000,
+            changed: BTreeSet::new(),
+        };
+        // The Region's physical databases then differ from the logical ones.
+        trial.directly(vec![request(
+            0,
+            &vec![b"SWAPDB".into(), b"0".into(), b"7".into()],
+        )]);
+        trial
+    }
+
+    fn commands(&mut self, most: usize) -> Vec<(u8, Arguments)> {
+        self.now_ms += self.load.below(100) as u64;
+        let count = 1 + self.load.below(most);
+        let command = |_| {
+            (
+                u8::from(self.load.below(5) == 0),
+                self.load.command(Some("x")),
+            )
+        };
+        (0..count).map(command).collect()
+    }
+
+    fn directly(&mut self, requests: Vec<Request>) {
+        let entry = entry(self.now_ms, requests);
+        self.region.append(&entry);
+        self.reference.append(&entry);
+    }
+
+    /// The keys of these commands, as a client would watch them now.
+    fn watch(&self, commands: &[(u8, Arguments)]) -> (Vec<WatchedKey>, LogIndex) {
+        let (dataset, mut keys) = (self.reference.machine.dataset().read(), Vec::new());
+        for (db, command) in commands {
+            let args = Vec::from_iter(command.iter().map(Vec::as_slice));
+            let watched = |key| dataset.watched(DbIndex(*db), key, self.now_ms).unwrap();
+            keys.extend(Call::find(&args).unwrap().keys().map(watched));
+        }
+        (keys, LogIndex(dataset.apply_state().applied_index))
+    }
+
+    fn privately(&mut self, commands: &[(u8, Arguments)]) {
+        let requests = commands.iter().map(|(db, command)| request(*db, command));
+        let entry = entry(self.now_ms, requests.collect());
+        let (keys, since) = self.watch(commands);
+        for replica in [&self.region, &self.reference] {
+            replica.machine.change().record_events(true);
+            replica.machine.change().record_fields(true);
+        }
+        let Some((replies, changes)) = run_privately(self.region.machine.dataset(), &entry) else {
+            return self.directly(entry.requests);
+        };
+        self.note(&changes);
+        self.region.release(self.now_ms, &changes);
+        self.compare_replies(commands, &entry, &replies);
+        let state = |dataset: &mut Dataset| {
+            let is_changed =
+                |key| dataset.may_have_changed(std::slice::from_ref(key), since, self.now_ms);
+            let watched = Vec::from_iter(keys.iter().map(is_changed));
+            let mut events = dataset.take_events();
+            events.retain(|event| event.kind != MISSED);
+            // A cold hash names its expired fields in another order.
+            events.iter_mut().for_each(|event| event.fields.sort());
+            let stats = dataset.stats();
+            (
+                watched,
+                events,
+                stats.keys,
+                stats.expires,
+                dataset.digest().unwrap(),
+            )
+        };
+        assert_eq!(
+            state(&mut self.region.machine.change()),
+            state(&mut self.reference.machine.change()),
+            "after {:#?}",
+            Vec::from_iter(commands.iter().map(|(db, it)| (db, text(it))))
+        );
+    }
+
+    fn compare_replies(
+        &mut self,
+        commands: &[(u8, Arguments)],
+        entry: &RaftCmdRequest,
+        replies: &[Bytes],
+    ) {
+        let expected = self.reference.append_all(entry);
+        assert_eq!(replies.len(), expected.len());
+        for (((_, command), reply), expected) in commands.iter().zip(replies).zip(expected) {
+            let name = text(command);
+            assert_eq!(
+                comparable(&name, reply),
+                comparable(&name, &expected.replies),
+                "{name}"
+            );
+        }
+    }
+
+    fn note(&mut self, changes: &ChangeSet) {
+        for key in changes
+            .keys
+            .iter()
+            .filter(|it| it.goes_on && !it.elements.is_empty())
+        {
+            let kind = Kind::ALL.into_iter().find(|kind| *kind as u32 == key.kind);
+            self.changed.insert(format!("{:?}", kind.unwrap()));
+        }
+    }
+
+    /// What a Region does between two batches.
+    fn interfere(&mut self) {
+        match self.load.below(12) {
+            0 => self.region.cool(),
+            1 | 2 => self.region.advance_checkpoint(),
+            3..=6 => self.region.warm(1000),
+            7 => {
+                self.region.cool();
+                self.region.restart();
+            }
+            _ => {
+                let commands = self.commands(4);
+                self.directly(commands.iter().map(|(db, it)| request(*db, it)).collect());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_change_set_has_the_effect_of_its_commands() {
+    let mut changed = BTreeSet::new();
+    for seed in seeds("PRIVATE_SEEDS", SEEDS) {
+        println!("seed {seed}");
+        let mut trial = Trial::new(seed);
+        for _ in 0..BATCHES {
+            let commands = trial.commands(12);
+            trial.privately(&commands);
+            trial.interfere();
+        }
+        changed.append(&mut trial.changed);
+    }
+    for kind in CHANGED.split(' ') {
+        assert!(changed.contains(kind), "no {kind} among {changed:?}");
+    }
+}
