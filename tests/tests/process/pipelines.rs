@@ -78,14 +78,15 @@ fn the_old_name_of_a_renamed_command_does_not_follow_its_new_one() {
 #[test]
 fn pipelines_that_change_nothing_leave_the_log_again_after_a_real_write() {
     let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "0"]);
     let mut client = server.client();
+    // The indexes in INFO may lag behind a reply. The slow log has stages for each command that was in an entry.
     let mut is_logged = || {
-        let before = client.info("raft", "raft_current_index");
         kinds(&mut client, &["SADD set member"; 10]);
-        client.info("raft", "raft_current_index") != before
+        let newest = client.call(&["SLOWLOG", "STAGES", "1"]).expect("a reply");
+        format!("{newest:?}").contains("append-us")
     };
-    until("the first write is logged", || is_logged().then_some(()));
+    assert!(is_logged());
     until("the others are not", || {
         (0..20).all(|_| !is_logged()).then_some(())
     });
