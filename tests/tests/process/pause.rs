@@ -158,3 +158,21 @@ fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
     restart(&mut node);
     assert_eq!(node.client().text(&["INCR", "k"]), "8");
 }
+
+#[test]
+fn only_the_end_of_a_join_lets_its_node_take_writes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(dir.path(), &["--cluster-secret", "only for this test"]);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let there = silent.local_addr().expect("an address");
+    let mut joining = node.client();
+    let join = format!("RAFT.CLUSTER JOIN {there}\r\n");
+    joining.send(join.as_bytes()).expect("sent");
+    let _asked = silent.accept().expect("the node asks");
+    unpause(&node);
+    pause(&node, "WRITE");
+    unpause(&node);
+    let mut writer = waiting(&node, "SET key value");
+    drop(joining);
+    assert_eq!(writer.reply().expect("a reply").as_str(), Some("OK"));
+}

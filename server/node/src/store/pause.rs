@@ -62,6 +62,8 @@ struct PauseState {
     known: Logged,
     /// The pause in `known`, with its end on this node's clock, while it lasts.
     logged: Option<(PauseMode, Instant)>,
+    /// How many of this node's own tasks hold its data commands. No client can end that.
+    holds: usize,
 }
 
 impl PauseState {
@@ -72,7 +74,8 @@ impl PauseState {
             .as_ref()
             .map(|announced| (announced.mode, announced.until));
         let (both, now) = (announced.into_iter().chain(self.logged), Instant::now());
-        both.filter(|(_, until)| *until > now).max()
+        let held = (self.holds > 0).then(|| (PauseMode::Data, end_of(Duration::MAX)));
+        both.chain(held).filter(|(_, until)| *until > now).max()
     }
 
     fn forget_what_is_over(&mut self) {
@@ -122,6 +125,11 @@ impl ClientPause {
         self.change(|state| state.announced = None);
     }
 
+    /// Ends one [`hold`].
+    pub(crate) fn release(&self) {
+        self.change(|state| state.holds -= 1);
+    }
+
     /// Applies a logged change, unless this node knows a newer one.
     fn learn(&self, logged: &Logged, mode: PauseMode, left: Duration) {
         self.change(|state| {
@@ -130,6 +138,7 @@ impl ClientPause {
                     announced: None,
                     known: *logged,
                     logged: Some((mode, end_of(left))),
+                    holds: state.holds,
                 };
             }
         });
@@ -211,6 +220,12 @@ pub fn begin(
     version: u64,
 ) {
     store.pause.begin(mode, length, unnotified, version);
+    stop_expiry(store);
+}
+
+/// Pauses this node's data commands until [`ClientPause::release`].
+pub(crate) fn hold(store: &Arc<Store>) {
+    store.pause.change(|state| state.holds += 1);
     stop_expiry(store);
 }
 

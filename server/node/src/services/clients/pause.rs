@@ -159,13 +159,7 @@ pub struct DataPause<'s>(&'s Shared);
 impl<'s> DataPause<'s> {
     /// Begins the pause, and waits for the writes under way.
     pub async fn begin(shared: &'s Shared) -> Self {
-        pause::begin(
-            &shared.store,
-            PauseMode::Data,
-            Duration::MAX,
-            &[],
-            ANY_VERSION,
-        );
+        pause::hold(&shared.store);
         let pause = Self(shared);
         settled(shared).await;
         pause
@@ -179,7 +173,7 @@ impl<'s> DataPause<'s> {
 
 impl Drop for DataPause<'_> {
     fn drop(&mut self) {
-        self.0.store.pause.end();
+        self.0.store.pause.release();
     }
 }
 
