@@ -14,11 +14,14 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
-use storage::dataset::PrivateDataset;
+use storage::dataset::{HeldSource, Participants};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
-use storage::ids::{LogIndex, Term};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId, Term};
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
+use storage::proto::remote::{HeldPage, HeldQuery};
+use storage::proto::shard::{MovedKey, SlotRange};
+use storage::shard::Slots;
 
 /// What the server uses.
 #[global_allocator]
@@ -89,6 +92,19 @@ fn apply(machine: &Machine, entry: &Bytes) {
     }
 }
 
+/// The only participant.
+struct OneRegion(Machine, Slots);
+
+impl Participants for OneRegion {
+    fn read(&self, _: RegionId, query: &HeldQuery) -> Option<HeldPage> {
+        self.0.dataset().read().read_page(query, &self.1).ok()
+    }
+
+    fn guess(&self, _: RegionId, _: DbIndex, _: &[u8]) -> Option<MovedKey> {
+        None
+    }
+}
+
 /// A Region with a queue.
 struct Region {
     machine: Machine,
@@ -126,9 +142,34 @@ impl Region {
             apply(&self.machine, entry);
             return began.elapsed();
         }
-        let private = PrivateDataset::over(self.machine.dataset()).expect("the Region can be read");
-        apply(&Machine::new(Arc::clone(private.dataset())), entry);
-        let changes = private.into_changes().expect("the Region can be read");
+        let entry = RaftCmdRequest::decode(entry.clone()).expect("an entry");
+        // With all slots, a run would also count their keys.
+        let held = Slots::of(&[SlotRange {
+            first: 1,
+            ..SlotRange::ALL
+        }]);
+        let source = HeldSource::new(
+            Arc::default(),
+            held,
+            Box::new(OneRegion(self.machine.clone(), Slots::default())),
+            Arc::default(),
+        );
+        let mut run = self
+            .machine
+            .private_run(source, entry.header.expect("a header"))
+            .expect("the Region can be read");
+        for request in &entry.requests {
+            let outcome = run.execute(request).expect("the Region can be read");
+            // One key in 16,384 is in slot 0.
+            if !outcome.missing.is_empty() {
+                apply(&self.machine, &entry.encode_to_vec().into());
+                return began.elapsed();
+            }
+        }
+        let changes = run
+            .finish()
+            .expect("the Region can be read")
+            .and_then(|mut it| it.changes.change_sets.remove(&FIRST_REGION));
         if way == Way::Release {
             began = Instant::now();
         }

@@ -30,6 +30,8 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.upload")
         .boxed(".tinykv.command.Request.primary")
         .boxed(".tinykv.command.Request.shard_command")
+        .boxed(".tinykv.command.Request.commit_step")
+        .boxed(".tinykv.shard.MoveChunk.commits")
         .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
         .boxed(".tinykv.store.StoreAddress.announced")

@@ -23,7 +23,7 @@
 //! | 12 | Regions that only some nodes have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
-//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk` |
+//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions |
 
 use std::fmt;
 
@@ -170,6 +170,9 @@ pub const MAXDISK: Level = Level(15);
 
 /// From here on every leader answers a follower's question for a read index. Execution is not affected.
 pub const FOLLOWER_READS: Level = Level(15);
+
+/// From here on entries hold the steps that commit a cross-Region transaction, and checkpoints hold their state.
+pub const CROSS_REGION: Level = Level(15);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -58,7 +58,7 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
         "server/node",
         &[
             ("client", "services route region store"),
-            ("health", "services rpc store"),
+            ("health", "services route rpc store"),
             ("services", "route region rpc store"),
             ("route", "region rpc store"),
             ("region", "rpc store"),

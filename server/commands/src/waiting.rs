@@ -50,6 +50,27 @@ pub struct Blocking {
 }
 
 impl Blocking {
+    /// The command with only those of its awaited keys that pass `keeps`. The arguments begin with the name.
+    pub fn with_only(&self, args: &[&[u8]], keeps: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+        let positions: Vec<_> = self.keys.positions(args).collect();
+        let mut kept: Vec<_> = args.iter().copied().map(Some).collect();
+        for &at in positions.iter().filter(|at| !keeps(args[**at])) {
+            kept[at] = None;
+            if self.keys.streams > 0 {
+                kept[at + positions.len()] = None;
+            }
+        }
+        let count = positions
+            .iter()
+            .filter(|at| kept[**at].is_some())
+            .count()
+            .to_string();
+        if let Ok(at @ 1..) = usize::try_from(self.keys.counted) {
+            kept[at] = Some(count.as_bytes());
+        }
+        kept.into_iter().flatten().map(<[u8]>::to_vec).collect()
+    }
+
     /// The keys through which a log entry serves the blocked client early. All members must find the same keys.
     pub fn keys_at(&self, level: Level, want: &Want) -> Keys {
         match want {

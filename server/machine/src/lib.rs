@@ -5,11 +5,13 @@
 //!
 //! | module | what it holds |
 //! |---|---|
+//! | `entry` | decodes an entry, and begins its execution |
 //! | `request` | the kinds of requests, their framing, and how their outcome is recognised in the log |
 //! | `call`, [`transaction`], `script` | one command; MULTI and EXEC; scripts and functions |
 //! | [`waits`] | blocked clients |
 //! | `events`, [`backlog`] | what an entry sends out: events, messages and invalidations; the stream for Redis replicas |
 //! | `memory`, [`preparation`] | memory limits and disk reads; speculative execution of long writes |
+//! | `cross_region` | transactions across Regions: their run on a private data set, and the steps of their commit |
 //! | `admin` | entries that change how the Region works |
 
 pub mod backlog;
@@ -19,12 +21,13 @@ pub mod waits;
 
 mod admin;
 mod call;
+mod cross_region;
+mod entry;
 mod events;
 mod memory;
 mod request;
 mod script;
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -35,33 +38,33 @@ use base::acl::{CommandDirectory, Users};
 use base::insight::Insight;
 use base::notify::tracking::Tracking;
 use base::os::notifier;
-use bytes::{Bytes, BytesMut};
-use commands::effects::Effects;
+use bytes::BytesMut;
+
 use commands::error::CommandResult;
 use commands::table::data_commands;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-use prost::Message;
+
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 use storage::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{
-    ExpiredKey, Lack, Origin, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
+    Origin, RaftCmdResponse, Request, RequestHeader, Upload, UsersMessage,
 };
 use storage::proto::shard::Elsewhere;
 use storage::proto::store::{ClusterSettings, Pause};
-use storage::skew::ClockSkew;
-use storage::types::Limits;
+
 use tokio::sync::{Notify, watch};
 
 use backlog::Backlog;
-use events::invalidations::Invalidations;
+
 use waits::blocked_clients::EntryWaiters;
 
 pub use admin::pause::counts_as_write;
 pub use admin::primary::Replicated;
 pub use call::{ApplyContext, Call, Ran, ReadEffects};
+pub use cross_region::run::{PrivateEffects, PrivateOutcome, PrivateRun, RunEffects};
 pub use events::history::{
     EventHistory, HistoryPage, HistoryRecord, RETENTION_LASTS, RetentionOptions,
 };
@@ -72,13 +75,13 @@ pub use memory::pressure::Pressure;
 pub use request::framing;
 pub use request::kept_replies::KeptReplies;
 pub use request::pending_requests::{Outcome, PendingRequest, PendingRequests};
-pub use request::reach::{CROSS_SLOT, Reach};
+pub use request::reach::{CROSS_SLOT, Reach, have_one_hash_tag};
 pub use request::unix_time;
 pub use request::{QuestionKind, RequestKind};
 pub use script::called::{AllCalled, CommandFigures, error_code};
 pub use script::caller::Caller;
 pub use script::long_run::{LongRead, LongRun, RunningScript};
-pub use script::runnable::{declares_no_writes, shuns_cluster};
+pub use script::runnable::{declares_no_writes, shuns_cluster, source_of};
 pub use script::{LongReadPolicy, most_fuel};
 pub use waits::Waits;
 
@@ -108,6 +111,7 @@ pub struct Machine {
     users: Arc<CommandDirectory>,
     applied_users: Arc<ArcSwap<Users>>,
     shard: Arc<admin::shard::PublishedShard>,
+    commits: Arc<cross_region::PublishedCommits>,
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
@@ -126,12 +130,14 @@ impl Machine {
         let events = Arc::new(EventQueue::of(&dataset.read()));
         let settings = Arc::new(dataset.read().settings().clone());
         let shard = Arc::new(admin::shard::PublishedShard::of(&dataset.read()));
+        let commits = Arc::new(cross_region::PublishedCommits::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
         kept_replies.begin_behind(&dataset.read());
         Self {
             dataset,
             kept_replies,
             shard,
+            commits,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
             backlog: Arc::default(),
@@ -366,6 +372,7 @@ impl Machine {
         self.events.skip_to(dataset);
         self.kept_replies.begin_behind(dataset);
         self.backlog.end();
+        self.note_commits(dataset);
         self.note_shard(dataset);
         self.note_catalog(dataset)
     }
@@ -383,128 +390,7 @@ impl Machine {
         self.users.learn(users);
         Ok(())
     }
-
-    /// Executes the entry at `index`. With `answer`, returns one response for each of its requests. If no client needs the replies, work
-    /// that only builds them is skipped.
-    pub fn apply(
-        &self,
-        dataset: &mut Dataset,
-        index: LogIndex,
-        term: Term,
-        data: &Bytes,
-        answer: bool,
-    ) -> storage::Result<Vec<RaftCmdResponse>> {
-        let mut responses = Vec::new();
-        let mut keep = |response| responses.push(response);
-        let answer = answer.then_some(&mut keep as &mut dyn FnMut(_));
-        self.apply_answering(dataset, index, term, data, answer)?;
-        Ok(responses)
-    }
-
-    /// Executes the entry at `index`, and passes the responses to `answer` in order, usually before the whole entry is executed.
-    pub fn apply_answering<'a>(
-        &'a self,
-        dataset: &mut Dataset,
-        index: LogIndex,
-        term: Term,
-        data: &Bytes,
-        answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
-    ) -> storage::Result<()> {
-        *self.last_begun.lock() = (index, term);
-        self.pending_requests.enter(term);
-        if data.is_empty() {
-            // The entry that opens a term.
-            let now_ms = dataset.now_ms();
-            dataset.begin(index, term, now_ms, 0);
-            return Ok(());
-        }
-        let mut entry = RaftCmdRequest {
-            requests: Vec::with_capacity(MOST_ROOM.min(data.len() / REQUEST_BYTES)),
-            ..RaftCmdRequest::default()
-        };
-        entry
-            .merge(data.clone())
-            .map_err(|error| storage::Error::corrupt("Raft entry", error.to_string()))?;
-        let header = entry.header.unwrap_or_default();
-        let mut txn = dataset.begin(index, term, header.now_ms, header.seed);
-        txn.set_limits(Limits::of(&header));
-        txn.raise_level(Level(entry.raise_level))?;
-        let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
-        if effects.is_some() {
-            txn.record_removals();
-        }
-        remove_keys(&mut txn, &entry)?;
-        self.events.follow(&header, &entry.requests);
-        let invalidations = Invalidations::of_nobody(&self.tracking, self.events.history());
-        invalidations.notify(&mut txn);
-        invalidations.announce();
-        let recognised = self.pending_requests.recognise(&entry.requests);
-        let is_answered = answer.is_some() || !recognised.is_empty();
-        let keeps_replies = self.events.history().is_some()
-            && entry
-                .requests
-                .iter()
-                .any(|it| with_forward_session(it).is_some());
-        Execution {
-            machine: self,
-            around: ApplyContext {
-                skew: ClockSkew::new(header.now_ms, header.ahead_ms),
-                makes_replies: is_answered || keeps_replies,
-                reports_misses: is_answered,
-                lack: Lack::Nothing,
-                databases: DbCount::default(),
-                long_run: &self.long_run,
-                called: &self.called,
-                events: &self.events,
-                invalidations,
-                users: &self.users,
-                applied_users: &self.applied_users,
-                user: &[],
-                in_script: false,
-                has_other_members: header.has_other_members,
-                is_of_primary: false,
-                effects: effects.as_ref(),
-            },
-            txn,
-            replies: BytesMut::with_capacity(REPLIES_BYTES),
-            still_waits: false,
-            standby: EntryWaiters::default(),
-            pause: None,
-            elsewhere: None,
-            has_stopped: false,
-            executed: 0,
-            answers: EntryResponses {
-                waiting: Vec::with_capacity(
-                    answer
-                        .as_ref()
-                        .map_or(0, |_| entry.requests.len().min(COMMANDS_PER_ANSWER)),
-                ),
-                answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
-                pending_requests: &self.pending_requests,
-                recognised,
-                done: 0,
-            },
-        }
-        .run(&entry.requests)?;
-        if let Some(effects) = effects {
-            self.backlog.append(index, effects.into_inner().finish());
-        }
-        if let Some(check) = entry.state_check {
-            dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
-            dataset.check(u16::try_from(check.from_slot).unwrap_or(0))?;
-        }
-        Ok(())
-    }
 }
-
-/// Bytes of a small request in an entry.
-const REQUEST_BYTES: usize = 48;
-
-/// Short replies share buffers of this size.
-const REPLIES_BYTES: usize = 1 << 10;
-
-/// The most requests to preallocate for when an entry is decoded.
-const MOST_ROOM: usize = 64;
 
 /// Responses leave after this many commands of an entry. So clients get their replies while the rest is executed, and a thread is not woken
 /// for each reply.
@@ -516,6 +402,7 @@ type DecodedCommand<'a> = (usize, framing::Arguments<'a>);
 /// The requests of one entry, being executed.
 struct Execution<'d, 'a> {
     machine: &'a Machine,
+    header: &'a RequestHeader,
     txn: Txn<'d>,
     around: ApplyContext<'a>,
     /// The replies of the present request.
@@ -573,7 +460,7 @@ impl Execution<'_, '_> {
             let behind = &requests[number + 1..];
             let has_blocked_clients = behind.first().is_some_and(|next| next.waiting.is_some());
             let (kind, meets_pause) = (RequestKind::of(request), self.meets_pause(request));
-            let is_elsewhere = !self.txn.dataset().shard().accepts(request);
+            let is_elsewhere = !self.txn.dataset().accepts(request);
             if has_blocked_clients
                 || meets_pause
                 || is_elsewhere
@@ -595,6 +482,7 @@ impl Execution<'_, '_> {
                     }
                     _ if meets_pause => self.answer_with_pause(None),
                     RequestKind::Shard(shard_command) => self.shard_command(shard_command)?,
+                    RequestKind::CommitStep(step) => self.commit_step(request, step)?,
                     RequestKind::Settings(changes) => self.change_settings(changes),
                     RequestKind::Transaction(transaction) => {
                         self.transaction(request, transaction)?
@@ -703,6 +591,7 @@ impl Execution<'_, '_> {
                 events_index: self.around.events.newest().get(),
                 pause: self.pause.take().map(Box::new),
                 elsewhere: self.elsewhere.take(),
+                newer_batch: self.txn.dataset().commits().newer_batch(request),
                 ..RaftCmdResponse::default()
             };
             if let Some(origin) = with_forward_session(request).filter(|_| !response.still_waits) {
@@ -808,41 +697,6 @@ fn began_ms(request: &Request) -> Option<u64> {
 pub fn ahead<'a>(args: &'a [&'a [u8]]) -> Option<Ahead<'a>> {
     let (key, args) = args.get(1..)?.split_first()?;
     Some((key, args))
-}
-
-/// Removes the keys that an entry names as expired or evicted.
-fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()> {
-    // REPLICAOF or CLIENT PAUSE came first.
-    if txn.dataset().primary().is_some() || txn.dataset().is_paused() {
-        return Ok(());
-    }
-    let met = entry.requests.iter().map(|request| &request.expired);
-    for expired in met.chain(entry.delete_expired.as_ref().map(|expired| &expired.keys)) {
-        delete_expired(txn, expired)?;
-    }
-    for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
-        if txn.dataset().shard().serves_key(&evicted.key) {
-            txn.select(database(evicted.db)?);
-            txn.evict(evicted)?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes expired keys, unless they got a new expiry or were removed since the entry was proposed.
-fn delete_expired(txn: &mut Txn<'_>, expired: &[ExpiredKey]) -> storage::Result<()> {
-    for key in expired {
-        if !txn.dataset().shard().serves_key(&key.key) {
-            continue;
-        }
-        txn.select(database(key.db)?);
-        if key.fields {
-            txn.remove_expired_fields(&key.key)?;
-        } else {
-            txn.remove_expired(&key.key, key.expire_at_ms)?;
-        }
-    }
-    Ok(())
 }
 
 /// The database with this number, which comes from an entry or another node.

@@ -66,16 +66,8 @@ impl Execution<'_, '_> {
         request: &Request,
         transaction: &Transaction,
     ) -> storage::Result<()> {
-        let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
-        let since = LogIndex(transaction.unchanged_up_to);
-        if self
-            .txn
-            .dataset()
-            .shard()
-            .has_moved_watched_key(transaction)
-            || !self.txn.decide_watch(&transaction.watched, since)
-        {
-            out.null_array();
+        if !self.are_unchanged(transaction) {
+            Writer::new(&mut self.replies, protocol(request.protocol)).null_array();
             return Ok(());
         }
         let head = |execution: &mut Self, commands| {
@@ -122,7 +114,18 @@ impl Execution<'_, '_> {
         self.serve_blocked(request)
     }
 
-    fn publish(&mut self, messages: &[Published]) {
+    /// Decides WATCH.
+    pub(crate) fn are_unchanged(&mut self, transaction: &Transaction) -> bool {
+        let since = LogIndex(transaction.unchanged_up_to);
+        !self
+            .txn
+            .dataset()
+            .shard()
+            .has_moved_watched_key(transaction)
+            && self.txn.decide_watch(&transaction.watched, since)
+    }
+
+    pub(crate) fn publish(&mut self, messages: &[Published]) {
         if messages.is_empty() {
             return;
         }

@@ -32,7 +32,8 @@ pub fn run(shared: &Arc<Shared>, request: Request, room: LinkRoom, reply: Forwar
         | RequestKind::Settings(_)
         | RequestKind::Pause(_)
         | RequestKind::Membership(_)
-        | RequestKind::Shard(_) => {
+        | RequestKind::Shard(_)
+        | RequestKind::CommitStep(_) => {
             regions.serve_admin(request, reply);
         }
         RequestKind::Removal => {

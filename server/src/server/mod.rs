@@ -216,6 +216,7 @@ fn current_thread_runtime() -> std::io::Result<Runtime> {
 fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
     tokio::spawn(events::serve(Arc::clone(shared)));
+    tokio::spawn(shared.regions.clone().coordinate());
     tokio::spawn(settings::follow(Arc::clone(shared)));
     tokio::spawn(settings::compare(Arc::clone(shared)));
     tokio::spawn(supervisor::stay_awake(shared.store.config.snapshot()));

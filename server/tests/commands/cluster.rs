@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
-use commands::spec::{DataCommand, Group};
+use commands::spec::DataCommand;
 use machine::{Call, Machine, Ran, ReadEffects, framing, protocol};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
-use storage::dataset::{ChangeSet, Dataset, DatasetOptions, KeyEvent, MISSED, PrivateDataset};
+use storage::dataset::{Dataset, DatasetOptions, KeyEvent, MISSED};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level;
 use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHeader};
+use storage::proto::shard::ChangeSet;
 use storage::skew::ClockSkew;
+
+use super::private::run_privately;
 
 /// How commands reach the data set, and what is below it. What clients see must not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,32 +37,6 @@ impl Mode {
     fn reopens(self) -> bool {
         matches!(self, Self::Reopened | Self::Private { is_cold: true })
     }
-}
-
-/// Executes an entry on a private data set over `region`. Returns the replies and the changes, or `None` if a transaction across Regions
-/// cannot have its commands.
-pub(super) fn run_privately(
-    region: &Arc<RwLock<Dataset>>,
-    entry: &RaftCmdRequest,
-) -> Option<(Vec<Bytes>, ChangeSet)> {
-    let changes_catalog =
-        |call: Call<'_>| call.command.spec.group == Group::Scripting && !call.runs_script();
-    if entry
-        .requests
-        .iter()
-        .any(|it| Call::any(it, changes_catalog))
-    {
-        return None;
-    }
-    let private = PrivateDataset::over(region).unwrap();
-    let index = LogIndex(private.dataset().read().apply_state().applied_index).next();
-    let replies = apply(
-        private.dataset(),
-        index,
-        &entry.encode_to_vec().into(),
-        true,
-    );
-    Some((replies, private.into_changes().unwrap()?))
 }
 
 fn apply(

@@ -7,13 +7,18 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use machine::{Call, framing};
-use storage::dataset::{ChangeSet, Dataset, MISSED};
-use storage::ids::{DbIndex, FIRST_REGION, LogIndex};
+use machine::{Call, Machine, Reach, RegionEvent, framing};
+use parking_lot::RwLock;
+use prost::Message;
+use std::sync::Arc;
+use storage::dataset::{Dataset, HeldSource, MISSED, Participants, PrivateDataset, slot_of};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, Request, WatchedKey};
+use storage::proto::remote::{HeldPage, HeldQuery};
+use storage::proto::shard::{ChangeSet, MovedKey, SlotRange};
+use storage::shard::Slots;
 use storage::types::Kind;
 
-use super::cluster::run_privately;
 use super::load::{Load, comparable, entry, seeds};
 use super::random::{Arguments, text};
 use super::replica::Replica;
@@ -24,9 +29,102 @@ const BATCHES: usize = 120;
 /// The collections whose elements the usual seeds must change in place, or the test shows little.
 const CHANGED: &str = "Bloom Hash List Set Stream String ZSet";
 
+/// One Region, which changes no key during a run.
+struct OneRegion(Arc<RwLock<Dataset>>);
+
+impl Participants for OneRegion {
+    fn read(&self, _: RegionId, query: &HeldQuery) -> Option<HeldPage> {
+        Some(
+            self.0
+                .read()
+                .read_page(query, &Slots::of(&[SlotRange::ALL]))
+                .unwrap(),
+        )
+    }
+
+    fn guess(&self, _: RegionId, db: DbIndex, key: &[u8]) -> Option<MovedKey> {
+        self.0.read().guess(db, key)
+    }
+}
+
+/// Runs an entry on private data sets until it has all its slots. `None` if it has a command that no such transaction may have.
+pub(super) fn run_privately(
+    region: &Arc<RwLock<Dataset>>,
+    entry: &RaftCmdRequest,
+) -> Option<(Vec<Bytes>, ChangeSet)> {
+    let any = |test: fn(Reach) -> bool| {
+        entry
+            .requests
+            .iter()
+            .any(|it| Call::any(it, |call| test(Reach::of(call))))
+    };
+    if any(|reach| matches!(reach.atomic(), Reach::Refused(_))) {
+        return None;
+    }
+    let (mut held, mut needs_all) = (
+        Slots::default(),
+        any(|reach| matches!(reach, Reach::Everywhere(_))),
+    );
+    loop {
+        if needs_all {
+            held.insert(SlotRange::ALL);
+        }
+        let source = HeldSource::new(
+            Arc::default(),
+            held.clone(),
+            Box::new(OneRegion(Arc::clone(region))),
+            Arc::default(),
+        );
+        let private = PrivateDataset::new(region, source).unwrap();
+        let (machine, data) = (
+            Machine::new(Arc::clone(private.dataset())),
+            entry.encode_to_vec().into(),
+        );
+        let index = PrivateDataset::FIRST_INDEX.next();
+        let responses = machine
+            .apply(&mut machine.change(), index, Term(1), &data, true)
+            .unwrap();
+        let missing = private.take_missing().unwrap();
+        if missing.is_empty() {
+            machine.events().gather(&mut machine.change());
+            let events =
+                machine
+                    .events()
+                    .take()
+                    .events
+                    .into_iter()
+                    .filter_map(|(_, it)| match it {
+                        RegionEvent::Event(event, _) if event.kind != MISSED => Some(event),
+                        _ => None,
+                    });
+            let mut changes = private
+                .into_changes(events.collect(), usize::MAX)
+                .unwrap()
+                .expect("they fit");
+            let replies = responses.into_iter().map(|it| it.replies).collect();
+            return Some((
+                replies,
+                changes
+                    .change_sets
+                    .remove(&FIRST_REGION)
+                    .unwrap_or_default(),
+            ));
+        }
+        let slots = missing
+            .keys
+            .iter()
+            .map(|(_, key)| slot_of(key))
+            .chain(missing.slots);
+        slots.for_each(|slot| held.insert(SlotRange::of(slot)));
+        needs_all = missing.all;
+    }
+}
+
 struct Trial {
     load: Load,
     region: Replica,
+    /// It takes the change sets that were made from `region`, and has other keys in memory.
+    follower: Replica,
     reference: Replica,
     now_ms: u64,
     changed: BTreeSet<String>,
@@ -51,6 +149,7 @@ impl Trial {
         let mut trial = Self {
             load: Load::new(seed),
             region: Replica::new(FIRST_REGION),
+            follower: Replica::new(FIRST_REGION),
             reference: Replica::new(FIRST_REGION),
             now_ms: 1_700_000_000_000,
             changed: BTreeSet::new(),
@@ -78,6 +177,7 @@ impl Trial {
     fn directly(&mut self, requests: Vec<Request>) {
         let entry = entry(self.now_ms, requests);
         self.region.append(&entry);
+        self.follower.append(&entry);
         self.reference.append(&entry);
     }
 
@@ -105,6 +205,13 @@ impl Trial {
         };
         self.note(&changes);
         self.region.release(self.now_ms, &changes);
+        self.follower.release(self.now_ms, &changes);
+        let digest = |replica: &Replica| replica.machine.dataset().read().digest().unwrap();
+        assert_eq!(
+            digest(&self.follower),
+            digest(&self.region),
+            "a change set fits only the replica that it was made from"
+        );
         self.compare_replies(commands, &entry, &replies);
         let state = |dataset: &mut Dataset| {
             let is_changed =
@@ -162,18 +269,21 @@ impl Trial {
 
     /// What a Region does between two batches.
     fn interfere(&mut self) {
-        match self.load.below(12) {
-            0 => self.region.cool(),
-            1 | 2 => self.region.advance_checkpoint(),
-            3..=6 => self.region.warm(1000),
-            7 => {
-                self.region.cool();
-                self.region.restart();
+        for replica in [&mut self.region, &mut self.follower] {
+            match self.load.below(12) {
+                0 => replica.cool(),
+                1 | 2 => replica.advance_checkpoint(),
+                3..=6 => replica.warm(1000),
+                7 => {
+                    replica.cool();
+                    replica.restart();
+                }
+                _ => {}
             }
-            _ => {
-                let commands = self.commands(4);
-                self.directly(commands.iter().map(|(db, it)| request(*db, it)).collect());
-            }
+        }
+        if self.load.below(3) == 0 {
+            let commands = self.commands(4);
+            self.directly(commands.iter().map(|(db, it)| request(*db, it)).collect());
         }
     }
 }

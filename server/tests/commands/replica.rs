@@ -7,10 +7,11 @@ use machine::{Call, Machine, Ran, ReadEffects};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Protocol, Writer};
-use storage::dataset::{ChangeSet, Checkpoint, Dataset, DatasetOptions};
+use storage::dataset::{Checkpoint, Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse};
+use storage::proto::shard::ChangeSet;
 use storage::proto::shard::SlotRange;
 use storage::skew::ClockSkew;
 

@@ -31,7 +31,11 @@ const OUT_OF_MEMORY: u8 = 6;
 
 /// An upper bound on the size of a request's payload.
 pub(crate) fn request_bytes(request: &Request) -> usize {
-    ENVELOPE_BYTES + request.commands.len()
+    let step = request
+        .commit_step
+        .as_deref()
+        .map_or(0, Message::encoded_len);
+    ENVELOPE_BYTES + request.commands.len() + step
 }
 
 /// Appends a request's frame.
@@ -198,6 +202,7 @@ mod tests {
             times: Some(Default::default()),
             at_once: true,
             is_postponed: true,
+            newer_batch: 13,
             events_index: 11,
             pause: Some(Default::default()),
         };

@@ -33,7 +33,7 @@
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
-//! | `private` | a data set on which transactions run in a Region's place; `held` (the Region as its disk) |
+//! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
 mod catalog;
@@ -80,17 +80,18 @@ pub use cold::part::{
 };
 pub use cold::sweep::{SweepCursor, Swept};
 pub use cold::victims::DiskChooser;
-pub use format::position::{first_cursor, slot_of, slot_of_cursor};
+pub use format::position::{first_cursor, has_hash_tag, slot_of, slot_of_cursor};
 pub use memory::access::set_counting;
 pub use memory::database::Garbage;
 pub use memory::evict::{Chooser, EvictionPolicy, Victim};
 pub use memory::headroom::{Headroom, StoreMemory};
 pub use object::Object;
-pub use private::PrivateDataset;
+pub use private::source::{HeldSource, Missing, MissingSlots, PageCache, Participants};
+pub use private::{PrivateChanges, PrivateDataset};
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
 pub use stats::{DatasetStats, Lookups};
-pub use txn::{ChangeSet, Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
+pub use txn::{Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
 pub use unlocked::large_slots::LargeSlots;
 pub use unlocked::read_snapshot::ReadSnapshot;
 pub use unlocked::speculation::{Speculation, TargetKey};
@@ -110,6 +111,7 @@ use crate::proto::command::ExpiredKey;
 use crate::proto::raft::ConfState;
 use crate::proto::store::{ClusterSettings, Pause, Primary, RaftApplyState, Region};
 use crate::shard::Shard;
+use crate::shard::commit::CommitState;
 use crate::types::KeyHasher;
 use crate::{Error, Result, keys};
 
@@ -192,6 +194,9 @@ pub struct Dataset {
     pause: Pause,
     primary: Option<Primary>,
     shard: Arc<Shard>,
+    commits: Arc<CommitState>,
+    /// `Some` in a private data set.
+    private: Option<Arc<MissingSlots>>,
     moving: sharded::Moving,
     uploads: uploads::Uploads,
     speculative_results: Arc<speculative_results::SpeculativeResults>,
@@ -288,6 +293,8 @@ impl Dataset {
             pause: Pause::default(),
             primary: None,
             shard: Arc::new(Shard::new(region)),
+            commits: Arc::default(),
+            private: None,
             moving: sharded::Moving::default(),
             uploads: uploads::Uploads::new(),
             speculative_results: Arc::default(),
@@ -375,7 +382,7 @@ impl Dataset {
             let mut find = |index: &expiry::ExpiryIndex, fields: bool| {
                 let served = index
                     .expired(now_ms)
-                    .filter(|(_, at)| self.shard.serves(Slot(at.slot)));
+                    .filter(|(_, at)| self.may_remove_from(Slot(at.slot)));
                 for (expire_at_ms, at) in served.take(limit) {
                     let slot = database.slot(at.slot).into_iter();
                     let expiring = slot

@@ -20,7 +20,6 @@ mod upload;
 
 use std::sync::Arc;
 
-pub use self::change_set::ChangeSet;
 pub use self::too_large::SourceKey;
 use super::Dataset;
 use super::catalog::programs::{Digest, Program};

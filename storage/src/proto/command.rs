@@ -191,6 +191,18 @@ pub struct Request {
     /// the leader proposes nothing for this time; 0 resumes. Never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
+    /// for the coordinator, which runs it in a batch; never in the log
+    #[prost(bool, tag = "90")]
+    pub crosses_regions: bool,
+    /// if set, the request has no commands
+    #[prost(message, optional, boxed, tag = "91")]
+    pub commit_step: ::core::option::Option<::prost::alloc::boxed::Box<CommitStep>>,
+    /// of a part of MGET or EXISTS: the batches up to this one were decided before the command began
+    #[prost(uint64, tag = "92")]
+    pub known_batch: u64,
+    /// its blocked client takes nothing, and is answered when there is something; never in the log
+    #[prost(bool, tag = "93")]
+    pub only_looks: bool,
 }
 /// Sets a setting of the cluster, or removes it if there is no value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -298,6 +310,9 @@ pub struct Transaction {
     /// With `holds_expiry`: the module whose rules its JSON commands follow.
     #[prost(message, optional, tag = "10")]
     pub json_module: ::core::option::Option<super::store::JsonModule>,
+    /// The watched keys of further Regions. Each has only the three fields of a watch. In an entry they count as changed.
+    #[prost(message, repeated, tag = "11")]
+    pub further_watches: ::prost::alloc::vec::Vec<Transaction>,
 }
 /// A message that is published before the command at this position, or after the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -310,6 +325,92 @@ pub struct Published {
     pub channel: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     pub text: ::prost::bytes::Bytes,
+}
+/// A step in the commit of a batch of cross-Region transactions: see storage::shard::commit. The reply is a StepResult.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitStep {
+    #[prost(oneof = "commit_step::Step", tags = "1, 2, 3, 4, 5")]
+    pub step: ::core::option::Option<commit_step::Step>,
+}
+/// Nested message and enum types in `CommitStep`.
+pub mod commit_step {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Step {
+        /// In the coordinator.
+        ///
+        /// aborts all undecided batches. Later ids are also above this one
+        #[prost(uint64, tag = "1")]
+        Begin(u64),
+        #[prost(message, tag = "2")]
+        Commit(super::Commit),
+        /// from a participant that has waited long
+        #[prost(message, tag = "3")]
+        Abort(super::super::shard::BatchPart),
+        /// In a participant.
+        ///
+        /// of the request's slots
+        #[prost(message, tag = "4")]
+        Hold(super::Hold),
+        #[prost(message, tag = "5")]
+        Release(super::super::shard::ChangeSet),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Hold {
+    #[prost(uint64, tag = "1")]
+    pub batch: u64,
+    /// of the coordinator
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+    /// each has only the three fields of a watch
+    #[prost(message, repeated, tag = "3")]
+    pub watches: ::prost::alloc::vec::Vec<Transaction>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Commit {
+    /// 0: it only forgets change sets
+    #[prost(uint64, tag = "1")]
+    pub batch: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub change_sets: ::prost::alloc::vec::Vec<super::shard::ChangeSet>,
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<Published>,
+    /// of the forwarded requests that have had an effect
+    #[prost(message, repeated, tag = "4")]
+    pub replies: ::prost::alloc::vec::Vec<CommittedReplies>,
+    /// that EVAL has run for the first time
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub scripts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// change sets that their Regions have applied
+    #[prost(message, repeated, tag = "6")]
+    pub released: ::prost::alloc::vec::Vec<super::shard::BatchPart>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommittedReplies {
+    #[prost(message, optional, tag = "1")]
+    pub origin: ::core::option::Option<Origin>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub replies: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepResult {
+    /// for `abort`: the participant is to release its slots unchanged
+    #[prost(bool, tag = "1")]
+    pub took_effect: bool,
+    /// the coordinator's last decided batch, or the participant's last released one
+    #[prost(uint64, tag = "2")]
+    pub batch: u64,
+    /// of the entry
+    #[prost(message, optional, tag = "3")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    /// at the participant's leader
+    #[prost(enumeration = "Lack", tag = "5")]
+    pub lack: i32,
+    /// for each watch
+    #[prost(bool, repeated, tag = "6")]
+    pub changed: ::prost::alloc::vec::Vec<bool>,
 }
 /// A key's state when a client began to watch it. It counts as changed from until_ms on, if that is not 0.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -468,6 +569,9 @@ pub struct RaftCmdResponse {
     /// nothing was executed, because the entry was full: see machine::memory::bounds
     #[prost(bool, tag = "20")]
     pub is_postponed: bool,
+    /// if not 0, a batch after `known_batch` may have changed the slots. This is the newest one decided
+    #[prost(uint64, tag = "21")]
+    pub newer_batch: u64,
 }
 /// How far a member's wall clock is ahead of the leader's; negative if it is behind. The error is up to `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

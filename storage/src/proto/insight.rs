@@ -180,6 +180,7 @@ pub mod affected {
         NotAtomic = 2,
         Refused = 3,
         Divided = 4,
+        CrossesRegions = 5,
     }
     impl Effect {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -193,6 +194,7 @@ pub mod affected {
                 Self::NotAtomic => "NOT_ATOMIC",
                 Self::Refused => "REFUSED",
                 Self::Divided => "DIVIDED",
+                Self::CrossesRegions => "CROSSES_REGIONS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -203,6 +205,7 @@ pub mod affected {
                 "NOT_ATOMIC" => Some(Self::NotAtomic),
                 "REFUSED" => Some(Self::Refused),
                 "DIVIDED" => Some(Self::Divided),
+                "CROSSES_REGIONS" => Some(Self::CrossesRegions),
                 _ => None,
             }
         }
@@ -267,4 +270,7 @@ pub struct Report {
     /// see node::route::wait::departure
     #[prost(bool, tag = "18")]
     pub is_ready_to_depart: bool,
+    /// the keys of the cross-Region transactions that this node has coordinated
+    #[prost(message, optional, tag = "19")]
+    pub crossing: ::core::option::Option<HotSpots>,
 }

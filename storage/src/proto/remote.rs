@@ -4,7 +4,7 @@
 pub struct Question {
     #[prost(
         oneof = "question::About",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub about: ::core::option::Option<question::About>,
 }
@@ -59,6 +59,9 @@ pub mod question {
         /// ReadIndex
         #[prost(message, tag = "16")]
         ReadIndex(super::super::shard::Empty),
+        /// HeldPages
+        #[prost(message, tag = "17")]
+        HeldQueries(super::HeldQueries),
     }
 }
 /// Read index: a follower that has executed this entry may answer the reads that it got before it asked.
@@ -393,4 +396,84 @@ pub struct SlotBatch {
     pub slots: ::prost::alloc::vec::Vec<super::shard::SlotRange>,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+}
+/// Reads of the slots that a Region holds for a batch of cross-Region transactions. Any replica that has the hold gives the same answer.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeldQueries {
+    #[prost(uint64, tag = "1")]
+    pub batch: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub queries: ::prost::alloc::vec::Vec<HeldQuery>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldQuery {
+    #[prost(uint32, tag = "1")]
+    pub db: u32,
+    #[prost(oneof = "held_query::Of", tags = "2, 3, 4, 5")]
+    pub of: ::core::option::Option<held_query::Of>,
+}
+/// Nested message and enum types in `HeldQuery`.
+pub mod held_query {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(bytes, tag = "2")]
+        Key(::prost::bytes::Bytes),
+        #[prost(message, tag = "3")]
+        Keys(super::KeySpan),
+        #[prost(message, tag = "4")]
+        Elements(super::ElementSpan),
+        /// of all held slots and databases
+        #[prost(message, tag = "5")]
+        Counts(super::super::shard::Empty),
+    }
+}
+/// About `most` keys of one slot, from one cursor of SCAN to another. Both ends are included.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeySpan {
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(uint64, tag = "2")]
+    pub last: u64,
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+/// Records of the large collection at `key`, with `start <= engine key < end`. Engine keys have slot, database and incarnation 0.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ElementSpan {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub start: ::prost::bytes::Bytes,
+    /// empty: only the record `start`
+    #[prost(bytes = "bytes", tag = "3")]
+    pub end: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "4")]
+    pub backwards: bool,
+    #[prost(uint32, tag = "5")]
+    pub most: u32,
+}
+/// A page for each of the first queries. None if the replica does not have the hold.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeldPages {
+    #[prost(message, repeated, tag = "1")]
+    pub pages: ::prost::alloc::vec::Vec<HeldPage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeldPage {
+    /// without elements
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<super::shard::MovedKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub records: ::prost::alloc::vec::Vec<RawRecord>,
+    #[prost(message, repeated, tag = "3")]
+    pub counts: ::prost::alloc::vec::Vec<SlotCount>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlotCount {
+    #[prost(uint32, tag = "1")]
+    pub db: u32,
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    #[prost(uint32, tag = "3")]
+    pub keys: u32,
 }

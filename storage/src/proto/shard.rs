@@ -455,6 +455,9 @@ pub struct MoveChunk {
     /// in the last chunk: how many keys the held slots have
     #[prost(uint64, optional, tag = "5")]
     pub total_keys: ::core::option::Option<u64>,
+    /// in the last chunk: the last released batch, and the decisions if slot 0 moves
+    #[prost(message, optional, boxed, tag = "6")]
+    pub commits: ::core::option::Option<::prost::alloc::boxed::Box<CommitRecord>>,
 }
 /// A key without the fields that are specific to one Region: log index, incarnation and physical database.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -493,6 +496,69 @@ pub struct MovedElement {
     /// an earlier chunk may have had this element
     #[prost(bool, tag = "4")]
     pub is_change: bool,
+}
+/// A system record: a Region's part in cross-Region transactions. Absent until the first. See storage::shard::commit.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitRecord {
+    #[prost(uint64, tag = "1")]
+    pub last_released: u64,
+    #[prost(message, optional, tag = "2")]
+    pub hold: ::core::option::Option<BatchPart>,
+    #[prost(message, repeated, tag = "3")]
+    pub held_slots: ::prost::alloc::vec::Vec<SlotRange>,
+    /// Only in the coordinator.
+    #[prost(uint64, tag = "4")]
+    pub last_decided: u64,
+    /// of the leader that may still commit a later batch; 0: none
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub unreleased: ::prost::alloc::vec::Vec<ChangeSet>,
+}
+/// The part of one participant in a batch of cross-Region transactions.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchPart {
+    #[prost(uint64, tag = "1")]
+    pub batch: u64,
+    #[prost(uint64, tag = "2")]
+    pub region: u64,
+}
+/// All that a batch has changed in one Region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeSet {
+    #[prost(message, optional, tag = "1")]
+    pub part: ::core::option::Option<BatchPart>,
+    /// the time of the batch
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// a large collection that the Region has under the same key comes with only its changed elements
+    #[prost(message, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<MovedKey>,
+    #[prost(message, repeated, tag = "4")]
+    pub events: ::prost::alloc::vec::Vec<ChangeEvent>,
+    /// the changes for WATCH, as in the Region's list of recent changes
+    #[prost(fixed64, repeated, tag = "5")]
+    pub watched: ::prost::alloc::vec::Vec<u64>,
+    /// they were too many to list: all keys count as written
+    #[prost(bool, tag = "6")]
+    pub all_written: bool,
+    /// for rdb_changes_since_last_save
+    #[prost(uint64, tag = "7")]
+    pub counted: u64,
+    /// the tracking client that has made all changes of the batch, if there is one
+    #[prost(uint64, tag = "8")]
+    pub writer: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeEvent {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub db: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Brings a Region's copy of the catalog from the version `base` to the Root's.
 #[derive(Clone, PartialEq, ::prost::Message)]

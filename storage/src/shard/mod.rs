@@ -10,10 +10,12 @@
 //! | `placement` | the Root's commands that place the replicas of each Region |
 //! | `source`, `recovery` | the Root's commands for the copy of a Redis Cluster, and for Regions that do not begin empty |
 //! | `moves` | the shard commands at both ends of a move |
+//! | [`commit`] | the state of transactions across Regions: held slots, and the decisions of the coordinator |
 //! | [`survivor`] | which Regions can go on when a majority is lost |
 //!
 //! Every shard command may arrive late, or twice. It names its move or the map's revision, and does nothing if that is stale.
 
+pub mod commit;
 mod map;
 mod moves;
 mod owners;
@@ -194,12 +196,13 @@ impl Shard {
         Box::new(Elsewhere { owners })
     }
 
-    /// Whether a watched key has moved since it was watched. If so, it is unknown whether the key has changed.
+    /// Whether a watched key has moved since it was watched, or was watched in another Region. It is then unknown whether it has changed.
     pub fn has_moved_watched_key(&self, transaction: &Transaction) -> bool {
-        transaction
-            .watched
-            .iter()
-            .any(|watched| self.has_moved_since(&watched.key, transaction.last_commit))
+        !transaction.further_watches.is_empty()
+            || transaction
+                .watched
+                .iter()
+                .any(|watched| self.has_moved_since(&watched.key, transaction.last_commit))
     }
 
     pub(crate) fn has_moved_since(&self, key: &[u8], last_commit: u64) -> bool {
@@ -223,7 +226,8 @@ pub fn must_be_synced(request: &Request) -> bool {
         .as_ref()
         .and_then(|command| command.action.as_ref())
     {
-        None | Some(Action::Purge(_)) => false,
+        None => request.commit_step.is_some(),
+        Some(Action::Purge(_)) => false,
         // Syncing the last chunk syncs the earlier ones too.
         Some(Action::Chunk(chunk)) => chunk.total_keys.is_some(),
         Some(_) => true,

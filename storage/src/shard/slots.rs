@@ -69,6 +69,13 @@ impl Slots {
             .all(|range| range.words().all(|(at, bits)| self.word(at) & bits == bits))
     }
 
+    /// Whether it has any slot of these ranges.
+    pub fn has_any(&self, ranges: &[SlotRange]) -> bool {
+        ranges
+            .iter()
+            .any(|range| range.words().any(|(at, bits)| self.word(at) & bits != 0))
+    }
+
     /// Adds slots.
     pub fn insert(&mut self, range: SlotRange) {
         self.change(range, |word, bits| word | bits);

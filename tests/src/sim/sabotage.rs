@@ -88,6 +88,24 @@ pub enum Sabotage {
     KeepExpiredKeys,
     /// A Peer accepts messages that are meant for a former Peer on its node.
     IgnoreReplicaIds,
+    /// A write does not wait for the hold of a cross-Region transaction.
+    WriteHeldSlots,
+    /// A read does not wait for that hold.
+    ReadHeldSlots,
+    /// A hold does not check the watched keys.
+    HoldWithoutWatch,
+    /// A batch counts as committed although its entry has failed.
+    CommitWithoutEntry,
+    /// A participant that has waited long ends its hold by itself.
+    ReleaseAfterTimeout,
+    /// A participant waits for ever.
+    NeverAskCoordinator,
+    /// The coordinator forgets a change set whose release has failed.
+    ForgetUnreleased,
+    /// Slot 0 moves without the coordinator's decisions.
+    MoveWithoutDecisions,
+    /// MGET is not repeated when a transaction commits meanwhile.
+    ReadInPart,
 }
 
 /// Counts down the writes until the power fails. All disks of a node share it.

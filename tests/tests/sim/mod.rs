@@ -4,6 +4,7 @@ mod bootstrap;
 mod catch_up;
 mod clocks;
 mod consistency;
+mod cross_region;
 mod golden;
 mod heartbeats;
 mod levels;

@@ -70,6 +70,8 @@ pub struct Insight {
     pub objects_to_free: AtomicU64,
     /// Objects that the checkpoint thread has freed.
     pub objects_freed: AtomicU64,
+    /// Requests that have waited for the hold of a cross-Region transaction.
+    pub hold_waits: AtomicU64,
 }
 
 impl Insight {
@@ -96,6 +98,7 @@ impl Insight {
     pub fn reset(&self) {
         self.counts.reset_commands();
         self.objects_freed.store(0, Ordering::Relaxed);
+        self.hold_waits.store(0, Ordering::Relaxed);
     }
 }
 

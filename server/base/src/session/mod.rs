@@ -23,7 +23,7 @@ pub use clients::{Client, ClientAddress, ClientRegistry};
 pub use login::Login;
 pub use queue::{MultiQueue, QueuedCommand};
 pub use tracks::ClientTracking;
-pub use watch::{RemoteWatch, SessionWatch};
+pub use watch::{RegionWatch, RemoteWatch, SessionWatch};
 pub use window::Window;
 
 use crate::acl::Users;

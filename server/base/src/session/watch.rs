@@ -5,8 +5,12 @@ use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::command::WatchedKey;
 use tokio::sync::oneshot;
 
-/// A connection's WATCH. It ends when it is dropped.
-pub enum SessionWatch {
+/// A connection's WATCH: a watch in each Region that had any of the keys. It ends when it is dropped.
+#[derive(Default)]
+pub struct SessionWatch(pub Vec<RegionWatch>);
+
+/// The watched keys of one Region.
+pub enum RegionWatch {
     /// This node's replica watches the keys.
     Here(dataset::Watch),
     /// Another node's replica watches the keys.
@@ -33,6 +37,31 @@ pub struct RemoteWatch {
 
 impl SessionWatch {
     /// The keys, as they were when watched.
+    pub fn keys(&self) -> impl Iterator<Item = WatchedKey> {
+        self.0.iter().flat_map(RegionWatch::keys)
+    }
+
+    /// How many keys it watches.
+    pub fn key_count(&self) -> usize {
+        self.0.iter().map(RegionWatch::key_count).sum()
+    }
+
+    /// The memory that the watch takes on this node.
+    pub fn memory_bytes(&self) -> usize {
+        self.0.iter().map(RegionWatch::memory_bytes).sum()
+    }
+}
+
+impl RegionWatch {
+    /// The Region that had the keys.
+    pub fn region(&self) -> RegionId {
+        match self {
+            Self::Here(watch) => watch.region(),
+            Self::RemoteWatch(watch) => watch.region,
+        }
+    }
+
+    /// The keys, as they were when watched.
     pub fn keys(&self) -> Vec<WatchedKey> {
         match self {
             Self::Here(watch) => watch.keys(),
@@ -48,16 +77,14 @@ impl SessionWatch {
         }
     }
 
-    /// How many keys it watches.
-    pub fn key_count(&self) -> usize {
+    fn key_count(&self) -> usize {
         match self {
             Self::Here(watch) => watch.key_count(),
             Self::RemoteWatch(watch) => watch.keys.len(),
         }
     }
 
-    /// The memory that the watch takes on this node.
-    pub fn memory_bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         match self {
             Self::Here(watch) => watch.memory_bytes(),
             Self::RemoteWatch(watch) => {

@@ -8,6 +8,8 @@ mod docs;
 mod editions;
 mod function;
 mod keep;
+mod key_use;
+mod tokens;
 mod wait;
 
 use storage::dataset::{Dataset, Digest};
@@ -23,6 +25,7 @@ pub use super::reply::help_lines;
 pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use editions::edition;
 pub use function::{library, reply_if_done};
+pub use key_use::keeps_to_declared_keys;
 pub use wait::{parse_wait, parse_wait_aof};
 
 /// The handler of a command that runs a script or function.

@@ -36,7 +36,8 @@ pub fn counts_as_write(
 
 #[cold]
 fn writes(dataset: &Dataset, request: &Request) -> bool {
-    transaction::publishes(request)
+    request.commit_step.is_some()
+        || transaction::publishes(request)
         || Call::any(request, |call| {
             counts_as_write(call.command, |program| {
                 declares_no_writes(dataset, program, call.args[1])

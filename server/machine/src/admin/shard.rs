@@ -75,6 +75,7 @@ impl Execution<'_, '_> {
             _ => {}
         }
         self.around.invalidations.notify(&mut self.txn);
+        self.machine.note_commits(self.txn.dataset());
         let (shard, is_frequent) = (
             self.txn.dataset().shard(),
             matches!(command.action, Some(Action::Chunk(_) | Action::Purge(_))),

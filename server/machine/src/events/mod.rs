@@ -110,6 +110,14 @@ impl EventQueue {
         Self::default().beside(dataset, false)
     }
 
+    /// Creates the queue of a private data set. It keeps all events, because any node may want them.
+    pub(crate) fn private() -> Self {
+        Self {
+            keeps_all_events: true.into(),
+            ..Self::default()
+        }
+    }
+
     /// Creates the queue of a further Region.
     pub(crate) fn beside(&self, dataset: &Dataset, is_placed: bool) -> Self {
         let applied = dataset.apply_state().applied_index;

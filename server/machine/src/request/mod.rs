@@ -7,8 +7,8 @@ pub(crate) mod reach;
 pub mod unix_time;
 
 use storage::proto::command::{
-    MembershipChange, PauseChange, ReplicationEntry, Request, SettingChange, Transaction, Upload,
-    UsersAction, UsersMessage, Waiting,
+    CommitStep, MembershipChange, PauseChange, ReplicationEntry, Request, SettingChange,
+    Transaction, Upload, UsersAction, UsersMessage, Waiting,
 };
 use storage::proto::shard::ShardCommand;
 
@@ -35,6 +35,8 @@ pub enum RequestKind<'r> {
     Pause(PauseChange),
     /// A shard command.
     Shard(&'r ShardCommand),
+    /// A step in the commit of cross-Region transactions.
+    CommitStep(&'r CommitStep),
     /// The members change. It becomes an entry of its own kind.
     Membership(&'r MembershipChange),
     /// A message for the receiving node. It never enters the log.
@@ -81,6 +83,7 @@ impl<'r> RequestKind<'r> {
             primary,
             membership,
             shard_command,
+            commit_step,
             expired,
             evicted,
             about_settings,
@@ -112,6 +115,9 @@ impl<'r> RequestKind<'r> {
             region: _,
             slots: _,
             names_all_slots: _,
+            crosses_regions: _,
+            known_batch: _,
+            only_looks: _,
         } = request;
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)
@@ -134,6 +140,8 @@ impl<'r> RequestKind<'r> {
             Self::Primary(entry)
         } else if let Some(shard_command) = shard_command {
             Self::Shard(shard_command)
+        } else if let Some(step) = commit_step {
+            Self::CommitStep(step)
         } else if let Some(change) = membership {
             Self::Membership(change)
         } else if !expired.is_empty() || !evicted.is_empty() {

@@ -145,6 +145,15 @@ impl PendingRequests {
         }
     }
 
+    /// Delivers the response of a request that the entry names, but does not hold.
+    pub(crate) fn deliver_to(&self, origin: &Origin, response: &RaftCmdResponse) {
+        if origin.store_id == self.store
+            && let Some(executed) = self.waiting.lock().remove(&origin.number)
+        {
+            complete(executed, Outcome::Executed(response.clone()));
+        }
+    }
+
     /// Makes all pending outcomes unknown. After a snapshot or the replica's end, some entries are never seen here.
     pub fn forget(&self) {
         for (_, skipped) in self.waiting.lock().drain() {

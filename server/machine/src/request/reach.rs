@@ -2,12 +2,13 @@
 //!
 //! Both depend only on slots, never on the Regions that have them. Otherwise a program would work until a move breaks it.
 
+use std::sync::Arc;
+
 use commands::error::{CommandError, CommandResult};
 use commands::sort;
 use commands::spread::{Cover, Join, Spread};
-use storage::dataset::slot_of;
+use storage::dataset::{Dataset, MissingSlots, has_hash_tag, slot_of};
 use storage::ids::Slot;
-use storage::shard::Shard;
 
 use crate::Call;
 
@@ -17,7 +18,7 @@ pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same s
 const PATTERN: &str = "CROSSSLOT BY or GET may name keys of another slot. The cluster is sharded: put the hash tag of the sorted key \
     before the star, as in SORT {a}:ids BY {a}:weight:*";
 const UNDECLARED: &str = "CROSSSLOT Script attempted to access a key outside the slot of its declared keys. The cluster is sharded: \
-    declare a key, and give all keys of the script one hash tag";
+    give all keys of the script one hash tag, or declare a key without that tag";
 const NOT_ATOMIC: &str = "ERR This command concerns all Regions of a sharded cluster, so it is not allowed in a transaction or a \
     script. Send it by itself";
 const SWAP: &str = "ERR SWAPDB is not allowed in a sharded cluster. Let the clients SELECT the other database, or send RAFT.SHARD OFF";
@@ -35,11 +36,16 @@ pub enum Reach {
     Everywhere(Cover),
     /// In the Root, which passes the change on.
     Catalog,
+    /// At the coordinator, as a cross-Region transaction. Where there are none, it gets this error.
+    Across(&'static str),
     /// Nowhere, with this error.
     Refused(&'static str),
 }
 
 impl Reach {
+    /// The reach of a script that may use other keys than it declares.
+    pub const STRAYING_SCRIPT: Self = Self::Across(UNDECLARED);
+
     /// The reach of a single command.
     pub fn of(call: Call<'_>) -> Self {
         let (traits, mut slots) = (&call.command.traits, call.keys().map(slot_of));
@@ -55,48 +61,100 @@ impl Reach {
             (_, Some(slot))
                 if traits.follows_elements && !sort::looks_only_into(call.args, slot) =>
             {
-                Self::Refused(PATTERN)
+                Self::Across(PATTERN)
             }
             (_, Some(slot)) if slots.all(|other| other == slot) => Self::Slot(slot),
             (Spread::Divided(join), _) => Self::Divided(join),
-            (Spread::OneSlot, _) => Self::Refused(CROSS_SLOT),
+            (Spread::OneSlot, _) => Self::Across(CROSS_SLOT),
         }
     }
 
-    /// Whether this Region can serve the command alone.
-    pub fn is_served_by(self, shard: &Shard) -> bool {
-        self.within(None)
-            .is_ok_and(|slot| slot.map_or(shard.is_root(), |slot| shard.serves(slot)))
+    /// Whether this Region can answer the command alone, and now.
+    pub fn is_served_by(self, dataset: &Dataset) -> bool {
+        match self {
+            Self::Anywhere => dataset.shard().is_root(),
+            Self::Slot(slot) => dataset.shard().serves(slot) && !dataset.commits().holds(slot),
+            _ => false,
+        }
     }
 
-    /// The slot of a transaction that needs `so_far` and adds this command. An error if they cannot run atomically.
-    pub fn within(self, so_far: Option<Slot>) -> Result<Option<Slot>, &'static str> {
+    /// The reach of two commands that run atomically.
+    pub fn with(self, other: Self) -> Self {
+        match (self.atomic(), other.atomic()) {
+            (refused @ Self::Refused(_), _) | (_, refused @ Self::Refused(_)) => refused,
+            (across @ Self::Across(_), _) | (_, across @ Self::Across(_)) => across,
+            (Self::Anywhere, reach) | (reach, Self::Anywhere) => reach,
+            (one, other) if one == other => one,
+            _ => Self::Across(CROSS_SLOT),
+        }
+    }
+
+    /// The reach of the command inside a transaction or a script.
+    pub fn atomic(self) -> Self {
         match self {
-            Self::Anywhere => Ok(so_far),
-            Self::Slot(slot) if so_far.is_none_or(|other| other == slot) => Ok(Some(slot)),
-            Self::Slot(_) | Self::Divided(_) => Err(CROSS_SLOT),
-            Self::Everywhere(_) | Self::Catalog => Err(NOT_ATOMIC),
-            Self::Refused(text) => Err(text),
+            Self::Divided(_) => Self::Across(CROSS_SLOT),
+            Self::Everywhere(Cover::Flush) | Self::Catalog => Self::Refused(NOT_ATOMIC),
+            Self::Everywhere(_) => Self::Across(NOT_ATOMIC),
+            reach => reach,
+        }
+    }
+
+    /// The reach of a command that must not be divided among the Regions.
+    pub fn undivided(self) -> Self {
+        match self {
+            Self::Divided(_) => self.atomic(),
+            reach => reach,
+        }
+    }
+
+    /// The only slot that it needs, if it needs any. An error if it cannot run in one entry.
+    pub fn slot(self) -> Result<Option<Slot>, &'static str> {
+        match self.atomic() {
+            Self::Across(text) | Self::Refused(text) => Err(text),
+            Self::Slot(slot) => Ok(Some(slot)),
+            _ => Ok(None),
         }
     }
 }
 
-/// The keys that a script may use in a sharded cluster: those of the slot of its declared keys.
-#[derive(Clone, Copy)]
-pub(crate) struct KeyScope(Option<Slot>);
+/// The keys that a script may use in a sharded cluster.
+pub(crate) enum KeyScope {
+    /// Those of the slot of its declared keys.
+    Slot(Option<Slot>),
+    /// Any keys, in a cross-Region transaction.
+    Any(Arc<MissingSlots>),
+}
 
 impl KeyScope {
     /// `None` without sharding: a script may then use any key.
-    pub(crate) fn around(declared: &[&[u8]], shard: &Shard) -> Option<Self> {
-        let scope = || Self(declared.first().map(|key| slot_of(key)));
-        shard.is_sharded().then(scope)
-    }
-
-    pub(crate) fn check(self, call: Call<'_>) -> CommandResult {
-        match Reach::of(call).within(None) {
-            Ok(slot) if slot.is_none() || slot == self.0 => Ok(()),
-            Ok(_) => Err(CommandError::reply(UNDECLARED)),
-            Err(text) => Err(CommandError::reply(text)),
+    pub(crate) fn around(declared: &[&[u8]], dataset: &Dataset) -> Option<Self> {
+        let of_declared = || Self::Slot(declared.first().map(|key| slot_of(key)));
+        match dataset.missing_slots() {
+            None => dataset.shard().is_sharded().then(of_declared),
+            // Such a script has the same limit as in an entry, whatever its neighbours in a pipeline are.
+            Some(_) if have_one_hash_tag(declared.iter().copied()) => Some(of_declared()),
+            Some(missing) => Some(Self::Any(Arc::clone(missing))),
         }
     }
+
+    pub(crate) fn check(&self, call: Call<'_>) -> CommandResult {
+        let reach = Reach::of(call);
+        let refusal = match (self, reach.atomic()) {
+            (_, Reach::Refused(text)) | (Self::Slot(_), Reach::Across(text)) => Some(text),
+            (Self::Slot(own), Reach::Slot(slot)) => (*own != Some(slot)).then_some(UNDECLARED),
+            // No client sees this error: the run is thrown away.
+            (Self::Any(missing), _) if matches!(reach, Reach::Everywhere(_)) => {
+                (!missing.needs_all()).then_some(NOT_ATOMIC)
+            }
+            _ => None,
+        };
+        refusal.map_or(Ok(()), |text| Err(CommandError::reply(text)))
+    }
+}
+
+/// Whether there are keys, and all have a hash tag of the same slot.
+pub fn have_one_hash_tag<'k>(mut keys: impl Iterator<Item = &'k [u8]>) -> bool {
+    let tagged_slot = |key| has_hash_tag(key).then(|| slot_of(key));
+    let first = keys.next().and_then(tagged_slot);
+    first.is_some() && keys.all(|key| tagged_slot(key) == first)
 }

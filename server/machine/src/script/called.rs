@@ -188,6 +188,8 @@ pub(crate) fn write_log(level: LogLevel, text: &[u8]) {
 pub struct AllCalled {
     totals: Mutex<CallTotals>,
     monitors: Arc<Monitors>,
+    /// `Some` for a private run, which may be thrown away: the records wait here.
+    deferred: Option<Mutex<Vec<Called>>>,
 }
 
 #[derive(Debug, Default)]
@@ -202,8 +204,28 @@ impl AllCalled {
         &self.monitors
     }
 
+    /// Collects records for a later [`Self::add`] to this one.
+    pub(crate) fn deferring(&self) -> Self {
+        Self {
+            monitors: Arc::clone(&self.monitors),
+            deferred: Some(Mutex::default()),
+            ..Self::default()
+        }
+    }
+
+    /// The records that [`Self::deferring`] has collected.
+    pub(crate) fn take_deferred(&self) -> Vec<Called> {
+        let deferred = self.deferred.as_ref();
+        deferred
+            .map(|it| std::mem::take(&mut *it.lock()))
+            .unwrap_or_default()
+    }
+
     /// Adds the record of one run.
     pub fn add(&self, mut called: Called, log: &AclLog) {
+        if let Some(deferred) = &self.deferred {
+            return deferred.lock().push(called);
+        }
         called.write_held_log();
         for refusal in called.denied {
             // The client may be connected to another node.

@@ -260,7 +260,9 @@ impl RunContext {
             ));
         }
         self.permit(args)?;
-        self.fence.map_or(Ok(()), |fence| fence.check(call))?;
+        self.fence
+            .as_ref()
+            .map_or(Ok(()), |fence| fence.check(call))?;
         if self.rights.reads_only && spec.flags.has(Flags::WRITE) {
             return Err(CommandError::reply(WRITES));
         }
@@ -494,7 +496,7 @@ pub(crate) fn read(
     let mut host = ReadOnlyRun {
         running: RunContext {
             rights,
-            fence: KeyScope::around(given.keys, view.dataset().shard()),
+            fence: KeyScope::around(given.keys, view.dataset()),
             caller: effects.caller.clone(),
             db: view.db(),
             databases: effects.databases,
@@ -626,7 +628,11 @@ impl Host for Applying<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
-        write_log(level, text);
+        match self.txn.dataset().missing_slots() {
+            // A private run may be thrown away.
+            Some(_) => self.running.called.hold_log(level, text),
+            None => write_log(level, text),
+        }
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
@@ -672,7 +678,7 @@ pub(crate) fn apply(
     let mut host = Applying {
         running: RunContext {
             rights: Rights::of(program, &found)?,
-            fence: KeyScope::around(given.keys, txn.dataset().shard()),
+            fence: KeyScope::around(given.keys, txn.dataset()),
             caller: Caller::new(
                 around.users,
                 &around.applied_users.load().of_request(around.user),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::script::{self, Compiled, Given, NamedBy};
 use lua::{Edition, Host, Run};
@@ -136,4 +137,10 @@ fn declared(dataset: &Dataset, program: script::Program, name: &[u8]) -> Option<
         Ok(None) => script::declared(name).ok().flatten(),
         Err(_) => None,
     }
+}
+
+/// The source of a script, or of a function's library, if the Region keeps it.
+pub fn source_of(dataset: &Dataset, program: script::Program, name: &[u8]) -> Option<Bytes> {
+    let found = known(dataset, program, name).ok()??;
+    Some(found.program.source.clone())
 }

@@ -3,6 +3,9 @@
 //! A wrong guess does no harm. A client that finds nothing goes on waiting, and one that was left out is found after the entry.
 
 use storage::proto::command::Request;
+use storage::proto::command::commit_step::Step;
+use storage::proto::shard::ChangeSet;
+use storage::shard::commit::step_of;
 
 use super::Pop;
 use super::queue::WaitQueue;
@@ -27,6 +30,9 @@ pub struct FollowingPops {
 
 #[cold]
 pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
+    if let Some(Step::Release(changes)) = step_of(request) {
+        return behind_release(queue, changes);
+    }
     let mut behind = FollowingPops::default();
     let (mut spare, mut bytes) = (SPARE_GUESSES, 0);
     let transaction = request.transaction.as_ref();
@@ -66,6 +72,22 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
                     spare -= sent.saturating_sub(1);
                 }
                 behind.may_serve_others |= count.is_none() || bytes >= MOST_BYTES;
+            }
+        }
+    }
+    behind
+}
+
+/// One client for each line at a changed key. Further ones follow the entry.
+fn behind_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
+    let (mut behind, mut bytes) = (FollowingPops::default(), 0);
+    for moved in changes.keys.iter().filter(|it| it.payload.is_some()) {
+        for line in queue.lines_of_blocked_clients(&moved.key, Some(moved.db)) {
+            if bytes < MOST_BYTES
+                && let Some(pop) = queue.send_first(&line)
+            {
+                bytes += pop.request.commands.len();
+                behind.pops.push(pop);
             }
         }
     }

@@ -160,8 +160,8 @@ impl Execution<'_, '_> {
         let Some(args) = framing::iter(&blocked_client.commands).next().transpose()? else {
             return Ok(true);
         };
-        if !self.txn.dataset().shard().accepts(blocked_client) {
-            // The client's node retries in the Region that has the slot.
+        if !self.txn.dataset().accepts(blocked_client) {
+            // The client waits for the end of a hold, or its node retries in the Region that has the slot.
             return Ok(false);
         }
         self.txn.select(database(blocked_client.db)?);

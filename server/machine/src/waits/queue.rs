@@ -5,6 +5,7 @@
 //! 1. A waiter is counted in the line of each of its keys, and is among the `idle` ones of these lines exactly while its state is `Idle`.
 //! 2. If a key can serve an idle waiter, either the key is `touched`, or a waiter that was called for it has not returned yet. When that
 //!    waiter returns or leaves, the key is touched again: the waiter may have popped from another key, or not at all.
+//!    A waiter that only looks leaves when it is told of an element, and the key gets an alarm.
 //! 3. If a key will be able to serve an idle waiter as time passes, it is `touched` too, or has an alarm.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -24,6 +25,9 @@ use super::alarms::Alarms;
 use super::condition::{self, ReadResult, WaitCondition};
 use super::{Pop, QueuePosition, Waited};
 use crate::Outcome;
+
+/// A waiter that only looks has this long to take the element that it was told of. Then the next waiter is told, in case the first has gone.
+const TIME_TO_TAKE_MS: u64 = 50;
 
 /// Sends the response to a request.
 pub type Responder = Box<dyn FnOnce() + Send>;
@@ -280,10 +284,11 @@ impl WaitQueue {
         }
     }
 
-    /// Marks the first idle waiter of a line as under way, and returns its request.
+    /// Marks the first idle waiter of a line as under way, and returns its request. `None` if that waiter only looks.
     pub(super) fn send_first(&mut self, LineName(key, id): &LineName) -> Option<Pop> {
         let first = *self.keys.get(key)?.get(id)?.idle.first()?;
-        Some(self.send(first, Some(key)))
+        let takes = !self.waiters[&first].request.only_looks;
+        takes.then(|| self.send(first, Some(key)))
     }
 
     /// The lines at a key whose waiters write: in one database, or in all.
@@ -388,7 +393,12 @@ impl WaitQueue {
                     Supply::UpTo(_) => 0,
                 };
                 for turn in idle.iter().take(count).copied().collect::<Vec<_>>() {
-                    self.call(turn, &key).holds.clone_from(&held);
+                    if self.waiters[&turn].request.only_looks {
+                        self.remove(turn, Waited::Served(RaftCmdResponse::default()));
+                        alarm_ms = Some(alarm_ms.unwrap_or(u64::MAX).min(now_ms + TIME_TO_TAKE_MS));
+                    } else {
+                        self.call(turn, &key).holds.clone_from(&held);
+                    }
                 }
             }
             self.alarms.set(&key, alarm_ms);

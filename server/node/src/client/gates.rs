@@ -4,7 +4,7 @@
 use base::session::{Multi, Session};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
-use machine::Reach;
+
 use storage::proto::store::LinkState;
 
 use super::{pause, redirect};
@@ -146,7 +146,10 @@ fn check_atomic(
         && shared.regions.is_sharded()
         && let Some(call) = entry.call(args, first)
     {
-        Reach::of(call).within(None).map_err(CommandError::reply)?;
+        shared
+            .regions
+            .check_atomic(call)
+            .map_err(CommandError::reply)?;
     }
     Ok(())
 }

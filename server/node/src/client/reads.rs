@@ -171,7 +171,7 @@ impl<'c> PipelineRunner<'c> {
                 if nth > 0 && read.call().runs_script() {
                     break;
                 }
-                if !Reach::of(read.call()).is_served_by(dataset.shard()) {
+                if !Reach::of(read.call()).is_served_by(&dataset) {
                     ran.met_write = true;
                     break;
                 }
@@ -216,7 +216,8 @@ impl<'c> PipelineRunner<'c> {
             return true;
         }
         let Some(region) = shared.regions.of_call(script.call()) else {
-            return false;
+            // A cross-Region script is not tried as a read. It ends at the limit of work.
+            return shared.regions.crosses_regions(script.call());
         };
         let mut reader = self.reader(&region, true, OnDisk::REFUSED);
         let mut reply = BytesMut::new();

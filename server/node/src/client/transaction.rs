@@ -7,7 +7,7 @@ use base::session::{Multi, MultiQueue, ReplyMode, SessionWatch};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
-use machine::Reach;
+
 use resp::Writer;
 use storage::level::TRANSACTIONS;
 
@@ -329,7 +329,7 @@ impl PipelineRunner<'_> {
                 // The gates will refuse it after MULTI.
                 Dispatch::Data(data)
                     if self.shared.regions.is_sharded()
-                        && Reach::of(data.call()).within(None).is_err() =>
+                        && self.shared.regions.check_atomic(data.call()).is_err() =>
                 {
                     return None;
                 }

@@ -131,6 +131,16 @@ impl Reports {
         )
     }
 
+    /// The cross-Region transactions of all nodes, and their keys.
+    pub fn crossing(&self) -> HotSpots {
+        hot::merge(
+            self.answered
+                .iter()
+                .filter_map(|report| report.crossing.clone())
+                .collect(),
+        )
+    }
+
     /// The slow commands of all nodes, the newest first.
     pub fn slow_commands(&self) -> Vec<(StoreId, &SlowCommand)> {
         let mut all = Vec::new();
@@ -242,6 +252,7 @@ fn health(shared: &Shared) -> Report {
             .map(|peer| (peer.store.get(), status.lag_of(peer)))
             .collect(),
         history: insight.history.seconds(),
+        crossing: Some(shared.regions.coordinator().hot_keys()),
         hot: Some(insight.hot.report()),
         findings: findings::of_store(shared, &slow),
         slow,

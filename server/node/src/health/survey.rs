@@ -3,6 +3,7 @@
 //! A survey sees what a monitor sees, so it costs nothing while none is taken. It ends by itself, and keeps no keys or values.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +11,12 @@ use base::notify::monitor::{CommandOrigin, Observer};
 use machine::{Call, Reach};
 use parking_lot::Mutex;
 use storage::dataset::slot_of;
-use storage::ids::Slot;
+
 use storage::proto::insight::affected::Effect;
 use storage::proto::insight::{Affected, Survey};
 
+use crate::route::Regions;
+use crate::route::sender::NodeView;
 use crate::services::Shared;
 
 /// The length of one survey. A longer observation takes several, because a link does not wait long for a response.
@@ -24,7 +27,10 @@ const MAX_AFFECTED: usize = 1024;
 
 /// Watches for [`DURATION`].
 pub(super) async fn take(shared: &Shared) -> Survey {
-    let recorder = Arc::new(SurveyRecorder::default());
+    let recorder = Arc::new(SurveyRecorder {
+        regions: shared.regions.clone(),
+        counts: Mutex::default(),
+    });
     let observing = shared
         .store
         .called
@@ -32,7 +38,7 @@ pub(super) async fn take(shared: &Shared) -> Survey {
         .observe(Arc::clone(&recorder) as _);
     tokio::time::sleep(DURATION).await;
     drop(observing);
-    let seen = std::mem::take(&mut *recorder.0.lock());
+    let seen = std::mem::take(&mut *recorder.counts.lock());
     let clients = shared.clients.all();
     let program = |sender| match sender {
         CommandSource::Client(address) => match clients
@@ -97,53 +103,80 @@ struct SurveyCounts {
 }
 
 /// A transaction, from WATCH or MULTI on.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SurveyedTransaction {
     is_queueing: bool,
-    slot: Option<Slot>,
+    reach: Reach,
 }
 
 impl SurveyedTransaction {
-    fn add(&mut self, reach: Reach) -> Option<Effect> {
-        match reach.within(self.slot) {
-            Ok(slot) => {
-                self.slot = slot;
-                None
-            }
-            Err(_) => Some(refusal(reach)),
+    /// Adds a command. It is named if it is refused, or is the first that needs another slot.
+    fn add(&mut self, reach: Reach, may_cross: bool) -> Option<Effect> {
+        let together = self.reach.with(reach);
+        let is_new =
+            !may_cross || !matches!((self.reach, together), (Reach::Across(_), Reach::Across(_)));
+        let effect = effect_of(reach, together, may_cross);
+        if effect.is_none_or(|it| it == Effect::CrossesRegions) {
+            self.reach = together;
         }
+        effect.filter(|_| is_new)
     }
 }
 
-/// Why a command cannot be part of an atomic unit.
-fn refusal(reach: Reach) -> Effect {
-    match reach {
-        Reach::Everywhere(_) | Reach::Catalog => Effect::NotAtomic,
-        Reach::Refused(text) if !text.starts_with("CROSSSLOT") => Effect::Refused,
-        _ => Effect::CrossSlot,
-    }
+/// What becomes of a command of this `reach`, in an atomic unit that has the reach `together` with it.
+fn effect_of(reach: Reach, together: Reach, may_cross: bool) -> Option<Effect> {
+    Some(match (reach, together) {
+        (_, Reach::Across(_)) if may_cross => Effect::CrossesRegions,
+        (Reach::Everywhere(_) | Reach::Catalog, _) => Effect::NotAtomic,
+        (_, Reach::Refused(_)) => Effect::Refused,
+        (_, Reach::Across(_)) => Effect::CrossSlot,
+        _ => return None,
+    })
 }
 
-#[derive(Debug, Default)]
-struct SurveyRecorder(Mutex<SurveyCounts>);
+struct SurveyRecorder {
+    regions: Regions,
+    counts: Mutex<SurveyCounts>,
+}
+
+impl fmt::Debug for SurveyRecorder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SurveyRecorder").finish_non_exhaustive()
+    }
+}
 
 impl Observer for SurveyRecorder {
     fn see(&self, origin: CommandOrigin<'_>, name: &str, args: &[&[u8]]) {
         // The client may have used the name from `rename-command`.
         let own_name = name.split('|').take(1).map(str::as_bytes);
         let args: Vec<_> = own_name.chain(args.iter().skip(1).copied()).collect();
-        let reach = Call::find(&args).map_or(Reach::Anywhere, Reach::of);
-        let mut seen = self.0.lock();
+        let (call, may_cross) = (Call::find(&args), self.regions.may_cross_regions());
+        let reach = match call {
+            Some(call) if call.runs_script() && self.regions.may_stray(call) => {
+                Reach::STRAYING_SCRIPT
+            }
+            call => call.map_or(Reach::Anywhere, Reach::of),
+        };
+        let mut seen = self.counts.lock();
         seen.commands += 1;
         match origin {
-            CommandOrigin::Client(address) => seen.add_of_client(address, name, &args, reach),
-            CommandOrigin::Script(script) => seen.add_of_script(script, name, reach),
+            CommandOrigin::Client(address) => {
+                seen.add_of_client(address, name, &args, reach, may_cross)
+            }
+            CommandOrigin::Script(script) => seen.add_of_script(script, name, reach, may_cross),
         }
     }
 }
 
 impl SurveyCounts {
-    fn add_of_client(&mut self, address: &str, name: &str, args: &[&[u8]], reach: Reach) {
+    fn add_of_client(
+        &mut self,
+        address: &str,
+        name: &str,
+        args: &[&[u8]],
+        reach: Reach,
+        may_cross: bool,
+    ) {
         let queueing = self
             .transactions
             .get_mut(address)
@@ -154,18 +187,24 @@ impl SurveyCounts {
                 self.transactions.remove(address);
                 None
             }
-            (_, Some(transaction), _) => transaction.add(reach),
+            (_, Some(transaction), _) => transaction.add(reach, may_cross),
             ("multi" | "watch", ..) => {
-                let transaction = self.transactions.entry(address.to_owned()).or_default();
+                let transaction =
+                    self.transactions
+                        .entry(address.to_owned())
+                        .or_insert(SurveyedTransaction {
+                            is_queueing: false,
+                            reach: Reach::Anywhere,
+                        });
                 transaction.is_queueing = name == "multi";
                 args[1..]
                     .iter()
-                    .find_map(|key| transaction.add(Reach::Slot(slot_of(key))))
+                    .find_map(|key| transaction.add(Reach::Slot(slot_of(key)), may_cross))
             }
             ("scan" | "randomkey", ..)
             | (.., Reach::Anywhere | Reach::Slot(_) | Reach::Catalog) => None,
             (.., Reach::Divided(_) | Reach::Everywhere(_)) => Some(Effect::Divided),
-            (.., Reach::Refused(_)) => Some(refusal(reach)),
+            (.., Reach::Across(_) | Reach::Refused(_)) => effect_of(reach, reach, may_cross),
         };
         if let Some(effect) = effect {
             self.note(
@@ -176,14 +215,21 @@ impl SurveyCounts {
         }
     }
 
-    fn add_of_script(&mut self, script: &[&[u8]], name: &str, reach: Reach) {
+    fn add_of_script(&mut self, script: &[&[u8]], name: &str, reach: Reach, may_cross: bool) {
         let Some(call) = Call::find(script) else {
             return;
         };
-        let effect = match reach.within(None) {
-            Ok(Some(slot)) if call.keys().all(|key| slot_of(key) != slot) => Effect::UndeclaredKey,
-            Ok(_) => return,
-            Err(_) => refusal(reach),
+        // A script that crosses Regions is named as its client's command.
+        let crosses = may_cross && !machine::have_one_hash_tag(call.keys());
+        let effect = match reach.atomic() {
+            Reach::Slot(slot) if !crosses && call.keys().all(|key| slot_of(key) != slot) => {
+                Some(Effect::UndeclaredKey)
+            }
+            Reach::Across(_) if crosses => None,
+            atomic => effect_of(reach, atomic, false),
+        };
+        let Some(effect) = effect else {
+            return;
         };
         let script = match call.command.spec.name {
             "eval" | "eval_ro" => format!(

@@ -3,7 +3,7 @@
 use commands::error::CommandResult;
 use raftstore::{Error, LogHold};
 use storage::dataset::Dataset;
-use storage::ids::{LogIndex, StoreId};
+use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::read::stored_entries;
 use storage::snapshot::SnapshotSource;
 
@@ -37,6 +37,13 @@ impl Region {
     /// Asks all replicas to sync their logs up to `index`. [`Self::status`] shows when they have.
     pub fn want_synced(&self, index: LogIndex) {
         self.router.want_synced(index);
+    }
+
+    /// Ready when this replica has executed the entry at `index`, which is committed in `term`.
+    pub fn await_committed(&self, index: LogIndex, term: Term) -> ResponseFuture<()> {
+        ResponseFuture::of(Error::Stopped, |done| {
+            self.router.await_committed(index, term, done)
+        })
     }
 
     /// Asks the Peer on `to` to take over leadership.

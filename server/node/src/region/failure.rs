@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use commands::budget::{self, TOO_LARGE_TO_LOAD};
 use commands::error::CommandError;
 use machine::framing;
+use raftstore::HELD_TOO_LONG;
 use resp::{Protocol, Writer};
 use storage::ids::StoreId;
 use transport::ForwardError;
@@ -43,6 +44,9 @@ impl Failure {
     }
 }
 
+const TOO_LARGE_TO_CROSS: &str = "ERR the transaction changes too much for one write across Regions, and was not executed. Give its keys \
+    one hash tag, or raise command-max-memory";
+
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -68,6 +72,10 @@ pub enum Refusal {
     Sharded(&'static str),
     /// A command needs whole collections that do not fit into the leader's memory.
     TooLargeToLoad,
+    /// A cross-Region transaction has not released a slot in time.
+    Held,
+    /// A cross-Region transaction changes more than one write may.
+    TooLargeToCross,
     /// The other node gave this reason.
     Remote(String),
 }
@@ -77,6 +85,8 @@ impl Refusal {
     fn of_reason(reason: String) -> Self {
         match reason.as_str() {
             TOO_LARGE_TO_LOAD => Self::TooLargeToLoad,
+            TOO_LARGE_TO_CROSS => Self::TooLargeToCross,
+            HELD_TOO_LONG => Self::Held,
             _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
             _ => Self::Remote(reason),
         }
@@ -86,7 +96,11 @@ impl Refusal {
     pub fn is_for_lack_of_room(&self) -> bool {
         matches!(
             self,
-            Self::OutOfMemory | Self::AboveMaxdisk | Self::DiskFull | Self::TooLargeToLoad
+            Self::OutOfMemory
+                | Self::AboveMaxdisk
+                | Self::DiskFull
+                | Self::TooLargeToLoad
+                | Self::TooLargeToCross
         )
     }
 }
@@ -128,6 +142,18 @@ impl From<ForwardError> for Failure {
     }
 }
 
+/// Converts a failure for the node that forwarded the request.
+impl From<Failure> for ForwardError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::TryAgain { leader } => Self::NotLeader { leader },
+            Failure::Unknown => Self::Unknown,
+            Failure::Elsewhere => Self::Busy,
+            Failure::Refused(refusal) => refusal.into(),
+        }
+    }
+}
+
 /// Converts a final refusal for the node that forwarded the request.
 impl From<Refusal> for ForwardError {
     fn from(refusal: Refusal) -> Self {
@@ -139,6 +165,9 @@ impl From<Refusal> for ForwardError {
                 reason: TOO_LARGE_TO_LOAD.to_owned(),
             },
             Refusal::Busy => Self::Busy,
+            Refusal::Held => Self::Refused {
+                reason: HELD_TOO_LONG.to_owned(),
+            },
             other => Self::Refused {
                 reason: text(&Failure::Refused(other)),
             },
@@ -177,7 +206,7 @@ pub fn replies(failure: &Failure, commands: usize) -> Bytes {
 pub fn text(failure: &Failure) -> String {
     match failure {
         Failure::TryAgain { .. } => "TRYAGAIN The leader changed while the command waited; it was not executed".to_owned(),
-        Failure::Elsewhere => "TRYAGAIN A slot of the command is moving, and that takes too long; it was not executed".to_owned(),
+        Failure::Elsewhere => "TRYAGAIN A slot of the command is moving for too long, or its Region does not answer; it was not executed".to_owned(),
         Failure::Refused(Refusal::Sharded(text)) => (*text).to_owned(),
         Failure::Refused(Refusal::NoLeader(held)) => format!(
             "CLUSTERDOWN The cluster has had no leader for {} ms; the command was not executed",
@@ -200,6 +229,8 @@ pub fn text(failure: &Failure) -> String {
         ),
         Failure::Refused(Refusal::Stopping) => "CLUSTERDOWN This node is shutting down; the command was not executed".to_owned(),
         Failure::Refused(Refusal::Busy) => "TRYAGAIN Too many commands are waiting; this one was not executed".to_owned(),
+        Failure::Refused(Refusal::Held) => "TRYAGAIN A transaction across Regions holds a slot of the command for too long; it was not executed".to_owned(),
+        Failure::Refused(Refusal::TooLargeToCross) => TOO_LARGE_TO_CROSS.to_owned(),
         Failure::Refused(Refusal::TooLargeToLoad) => budget::too_large_to_load().to_string(),
         Failure::Refused(Refusal::Remote(reason)) => format!("ERR the leader refused: {reason}"),
         Failure::Unknown => "UNCERTAIN the command may or may not have been executed: the leader was lost before it \

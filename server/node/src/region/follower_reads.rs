@@ -12,6 +12,7 @@
 //! | a key is only on disk, or a read takes long | the leader has the means to run them beside other clients |
 //! | a read meets an expired key, or counts keys | only the leader can remove an expired key, and a count waits for that |
 //! | OBJECT IDLETIME and the like | only the leader hears of the reads on all nodes |
+//! | a slot is held for a cross-Region transaction | the leader has its release first |
 //! | scripts and transactions | they depend on the leader's scripts and on watched keys |
 
 use std::cell::RefCell;
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use machine::Call;
-use raftstore::Error;
+
 use raftstore::clock::monotonic_ns;
 use storage::dataset::Dataset;
 use storage::ids::{DbIndex, LogIndex, Term};
@@ -36,7 +37,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 use super::batch::CommandBatch;
-use super::{OnDisk, Region, ResponseFuture, read};
+use super::{OnDisk, Region, read};
 use crate::rpc::remote;
 use crate::store::unreadable;
 
@@ -114,7 +115,8 @@ impl Region {
         let is_plain = batch.reads_only()
             && !(properties.runs_script || properties.finds_scripts)
             && !(properties.counts_keys || properties.is_local)
-            && request.transaction.is_none();
+            && request.transaction.is_none()
+            && !request.crosses_regions;
         is_plain
             && !self.leads()
             && self.store.config.load().follower_reads
@@ -142,6 +144,9 @@ impl Region {
             return None;
         }
         let at = (*self.join_round().wait().await)?;
+        if self.machine.blocker_of(request).is_some() {
+            return None;
+        }
         let mut reader = self.deferring(request, OnDisk::REFUSED, true);
         (reader.now_ms, reader.skew) = (at.now_ms, ClockSkew::new(at.now_ms, at.ahead_ms));
         let replies = read::run_commands(lock, request, &mut reader, BytesMut::new());
@@ -178,8 +183,7 @@ impl Region {
         };
         let (index, term) = (LogIndex(at.index), Term(at.term));
         if self.events().executed() < index {
-            let wait = |done| self.router.await_committed(index, term, done);
-            let mut executed = ResponseFuture::of(Error::Stopped, wait);
+            let mut executed = self.await_committed(index, term);
             match timeout(LONGEST_WAIT, &mut executed).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return end(None),

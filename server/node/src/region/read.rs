@@ -2,6 +2,8 @@
 //!
 //! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
 //! `follower_reads` has a quicker way for followers.
+//!
+//! A cross-Region transaction is acknowledged while it still holds its slots. So a read first waits for the release of the hold that it meets.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -12,12 +14,13 @@ use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
 use machine::{Call, Ran, framing, transaction};
 use prost::Message;
-use raftstore::{Error, Result};
+use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::{Dataset, UnreadKey, WARM_KEYS};
 use storage::ids::LogIndex;
-use storage::proto::command::{Request, Transaction, WatchedKey};
+use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
+use tokio::time::timeout;
 
 use super::batch::{CommandBatch, ENOUGH_REPLY_BYTES};
 use super::long_reads::{self, NoReply};
@@ -92,8 +95,28 @@ impl Region {
         }
         let lock = || self.machine.dataset().try_read();
         let reader = || self.deferring(request, OnDisk::REFUSED, true);
-        let read = || run(lock, request, reader(), BytesMut::new());
-        self.under_lease(read)?.unwrap_or_else(unreadable)?.ok()
+        let is_free = || self.machine.blocker_of(request).is_none();
+        let read = || is_free().then(|| run(lock, request, reader(), BytesMut::new()));
+        self.under_lease(read)??.unwrap_or_else(unreadable)?.ok()
+    }
+
+    /// The response with the `replies` to reads that have just run.
+    #[inline]
+    pub fn response_to_reads(&self, request: &Request, replies: Bytes) -> RaftCmdResponse {
+        RaftCmdResponse {
+            replies,
+            db: request.db,
+            newer_batch: self.machine.newer_batch(request),
+            ..RaftCmdResponse::default()
+        }
+    }
+
+    /// Waits for the release of a batch's hold.
+    pub(super) async fn until_released(&self, batch: u64) -> Result<()> {
+        let released = timeout(LONGEST_WAIT_FOR_HOLD, self.machine.until_released(batch)).await;
+        released.map_err(|_| Error::Refused {
+            reason: HELD_TOO_LONG.to_owned(),
+        })
     }
 
     /// Runs reads on memory that is at most `bound` old. `None` if that could not be proven.
@@ -128,6 +151,12 @@ impl Region {
         may_be_older: bool,
         proof: ReadProof,
     ) -> Option<Result<Bytes>> {
+        if request.region != 0
+            && let Some(batch) = self.with_proof(proof, || self.machine.blocker_of(request))?
+            && let Err(error) = Box::pin(self.until_released(batch)).await
+        {
+            return Some(Err(error));
+        }
         if self.needs_prefetch() && (matches!(proof, ReadProof::Given) || self.has_lease()) {
             Box::pin(self.prefetch_request(request)).await;
         }

@@ -80,8 +80,8 @@ fn run(
     };
     let _run = long_read_policy.map(|it| it.long_run.read(function_name(call), &args));
     let dataset = region.memory();
-    if !dataset.shard().accepts(request) {
-        // The write path refuses the request.
+    if !dataset.accepts(request) {
+        // The write path refuses the request, or waits for the end of a hold.
         return (Ran::MustWrite, Bytes::new());
     }
     let on_disk = long_read_policy.map_or(OnDisk::REFUSED, |_| LOADING);

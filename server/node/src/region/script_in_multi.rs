@@ -152,8 +152,7 @@ fn run_apart(region: &Region, request: &Request) -> storage::Result<Tried> {
         killed: Vec::new(),
     };
     let since = LogIndex(asked.unchanged_up_to);
-    let has_moved =
-        !dataset.shard().accepts(request) || dataset.shard().has_moved_watched_key(asked);
+    let has_moved = !dataset.accepts(request) || dataset.shard().has_moved_watched_key(asked);
     if has_moved || dataset.may_have_changed(&asked.watched, since, trial.reader.now_ms) {
         // The entry runs no script, and may have to pin the keys for the next try.
         return Ok(Tried::MustWrite { killed: Vec::new() });

@@ -79,6 +79,9 @@ impl Region {
         if *leaders.borrow_and_update() != Some(self.store.id) {
             return Err(AGAIN);
         }
+        if let Some(batch) = self.machine.blocker_of(request) {
+            self.until_released(batch).await?;
+        }
         let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
@@ -91,6 +94,9 @@ impl Region {
             let runs_now = is_refused
                 || (ready == Ready::Wrong && !wait.goes_on)
                 || (ready != Ready::Nothing && !properties.writes);
+            if request.only_looks && (runs_now || ready == Ready::Something) {
+                return Ok(Some(RaftCmdResponse::default()));
+            }
             (!runs_now).then(|| {
                 request.waiting = Some(Waiting::default());
                 let is_ready = ready == Ready::Something;

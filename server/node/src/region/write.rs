@@ -116,6 +116,7 @@ impl Region {
     /// Proposes the server's own request, after earlier proposals and without admission.
     pub fn propose(&self, mut request: Request) -> ResponseFuture<RaftCmdResponse> {
         let header = header_of(&mut request);
+        self.note_lack(BatchProperties::ADMIN, &mut request);
         ResponseFuture::of(Error::StaleCommand, |callback| {
             self.router
                 .propose(Proposal::new(header, request, callback));
@@ -164,10 +165,12 @@ impl Region {
         Ok(Admitted::Ready(preparations))
     }
 
-    /// Records in the request whether memory or disk is short, for its scripts.
+    /// Records in the request whether memory or disk is short, for its scripts or its coordinator.
     #[inline]
     fn note_lack(&self, properties: BatchProperties, request: &mut Request) {
-        if !properties.runs_script || request.lack() == Lack::Replicas {
+        if !(properties.runs_script || request.commit_step.is_some())
+            || request.lack() == Lack::Replicas
+        {
             return;
         }
         if self.is_full() {

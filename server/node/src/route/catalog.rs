@@ -213,6 +213,7 @@ impl Regions {
         }
         let digest = digest.iter().flatten().copied().collect();
         let scripts = self.ask_leader_of(target, get_scripts, digest).await?;
+        scripts.sources.iter().for_each(|it| self.note_script(it));
         Ok(scripts.sources)
     }
 

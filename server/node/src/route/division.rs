@@ -6,6 +6,11 @@
 //! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of
 //! one slot are always in one part, so none overtakes another.
 //!
+//! Cross-Region transactions are a fan-out with one part, for the [coordinator](super::coordinator).
+//!
+//! A divided read never shows half of such a transaction. That needs a transaction that commits while the read is under way. So each part
+//! names the newest batch that was decided before, and its Region reports if a later one has changed its slots. The read is then repeated.
+//!
 //! A Region may stop early in its part. Commands without a reply are resent too, unless the batch can end before the first of them.
 
 use std::ops::Range;
@@ -18,6 +23,7 @@ use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
+use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::Owners;
@@ -27,6 +33,9 @@ use super::sender::{NodeView, SlotRetry};
 use super::{RouteResult, replies};
 use crate::region::batch::{BatchProperties, CommandBatch, ENOUGH_REPLY_BYTES, first_command};
 use crate::region::failure::{self, Failure, Refusal};
+
+/// How often a divided read is tried. Then it runs as a cross-Region transaction. The first try may only show that this node's news are old.
+const DIVIDED_TRIES: usize = 2;
 
 /// The caller's next action for a batch.
 pub enum SplitAction {
@@ -82,6 +91,14 @@ pub struct BatchSplit {
     is_one_by_one: bool,
     /// A Region has refused the slots of a part since the last call of [`Self::next`].
     was_refused: bool,
+    /// The `known_batch` of the current fan-out; 0 if it has no divided read.
+    known_batch: u64,
+    /// The greatest `newer_batch` of its responses.
+    newer_batch: u64,
+    /// How many fan-outs in a row have got one.
+    torn_tries: usize,
+    /// Whether the cluster was sharded at the last call of [`Self::next`].
+    is_sharded: bool,
     retry: SlotRetry,
     /// The replies of the current fan-out, in order of arrival.
     answers: SmallVec<[Bytes; 4]>,
@@ -92,16 +109,26 @@ pub struct BatchSplit {
 impl BatchSplit {
     /// The state before the first fan-out.
     pub fn new(batch: &CommandBatch, is_ordered: bool, node: &impl NodeView) -> Self {
-        let mut request = batch.request.clone();
+        let (mut request, mut routed_commands) =
+            (batch.request.clone(), routed_command::all(batch, node));
+        if is_ordered && node.may_cross_regions() {
+            routed_commands
+                .iter_mut()
+                .for_each(|it| it.reach = it.reach.undivided());
+        }
         Self {
             commands: std::mem::take(&mut request.commands),
             request,
-            routed_commands: routed_command::all(batch),
+            routed_commands,
             fan_out: 0..0,
             items: Vec::new(),
             is_ordered,
             is_one_by_one: false,
             was_refused: false,
+            known_batch: 0,
+            newer_batch: 0,
+            torn_tries: 0,
+            is_sharded: true,
             retry: SlotRetry::new(node),
             answers: SmallVec::new(),
             replies: BytesMut::new(),
@@ -119,12 +146,16 @@ impl BatchSplit {
         } else if !self.retry.resume(node) {
             self.retry.reset();
         }
+        self.is_sharded = node.is_sharded();
+        if self.newer_batch > 0 {
+            self.repeat_divided_reads(node);
+        }
         while self.items.iter().all(|item| item.reply.is_some()) {
             self.end_fan_out();
             if self.fan_out.end == self.routed_commands.len() {
                 return self.done();
             }
-            self.begin_fan_out();
+            self.begin_fan_out(node);
         }
         if let Some(answered) = self.early_end() {
             self.items.truncate(answered);
@@ -143,6 +174,24 @@ impl BatchSplit {
                     .collect(),
             ),
         }
+    }
+
+    /// Ends the fan-out before its first divided read. All its later commands only read, so they may run again.
+    fn repeat_divided_reads(&mut self, node: &impl NodeView) {
+        node.learn_batch(std::mem::take(&mut self.newer_batch));
+        let commands = &mut self.routed_commands[self.fan_out.clone()];
+        let Some(first) = commands.iter().position(RoutedCommand::is_divided_read) else {
+            return;
+        };
+        self.torn_tries += 1;
+        if self.torn_tries >= DIVIDED_TRIES {
+            commands[first..]
+                .iter_mut()
+                .for_each(|it| it.reach = it.reach.undivided());
+        }
+        self.fan_out.end = self.fan_out.start + first;
+        self.items.retain(|item| item.command < self.fan_out.end);
+        self.known_batch = 0;
     }
 
     fn done(&mut self) -> SplitAction {
@@ -182,6 +231,7 @@ impl BatchSplit {
             }
             Ok(response) => {
                 self.response.times = response.times.or(self.response.times);
+                self.newer_batch = self.newer_batch.max(response.newer_batch);
                 self.distribute_replies(items, response.replies);
             }
         }
@@ -210,10 +260,29 @@ impl BatchSplit {
         first_command(self.commands(command))
     }
 
-    fn begin_fan_out(&mut self) {
-        let start = self.fan_out.end;
+    fn begin_fan_out(&mut self, node: &impl NodeView) {
+        let (start, may_cross) = (self.fan_out.end, node.may_cross_regions());
         self.fan_out = start
-            ..start + routed_command::fan_out_len(&self.routed_commands[start..], self.is_ordered);
+            ..start
+                + routed_command::fan_out_len(
+                    &self.routed_commands[start..],
+                    self.is_ordered,
+                    may_cross,
+                );
+        if self.known_batch > 0 {
+            self.torn_tries = 0;
+        }
+        let (reach, commands) = (
+            self.reach(),
+            &mut self.routed_commands[self.fan_out.clone()],
+        );
+        if let Reach::Across(_) = reach {
+            commands.iter_mut().for_each(|it| it.reach = reach);
+        }
+        self.known_batch = match may_cross && commands.iter().any(RoutedCommand::is_divided_read) {
+            true => node.learn_batch(1),
+            false => 0,
+        };
         let mut items = Vec::with_capacity(self.fan_out.len());
         for command in self.fan_out.clone() {
             let open = |(key, slot)| FanOutItem {
@@ -273,6 +342,16 @@ impl BatchSplit {
                 .map(SlotRange::of),
         );
         request.slots.dedup();
+        request.known_batch = self.known_batch;
+        match self.reach() {
+            Reach::Across(_) if self.is_sharded => {
+                request.crosses_regions = true;
+                request.needs_level = request.needs_level.max(CROSS_REGION.0);
+            }
+            // The Root runs it as one entry, unless it knows that the cluster is sharded.
+            Reach::Across(_) => (request.region, request.slots) = (0, Vec::new()),
+            _ => {}
+        }
         RegionBatch {
             region,
             batch,

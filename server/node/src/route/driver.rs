@@ -11,6 +11,7 @@ use machine::{Call, framing};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::level::CROSS_REGION;
 use storage::proto::command::Request;
 use storage::proto::shard::Owner;
 use storage::proto::store::Pause;
@@ -63,6 +64,22 @@ impl NodeView for Regions {
         Self::learn(self, owners);
     }
 
+    fn is_sharded(&self) -> bool {
+        Self::is_sharded(self)
+    }
+
+    fn may_cross_regions(&self) -> bool {
+        !self.store.cluster_enabled && !self.root.has_primary() && self.root.level() >= CROSS_REGION
+    }
+
+    fn may_stray(&self, script: Call<'_>) -> bool {
+        self.may_cross_regions() && !self.keeps_to_its_slot(script)
+    }
+
+    fn learn_batch(&self, batch: u64) -> u64 {
+        self.coordinator.learn_batch(batch)
+    }
+
     fn status(&self, route: &Target) -> Option<Status> {
         route.replica().map(|region| region.status())
     }
@@ -87,6 +104,13 @@ impl Regions {
                 Action::Prepare => Box::pin(self.prepare(sender, reads))
                     .await
                     .unwrap_or_else(|failure| Event::Answer(Err(failure))),
+                Action::RunHere if sender.batch().request.crosses_regions => {
+                    self.track_remote_reads(sender);
+                    let answer =
+                        Box::pin(self.coordinator.run_request(sender.batch().clone())).await;
+                    self.track_remote_reads(sender);
+                    Event::Answer(answer)
+                }
                 Action::RunHere => Event::Answer(run_here(sender).await),
                 Action::Forward(attempt, request) => {
                     // Track the keys before the read, or a change could be missed. And after it: an older change may have untracked them.
@@ -169,6 +193,7 @@ impl Regions {
         }
         if let (Reads::Stale(bound), Target::Replica(region)) = (reads, target)
             && batch.reads_only()
+            && !request.crosses_regions
             && !region.has_lease()
         {
             let replies = region.read_stale(request, bound).await;
@@ -178,7 +203,9 @@ impl Regions {
         if let Some(region) = follower_for(sender)
             && let Some(replies) = region.read_as_follower(batch).await
         {
-            return Ok(Event::Answer(Ok(response_of(replies))));
+            return Ok(Event::Answer(
+                Ok(region.response_to_reads(request, replies)),
+            ));
         }
         if is_addressed && may_publish(batch) {
             let behind = self.root.events().newest_of_all().numbers();
@@ -324,11 +351,12 @@ impl Regions {
         }
     }
 
-    /// Records the keys that a tracking client reads in a remote Region. Of a script, those are the declared keys.
+    /// Records the keys that a tracking client reads in a remote Region, or across Regions. Of a script, those are the declared keys.
     #[inline]
     fn track_remote_reads(&self, sender: &Sender<'_>) {
         let request = &sender.batch().request;
-        if !request.keeps_copies || sender.route().replica().is_some() {
+        if !request.keeps_copies || (sender.route().replica().is_some() && !request.crosses_regions)
+        {
             return;
         }
         for args in framing::iter(&request.commands).flatten() {
@@ -342,7 +370,7 @@ impl Regions {
 async fn run_here(sender: &Sender<'_>) -> RouteResult {
     let (region, batch) = (replica_of(sender), sender.batch());
     Ok(match batch.reads_only() {
-        true => response_of(region.read(batch).await?),
+        true => region.response_to_reads(&batch.request, region.read(batch).await?),
         false => region.write(batch).await?,
     })
 }

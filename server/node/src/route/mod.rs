@@ -7,6 +7,7 @@
 //! | `table`, `target`, `remote` | the Region of each slot; the route to a Region; the route without a replica |
 //! | [`division`], `sharded` | divides a batch among the Regions and joins the replies, without I/O; the I/O for it |
 //! | `routed_command`, `replies` | the slot of each command; the bounds of encoded replies |
+//! | [`coordinator`], `script_reach` | transactions across Regions; which scripts need one |
 //! | `broadcast`, [`flush`] | commands about all keys |
 //! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
@@ -16,6 +17,7 @@
 
 mod broadcast;
 mod catalog;
+pub mod coordinator;
 pub mod division;
 mod driver;
 pub mod flush;
@@ -23,6 +25,7 @@ mod remote;
 pub(crate) mod replies;
 mod routed_command;
 mod running_script;
+mod script_reach;
 pub mod sender;
 mod serve;
 mod shard_commands;
@@ -49,6 +52,7 @@ use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, AGAIN, Failure, Refusal};
 use crate::region::{Region, Root};
 use crate::store::{Store, unreadable};
+use coordinator::Coordinator;
 use driver::Sender;
 use sender::{Destination, Purpose};
 
@@ -74,6 +78,8 @@ pub struct Regions {
     kept_scripts: Arc<catalog::KeptScripts>,
     remote_waiters: Arc<wait::RemoteWaiters>,
     shares: Arc<share::Shares>,
+    coordinator: Arc<Coordinator>,
+    verdicts: Arc<script_reach::Verdicts>,
 }
 
 impl Regions {
@@ -88,6 +94,8 @@ impl Regions {
             kept_scripts: Arc::default(),
             remote_waiters: Arc::default(),
             shares: Arc::default(),
+            coordinator: Arc::default(),
+            verdicts: Arc::default(),
         };
         regions.add(root);
         regions

@@ -8,9 +8,12 @@ use commands::spread::Join;
 use machine::{Call, Reach, framing};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
+use storage::proto::command::Transaction;
 use storage::shard::Owners;
+use storage::shard::commit::COORDINATOR_SLOT;
 
 use super::catalog;
+use super::sender::NodeView;
 use crate::region::batch::{BatchProperties, CommandBatch};
 use crate::region::failure::{Failure, Refusal};
 use crate::store::unreadable;
@@ -39,7 +42,10 @@ impl RoutedCommand {
     }
 
     pub(super) fn slot(&self) -> Option<Slot> {
-        self.reach.within(None).ok().flatten()
+        match self.reach {
+            Reach::Across(_) => Some(COORDINATOR_SLOT),
+            reach => reach.slot().ok().flatten(),
+        }
     }
 
     /// How its parts are joined, if it is divided.
@@ -50,7 +56,12 @@ impl RoutedCommand {
         }
     }
 
-    fn push(&mut self, args: storage::Result<framing::Arguments<'_>>, in_transaction: bool) {
+    fn push(
+        &mut self,
+        args: storage::Result<framing::Arguments<'_>>,
+        in_transaction: bool,
+        node: &impl NodeView,
+    ) {
         let args = args.unwrap_or_else(unreadable);
         let call = Call::of(&args).unwrap_or_else(unreadable);
         self.bytes.end += framing::size_bytes(&args);
@@ -59,54 +70,76 @@ impl RoutedCommand {
             self.brings_script |= program.named_by == NamedBy::Source;
         }
         self.needs_script |= catalog::digests_of(call).next().is_some();
-        self.reach = if in_transaction {
-            together(self.reach, Reach::of(call))
+        let reach = match Reach::of(call) {
+            Reach::Anywhere | Reach::Slot(_) if call.runs_script() && node.may_stray(call) => {
+                Reach::STRAYING_SCRIPT
+            }
+            reach => reach,
+        };
+        self.extend(reach, in_transaction, node);
+    }
+
+    fn extend(&mut self, reach: Reach, in_transaction: bool, node: &impl NodeView) {
+        self.reach = match if in_transaction {
+            self.reach.with(reach)
         } else {
-            Reach::of(call)
+            reach
+        } {
+            Reach::Across(text) if !node.may_cross_regions() => Reach::Refused(text),
+            reach => reach,
         };
     }
-}
 
-/// The reach of two commands that run atomically.
-fn together(one: Reach, other: Reach) -> Reach {
-    match one.within(None).and_then(|slot| other.within(slot)) {
-        Ok(slot) => slot.map_or(Reach::Anywhere, Reach::Slot),
-        Err(text) => Reach::Refused(text),
+    /// Whether it is a read that several Regions answer.
+    pub(super) fn is_divided_read(&self) -> bool {
+        self.join().is_some() && !self.properties.writes
     }
 }
 
 /// The only command or transaction of a batch. `None` if the batch has several.
-pub(super) fn only(batch: &CommandBatch) -> Option<RoutedCommand> {
+pub(super) fn only(batch: &CommandBatch, node: &impl NodeView) -> Option<RoutedCommand> {
     if batch.has_several() {
         return None;
     }
     let request = &batch.request;
     let transaction = request.transaction.as_deref();
     let mut command = RoutedCommand::at(0);
-    framing::iter(&request.commands).for_each(|args| command.push(args, transaction.is_some()));
-    let watched = transaction
-        .iter()
+    framing::iter(&request.commands)
+        .for_each(|args| command.push(args, transaction.is_some(), node));
+    for key in transaction
+        .into_iter()
+        .flat_map(watches)
         .flat_map(|it| &it.watched)
-        .map(|it| Reach::Slot(slot_of(&it.key)));
+    {
+        command.extend(Reach::Slot(slot_of(&key.key)), true, node);
+    }
     Some(RoutedCommand {
         properties: batch.properties,
-        reach: watched.fold(command.reach, together),
         ..command
     })
 }
 
-/// The slot of a batch that has one command or transaction. `None` if it needs no slot.
-pub(super) fn slot_of_only(batch: &CommandBatch) -> Result<Option<Slot>, Failure> {
-    let command = only(batch).expect("one command or transaction");
-    command
-        .reach
-        .within(None)
-        .map_err(|text| Failure::Refused(Refusal::Sharded(text)))
+/// The watches of a transaction, one for each Region.
+pub(super) fn watches(transaction: &Transaction) -> impl Iterator<Item = &Transaction> {
+    std::iter::once(transaction).chain(&transaction.further_watches)
+}
+
+/// The slot of a batch that has one command or transaction. `None` if it needs no slot. [`Failure::Elsewhere`] if it crosses Regions.
+pub(super) fn slot_of_only(
+    batch: &CommandBatch,
+    node: &impl NodeView,
+) -> Result<Option<Slot>, Failure> {
+    match only(batch, node).expect("one command or transaction").reach {
+        Reach::Across(_) => Err(Failure::Elsewhere),
+        reach => reach
+            .slot()
+            .map_err(|text| Failure::Refused(Refusal::Sharded(text))),
+    }
 }
 
 /// All commands or transactions of a batch.
-pub(super) fn all(batch: &CommandBatch) -> Vec<RoutedCommand> {
-    if let Some(command) = only(batch) {
+pub(super) fn all(batch: &CommandBatch, node: &impl NodeView) -> Vec<RoutedCommand> {
+    if let Some(command) = only(batch, node) {
         return vec![command];
     }
     let transaction = batch.request.transaction.as_deref();
@@ -119,22 +152,43 @@ pub(super) fn all(batch: &CommandBatch) -> Vec<RoutedCommand> {
             let next = RoutedCommand::at(command.bytes.end);
             routed_commands.push(std::mem::replace(&mut command, next));
         }
-        command.push(args, transaction.is_some());
+        command.push(args, transaction.is_some(), node);
     }
     routed_commands.push(command);
     routed_commands
 }
 
-/// How many leading commands may run in parallel; at least one. If the pipeline `is_ordered`, a divided command runs alone.
-pub(super) fn fan_out_len(routed_commands: &[RoutedCommand], is_ordered: bool) -> usize {
+/// How many leading commands may run in parallel; at least one. If the pipeline `is_ordered`, a divided command runs alone. A divided read
+/// that `may_repeat` has no write behind it.
+pub(super) fn fan_out_len(
+    routed_commands: &[RoutedCommand],
+    is_ordered: bool,
+    may_repeat: bool,
+) -> usize {
+    if let Reach::Across(_) = routed_commands[0].reach {
+        // The commands between two cross-Region transactions go with them, so that all share one batch.
+        let may_cross = |it: &&RoutedCommand| {
+            matches!(
+                it.reach,
+                Reach::Anywhere | Reach::Slot(_) | Reach::Divided(_) | Reach::Across(_)
+            )
+        };
+        let run = &routed_commands[..routed_commands.iter().take_while(may_cross).count()];
+        return 1 + run
+            .iter()
+            .rposition(|it| matches!(it.reach, Reach::Across(_)))
+            .unwrap_or(0);
+    }
     let has_keys = |command: &RoutedCommand| {
         matches!(command.reach, Reach::Slot(_)) || (command.join().is_some() && !is_ordered)
     };
-    let mut has_new_script = false;
+    let (mut has_new_script, mut has_divided_read) = (false, false);
     let joins = |command: &&RoutedCommand| {
         // EVALSHA waits for an earlier EVAL: its Region can get the script only after another Region has it.
-        let waits = command.needs_script && has_new_script;
+        let waits = (command.needs_script && has_new_script)
+            || (command.properties.writes && has_divided_read);
         has_new_script |= command.brings_script;
+        has_divided_read |= may_repeat && command.is_divided_read();
         !waits
             && match routed_commands[0].reach {
                 Reach::Anywhere => command.reach == Reach::Anywhere,

@@ -18,7 +18,7 @@ use transport::{ForwardError, ForwardReply, LinkRoom};
 use super::Regions;
 use super::wait::still_waiting;
 use crate::region::batch::{BatchProperties, CommandBatch};
-use crate::region::failure::{Failure, to_forward_error};
+use crate::region::failure::to_forward_error;
 use crate::region::{Region, WaitTimes, header_of};
 
 /// How long a write is held back during a pause, before it is sent again. Attempts that are shorter than the other node's
@@ -75,6 +75,12 @@ impl Regions {
             request,
             properties,
         };
+        if batch.request.crosses_regions {
+            return self.coordinator.submit(
+                batch,
+                Box::new(|answer| reply(answer.map_err(ForwardError::from))),
+            );
+        }
         if let Some(waiting) = batch.request.waiting {
             let (region, wait) = (Arc::clone(region), WaitTimes::of_message(&waiting));
             let served = async move { reply(serve_wait(&region, batch, wait).await) };
@@ -109,13 +115,13 @@ impl Regions {
         } else if room.is_free()
             && let Some(replies) = region.read_at_once(&batch)
         {
-            reply(Ok(response(replies, db)));
+            reply(Ok(region.response_to_reads(&batch.request, replies)));
         } else {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
                 room.until_free().await;
                 let replies = region.read(&batch).await.map_err(to_forward_error);
-                reply(replies.map(|replies| response(replies, db)));
+                reply(replies.map(|replies| region.response_to_reads(&batch.request, replies)));
             });
         }
     }
@@ -160,14 +166,8 @@ async fn serve_wait(
     batch: CommandBatch,
     wait: WaitTimes,
 ) -> Result<RaftCmdResponse, ForwardError> {
-    match region.wait(batch, wait, std::future::pending()).await {
-        Ok(Some(response)) => Ok(response),
-        Ok(None) => Ok(still_waiting()),
-        Err(Failure::TryAgain { leader }) => Err(ForwardError::NotLeader { leader }),
-        Err(Failure::Unknown) => Err(ForwardError::Unknown),
-        Err(Failure::Elsewhere) => Err(ForwardError::Busy),
-        Err(Failure::Refused(refusal)) => Err(refusal.into()),
-    }
+    let served = region.wait(batch, wait, std::future::pending()).await?;
+    Ok(served.unwrap_or_else(still_waiting))
 }
 
 fn refusal(region: &Region, request: &Request) -> RaftCmdResponse {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::{CLUSTER_COPIES, FIRST, PLACEMENT, REGION_RECOVERY, SHARDING};
-use storage::proto::command::Request;
+use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::remote::SlotBatch;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, ShardCommand, ShardCommandResult, SlotRange};
 use storage::proto::store::Primary;
 use storage::shard::Slots;
 
-use super::{Regions, Target};
+use super::{Regions, RouteResult, Target};
 use crate::region::Region;
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::rpc::remote::{fit_slots, get_link};
@@ -53,12 +53,20 @@ impl Regions {
         self.propose_at_revision(region, action, 0).await
     }
 
-    /// Logs a shard command that may safely run twice. Resends it if its outcome is unknown, or its leader has a successor.
+    /// Logs a shard command that may safely run twice, also through a change of leader.
     pub async fn propose_idempotent(
         &self,
         region: RegionId,
         action: Action,
     ) -> Result<ShardCommandResult, Failure> {
+        let response = self
+            .send_idempotent(region, shard_request(region, action, 0))
+            .await?;
+        self.result_of(response)
+    }
+
+    /// Logs a request that may safely run twice. Resends it if its outcome is unknown, or its leader has a successor.
+    pub(super) async fn send_idempotent(&self, region: RegionId, request: Request) -> RouteResult {
         for _ in 0..MOST_TRIES {
             let replaced = async {
                 let target = self.target(region)?;
@@ -68,7 +76,7 @@ impl Regions {
             tokio::select! {
                 biased;
                 Some(()) = replaced => {}
-                outcome = self.propose_shard_command(region, action.clone()) => match outcome {
+                outcome = self.send_internal(region, request.clone()) => match outcome {
                     Err(Failure::Unknown) => {}
                     outcome => return outcome,
                 },
@@ -85,7 +93,10 @@ impl Regions {
         revision: u64,
     ) -> Result<ShardCommandResult, Failure> {
         let request = shard_request(region, action, revision);
-        let response = self.send_internal(region, request).await?;
+        self.result_of(self.send_internal(region, request).await?)
+    }
+
+    fn result_of(&self, response: RaftCmdResponse) -> Result<ShardCommandResult, Failure> {
         let outcome = ShardCommandResult::decode(response.replies)
             .map_err(|error| Failure::Refused(Refusal::Remote(format!("its answer: {error}"))))?;
         if let Some(state) = &outcome.state {

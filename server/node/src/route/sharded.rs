@@ -15,7 +15,7 @@ use storage::shard::Slots;
 
 use super::division::{BatchSplit, RegionBatch, SplitAction};
 use super::driver::may_publish;
-use super::sender::{self, Destination, SlotRetry};
+use super::sender::{self, Destination, NodeView, SlotRetry};
 use super::{Regions, RouteResult, Target, catalog, routed_command};
 use crate::region::Region;
 use crate::region::batch::CommandBatch;
@@ -35,7 +35,10 @@ impl Regions {
     }
 
     fn of_sharded_call(&self, call: Call<'_>) -> Option<Arc<Region>> {
-        let region = match Reach::of(call).within(None).ok()? {
+        if call.runs_script() && self.may_stray(call) {
+            return None;
+        }
+        let region = match Reach::of(call).slot().ok()? {
             Some(slot) => match self.of(slot)? {
                 Target::Replica(region) => region,
                 Target::Remote(_) => return None,
@@ -46,12 +49,26 @@ impl Regions {
         (!lacks_script).then_some(region)
     }
 
+    /// The error for a command that a sharded cluster does not allow inside a transaction.
+    pub fn check_atomic(&self, call: Call<'_>) -> Result<(), &'static str> {
+        match Reach::of(call).atomic() {
+            Reach::Across(_) if self.may_cross_regions() => Ok(()),
+            reach => reach.slot().map(drop),
+        }
+    }
+
+    /// Whether a script runs as a cross-Region transaction in a sharded cluster.
+    pub fn crosses_regions(&self, script: Call<'_>) -> bool {
+        self.may_stray(script)
+            || (matches!(Reach::of(script), Reach::Across(_)) && self.may_cross_regions())
+    }
+
     /// Whether this node leads the Region of a command, and has no room there. Any other leader decides for itself.
     #[inline]
     pub fn is_full_for(&self, call: Call<'_>) -> bool {
         let is_remote = || match Reach::of(call) {
             Reach::Slot(slot) => matches!(self.of(slot), Some(Target::Remote(_))),
-            _ => false,
+            reach => matches!(reach, Reach::Across(_)),
         };
         self.any(Region::is_full)
             && self
@@ -115,7 +132,10 @@ impl Regions {
                 outcome => return outcome,
             }
         }
-        let (slot, mut retry) = (routed_command::slot_of_only(batch)?, SlotRetry::new(self));
+        let (slot, mut retry) = (
+            routed_command::slot_of_only(batch, self)?,
+            SlotRetry::new(self),
+        );
         loop {
             let (region, mut batch) = (
                 routed_command::region_of(slot, &retry.owners),
@@ -142,7 +162,7 @@ impl Regions {
     /// Where a request with one command or transaction goes.
     pub(super) fn destination_of(&self, batch: &CommandBatch) -> Result<Destination, Failure> {
         match self.is_sharded() {
-            true => routed_command::slot_of_only(batch).map(Destination::Slot),
+            true => routed_command::slot_of_only(batch, self).map(Destination::Slot),
             false => Ok(Destination::Unsharded),
         }
     }
@@ -160,7 +180,7 @@ impl Regions {
     }
 
     pub(super) async fn run_sharded(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
-        let slot = match routed_command::only(batch).map(|command| command.reach) {
+        let slot = match routed_command::only(batch, self).map(|command| command.reach) {
             Some(Reach::Slot(slot)) => Some(slot),
             Some(Reach::Anywhere) => None,
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
@@ -240,8 +260,9 @@ impl Regions {
     /// The Region of each part, if all of them [take theirs at once](Region::can_write_at_once).
     fn all_can_write_at_once(&self, parts: &[RegionBatch]) -> Option<Few<Arc<Region>>> {
         let of = |part: &RegionBatch| {
-            self.get(part.region)
-                .filter(|region| region.can_write_at_once(&part.batch))
+            self.get(part.region).filter(|region| {
+                !part.batch.request.crosses_regions && region.can_write_at_once(&part.batch)
+            })
         };
         parts.iter().map(of).collect()
     }
@@ -265,7 +286,18 @@ impl Regions {
 
     /// Runs a batch in the Region that it names.
     pub(super) async fn run_part(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
-        let to = Destination::Region(RegionId(batch.request.region));
-        self.send(batch, to, reads).await
+        let request = &batch.request;
+        let answer = self
+            .send(
+                batch,
+                Destination::Region(RegionId(request.region).max(FIRST_REGION)),
+                reads,
+            )
+            .await;
+        if request.crosses_regions && request.client != 0 && !batch.reads_only() {
+            // A tracking client gets the invalidations of its own writes with their replies.
+            Box::pin(self.until_released()).await;
+        }
+        answer
     }
 }

@@ -57,6 +57,7 @@ questions!(RegionCall from About in std::convert::identity, {
     Link => get_link(Empty) -> pb::PrimaryInfo,
     ReplicaState => get_replica_state(Empty) -> pb::ReplicaState,
     ReadIndex => get_read_index(Empty) -> pb::ReadIndex,
+    HeldQueries => read_held(pb::HeldQueries) -> pb::HeldPages,
     ..RemoteSnapshotQuery
 });
 

@@ -109,6 +109,7 @@ fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) ->
     }
     call.shared.store.stats.reset();
     call.shared.store.insight.reset();
+    call.shared.regions.coordinator().counts.reset();
     call.shared.store.users.log.reset_totals();
     call.shared.store.called.reset();
     out.ok();

@@ -14,6 +14,7 @@ use std::time::Duration;
 use machine::Machine;
 use node::region::MoveProgress;
 use node::route::sender::LONGEST_HOLD;
+use prost::Message;
 use storage::dataset::Export;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::shard_command::Action;
@@ -266,9 +267,13 @@ impl Mover {
             keys: exported.keys,
             level: source.level().0,
             total_keys,
+            commits: total_keys
+                .map(|_| source.commits().handed_over(&self.plan.slots))
+                .filter(|it| it.encoded_len() > 0)
+                .map(Box::new),
         };
         self.chunks += 1;
-        self.progress.bytes += prost::Message::encoded_len(&chunk) as u64;
+        self.progress.bytes += chunk.encoded_len() as u64;
         Ok(Some(chunk))
     }
 }

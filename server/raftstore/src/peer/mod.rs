@@ -9,6 +9,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod large;
 pub(crate) mod lease;
 pub(crate) mod levels;
+pub(crate) mod parked;
 pub(crate) mod propose;
 pub(crate) mod read;
 pub(crate) mod ready;
@@ -53,6 +54,7 @@ use crate::peer::heartbeats::Heartbeats;
 use crate::peer::large::InFlightLargeEntry;
 use crate::peer::lease::{Echoes, Lease};
 use crate::peer::levels::Levels;
+use crate::peer::parked::Parked;
 use crate::peer::propose::HeldProposals;
 use crate::peer::read::PendingReads;
 use crate::peer::timeline::{Timeline, WritingTime};
@@ -107,6 +109,7 @@ pub struct Peer {
     pub(crate) span: Span,
     pub(crate) raw: RawNode<PeerStorage>,
     pub(crate) held: HeldProposals,
+    pub(crate) parked: Parked,
     pub(crate) stops: Stops,
     pub(crate) pending: VecDeque<UncommittedEntry>,
     pub(crate) reads: PendingReads,
@@ -185,6 +188,7 @@ impl Peer {
             span: region_span(config.region),
             raw,
             held: HeldProposals::default(),
+            parked: Parked::default(),
             stops: Stops::default(),
             pending: VecDeque::new(),
             reads: PendingReads::new(mix(config.seed)),
@@ -242,6 +246,7 @@ impl Peer {
     /// Connects this Peer to its machine: to serve the blocked clients, and to keep entries small while there are cold keys.
     pub fn serve(&mut self, machine: &Machine) {
         self.waits = Arc::clone(machine.waits());
+        self.parked = Parked::of(machine);
         self.may_be_cold = Arc::clone(machine.cold_flag());
     }
 
@@ -333,6 +338,7 @@ impl Peer {
         self.stopped = true;
         self.lease.set(0);
         self.held.refuse(&Error::Stopped);
+        self.parked.refuse(&Error::Stopped);
         for callback in self.pending.drain(..).flat_map(|pending| pending.callbacks) {
             callback(Err(Error::StaleCommand));
         }
@@ -375,6 +381,7 @@ impl Peer {
             self.give_up_stale();
         }
         self.retry_reads();
+        self.tick_parked(now);
         self.promote_learner(now);
         self.tick_priority(now);
         self.tick_disk(now);
@@ -602,6 +609,7 @@ impl Peer {
         self.raw.mut_store().set_applied(index);
         self.reads.on_applied(index);
         self.release_answers();
+        self.follow_hold(now);
         self.publish_lease(now);
     }
 

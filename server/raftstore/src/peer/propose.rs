@@ -9,10 +9,12 @@ use prost::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
 use storage::peer_storage::{LARGE_ENTRY_BYTES, SYNCED_CONTEXT};
+use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
 };
 use storage::proto::store as pb;
+use storage::shard::commit::step_of;
 use storage::shard::must_be_synced;
 use storage::skew::ClockSkew;
 
@@ -189,23 +191,47 @@ impl Peer {
             callbacks: Vec::with_capacity(proposals.len()),
             ..Coalesced::default()
         };
-        for mut proposal in proposals {
-            let behind = self.waits.behind(&proposal.request);
-            if behind.may_serve_others {
-                proposal.callback = answered_behind_pops(proposal.callback, &self.waits);
-            }
-            self.gather(proposal, true, &mut coalesced, now);
-            // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
-            let mut pops = behind.pops;
-            while !pops.is_empty() {
-                for pop in std::mem::take(&mut pops) {
-                    pops.extend(self.waits.behind(&pop.request).pops);
-                    let proposal = Proposal::of_pop(pop, &self.waits);
-                    self.gather(proposal, false, &mut coalesced, now);
-                }
-            }
+        for proposal in proposals {
+            self.gather_with_followers(proposal, &mut coalesced, now);
         }
         self.propose_entry(coalesced, None, now);
+        self.parked
+            .note_proposed(LogIndex(self.raw.raft.raft_log.last_index()));
+    }
+
+    /// Adds a proposal to the next entry, unless it meets a hold. The blocked clients and the parked proposals that wait for it follow.
+    #[inline]
+    fn gather_with_followers(
+        &mut self,
+        mut proposal: Proposal,
+        coalesced: &mut Coalesced,
+        now: Now,
+    ) {
+        if self.parked.blocks(&proposal.request) && self.is_leader() {
+            return self.parked.park(proposal, now);
+        }
+        let unparked = proposal
+            .request
+            .commit_step
+            .is_some()
+            .then(|| self.parked.note_step(&proposal.request));
+        let behind = self.waits.behind(&proposal.request);
+        if behind.may_serve_others {
+            proposal.callback = answered_behind_pops(proposal.callback, &self.waits);
+        }
+        self.gather(proposal, true, coalesced, now);
+        // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
+        let mut pops = behind.pops;
+        while !pops.is_empty() {
+            for pop in std::mem::take(&mut pops) {
+                pops.extend(self.waits.behind(&pop.request).pops);
+                let proposal = Proposal::of_pop(pop, &self.waits);
+                self.gather(proposal, false, coalesced, now);
+            }
+        }
+        for proposal in unparked.into_iter().flatten() {
+            self.gather_with_followers(proposal, coalesced, now);
+        }
     }
 
     /// Adds a proposal to the next entry, or refuses it. If the entry is full and `may_begin` is true, a new entry begins.
@@ -228,8 +254,13 @@ impl Peer {
             self.propose_entry(std::mem::take(coalesced), None, now);
             return self.propose_membership(change, callback, now);
         }
-        let bytes = request.commands.len();
-        if !self.disks.fits(bytes) {
+        let step_bytes = request
+            .commit_step
+            .as_ref()
+            .map_or(0, |it| it.encoded_len());
+        let bytes = request.commands.len() + step_bytes;
+        // A change set is committed already when it is released.
+        if !self.disks.fits(bytes) && !matches!(step_of(&request), Some(Step::Release(_))) {
             return callback(Err(Error::Full));
         }
         let arguments = match self.may_be_cold.load(Ordering::Relaxed) {

@@ -156,6 +156,7 @@ impl Peer {
         self.leader_store().is_some()
             && self.applied == self.storage().last_index()
             && self.held.sizes().len() == 0
+            && self.parked.is_empty()
             && self.reads.is_empty()
             && self.catch_ups.is_empty()
             && !(self.is_leader() && self.is_changing())

@@ -102,6 +102,14 @@ function drawHeaviest(id, figures) {
   fill(id, tables.map((args) => by(...args)), element("p", "faint", figures.total.requests ? "None stands out." : "No requests."));
 }
 
+function drawCrossing({ crossing: { hotMs, total, keys } }) {
+  const perSecond = (requests) => asCount((1000 * requests) / Math.max(1000, hotMs));
+  document.getElementById("crossing").parentElement.hidden = !total.requests;
+  fill("crossed", [`${perSecond(total.requests)} per second, last ${Math.round(hotMs / 1000)} s`]);
+  const rows = keys.requests.map((key) => [element("code", "", key.name), perSecond(key.requests)]);
+  fill("crossing", rows.length ? [table(["a hash tag would speed up", "per second"], rows)] : [], element("p", "faint", "No key stands out."));
+}
+
 function slowCommand(slow, stages) {
   const words = slow.args.join(" ");
   const command = words.length > MAX_COMMAND_CHARS ? `${words.slice(0, MAX_COMMAND_CHARS)}…` : words;
@@ -256,6 +264,7 @@ function draw(figures) {
   drawCharts(figures);
   drawHeaviest("clients", figures);
   drawHeaviest("keys", figures);
+  drawCrossing(figures);
   document.querySelectorAll(".window").forEach((label) => label.replaceChildren(`sampled, last ${Math.round(figures.hotMs / 1000)} s`));
   fill("slow", figures.slow.map((slow) => slowCommand(slow, figures.stages)), element("p", "faint", "No command was slow."));
 }

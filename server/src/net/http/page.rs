@@ -53,6 +53,8 @@ impl File {
 fn figures(shared: &Shared, reports: &Reports) -> Value {
     let (cluster, hot) = (ClusterStatus::of(shared, reports), reports.hot_spots());
     let total = hot.total.unwrap_or_default();
+    let crossing = reports.crossing();
+    let crossed = crossing.total.unwrap_or_default();
     let found = findings::of_cluster(shared, reports)
         .into_iter()
         .map(|found| json!({"problem": found.problem, "advice": found.advice}));
@@ -73,6 +75,7 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         "total": load(&total),
         "keys": heaviest(&hot.keys, &total),
         "clients": heaviest(&hot.clients, &total),
+        "crossing": {"hotMs": crossing.duration_ms, "total": load(&crossed), "keys": heaviest(&crossing.keys, &crossed)},
         "slow": Value::from_iter(slow),
     })
 }

@@ -198,7 +198,7 @@ impl Dataset {
         let Candidate { db, at, key, .. } = candidate;
         let (database, policy) = (self.database(*db), self.eviction_policy());
         if !self.is_cache()
-            || !self.shard.serves(Slot(at.slot))
+            || !self.may_remove_from(Slot(at.slot))
             || candidate.written < database.flushed_at
         {
             return None;

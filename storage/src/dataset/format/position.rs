@@ -32,6 +32,11 @@ pub fn slot_of_cursor(cursor: u64) -> Option<Slot> {
     Position::from_cursor(cursor).map(|at| Slot(at.slot))
 }
 
+/// Whether only a part of `key` decides its slot.
+pub fn has_hash_tag(key: &[u8]) -> bool {
+    hash_tag(key).len() < key.len()
+}
+
 fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = key.iter().position(|&byte| byte == b'{') else {
         return key;

@@ -12,6 +12,7 @@
 //! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
+//! | `t` | CommitRecord; absent until the first cross-Region transaction |
 //! | `h` | Pause; absent until the first CLIENT PAUSE or UNPAUSE |
 //! | `p` | unfinished uploads, each id:u64 slot:u16 db:u8 incarnation:u64 length:u64 time:u64; absent without any |
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
@@ -29,9 +30,10 @@ use crate::dataset::memory::database::Database;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
 use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex};
-use crate::proto::shard::ShardState;
+use crate::proto::shard::{CommitRecord, ShardState};
 use crate::proto::store::{ClusterSettings, Pause, Primary};
 use crate::shard::Shard;
+use crate::shard::commit::CommitState;
 use crate::{Error, Result, keys, level};
 
 /// The number of client databases. There are as many staging databases.
@@ -46,6 +48,7 @@ const PAUSE: &[u8] = b"h";
 const PRIMARY: &[u8] = b"r";
 const SETTINGS: &[u8] = b"c";
 const SHARD: &[u8] = b"m";
+const COMMITS: &[u8] = b"t";
 const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
@@ -72,6 +75,10 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     }
     if let Some(shard) = dataset.shard.record() {
         put(SHARD, Some(shard));
+    }
+    if dataset.level() >= level::CROSS_REGION {
+        let record = dataset.commits.record().encode_to_vec();
+        put(COMMITS, (!record.is_empty()).then(|| record.into()));
     }
     if dataset.pause.version > 0 {
         put(PAUSE, Some(dataset.pause.encode_to_vec().into()));
@@ -144,6 +151,11 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                 let state = ShardState::decode(value)
                     .map_err(|error| Error::corrupt("slots", error.to_string()))?;
                 dataset.shard = Shard::of(region, state).into();
+            }
+            Some(COMMITS) => {
+                let record = CommitRecord::decode(value)
+                    .map_err(|error| Error::corrupt("transactions", error.to_string()))?;
+                dataset.commits = CommitState::of(record).into();
             }
             Some(PAUSE) => {
                 dataset.pause = Pause::decode(value)

@@ -18,6 +18,8 @@ pub(crate) struct SlotCounts {
     total: u64,
     /// One bit for each chunk that has changed since it was persisted.
     changed: u128,
+    /// The count of each slot while `per_slot` is empty: 0, except in [`Self::unknown`].
+    otherwise: u32,
 }
 
 const _: () = assert!(CHUNKS == u128::BITS as usize);
@@ -29,11 +31,21 @@ impl Default for SlotCounts {
             per_chunk: [0; CHUNKS],
             total: 0,
             changed: 0,
+            otherwise: 0,
         }
     }
 }
 
 impl SlotCounts {
+    /// Counts by which no slot is ever complete, for a private data set that does not know its keys.
+    pub(crate) fn unknown() -> Self {
+        Self {
+            total: u64::MAX / 2,
+            otherwise: u32::MAX,
+            ..Self::default()
+        }
+    }
+
     /// Keys of the database.
     pub(crate) fn total(&self) -> u64 {
         self.total
@@ -42,20 +54,29 @@ impl SlotCounts {
     /// Keys of the slot.
     #[inline]
     pub(crate) fn of(&self, slot: u16) -> u32 {
-        self.per_slot.get(usize::from(slot)).copied().unwrap_or(0)
+        self.per_slot
+            .get(usize::from(slot))
+            .copied()
+            .unwrap_or(self.otherwise)
     }
 
     /// Counts one more key in the slot.
     #[inline]
     pub(crate) fn add(&mut self, slot: u16) {
-        if self.per_slot.is_empty() {
+        self.add_many(slot, 1);
+    }
+
+    /// Counts more keys in the slot.
+    #[inline]
+    pub(crate) fn add_many(&mut self, slot: u16, keys: u32) {
+        if self.per_slot.is_empty() && self.otherwise == 0 {
             self.per_slot = vec![0; usize::from(SLOT_COUNT)];
         }
         if let Some(count) = self.per_slot.get_mut(usize::from(slot)) {
-            *count += 1;
+            *count += keys;
         }
-        self.total += 1;
-        self.change(slot, 1);
+        self.total += u64::from(keys);
+        self.change(slot, keys.into());
     }
 
     /// Counts one key less in the slot.

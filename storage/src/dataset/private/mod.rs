@@ -1,102 +1,225 @@
-//! A private data set: transactions run on it in place of a Region's data, and only their changed records reach the Region.
+//! A private data set: cross-Region transactions run on it in place of the Regions' data, and only their changed records reach the Regions.
 //!
-//! The Region's keys must not change meanwhile. The private data set begins with no key in memory, and has the Region for its disk
-//! (`held`). So every handler runs unchanged: a small value comes in at its first use, and a large collection is a cold one, of which a
-//! command reads only a part. At the end, the changes are exported as those of moving slots are. They form a [`ChangeSet`].
+//! It begins with no key in memory, and has the held slots for its disk. So every handler runs unchanged: a small value comes in at its
+//! first use, and a large collection is a cold one, of which a command reads only a part. At the end, the changes are exported as those
+//! of moving slots are. They form a [`ChangeSet`] for each Region.
 //!
 //! Nothing here is durable. A private data set that is dropped has had no effect.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `held` | the disk: turns pages into records |
+//! | `source` | asks the Regions for pages, and notes the slots that are not held |
+//! | `answer` | a Region's answers |
 
-pub(super) mod held;
+mod answer;
+mod held;
+pub(super) mod source;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use self::held::HeldRecords;
-use crate::Result;
-use crate::dataset::Dataset;
+use self::source::{HeldSource, Missing, MissingSlots};
 use crate::dataset::checkpoint::write_set::Departures;
 use crate::dataset::format::record::PhysicalDb;
-use crate::dataset::sharded::export::Export;
-use crate::dataset::txn::{ChangeSet, MISSED};
+use crate::dataset::memory::counts::SlotCounts;
+use crate::dataset::sharded::export::{Export, database_of};
+use crate::dataset::{Dataset, Digest, KeyEvent, slot_of, watch};
 use crate::engine::Reader;
-use crate::ids::{DB_COUNT, DbIndex, LogIndex};
-use crate::proto::shard::SlotRange;
+use crate::ids::{DB_COUNT, FIRST_REGION, LogIndex, RegionId, Slot};
+use crate::proto::remote::HeldQuery;
+use crate::proto::remote::held_query::Of;
+use crate::proto::shard::{ChangeEvent, ChangeSet, Empty, SlotRange};
 use crate::shard::{Shard, Slots};
-
-/// The applied index of a new private data set. The incarnations below it are for the Region's collections.
-const FIRST_INDEX: LogIndex = LogIndex(1 << 32);
+use crate::{Error, Result};
 
 /// A private data set, and what is needed to find its changes.
 pub struct PrivateDataset {
     dataset: Arc<RwLock<Dataset>>,
     held: Arc<HeldRecords>,
     departures: Arc<Mutex<Departures>>,
+    /// The scripts that EVAL had cached before.
+    known_scripts: BTreeSet<Digest>,
+}
+
+/// All that the entries of a private data set have changed.
+#[derive(Default)]
+pub struct PrivateChanges {
+    /// The change set of each Region that has one. They name no batch yet.
+    pub change_sets: BTreeMap<RegionId, ChangeSet>,
+    /// The scripts that were run for the first time.
+    pub scripts: Vec<Bytes>,
+}
+
+impl Dataset {
+    /// In a private data set: the notes of the slots that it misses.
+    #[inline]
+    pub fn missing_slots(&self) -> Option<&Arc<MissingSlots>> {
+        self.private.as_ref()
+    }
 }
 
 impl PrivateDataset {
-    /// A private data set with the keys, scripts and functions of `region`.
-    pub fn over(region: &Arc<RwLock<Dataset>>) -> Result<Self> {
+    /// The applied index of a new private data set. The incarnations below it are for the Regions' collections.
+    pub const FIRST_INDEX: LogIndex = LogIndex(1 << 32);
+
+    /// A private data set with the keys of `source`, and with the scripts, functions and pause of the `coordinator`.
+    pub fn new(coordinator: &RwLock<Dataset>, source: HeldSource) -> Result<Self> {
+        let mut dataset = {
+            let coordinator = coordinator.read();
+            let mut dataset = coordinator.scratch()?;
+            (dataset.programs, dataset.pause) = (coordinator.programs.clone(), coordinator.pause);
+            dataset
+        };
+        dataset.shard = Arc::new(Shard::new(FIRST_REGION));
+        dataset.private = Some(Arc::clone(&source.missing));
+        dataset.applied.applied_index = Self::FIRST_INDEX.get();
+        dataset.recent.begin(Self::FIRST_INDEX);
+        dataset.mapping = std::array::from_fn(|number| PhysicalDb(number as u8));
+        count_keys(&mut dataset, &source)?;
         let departures = Arc::new(Mutex::new(Departures::of(Slots::of(&[SlotRange::ALL]))));
-        let held = Arc::new(HeldRecords::new(region, &departures));
-        let region = region.read();
-        let mut dataset = region.scratch()?;
+        let held = Arc::new(HeldRecords::new(
+            source,
+            dataset.hasher.clone(),
+            &departures,
+        ));
         dataset.engine = Arc::clone(&held) as Arc<dyn Reader>;
-        dataset.shard = Arc::new(Shard::new(region.region));
-        dataset.applied.applied_index = FIRST_INDEX.get();
-        dataset.applied.now_ms = region.now_ms();
-        dataset.recent.begin(FIRST_INDEX);
-        dataset.programs = region.programs.clone();
-        dataset.mapping = unswapped();
-        for db in (0..DB_COUNT).map(DbIndex) {
-            let theirs = region.database(region.physical(db));
-            let own = dataset.database_mut(PhysicalDb(db.get()));
-            (own.counts, own.expiring) = (theirs.counts.clone(), theirs.expiring);
-        }
         dataset.note_departures(Some(&departures));
         dataset.record_events(true);
         dataset.record_fields(true);
         Ok(Self {
+            known_scripts: dataset
+                .programs
+                .cached()
+                .map(|(digest, _)| *digest)
+                .collect(),
             dataset: Arc::new(RwLock::new(dataset)),
             held,
             departures,
         })
     }
 
-    /// The data set, on which entries are executed. Their indexes follow its applied index.
+    /// The data set, on which entries are executed. Their indexes follow its applied index. They must not flush or swap databases, nor
+    /// change users, functions or loaded scripts: no change set could hold that.
     pub fn dataset(&self) -> &Arc<RwLock<Dataset>> {
         &self.dataset
     }
 
-    /// The changes of all entries. `None` if no change set can hold them: a flush, SWAPDB, or millions of records.
-    ///
-    /// Changes of users, functions and loaded scripts are not noticed. The caller keeps such commands away. It also passes on
-    /// the events that it has taken from the data set, as it does to keep them in order with the messages of a script.
-    pub fn into_changes(self) -> Result<Option<ChangeSet>> {
-        let dataset = &mut *self.dataset.write();
-        let is_flushed = dataset.flush_indexes().iter().any(|at| *at > FIRST_INDEX);
-        if is_flushed || dataset.mapping != unswapped() {
-            return Ok(None);
-        }
+    /// A number that rises with each change of a record.
+    pub fn writes(&self) -> u64 {
+        self.departures.lock().writes
+    }
+
+    /// What was used without a hold since the last call. An error if a Region has not answered.
+    pub fn take_missing(&self) -> Result<Missing> {
+        let source = &self.held.source;
+        source.check()?;
+        Ok(std::mem::take(&mut source.missing.noted.lock()))
+    }
+
+    /// The changes of all entries, with their `events`. `None` if they take more than `most_bytes`, or are millions of records.
+    pub fn into_changes(
+        self,
+        events: Vec<KeyEvent>,
+        most_bytes: usize,
+    ) -> Result<Option<PrivateChanges>> {
+        let (dataset, source) = (self.dataset.read(), &self.held.source);
         let mut export = Export::of_changes(self.departures, self.held.known_keys());
-        let Some(exported) = export.next_chunk(|| &*dataset, usize::MAX, usize::MAX)? else {
+        let exported = export.next_chunk(|| &*dataset, most_bytes, usize::MAX)?;
+        let Some(exported) = exported.filter(|it| it.is_complete) else {
             return Ok(None);
         };
-        let mut events = dataset.take_events();
-        // They are for the node that serves the client.
-        events.retain(|event| event.kind != MISSED);
-        let scripts = dataset.programs.cached();
-        Ok(Some(ChangeSet {
-            keys: exported.keys,
-            events,
-            watched: dataset.recent.all_after(FIRST_INDEX),
-            scripts: self.held.unknown_scripts(scripts),
-            counted: dataset.counters.changes,
+        source.check()?;
+        let (mut sets, watched) = (
+            ChangeSets {
+                source,
+                by_region: BTreeMap::new(),
+            },
+            dataset.recent.all_after(Self::FIRST_INDEX),
+        );
+        for moved in exported.keys {
+            sets.of(slot_of(&moved.key))?.keys.push(moved);
+        }
+        for change in watched.iter().flatten() {
+            let (_, at, _) = watch::decode_change(*change)
+                .ok_or_else(|| Error::corrupt("change set", "a database has changed"))?;
+            sets.of(Slot(at.slot))?.watched.push(*change);
+        }
+        for event in events {
+            let set = sets.of(slot_of(&event.key))?;
+            set.counted += u64::from(!matches!(
+                event.kind,
+                "new" | "overwritten" | "type_changed"
+            ));
+            set.events.push(ChangeEvent {
+                kind: event.kind.to_owned(),
+                db: event.db.get().into(),
+                key: event.key.into(),
+                fields: event.fields.into_iter().map(Bytes::from).collect(),
+            });
+        }
+        let mut change_sets = sets.by_region;
+        change_sets
+            .values_mut()
+            .for_each(|it| it.all_written = watched.is_none());
+        let new = dataset
+            .programs
+            .cached()
+            .filter(|(digest, _)| !self.known_scripts.contains(*digest));
+        Ok(Some(PrivateChanges {
+            change_sets,
+            scripts: new.map(|(_, source)| source.clone()).collect(),
         }))
     }
 }
 
-/// Each logical database is the physical one of its number.
-fn unswapped<const N: usize>() -> [PhysicalDb; N] {
-    std::array::from_fn(|number| PhysicalDb(number as u8))
+/// Sorts changes by their Regions.
+struct ChangeSets<'s> {
+    source: &'s HeldSource,
+    by_region: BTreeMap<RegionId, ChangeSet>,
+}
+
+impl ChangeSets<'_> {
+    fn of(&mut self, slot: Slot) -> Result<&mut ChangeSet> {
+        match self.source.held.has(slot) {
+            true => Ok(self
+                .by_region
+                .entry(self.source.region_of(slot))
+                .or_default()),
+            false => Err(Error::corrupt(
+                "change set",
+                format!("slot {slot} is not held"),
+            )),
+        }
+    }
+}
+
+/// Sets the numbers of keys. Only commands about all keys use them, so they are read only if all slots are held.
+fn count_keys(dataset: &mut Dataset, source: &HeldSource) -> Result<()> {
+    for database in dataset.databases.iter_mut().take(DB_COUNT.into()) {
+        // No data command reads this number. It only must not fall below 0.
+        database.expiring = u64::MAX / 2;
+        if !source.has_all() {
+            database.counts = SlotCounts::unknown();
+        }
+    }
+    let owners = source.owners.ranges().iter().filter(|_| source.has_all());
+    let query = HeldQuery {
+        db: 0,
+        of: Some(Of::Counts(Empty {})),
+    };
+    for region in owners
+        .map(|it| RegionId(it.region))
+        .collect::<BTreeSet<_>>()
+    {
+        for count in source.read_in(region, &query)?.counts {
+            let database = dataset.database_mut(PhysicalDb(database_of(count.db)?.get()));
+            database.counts.add_many(count.slot as u16, count.keys);
+        }
+    }
+    Ok(())
 }

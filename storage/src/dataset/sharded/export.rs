@@ -23,7 +23,7 @@ use crate::dataset::format::record::{
 };
 use crate::dataset::object::Object;
 use crate::engine::Reader;
-use crate::ids::{DB_COUNT, Slot};
+use crate::ids::{DB_COUNT, DbIndex, Slot};
 use crate::proto::shard::{MovedElement, MovedKey};
 use crate::shard::Slots;
 use crate::types::{Encoding, Kind};
@@ -409,6 +409,14 @@ pub(crate) fn type_of(moved: &MovedKey) -> Result<(Kind, Encoding)> {
     let kind = Kind::from_code(moved.kind as u8).ok_or_else(|| malformed("no such type"))?;
     let encoding = Encoding::from_code(kind, moved.encoding as u8);
     Ok((kind, encoding.ok_or_else(|| malformed("no such encoding"))?))
+}
+
+/// The database that another Region has named.
+pub(crate) fn database_of(db: u32) -> Result<DbIndex> {
+    let known = u8::try_from(db).ok().filter(|db| *db < DB_COUNT);
+    known
+        .map(DbIndex)
+        .ok_or_else(|| malformed("no such database"))
 }
 
 /// The error for a key that no export has made.

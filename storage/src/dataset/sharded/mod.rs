@@ -7,11 +7,14 @@ use std::sync::Arc;
 
 use super::Dataset;
 use super::cold::DiskPosition;
+use super::format::position::slot_of;
 use super::format::record::PhysicalDb;
 use super::memory::database::Database;
 use super::memory::entry::Entry;
 use crate::ids::{ALL_DB_COUNT, LogIndex, Slot};
+use crate::proto::command::Request;
 use crate::proto::shard::SlotRange;
+use crate::shard::commit::CommitState;
 use crate::shard::{Shard, Slots};
 
 /// One replica's notes about keys that move in or out. No command's result depends on them.
@@ -57,6 +60,30 @@ impl Dataset {
     #[inline]
     pub fn shard(&self) -> &Arc<Shard> {
         &self.shard
+    }
+
+    /// The Region's part in cross-Region transactions, as of the last entry executed.
+    #[inline]
+    pub fn commits(&self) -> &Arc<CommitState> {
+        &self.commits
+    }
+
+    /// Whether a request may write here now: the Region serves its slots, and holds none of them for a transaction.
+    #[inline]
+    pub fn accepts(&self, request: &Request) -> bool {
+        self.shard.accepts(request) && self.commits.blocker_of(request).is_none()
+    }
+
+    /// Whether expiry and eviction may remove the keys of a slot.
+    #[inline]
+    pub(super) fn may_remove_from(&self, slot: Slot) -> bool {
+        self.shard.serves(slot) && !self.commits.holds(slot)
+    }
+
+    /// Whether expiry and eviction may remove a key.
+    #[inline]
+    pub fn may_remove(&self, key: &[u8]) -> bool {
+        !self.shard.is_sharded() || self.may_remove_from(slot_of(key))
     }
 
     #[inline]

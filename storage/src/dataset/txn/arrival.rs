@@ -12,8 +12,8 @@ use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::entry::Flat;
-use crate::dataset::sharded::export::{malformed, type_of};
-use crate::ids::{DB_COUNT, DbIndex};
+use crate::dataset::sharded::export::{database_of, malformed, type_of};
+
 use crate::proto::shard::{MovedElement, MovedKey};
 use crate::types::Kind;
 
@@ -34,12 +34,8 @@ impl Txn<'_> {
         &mut self,
         moved: &'k MovedKey,
     ) -> Result<TransferDestination<'k>> {
-        let db = u8::try_from(moved.db)
-            .ok()
-            .filter(|db| *db < DB_COUNT)
-            .ok_or_else(|| malformed("no such database"))?;
         Ok(TransferDestination {
-            db: self.dataset.physical(DbIndex(db)),
+            db: self.dataset.physical(database_of(moved.db)?),
             at: self.position(&moved.key),
             key: &moved.key,
         })

@@ -1,37 +1,62 @@
-//! Writes the changes that transactions have made on a [private data set](crate::dataset::PrivateDataset).
+//! A participant's steps in a cross-Region transaction: it holds slots, and writes the changes that a
+//! [private data set](crate::dataset::PrivateDataset) has made to their keys.
 
-use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+
+use super::Txn;
 use super::transfer::TransferDestination;
-use super::{KeyEvent, Txn};
 use crate::Result;
-use crate::dataset::catalog::programs::Digest;
 use crate::dataset::cold::loading::ChangedElements;
-use crate::dataset::format::position::Position;
 use crate::dataset::format::record::ElementPlace;
-use crate::dataset::watch::Happened;
+use crate::dataset::sharded::export::{database_of, malformed};
 use crate::dataset::watch::changed::Changed;
-use crate::ids::DbIndex;
-use crate::proto::shard::MovedKey;
+use crate::dataset::watch::{self, Happened};
+use crate::proto::shard::{ChangeSet, MovedKey, SlotRange};
+use crate::shard::commit::CommitState;
 
-/// All that a run of transactions has changed in a Region.
-#[derive(Clone, Debug, Default)]
-pub struct ChangeSet {
-    /// The changed keys. A large collection that the Region has under the same key comes with only its changed elements.
-    pub keys: Vec<MovedKey>,
-    pub(crate) events: Vec<KeyEvent>,
-    /// The changes for WATCH. `None` if there were too many to list: all keys then count as written.
-    pub(crate) watched: Option<Vec<(DbIndex, Position, Happened)>>,
-    /// The scripts that were run for the first time.
-    pub(crate) scripts: Vec<(Digest, Bytes)>,
-    /// The changes that count for `rdb_changes_since_last_save`.
-    pub(crate) counted: u64,
+/// The name of an event, as events have it. There are about a hundred names, and each is leaked once.
+fn event_kind(name: &str) -> &'static str {
+    static KINDS: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let mut kinds = KINDS.lock();
+    let kind = kinds
+        .get(name)
+        .copied()
+        .unwrap_or_else(|| name.to_owned().leak());
+    kinds.insert(kind);
+    kind
 }
 
 impl Txn<'_> {
+    /// The Region's part in cross-Region transactions, for the coordinator's steps.
+    pub fn commits(&mut self) -> &mut CommitState {
+        Arc::make_mut(&mut self.dataset.commits)
+    }
+
+    /// Holds slots for a batch. False if the batch is over, or clients may not write here by the rules of a sharded cluster.
+    pub fn hold_slots(&mut self, batch: u64, slots: &[SlotRange]) -> bool {
+        let region = self.dataset.shard.region();
+        self.dataset.shard.is_sharded()
+            && self.dataset.primary.is_none()
+            && self.commits().hold(batch, region, slots)
+    }
+
+    /// Ends a hold, and applies its change set. False if there is no such hold.
+    pub fn release_slots(&mut self, changes: &ChangeSet) -> Result<bool> {
+        let counts = self.commits().release(changes);
+        if counts {
+            self.advance_time(changes.at_ms);
+            self.apply_changes(changes)?;
+        }
+        Ok(counts)
+    }
+
     /// Applies a change set. Its keys must be as they were when its private data set read them.
     pub fn apply_changes(&mut self, changes: &ChangeSet) -> Result<()> {
         self.write_back_now();
+        self.cached_part = None;
         for moved in &changes.keys {
             let to = self.destination(moved)?;
             let entry = self.dataset.database(to.db).find(to.at, to.key);
@@ -44,22 +69,24 @@ impl Txn<'_> {
             }
             self.note_quiet_change(to.db, to.at);
             self.dataset.note_changed(|| Changed::Key(to.key.into()));
-            if changes.watched.is_none() {
+            if changes.all_written {
                 let db = self.logical(to.db);
                 self.dataset
                     .note_change(self.index, db, to.at, Happened::Written);
             }
         }
-        for &(db, at, happened) in changes.watched.iter().flatten() {
+        for change in &changes.watched {
+            let (db, at, happened) =
+                watch::decode_change(*change).ok_or_else(|| malformed("no such change"))?;
             self.dataset.note_change(self.index, db, at, happened);
         }
         for event in &changes.events {
             self.dataset.counters.expired_keys += u64::from(event.kind == "expired");
-            self.note_event(event.kind, event.db, &event.key);
-            self.name_fields(event.db, event.fields.iter().cloned());
-        }
-        for (digest, source) in &changes.scripts {
-            self.keep_script(*digest, source, false);
+            if self.dataset.records_events() {
+                let db = database_of(event.db)?;
+                self.note_event(event_kind(&event.kind), db, &event.key);
+                self.name_fields(db, event.fields.iter().map(|it| it.to_vec()));
+            }
         }
         self.dataset.counters.changes += changes.counted;
         Ok(())

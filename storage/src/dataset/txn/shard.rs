@@ -9,6 +9,7 @@ use crate::ids::{RegionId, StoreId};
 use crate::level::Level;
 use crate::proto::shard::shard_command::Action;
 use crate::proto::shard::{Decision, MoveChunk, Owner, ShardCommand};
+use crate::shard::commit::COORDINATOR_SLOT;
 use crate::shard::{Shard, Slots};
 
 impl Txn<'_> {
@@ -70,6 +71,7 @@ impl Txn<'_> {
     /// Removes all nodes from the map, because the data goes to another cluster.
     pub fn forget_stores(&mut self) {
         self.shard().forget_stores();
+        self.commits().forget_term();
     }
 
     /// Gives the Regions of restored data their initial members (`initial_members`), and this number of `replicas` from now on.
@@ -80,6 +82,7 @@ impl Txn<'_> {
     /// Hands the data to the recovered Region `recovered`. This Region must have no open move, and no keys of slots that it does not own.
     pub fn become_recovered(&mut self, recovered: RegionId, owners: &[Owner]) {
         self.shard().become_recovered(recovered, owners);
+        self.commits().forget_term();
     }
 
     pub(super) fn shard(&mut self) -> &mut Shard {
@@ -104,6 +107,9 @@ impl Txn<'_> {
         }
         chunk.keys.iter().try_for_each(|key| self.arrive(key))?;
         self.shard().count_chunk();
+        if let Some(record) = &chunk.commits {
+            self.commits().take_over(record);
+        }
         Ok(chunk.total_keys.is_none_or(|keys| {
             keys == self.dataset.count_keys_in(&plan.slots) && self.shard().hold(plan.id)
         }))
@@ -112,11 +118,15 @@ impl Txn<'_> {
     fn release(&mut self, decision: &Decision) -> bool {
         let counts = self.shard().release(decision);
         if counts {
-            // Keys that had expired at the source must not come back.
-            self.now_ms = self.now_ms.max(decision.at_ms);
-            (self.expiry_ms, self.dataset.applied.now_ms) = (self.now_ms, self.now_ms);
+            self.advance_time(decision.at_ms);
         }
         counts
+    }
+
+    /// Takes the time of another Region if it is later, because keys that had expired there must not come back.
+    pub(super) fn advance_time(&mut self, at_ms: u64) {
+        self.now_ms = self.now_ms.max(at_ms);
+        (self.expiry_ms, self.dataset.applied.now_ms) = (self.now_ms, self.now_ms);
     }
 
     /// A flush cannot spare the keys of a move, so it ends the move.
@@ -130,6 +140,9 @@ impl Txn<'_> {
 
     /// Cleans up after the move that was open in `before` is committed or aborted.
     fn end_move(&mut self, before: &Shard) {
+        if !self.dataset.shard.slots().has(COORDINATOR_SLOT) {
+            self.commits().resign();
+        }
         let dataset = &mut *self.dataset;
         dataset.note_departures(None);
         let arrived = std::mem::take(&mut dataset.moving).arrived;

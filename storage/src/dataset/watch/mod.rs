@@ -95,6 +95,19 @@ impl KeyChange {
     }
 }
 
+/// The change of one key. `None` for the change of a database.
+pub(super) fn decode_change(bits: u64) -> Option<(DbIndex, Position, Happened)> {
+    let change = KeyChange(bits);
+    let db = DbIndex((change.place() >> PLACE_BITS) as u8);
+    let at = Position::from_cursor(change.place() % (1 << PLACE_BITS))?;
+    let mut kinds = [Happened::Written, Happened::Deleted].into_iter();
+    Some((
+        db,
+        at,
+        kinds.find(|it| change == KeyChange::new(db, at, *it))?,
+    ))
+}
+
 fn place(db: DbIndex, at: Position) -> u64 {
     (u64::from(db.get()) << PLACE_BITS) | at.cursor()
 }
@@ -149,19 +162,10 @@ impl RecentChanges {
         self.changes.iter().map(happened).collect()
     }
 
-    /// The changes of keys, if the list has all of them after the entry `since`, and no others.
-    pub(super) fn all_after(&self, since: LogIndex) -> Option<Vec<(DbIndex, Position, Happened)>> {
-        let decode = |&(_, change): &(LogIndex, KeyChange)| {
-            let db = DbIndex((change.place() >> PLACE_BITS) as u8);
-            let at = Position::from_cursor(change.place() % (1 << PLACE_BITS))?;
-            let mut kinds = [Happened::Written, Happened::Deleted].into_iter();
-            Some((
-                db,
-                at,
-                kinds.find(|it| change == KeyChange::new(db, at, *it))?,
-            ))
-        };
-        (self.known_since == since).then(|| self.changes.iter().map(decode).collect())?
+    /// The changes for [`decode_change`], if the list has all of them after the entry `since`, and no others.
+    pub(super) fn all_after(&self, since: LogIndex) -> Option<Vec<u64>> {
+        (self.known_since == since)
+            .then(|| self.changes.iter().map(|(_, change)| change.0).collect())
     }
 
     fn has_changed(&self, since: LogIndex, place: u64, was_there: bool) -> bool {

@@ -10,8 +10,10 @@ use raftstore::cut::Cutting;
 use storage::dataset::slot_of;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
+use storage::proto::command::commit_step::Step;
 use storage::proto::shard::shard_command::Action;
 use storage::shard::Shard;
+use storage::shard::commit::step_of;
 
 use super::clients::request_of;
 use super::scene::Scene;
@@ -76,11 +78,37 @@ impl MoveStep {
     }
 }
 
+/// The log entries that commit a batch of cross-Region transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "they are the steps of command.proto")]
+pub enum CommitStep {
+    Hold,
+    Commit,
+    Release,
+}
+
+impl CommitStep {
+    /// All of them, in order.
+    pub const ALL: [Self; 3] = [Self::Hold, Self::Commit, Self::Release];
+
+    /// `None` also for a commit or a release that changes nothing.
+    fn of(step: &Step) -> Option<Self> {
+        match step {
+            Step::Hold(_) => Some(Self::Hold),
+            Step::Commit(commit) if !commit.change_sets.is_empty() => Some(Self::Commit),
+            Step::Release(changes) if !changes.keys.is_empty() => Some(Self::Release),
+            _ => None,
+        }
+    }
+}
+
 /// The statistics of runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Operations that were answered.
     pub acknowledged: u64,
+    /// Transactions over several slots that have written, and were answered.
+    pub transactions: u64,
     /// Fan-outs of commands that a Region refused.
     pub rerouted: u64,
     /// Jobs that blocked clients received.
@@ -117,6 +145,7 @@ impl std::iter::Sum for Summary {
     fn sum<I: Iterator<Item = Self>>(runs: I) -> Self {
         runs.fold(Self::default(), |sum, run| Self {
             acknowledged: sum.acknowledged + run.acknowledged,
+            transactions: sum.transactions + run.transactions,
             rerouted: sum.rerouted + run.rerouted,
             popped: sum.popped + run.popped,
             locked: sum.locked + run.locked,
@@ -154,6 +183,8 @@ pub(super) struct Record {
     members: BTreeMap<RegionId, Arc<Members>>,
     /// The entries of moves that were executed since a test last cleared this list.
     pub(super) steps: Vec<MoveStep>,
+    /// The same for cross-Region transactions.
+    pub(super) commit_steps: Vec<CommitStep>,
 }
 
 impl Record {
@@ -223,6 +254,10 @@ impl Scene {
         {
             tracing::info!(target: "sim", "Region {region} executes at {index}: {:.120}", format!("{action:?}"));
             record.steps.extend(MoveStep::of(action));
+        }
+        for step in requests.iter().filter_map(step_of) {
+            tracing::info!(target: "sim", "Region {region} executes at {index}: {:.120}", format!("{step:?}"));
+            record.commit_steps.extend(CommitStep::of(step));
         }
         let sent_ns = requests.iter().map(|it| it.client).max().unwrap_or(0);
         record.entries.insert(

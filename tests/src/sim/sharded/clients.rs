@@ -75,6 +75,14 @@ impl Store {
                     }
                 }
             });
+            self.spawn(async |store| {
+                loop {
+                    store.scene.rest_ms(0..store.scene.most_rest_ms.get()).await;
+                    if store.scene.has_load.get() {
+                        store.transact().await;
+                    }
+                }
+            });
         }
     }
 
@@ -244,9 +252,19 @@ impl Store {
 
     /// WATCH and GET. `None` if either is refused, or if this node lacks the Region.
     pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
-        let slot = slot_of(key_name(key).as_bytes());
+        let watch = self.watch_key(0, &key_name(key)).await?;
+        match self.perform(key, Client::Read).await {
+            Outcome::Value(seen) => Some(Watched { key, watch, seen }),
+            _ => None,
+        }
+    }
+
+    /// WATCH. `None` if it is refused, or if this node lacks the Region.
+    pub(super) async fn watch_key(self: &Rc<Self>, db: u32, key: &str) -> Option<Watch> {
+        let slot = slot_of(key.as_bytes());
         let watched = vec![WatchedKey {
-            key: key_name(key).into(),
+            db,
+            key: key.to_owned().into(),
             ..WatchedKey::default()
         }];
         let transaction = Some(Box::new(Transaction {
@@ -255,6 +273,7 @@ impl Store {
             ..Transaction::default()
         }));
         let question = Request {
+            db,
             transaction,
             ..Request::default()
         };
@@ -273,36 +292,30 @@ impl Store {
             &mut watch,
         );
         watch.as_mut()?.last_commit = reported.last_commit;
-        match self.perform(key, Client::Read).await {
-            Outcome::Value(seen) => Some(Watched {
-                key,
-                watch: watch?,
-                seen,
-            }),
-            _ => None,
-        }
+        watch
     }
 
-    /// MULTI, SET and EXEC. Only the log checks whether the key has moved, as on a node that lags.
-    pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
-        let Some(known) = self
-            .inspect(watch.region(), |it| {
-                it.machine.dataset().read().unchanged_up_to(&watch)
-            })
-            .flatten()
-        else {
-            return Outcome::Changed;
+    /// The transaction of a watch. `None` if a key has changed. Only the log checks whether it has moved, as on a node that lags.
+    pub(super) fn demand_of(&self, watch: &Watch) -> Option<Transaction> {
+        let known = self.inspect(watch.region(), |it| {
+            it.machine.dataset().read().unchanged_up_to(watch)
+        })??;
+        let last_commit = match self.breaks(Sabotage::CompareIndexesOfRegions) {
+            true => u64::MAX,
+            false => watch.last_commit,
         };
-        let last_commit = if self.breaks(Sabotage::CompareIndexesOfRegions) {
-            u64::MAX
-        } else {
-            watch.last_commit
-        };
-        let demand = Transaction {
+        Some(Transaction {
             unchanged_up_to: known.get(),
             watched: watch.keys(),
             last_commit,
             ..Transaction::default()
+        })
+    }
+
+    /// MULTI, SET and EXEC.
+    pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
+        let Some(demand) = self.demand_of(&watch) else {
+            return Outcome::Changed;
         };
         let action = Client::Swap {
             watch: 0,

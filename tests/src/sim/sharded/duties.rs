@@ -118,7 +118,12 @@ impl Store {
             Mover::new(plan.clone(), CHUNK_BYTES),
         );
         while self.root().map().last_move < plan.id || self.root().map().moves.contains(plan) {
-            let (region, action) = mover.next_step(&source).expect("the engine works")?;
+            let (region, mut action) = mover.next_step(&source).expect("the engine works")?;
+            if let Action::Chunk(chunk) = &mut action
+                && self.breaks(Sabotage::MoveWithoutDecisions)
+            {
+                chunk.commits = None;
+            }
             if matches!(action, Action::Expect(_)) {
                 self.bring_catalog(region).await;
             }

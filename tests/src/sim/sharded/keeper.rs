@@ -13,6 +13,7 @@ use storage::proto::shard::{Map, Reason};
 use storage::proto::store::Region;
 use tokio::sync::watch;
 
+use super::coordinator::SimNode;
 use super::store::Store;
 use crate::sim::Sabotage;
 
@@ -55,10 +56,18 @@ impl Store {
             scene.options.sabotage,
         )?;
         self.learn(running.machine.shard().owners().ranges());
+        let machine = running.machine.clone();
         replicas.insert(region, running);
         let alive = watch::Sender::new(());
         self.spawn(|store| until_ended(alive.subscribe(), store.move_out_of(region)));
         self.spawn(|store| until_ended(alive.subscribe(), store.serve_due(region)));
+        let follow = |store: Rc<Self>| async move {
+            store
+                .coordinator
+                .follow(&SimNode(Rc::clone(&store)), &machine)
+                .await
+        };
+        self.spawn(|store| until_ended(alive.subscribe(), follow(store)));
         if scene.placing.is_some() {
             self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
         }

@@ -12,6 +12,7 @@
 //! | `store`, `keeper` | a node's process: its Peers, their Readies, entries and checkpoints; creating and deleting replicas |
 //! | `routing`, `remote`, `serve` | the driver of routing; questions to a Region's replicas; the leader's end of a request |
 //! | `clients`, `jobs` | pipelines and transactions; blocked clients, keys that expire, and flushes |
+//! | `transactions`, `coordinator` | clients whose transactions cross Regions; the node's side of their coordinator |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
 //! | `checks`, `rest` | invariants after every entry; invariants at rest, when no work is left |
 //! | `world`, `placed`, [`swarm`] | the methods that tests call; those for placed clusters; random runs |
@@ -20,6 +21,7 @@
 mod balancing;
 mod checks;
 mod clients;
+mod coordinator;
 mod duties;
 mod jobs;
 mod keeper;
@@ -35,9 +37,10 @@ mod serve;
 mod store;
 pub mod swarm;
 mod tasks;
+mod transactions;
 mod world;
 
-pub use checks::{MoveStep, Summary};
+pub use checks::{CommitStep, MoveStep, Summary};
 pub use large::Layout;
 pub use meter::{Cost, IdleCosts};
 pub use placed::Placing;

@@ -203,6 +203,11 @@ fn pending_work_of(
         ),
         (machine.shard().open().is_some(), "a move is open"),
         (has_locks(&machine), "a lock has not expired"),
+        (machine.commits().held().is_some(), "a slot stays held"),
+        (
+            !machine.commits().unreleased().is_empty(),
+            "a change set is not forgotten",
+        ),
         (
             machine.shard().catalog() != root.catalog(),
             "a Region lacks the catalog",

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
-use bytes::Bytes;
+
+use commands::script::keeps_to_declared_keys;
 use commands::spread::Cover;
 use futures_util::future::join_all;
+use machine::Call;
 use node::region::batch::{CommandBatch, response_of};
 use node::region::failure::{self, Failure};
 use node::route::RouteResult;
@@ -22,7 +24,7 @@ use node::route::sender::{
 };
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::proto::command::Request;
+use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::Owner;
 use storage::shard::Owners;
 use tokio::sync::oneshot;
@@ -63,6 +65,25 @@ impl NodeView for Store {
     fn learn(&self, reported: &[Owner]) {
         if self.owners.borrow().lacks(reported) {
             Arc::make_mut(&mut self.owners.borrow_mut()).learn(reported);
+        }
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.root().is_sharded()
+    }
+
+    fn may_cross_regions(&self) -> bool {
+        true
+    }
+
+    fn may_stray(&self, script: Call<'_>) -> bool {
+        !machine::have_one_hash_tag(script.keys()) && !keeps_to_declared_keys(script.args[1], false)
+    }
+
+    fn learn_batch(&self, batch: u64) -> u64 {
+        match self.breaks(Sabotage::ReadInPart) {
+            true => u64::MAX,
+            false => self.coordinator.learn_batch(batch),
         }
     }
 
@@ -179,9 +200,12 @@ impl Store {
                     // The checker of cuts reads from the log when a request was sent.
                     sender.request_mut().client = self.scene.tasks.time_ns();
                     match self.read_as_follower(sender).await {
-                        Some(replies) => Event::Answer(Ok(response_of(replies))),
+                        Some(response) => Event::Answer(Ok(response)),
                         None => Event::Ready,
                     }
+                }
+                Action::RunHere if sender.batch().request.crosses_regions => {
+                    Event::Answer(self.coordinator.run_request(sender.batch().clone()).await)
                 }
                 Action::RunHere => {
                     let mut batch = sender.batch().clone();
@@ -222,9 +246,11 @@ impl Store {
     }
 
     /// Answers reads from this node's replica, if it follows. `None` if they must go to the leader.
-    async fn read_as_follower(&self, sender: &Sender) -> Option<Bytes> {
+    async fn read_as_follower(&self, sender: &Sender) -> Option<RaftCmdResponse> {
         let (route, batch) = (sender.route(), sender.batch());
-        let is_plain = batch.reads_only() && batch.request.transaction.is_none();
+        let is_plain = batch.reads_only()
+            && batch.request.transaction.is_none()
+            && !batch.request.crosses_regions;
         let is_tried = is_plain && route.remote().is_none() && !sender.is_retry();
         let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
         let (region, sabotage) = (route.region(), self.scene.options.sabotage);
@@ -243,8 +269,8 @@ impl Store {
         let executed = self.scene.tasks.timeout(LONGEST_WAIT, executed).await;
         executed?.ok()?.ok()?;
         let machine = self.machine(region)?;
-        let is_served = machine.shard().accepts(&batch.request);
-        is_served.then(|| serve::read(&machine.dataset().read(), &batch.request))
+        let is_served = machine.dataset().read().accepts(&batch.request);
+        is_served.then(|| serve::response_to_reads(&machine, &batch.request))
     }
 
     async fn forward(
@@ -263,6 +289,9 @@ impl Store {
         let answer = async {
             let served = self.call_within(limit, leader, async move |leader| {
                 drop(on_the_way);
+                if batch.request.crosses_regions {
+                    return Ok(leader.coordinator.run_request(batch).await?);
+                }
                 let served = leader.serve(region, batch, None).await;
                 served.map_err(failure::to_forward_error)
             });

@@ -16,6 +16,7 @@ use super::meter::Meter;
 use super::placed::Placing;
 use super::store::Store;
 use super::tasks::Tasks;
+use super::transactions::Histories;
 use crate::sim::Options;
 use crate::sim::client::History;
 use crate::sim::network::{Network, NetworkFaults};
@@ -34,6 +35,9 @@ pub(super) struct Scene {
     pub(super) snapshots: tempfile::TempDir,
     pub(super) history: RefCell<History>,
     pub(super) jobs: RefCell<Jobs>,
+    pub(super) histories: Histories,
+    /// The longest rest of a client between two cross-Region transactions.
+    pub(super) most_rest_ms: Cell<u64>,
     pub(super) record: RefCell<Record>,
     pub(super) summary: RefCell<Summary>,
     pub(super) meter: Meter,
@@ -67,6 +71,8 @@ impl Scene {
             snapshots: tempfile::tempdir().expect("a temporary directory"),
             history: RefCell::default(),
             jobs: RefCell::default(),
+            histories: Histories::default(),
+            most_rest_ms: 120.into(),
             record: RefCell::default(),
             summary: RefCell::default(),
             meter: Meter::default(),

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::store::Store;
 use crate::sim::Sabotage;
+use crate::sim::route::HOLD;
 
 impl Store {
     /// Runs a batch in this node's replica, which should lead. A blocked client of this node has a time at which it is released.
@@ -41,12 +42,22 @@ impl Store {
             self.barrier(region).await?;
         }
         let machine = self.machine(region).ok_or(Error::RegionNotFound)?;
+        if !properties.writes
+            && !self.breaks(Sabotage::ReadHeldSlots)
+            && let Some(batch) = machine.blocker_of(&request)
+        {
+            let released = self
+                .scene
+                .tasks
+                .timeout(HOLD, machine.until_released(batch));
+            released.await.ok_or(Error::Elsewhere)?;
+        }
         let is_checked = properties.writes || !self.breaks(Sabotage::ReadForeignKeys);
         if is_checked && !machine.shard().accepts(&request) {
             return refusal(machine.shard().refusal(&request));
         }
         if !properties.writes {
-            return Ok(response_of(read(&machine.dataset().read(), &request)));
+            return Ok(response_to_reads(&machine, &request));
         }
         if let Some(waiting) = request.waiting {
             let times = WaitTimes::of_message(&waiting);
@@ -56,7 +67,11 @@ impl Store {
             // Simulates an admission that takes time.
             self.scene.rest_ms(0..20).await;
         }
-        if self.breaks(Sabotage::CheckSlotsOnlyAtArrival) {
+        let passes_hold =
+            self.breaks(Sabotage::WriteHeldSlots) && machine.blocker_of(&request).is_some();
+        if request.commit_step.is_none()
+            && (passes_hold || self.breaks(Sabotage::CheckSlotsOnlyAtArrival))
+        {
             request.slots.clear();
         }
         self.propose(region, request).await
@@ -163,10 +178,18 @@ impl Store {
     }
 }
 
+/// Runs reads on a replica.
+pub(super) fn response_to_reads(machine: &Machine, request: &Request) -> RaftCmdResponse {
+    RaftCmdResponse {
+        newer_batch: machine.newer_batch(request),
+        ..response_of(read(&machine.dataset().read(), request))
+    }
+}
+
 /// The replies to reads, or the answer to WATCH.
 pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
     let (db, now_ms, mut replies) = (DbIndex(request.db as u8), dataset.now_ms(), BytesMut::new());
-    if let Some(asked) = &request.transaction {
+    if let Some(asked) = request.transaction.as_ref().filter(|it| it.begins) {
         let reported = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
             last_commit: dataset.shard().last_commit(),
@@ -182,6 +205,9 @@ pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
             ..Transaction::default()
         };
         return reported.encode_to_vec().into();
+    }
+    if request.transaction.is_some() {
+        Writer::new(&mut replies, Protocol::Resp2).array(framing::iter(&request.commands).count());
     }
     for args in framing::iter(&request.commands).flatten() {
         let (call, mut out) = (

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use machine::Machine;
 use node::route::RemoteRegion;
+use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
 use raftstore::clock::Now;
 use raftstore::{ApplyTask, Members, Outbox, Peer, Upkeep, handle_raft_readies};
@@ -18,6 +19,7 @@ use storage::shard::{Owners, Shard};
 use storage::snapshot::SnapshotSource;
 use tokio::sync::{Notify, oneshot};
 
+use super::coordinator::SimNode;
 use super::keeper::Kept;
 use super::scene::Scene;
 use super::tasks::Process;
@@ -47,6 +49,7 @@ pub(super) struct Store {
     /// Notified when a leader or the slots of a replica may have changed.
     pub(super) changed: Notify,
     pub(super) kept: RefCell<Kept>,
+    pub(super) coordinator: Coordinator,
     /// The revision of the Root's map from which this node last learnt the owners.
     learnt: Cell<u64>,
     /// The Peers that have had an input since their last Ready.
@@ -72,6 +75,7 @@ impl Store {
             announced: RefCell::default(),
             changed: Notify::new(),
             kept: RefCell::default(),
+            coordinator: Coordinator::default(),
             learnt: Cell::default(),
             with_input: RefCell::default(),
             notifier: Notify::new(),
@@ -85,6 +89,7 @@ impl Store {
             store.spawn_on_disk(Self::sync);
         }
         store.spawn(Self::balance);
+        store.spawn(async |store| store.coordinator.run(&SimNode(Rc::clone(&store))).await);
         if scene.placing.is_some() {
             store.spawn(Self::join);
         } else {

@@ -9,7 +9,7 @@ use storage::level;
 use storage::proto::shard::Owner;
 use storage::proto::shard::shard_command::Action;
 
-use super::checks::{FIXED_DB, MoveStep, Summary, fixed_keys};
+use super::checks::{CommitStep, FIXED_DB, MoveStep, Summary, fixed_keys};
 use super::clients::{REGISTERS, request_of};
 use super::scene::Scene;
 use super::store::Store;
@@ -160,6 +160,19 @@ impl ShardedWorld {
         });
     }
 
+    /// Lets time pass until the first replica has executed the next `step` of a cross-Region transaction.
+    pub fn run_until_next(&self, step: CommitStep) {
+        self.scene.record.borrow_mut().commit_steps.clear();
+        self.run_until("the step of a commit", || {
+            self.scene.record.borrow().commit_steps.contains(&step)
+        });
+    }
+
+    /// Makes the clients send cross-Region transactions nearly without a rest.
+    pub fn hurry_transactions(&self) {
+        self.scene.most_rest_ms.set(8);
+    }
+
     /// The node that leads a Region in the highest term.
     pub fn leader(&self, region: u64) -> Option<u64> {
         let leaders = self
@@ -230,6 +243,7 @@ impl ShardedWorld {
         scene.ids().into_iter().for_each(|id| scene.end(id, &end));
         if scene.options.durability == Durability::Buffered {
             scene.jobs.borrow_mut().accept_loss();
+            scene.histories.accept_loss();
             let mut history = scene.history.borrow_mut();
             history.assert_linearizable(scene.options.seed, scene.tasks.time_ns());
             history.forget();
@@ -291,6 +305,7 @@ impl ShardedWorld {
         }
         self.count();
         self.complete(Store::check_pops);
+        self.complete(Store::check_transactions);
         self.come_to_rest();
         self.scene.check_history();
         let root = self.scene.running()[0].root();

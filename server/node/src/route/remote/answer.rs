@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::leader_info_of;
 use crate::region::Region;
 use crate::region::failure::{AGAIN, Failure};
-use crate::route::{Regions, catalog};
+use crate::route::{Regions, catalog, coordinator};
 use crate::rpc::remote::RegionCall;
 
 /// How long a query for an outcome waits here, and the poll interval. After the timeout the other node asks again.
@@ -78,6 +78,13 @@ impl Regions {
             }),
             Call::ReplicaState(_, method) => {
                 method.respond(region()?.replica_state().await.ok_or(AGAIN)?)
+            }
+            Call::HeldQueries(queries, method) => {
+                let region = region()?;
+                let read = tokio::task::spawn_blocking(move || {
+                    coordinator::read_held(&region.memory(), &queries)
+                });
+                method.respond(read.await.map_err(|_| AGAIN)?)
             }
             // `net::forwarded` hands these to others.
             Call::ReadIndex(..) | Call::Poll(..) | Call::RemoteSnapshotQuery(_) => {

@@ -128,8 +128,8 @@ struct Unanswered {
 impl<R: Route> Forwarded<R> {
     /// Binds a write or a blocked client to the leader's term.
     ///
-    /// The log is not asked about a change of members. Nor is it about a shard command: the hold of a move counts only once the leader
-    /// has applied it, because the leader serves reads under its lease until then.
+    /// The log is not asked about a change of members. Nor is it about a shard command or a step of a commit: a hold counts only
+    /// once the leader has applied it, because the leader serves reads under its lease until then.
     pub(super) fn new(
         route: R,
         leader: StoreId,
@@ -144,7 +144,8 @@ impl<R: Route> Forwarded<R> {
         if !reads_only || request.waiting.is_some() {
             let changes_members = request.membership.is_some();
             request.made_for = Some(Box::new(known.made_for(changes_members)));
-            if !changes_members && request.shard_command.is_none() {
+            if !changes_members && request.shard_command.is_none() && request.commit_step.is_none()
+            {
                 pending = Some(route.pending_requests().register(known.term).ok_or(AGAIN)?);
                 request.origin = pending.as_ref().map(|it| Box::new(it.origin()));
             }

@@ -145,6 +145,11 @@ impl<'s, R: Route> RequestSender<'s, R> {
         }
     }
 
+    /// Continues the wait of a blocked client that began at `began_ns`, so that it keeps its place.
+    pub fn resume_wait(&mut self, began_ns: u64, was_queued: bool) {
+        (self.began_ns, self.was_queued) = (began_ns, was_queued);
+    }
+
     /// The request, addressed to the Region of the present attempt.
     pub fn batch(&self) -> &CommandBatch {
         &self.batch
@@ -221,6 +226,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
         self.leader_retry.begin(leader.is_some() || is_remote, node);
         self.state = State::Attempting(leader);
         let reads_here = self.batch.reads_only()
+            && !self.batch.request.crosses_regions
             && matches!(self.purpose, Purpose::Commands(reads) if reads.are_local());
         let action = match leader {
             Some(leader) if !is_remote && (leader == node.id() || reads_here) => {
@@ -307,10 +313,12 @@ impl<'s, R: Route> RequestSender<'s, R> {
     fn refused(&mut self, node: &impl NodeView<Route = R>) -> Action<R> {
         (self.state, self.leader_retry) = (State::Waiting, LeaderRetry::default());
         let next = match (self.destination, &mut self.slot_retry) {
-            (Destination::Unsharded, _) => routed_command::slot_of_only(&self.batch).map(|slot| {
-                self.destination = Destination::Slot(slot);
-                self.locate(node)
-            }),
+            (Destination::Unsharded, _) => {
+                routed_command::slot_of_only(&self.batch, node).map(|slot| {
+                    self.destination = Destination::Slot(slot);
+                    self.locate(node)
+                })
+            }
             (_, Some(retry)) => retry.refused(node).map(Action::WaitForOwners),
             (_, None) => Err(Failure::Elsewhere),
         };

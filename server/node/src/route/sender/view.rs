@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::PendingRequests;
+use machine::{Call, PendingRequests};
 use raftstore::{Leadership, Status};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftCmdResponse;
@@ -40,6 +40,26 @@ pub trait NodeView {
 
     /// The present status of a route's replica. `None` if the route is remote.
     fn status(&self, route: &Self::Route) -> Option<Status>;
+
+    /// Whether the cluster is sharded, as far as it knows.
+    fn is_sharded(&self) -> bool {
+        false
+    }
+
+    /// Whether its clients may send cross-Region transactions.
+    fn may_cross_regions(&self) -> bool {
+        false
+    }
+
+    /// Whether a script of one slot must run as a cross-Region transaction, because it may use other keys.
+    fn may_stray(&self, _script: Call<'_>) -> bool {
+        false
+    }
+
+    /// Raises the newest batch of cross-Region transactions that it knows to be decided, and returns it.
+    fn learn_batch(&self, batch: u64) -> u64 {
+        batch
+    }
 
     /// Whether a Region has ended, or has another route than this one by now.
     fn is_outdated(&self, route: &Self::Route) -> bool {

@@ -7,6 +7,7 @@
 //! No element is popped twice. If a client can no longer receive its element, the client's node puts it back (`put_back`). Only that node
 //! knows whether the client has received it. So if the node dies, the elements that were on their way to it are lost.
 
+mod across;
 mod departure;
 mod put_back;
 
@@ -15,13 +16,14 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use raftstore::clock::monotonic_ns;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::departure::RemoteWaiters;
 use super::driver::{Sender, replica_of};
 use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, SentRequest};
-use super::{Regions, RouteResult, Target};
+use super::{Regions, RouteResult, Target, routed_command};
 use crate::region::Served;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{AGAIN, Failure, Refusal};
@@ -39,8 +41,28 @@ impl Regions {
         limit: Option<Duration>,
         released: impl AsyncFn(),
     ) -> Served {
-        let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(batch)?);
-        let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
+        let began_ns = monotonic_ns();
+        let in_slot = async {
+            let sender = Sender::new(
+                Cow::Borrowed(batch),
+                Purpose::Blocking(limit),
+                self.destination_of(batch)?,
+                self,
+            );
+            self.wait_in_slot(sender, &released).await
+        };
+        match in_slot.await {
+            Err(Failure::Elsewhere)
+                if routed_command::slot_of_only(batch, self) == Err(Failure::Elsewhere) =>
+            {
+                Box::pin(self.wait_across(batch, limit, began_ns, &released)).await
+            }
+            served => served,
+        }
+    }
+
+    /// Drives the wait in one queue to its end.
+    async fn wait_in_slot(&self, mut sender: Sender<'_>, released: &impl AsyncFn()) -> Served {
         let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
         loop {
             event = match sender.handle(event, self) {

@@ -10,23 +10,29 @@
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
 //! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
 //!
+//! Each Region that has any of the keys has a watch of its own. In a cross-Region transaction, its hold decides that watch.
+//!
 //! Without a replica, the client's node leaves all this to another node, as a remote watch (`remote`).
 
 mod remote;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base::session::{Reads, SessionWatch};
+use base::session::{Reads, RegionWatch, SessionWatch};
 use bytes::Bytes;
+use futures_util::future::join_all;
+use machine::CROSS_SLOT;
 use prost::Message;
-use storage::dataset::{self, Dataset};
-use storage::ids::{DbIndex, LogIndex};
+use storage::dataset::{self, Dataset, slot_of};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
+use storage::proto::shard::SlotRange;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::driver::Sender;
-use super::sender::{Destination, Purpose};
+use super::sender::{Destination, NodeView, Purpose, SlotRetry};
 use super::{Regions, Target};
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{Failure, Refusal};
@@ -50,42 +56,98 @@ pub async fn begin(
     watch: &mut Option<SessionWatch>,
     keys: &[&[u8]],
 ) -> Result<(), Failure> {
+    let watches = &mut watch.get_or_insert_default().0;
+    let mut begun = Err(Failure::Elsewhere);
+    if !regions.is_sharded() {
+        begun = begin_in(regions, None, db, watches, keys).await;
+    }
+    if begun == Err(Failure::Elsewhere) {
+        begun = begin_sharded(regions, db, watches, keys).await;
+    }
+    watch.take_if(|it| it.0.is_empty());
+    begun
+}
+
+async fn begin_sharded(
+    regions: &Regions,
+    db: DbIndex,
+    watches: &mut Vec<RegionWatch>,
+    keys: &[&[u8]],
+) -> Result<(), Failure> {
+    if !regions.may_cross_regions() {
+        let earlier = watches
+            .iter()
+            .flat_map(RegionWatch::keys)
+            .map(|it| slot_of(&it.key));
+        if earlier
+            .chain(keys.iter().copied().map(slot_of))
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1
+        {
+            return Err(Failure::Refused(Refusal::Sharded(CROSS_SLOT)));
+        }
+    }
+    let (mut left, mut retry) = (keys.to_vec(), SlotRetry::new(regions));
+    while let Some(first) = left.first() {
+        let region_of = |key: &[u8]| RegionId(retry.owners.of(slot_of(key)).region);
+        let region = region_of(first);
+        let (own, rest): (Vec<_>, _) = left.iter().partition(|key| region_of(key) == region);
+        match begin_in(regions, Some(region), db, watches, &own).await {
+            Ok(()) => left = rest,
+            Err(Failure::Elsewhere) => regions.wait_for_slots(&mut retry).await?,
+            failed => return failed,
+        }
+    }
+    Ok(())
+}
+
+/// Watches keys of one Region; `None` without sharding. [`Failure::Elsewhere`] if it does not serve them all.
+async fn begin_in(
+    regions: &Regions,
+    region: Option<RegionId>,
+    db: DbIndex,
+    watches: &mut Vec<RegionWatch>,
+    keys: &[&[u8]],
+) -> Result<(), Failure> {
     let asked = keys.iter().map(|key| WatchedKey {
         db: db.get().into(),
         key: Bytes::copy_from_slice(key),
         ..WatchedKey::default()
     });
-    let mut asked: Vec<_> = asked.collect();
-    // In a sharded cluster they must have the slot of the earlier ones.
-    let earlier = watch.as_ref().filter(|_| regions.is_sharded());
-    asked.extend(earlier.and_then(|watch| watch.keys().pop()));
-    let question = question(asked);
+    let mut question = question(asked.collect());
+    if let Some(region) = region {
+        question.request.region = region.get();
+        question.request.slots = keys.iter().map(|key| SlotRange::of(slot_of(key))).collect();
+    }
+    let region = region.unwrap_or(FIRST_REGION);
     for tries in 1.. {
         let (target, response) =
-            ask_leader(regions, &question, regions.destination_of(&question)?).await?;
-        let mut remote_watch = match (watch.take(), &target) {
-            (Some(SessionWatch::RemoteWatch(remote_watch)), _) if !remote_watch.keys.is_empty() => {
+            ask_leader(regions, &question, Destination::Region(region)).await?;
+        let earlier = watches.iter().position(|it| it.region() == region);
+        let mut remote_watch = match (earlier.map(|at| watches.swap_remove(at)), &target) {
+            (Some(RegionWatch::RemoteWatch(remote_watch)), _) if !remote_watch.keys.is_empty() => {
                 remote_watch
             }
-            (None | Some(SessionWatch::RemoteWatch(_)), Target::Remote(_)) => {
+            (None | Some(RegionWatch::RemoteWatch(_)), Target::Remote(_)) => {
                 remote::new(regions, &target, &response)
             }
             (earlier, _) => {
                 let here = match earlier {
-                    Some(SessionWatch::Here(here)) => Some(here),
+                    Some(RegionWatch::Here(here)) => Some(here),
                     _ => None,
                 };
                 let (here, outcome) = begin_here(regions, &target, db, here, keys, response).await;
-                *watch = here.map(SessionWatch::Here);
+                watches.extend(here.map(RegionWatch::Here));
                 return outcome;
             }
         };
-        let is_lost = remote_watch.region != target.id() || tries > MOST_TRIES;
+        let is_lost = tries > MOST_TRIES;
         if is_lost {
             remote::remember(&mut remote_watch, &response, None);
         }
         let is_done = is_lost || remote::add(regions, &mut remote_watch, &response).await;
-        *watch = Some(SessionWatch::RemoteWatch(remote_watch));
+        watches.push(RegionWatch::RemoteWatch(remote_watch));
         if is_done {
             break;
         }
@@ -187,46 +249,69 @@ pub async fn run_if_unchanged(
     watch: &SessionWatch,
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    let transaction = batch.request.transaction.get_or_insert_default();
-    (transaction.watched, transaction.last_commit) = (watch.keys(), watch.last_commit());
-    let (mut unchanged, mut deadline) = (unchanged_up_to(regions, watch), None);
+    let known = |watch| unchanged_up_to(regions, watch);
+    let (mut unchanged, mut deadline) =
+        (watch.0.iter().map(known).collect::<Option<Vec<_>>>(), None);
     for _ in 0..MOST_TRIES {
         let Some(known) = unchanged else {
             break;
         };
-        if let Some(response) = send(regions, &mut batch, known, reads).await? {
+        if let Some(response) = send(regions, &mut batch, watch, &known, reads).await? {
             return Ok(Some(response));
         }
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + LAG_LIMIT);
-        unchanged = unchanged_now(regions, watch, deadline).await;
+        let all_unchanged_now = async || {
+            let asked = watch
+                .0
+                .iter()
+                .map(|it| unchanged_now(regions, it, deadline));
+            join_all(asked)
+                .await
+                .into_iter()
+                .collect::<Option<Vec<_>>>()
+        };
+        unchanged = all_unchanged_now().await;
         if unchanged.is_some() && batch.reads_only() {
-            let read = send(regions, &mut batch, LogIndex(u64::MAX), reads).await?;
-            let holds = read.is_some() && unchanged_now(regions, watch, deadline).await.is_some();
+            let unchecked = vec![LogIndex(u64::MAX); known.len()];
+            let read = send(regions, &mut batch, watch, &unchecked, reads).await?;
+            let holds = read.is_some() && all_unchanged_now().await.is_some();
             return Ok(read.filter(|_| holds));
         }
     }
     Ok(None)
 }
 
-/// Sends the transaction once. `None` if a watched key has expired, or may have changed after the entry `known`.
+/// Sends the transaction once. `None` if a watched key has expired, or may have changed after the entry that is `known` for its Region.
 async fn send(
     regions: &Regions,
     batch: &mut CommandBatch,
-    known: LogIndex,
+    watch: &SessionWatch,
+    known: &[LogIndex],
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    let transaction = batch.request.transaction.get_or_insert_default();
-    transaction.unchanged_up_to = known.get();
+    let mut watches = std::iter::zip(&watch.0, known).map(|(watch, known)| Transaction {
+        watched: watch.keys(),
+        last_commit: watch.last_commit(),
+        unchanged_up_to: known.get(),
+        ..Transaction::default()
+    });
+    let (first, transaction) = (
+        watches.next().unwrap_or_default(),
+        batch.request.transaction.get_or_insert_default(),
+    );
+    (transaction.watched, transaction.last_commit) = (first.watched, first.last_commit);
+    (transaction.unchanged_up_to, transaction.further_watches) =
+        (first.unchanged_up_to, watches.collect());
     let response = regions.run(batch, reads).await?;
     let is_null = response.replies.starts_with(b"_") || response.replies.starts_with(b"*-");
     Ok((!is_null).then_some(response))
 }
 
 /// The entry up to which this node knows the keys to be unchanged. `None` if one has changed, expired or moved.
-fn unchanged_up_to(regions: &Regions, watch: &SessionWatch) -> Option<LogIndex> {
+fn unchanged_up_to(regions: &Regions, watch: &RegionWatch) -> Option<LogIndex> {
     match watch {
-        SessionWatch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
-        SessionWatch::RemoteWatch(watch) => watch.unchanged_up_to,
+        RegionWatch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
+        RegionWatch::RemoteWatch(watch) => watch.unchanged_up_to,
     }
 }
 
@@ -239,15 +324,15 @@ fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
 /// Like `unchanged_up_to`, after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
 async fn unchanged_now(
     regions: &Regions,
-    watch: &SessionWatch,
+    watch: &RegionWatch,
     deadline: Instant,
 ) -> Option<LogIndex> {
     // A known change needs no question.
     unchanged_up_to(regions, watch)?;
     let asked = async {
         match watch {
-            SessionWatch::RemoteWatch(remote_watch) => remote::check(regions, remote_watch).await,
-            SessionWatch::Here(here) => {
+            RegionWatch::RemoteWatch(remote_watch) => remote::check(regions, remote_watch).await,
+            RegionWatch::Here(here) => {
                 regions
                     .catch_up_in(&regions.get(here.region())?)
                     .await

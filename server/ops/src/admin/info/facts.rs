@@ -218,6 +218,10 @@ pub struct CounterFacts {
     pub objects_dropped: u64,
     pub follower_reads: u64,
     pub follower_read_backoffs: u64,
+    pub cross_region_transactions: u64,
+    pub cross_region_batches: u64,
+    pub cross_region_runs: u64,
+    pub cross_region_waits: u64,
 }
 
 impl CounterFacts {

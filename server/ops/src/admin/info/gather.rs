@@ -175,6 +175,7 @@ fn calls(commands: &[CommandCounters]) -> u64 {
 fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> CounterFacts {
     let insight = &shared.store.insight;
     let stats = &shared.store.stats;
+    let crossing = &shared.regions.coordinator().counts;
     let called = &shared.store.called;
     let rates = stats.rates(Instant::now(), commands_processed);
     let errors_in_scripts: u64 = called.errors().values().sum();
@@ -214,6 +215,10 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         objects_dropped: data.dropped,
         follower_reads: stats.follower_reads.load(Ordering::Relaxed),
         follower_read_backoffs: stats.follower_read_backoffs.load(Ordering::Relaxed),
+        cross_region_transactions: crossing.transactions.load(Ordering::Relaxed),
+        cross_region_batches: crossing.batches.load(Ordering::Relaxed),
+        cross_region_runs: crossing.runs.load(Ordering::Relaxed),
+        cross_region_waits: insight.hold_waits.load(Ordering::Relaxed),
     }
 }
 

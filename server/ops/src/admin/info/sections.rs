@@ -348,6 +348,13 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     text.field("objects_dropped", counters.objects_dropped);
     text.field("follower_reads", counters.follower_reads);
     text.field("follower_read_backoffs", counters.follower_read_backoffs);
+    text.field(
+        "cross_region_transactions",
+        counters.cross_region_transactions,
+    );
+    text.field("cross_region_batches", counters.cross_region_batches);
+    text.field("cross_region_runs", counters.cross_region_runs);
+    text.field("cross_region_waits", counters.cross_region_waits);
 }
 
 /// The CPU time of the process. There are no child processes to count.

@@ -20,6 +20,8 @@ pub(crate) struct Departures {
     /// The number of changed elements in all these collections.
     elements: usize,
     is_lost: bool,
+    /// How often a record was changed.
+    pub(crate) writes: u64,
 }
 
 struct DepartingCollection {
@@ -36,12 +38,14 @@ impl Departures {
             collections: BTreeMap::new(),
             elements: 0,
             is_lost: false,
+            writes: 0,
         }
     }
 
     /// Notes that a record has changed.
     #[cold]
     pub(super) fn note(&mut self, record: &RecordKey<'_>) {
+        self.writes += 1;
         self.is_lost |= self.len() >= MOST_CHANGES;
         match record.elements_prefix() {
             _ if self.is_lost => {}

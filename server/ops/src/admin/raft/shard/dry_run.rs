@@ -10,7 +10,7 @@ use commands::table::data_commands;
 use node::health::report::{Reports, Topic};
 use node::health::survey;
 use node::services::Shared;
-use storage::level::SHARDING;
+use storage::level::{CROSS_REGION, SHARDING};
 use storage::proto::insight::Survey;
 use storage::proto::insight::affected::Effect;
 
@@ -54,7 +54,12 @@ pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<i64> {
 pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
     let mut report = CheckReport::default();
     report.turn_to("cluster");
-    if shared.regions.root().level() < SHARDING {
+    if shared.regions.root().level() < CROSS_REGION && shared.regions.root().level() >= SHARDING {
+        report.warning(
+            "transactions over several slots fail with CROSSSLOT until all nodes run this version",
+            "Update all nodes.",
+        );
+    } else if shared.regions.root().level() < SHARDING {
         report.obstacle(
             "not all nodes are known to run a version that can shard",
             "Start and update all nodes.",
@@ -163,7 +168,7 @@ impl SurveyedTraffic {
             let text = format!("{what}: {}", listed(calls));
             report.turn_to(subject);
             match effect {
-                Effect::Divided => report.warning(text, advice),
+                Effect::Divided | Effect::CrossesRegions => report.warning(text, advice),
                 _ => report.obstacle(text, advice),
             }
         }
@@ -192,7 +197,7 @@ impl SurveyedTraffic {
         if let Some(list) = named(may_cross_slots) {
             report.warning(
                 format!(
-                    "used since the nodes started, and need all their keys in one slot: {list}"
+                    "used since the nodes started, and are slower if their keys are in several slots: {list}"
                 ),
                 "Check the code that did not run during the sample, such as nightly jobs.",
             );
@@ -230,7 +235,7 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
         Effect::UndeclaredKey => (
             "scripts",
             "would fail on a key outside the declared slot",
-            "Declare a key, and give all keys of the script one hash tag.",
+            "Give all keys of the script one hash tag, or declare a key without that tag.",
         ),
         Effect::NotAtomic => (
             "one step",
@@ -242,10 +247,15 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
             "would be refused",
             "Let the clients SELECT the other database instead.",
         ),
+        Effect::CrossesRegions => (
+            "cross-Region",
+            "would work as transactions across Regions, which take two to four times as long, and share one core",
+            "If that is too slow, give keys that are used together one hash tag, as in {user1}:name and {user1}:mail.",
+        ),
         Effect::Divided => (
             "divided",
             "would work, but not as one step",
-            "If other clients must never see a part of such a command, give its keys one hash tag.",
+            "If other clients must never see a part of such a command, send it inside MULTI, or give its keys one hash tag.",
         ),
     }
 }

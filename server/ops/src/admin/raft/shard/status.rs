@@ -158,6 +158,7 @@ impl Overview {
             heavy: heavy_slots(map)
                 .into_iter()
                 .chain(hot_keys(reports))
+                .chain(crossing(reports))
                 .collect(),
             hindrances,
         })
@@ -454,4 +455,27 @@ impl fmt::Display for Overview {
         }
         Ok(())
     }
+}
+
+/// The keys that cross-Region transactions have used most often.
+fn crossing(reports: &Reports) -> Option<String> {
+    const NAMED_KEYS: usize = 5;
+    let hot = reports.crossing();
+    let requests = hot.total?.requests;
+    let keys = Measure::Requests
+        .heaviest(&hot.keys, NAMED_KEYS)
+        .into_iter();
+    let keys: Vec<_> = keys
+        .map(|it| format!("{} ({})", it.name.escape_ascii(), it.requests))
+        .collect();
+    let advice = match keys.is_empty() {
+        true => String::new(),
+        false => format!(" A hash tag would speed up those of {}.", keys.join(", ")),
+    };
+    (requests > 0).then(|| {
+        format!(
+            "{requests} requests have crossed Regions in the last {} s.{advice}",
+            hot.duration_ms.div_ceil(1000)
+        )
+    })
 }

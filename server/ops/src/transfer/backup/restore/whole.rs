@@ -9,8 +9,8 @@ use node::services::registry::Registry;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
 use storage::peer_storage::bootstrap::FIRST_TERM;
-use storage::proto::shard::Decision;
 use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{ChangeSet, Decision};
 use storage::shard::Slots;
 
 use super::goal::Goal;
@@ -69,11 +69,12 @@ pub(in crate::transfer::backup) fn rebuild(
     for (id, _) in regions.iter().rev() {
         bookmark::remove(&folders::of_region(place, *id))?;
     }
+    for (_, data) in regions.iter().filter(|_| share.is_none()) {
+        release_held_slots(data, &regions)?;
+        take_committed_slots(data, &regions)?;
+    }
     let mut keys = 0;
     for (_, data) in &regions {
-        if share.is_none() {
-            take_committed_slots(data, &regions)?;
-        }
         leave_cluster(data, &goal, share.as_ref());
         data.checkpoint()?;
         keys += data.read().stats().keys.iter().sum::<u64>();
@@ -89,6 +90,33 @@ pub(in crate::transfer::backup) fn rebuild(
         time::show(reached_ms.max(goal.cut.unix_ms))
     );
     Ok(regions)
+}
+
+/// Ends the hold of a cross-Region transaction, with its changes if the coordinator has committed it. An export has no leader who would.
+fn release_held_slots(data: &Offline, all: &[(RegionId, Offline)]) -> anyhow::Result<()> {
+    let Some(part) = data.machine.commits().held().map(|it| it.part) else {
+        return Ok(());
+    };
+    let of_part = |(_, region): &(RegionId, Offline)| {
+        region
+            .machine
+            .commits()
+            .unreleased()
+            .iter()
+            .find(|it| it.part == Some(part))
+            .cloned()
+    };
+    let changes = all.iter().find_map(of_part).unwrap_or_else(|| {
+        Arc::new(ChangeSet {
+            part: Some(part),
+            ..ChangeSet::default()
+        })
+    });
+    let (index, mut dataset) = (data.index().next(), data.machine.change());
+    dataset
+        .begin(index, FIRST_TERM, 0, 0)
+        .release_slots(&changes)?;
+    Ok(())
 }
 
 /// Ends a move to this Region that its source has committed, because an export has no leader who would. Other moves are aborted later.

@@ -1,0 +1,169 @@
+//! Executes the steps that commit cross-Region transactions, and publishes their state for threads that must not wait for the Region's lock.
+//! See [`storage::shard::commit`]. `run` has the transactions themselves.
+
+pub(crate) mod run;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use commands::script;
+use prost::Message;
+use storage::dataset::Dataset;
+use storage::ids::Term;
+use storage::level::Level;
+use storage::proto::command::commit_step::Step;
+use storage::proto::command::{
+    Commit, CommitStep, RaftCmdResponse, Request, RequestHeader, StepResult,
+};
+use storage::shard::commit::CommitState;
+use tokio::sync::watch;
+
+use crate::{Execution, Machine};
+
+/// A copy of [`Dataset::commits`]. It is updated before responses leave.
+pub(crate) struct PublishedCommits {
+    is_held: AtomicBool,
+    state: watch::Sender<Arc<CommitState>>,
+}
+
+impl PublishedCommits {
+    pub(crate) fn of(dataset: &Dataset) -> Self {
+        Self {
+            is_held: dataset.commits().held().is_some().into(),
+            state: watch::Sender::new(Arc::clone(dataset.commits())),
+        }
+    }
+}
+
+impl Machine {
+    /// The Region's part in cross-Region transactions. Does not take the Region's lock.
+    pub fn commits(&self) -> Arc<CommitState> {
+        Arc::clone(&self.commits.state.borrow())
+    }
+
+    /// Notifies of each change of [`Self::commits`]. Borrow from the receiver only briefly: a borrow blocks the next entry.
+    pub fn commit_changes(&self) -> watch::Receiver<Arc<CommitState>> {
+        self.commits.state.subscribe()
+    }
+
+    /// The batch whose release a read must wait for, if any. It need not wait for a later hold: that batch commits after the read began.
+    #[inline]
+    pub fn blocker_of(&self, request: &Request) -> Option<u64> {
+        let is_held = self.commits.is_held.load(Ordering::Acquire);
+        is_held.then(|| self.commits.state.borrow().blocker_of(request))?
+    }
+
+    /// Ready when a batch holds no slots here.
+    pub async fn until_released(&self, batch: u64) {
+        self.insight.hold_waits.fetch_add(1, Ordering::Relaxed);
+        let is_over =
+            |state: &Arc<CommitState>| state.held().is_none_or(|it| it.part.batch != batch);
+        // This cannot fail: `self` owns the sender.
+        let _ = self.commit_changes().wait_for(is_over).await.map(drop);
+    }
+
+    /// See [`CommitState::newer_batch`].
+    #[inline]
+    pub fn newer_batch(&self, request: &Request) -> u64 {
+        match request.known_batch {
+            0 => 0,
+            _ => self.commits.state.borrow().newer_batch(request),
+        }
+    }
+
+    /// Publishes the state. Call it under the lock.
+    pub(crate) fn note_commits(&self, dataset: &Dataset) {
+        let state = dataset.commits();
+        self.commits.state.send_if_modified(|known| {
+            !Arc::ptr_eq(&std::mem::replace(known, Arc::clone(state)), state)
+        });
+        self.commits
+            .is_held
+            .store(state.held().is_some(), Ordering::Release);
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Executes a step. The reply is a [`StepResult`].
+    pub(crate) fn commit_step(
+        &mut self,
+        request: &Request,
+        step: &CommitStep,
+    ) -> storage::Result<()> {
+        let (term, mut changed) = (
+            Term(self.txn.dataset().apply_state().applied_term),
+            Vec::new(),
+        );
+        let took_effect = match &step.step {
+            None => false,
+            Some(Step::Begin(floor)) => {
+                self.txn.commits().begin(*floor, term);
+                true
+            }
+            Some(Step::Commit(commit)) => self.commit(commit, term),
+            Some(Step::Abort(part)) => self.txn.commits().abort(*part, term),
+            Some(Step::Hold(hold)) => {
+                self.txn.raise_level(Level(hold.level))?;
+                changed.extend(hold.watches.iter().map(|it| !self.are_unchanged(it)));
+                self.txn.hold_slots(hold.batch, &request.slots)
+            }
+            Some(Step::Release(changes)) => {
+                let counts = self.txn.release_slots(changes)?;
+                let invalidations = self.around.invalidations.by(changes.writer);
+                invalidations.notify(&mut self.txn);
+                invalidations.announce();
+                self.serve_readers()?;
+                counts
+            }
+        };
+        self.txn.note_reply(&[took_effect.into()]);
+        self.machine.note_commits(self.txn.dataset());
+        let state = self.txn.dataset().commits();
+        let batch = match step.step {
+            Some(Step::Hold(_) | Step::Release(_)) => state.last_released(),
+            _ => state.last_decided(),
+        };
+        let header = RequestHeader {
+            now_ms: self.txn.now_ms(),
+            term: term.get(),
+            ..*self.header
+        };
+        StepResult {
+            took_effect,
+            batch,
+            header: Some(header),
+            index: self.txn.index().get(),
+            lack: request.lack,
+            changed,
+        }
+        .encode_raw(&mut self.replies);
+        Ok(())
+    }
+
+    fn commit(&mut self, commit: &Commit, term: Term) -> bool {
+        if !self.txn.commits().commit(commit, term) {
+            return false;
+        }
+        self.publish(&commit.messages);
+        for source in &commit.scripts {
+            self.txn.keep_script(script::digest(source), source, false);
+        }
+        for committed in &commit.replies {
+            let origin = committed.origin.unwrap_or_default();
+            let response = RaftCmdResponse {
+                replies: committed.replies.clone(),
+                events_index: self.around.events.newest().get(),
+                index: self.txn.index().get(),
+                ..RaftCmdResponse::default()
+            };
+            match origin.forward_session {
+                0 => self.machine.pending_requests.deliver_to(&origin, &response),
+                _ => self
+                    .machine
+                    .kept_replies
+                    .keep(&origin, term.get(), &response),
+            }
+        }
+        true
+    }
+}

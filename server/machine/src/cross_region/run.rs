@@ -1,0 +1,215 @@
+//! Runs cross-Region transactions on a private data set, each as an entry of its own.
+//!
+//! A run may be thrown away. So its messages, its events and the statistics of its scripts are only collected.
+
+use std::sync::Arc;
+
+use base::notify::pubsub::Space;
+use storage::dataset::{HeldSource, KeyEvent, MISSED, Missing, PrivateChanges, PrivateDataset};
+use storage::ids::{LogIndex, Term};
+use storage::proto::command::{Published, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader};
+use storage::random;
+use storage::skew::ClockSkew;
+use storage::types::Limits;
+
+use crate::request::{framing, unix_time};
+use crate::script::called::Called;
+use crate::{EventQueue, FULL_BYTES, Machine, RegionEvent};
+
+/// A change set is in memory about this often: in the export, in its entry, and in the log's engine.
+const COPIES: usize = 3;
+
+/// One run of a batch.
+pub struct PrivateRun {
+    machine: Machine,
+    data: PrivateDataset,
+    header: RequestHeader,
+    events: Vec<KeyEvent>,
+    messages: Vec<Published>,
+    reply_bytes: usize,
+    /// There were too many events to keep.
+    has_gap: bool,
+}
+
+/// The outcome of one request.
+pub struct PrivateOutcome {
+    /// Its response.
+    pub response: RaftCmdResponse,
+    /// What it has used without a hold.
+    pub missing: Missing,
+    /// It has changed a record, or published a message.
+    pub has_effect: bool,
+}
+
+/// All effects of a run.
+#[derive(Default)]
+pub struct RunEffects {
+    /// The changes of the Regions.
+    pub changes: PrivateChanges,
+    /// The published messages, in order.
+    pub messages: Vec<Published>,
+    /// The effects on this node.
+    pub local: PrivateEffects,
+}
+
+/// The effects of a run that stay on its node.
+#[derive(Default)]
+pub struct PrivateEffects {
+    called: Vec<Called>,
+    missed: Vec<KeyEvent>,
+}
+
+impl Machine {
+    /// Begins a run with the scripts, functions and users of this Region. `header` gives it time, seed and limits.
+    pub fn private_run(
+        &self,
+        source: HeldSource,
+        header: RequestHeader,
+    ) -> storage::Result<PrivateRun> {
+        let data = PrivateDataset::new(&self.dataset, source)?;
+        let machine = Self {
+            events: Arc::new(EventQueue::private()),
+            called: Arc::new(self.called.deferring()),
+            long_run: Arc::clone(&self.long_run),
+            users: Arc::clone(&self.users),
+            applied_users: Arc::clone(&self.applied_users),
+            ..Self::new(Arc::clone(data.dataset()))
+        };
+        Ok(PrivateRun {
+            machine,
+            data,
+            // Only this node runs the scripts.
+            header: RequestHeader {
+                has_other_members: false,
+                ..header
+            },
+            events: Vec::new(),
+            messages: Vec::new(),
+            reply_bytes: 0,
+            has_gap: false,
+        })
+    }
+
+    /// Carries out the local effects of a run that is committed.
+    pub fn finish_private_run(&self, effects: PrivateEffects) {
+        for called in effects.called {
+            self.called.add(called, &self.users.log);
+        }
+        if self.events.misses_are_wanted() {
+            self.events.keep(effects.missed);
+        }
+    }
+}
+
+impl PrivateRun {
+    /// Executes a request. The Regions must have found its watched keys unchanged. An error if a Region has not answered.
+    pub fn execute(&mut self, request: &Request) -> storage::Result<PrivateOutcome> {
+        let header = RequestHeader {
+            seed: random::next(&mut self.header.seed),
+            ..self.header
+        };
+        let entry = RaftCmdRequest {
+            header: Some(header),
+            requests: vec![for_entry(request, &header)],
+            ..RaftCmdRequest::default()
+        };
+        let (before, mut response) = (
+            (self.data.writes(), self.messages.len()),
+            RaftCmdResponse::default(),
+        );
+        {
+            let dataset = &mut *self.machine.dataset.write();
+            let index = LogIndex(dataset.apply_state().applied_index).next();
+            self.machine.execute(
+                dataset,
+                index,
+                Term(0),
+                &entry,
+                Some(&mut |it| response = it),
+            )?;
+            self.machine.events.gather(dataset);
+        }
+        self.collect_events();
+        self.reply_bytes += response.replies.len();
+        Ok(PrivateOutcome {
+            response,
+            missing: self.data.take_missing()?,
+            has_effect: (self.data.writes(), self.messages.len()) != before,
+        })
+    }
+
+    /// Whether further requests should wait for the next batch, like those of a full entry.
+    pub fn is_full(&self) -> bool {
+        self.machine.reserved_bytes() + self.reply_bytes >= FULL_BYTES
+    }
+
+    /// The effects of all requests. `None` if they are too large for one write.
+    pub fn finish(self) -> storage::Result<Option<RunEffects>> {
+        let most_bytes = Limits::of(&self.header)
+            .command_max_bytes
+            .min(framing::MAX_BYTES)
+            / COPIES;
+        let (missed, events) = self.events.into_iter().partition(|it| it.kind == MISSED);
+        let Some(changes) = self
+            .data
+            .into_changes(events, most_bytes)?
+            .filter(|_| !self.has_gap)
+        else {
+            return Ok(None);
+        };
+        let local = PrivateEffects {
+            called: self.machine.called.take_deferred(),
+            missed,
+        };
+        Ok(Some(RunEffects {
+            changes,
+            messages: self.messages,
+            local,
+        }))
+    }
+
+    fn collect_events(&mut self) {
+        for (_, event) in self.machine.events.take().events {
+            match event {
+                RegionEvent::Event(event, _) => self.events.push(event),
+                RegionEvent::Message {
+                    space,
+                    channel,
+                    text,
+                } => self.messages.push(Published {
+                    before: 0,
+                    is_sharded: space == Space::ShardChannels,
+                    channel: channel.into(),
+                    text: text.into(),
+                }),
+                RegionEvent::Gap(_) => self.has_gap = true,
+                RegionEvent::Behind(_) | RegionEvent::Moved { .. } => {}
+            }
+        }
+    }
+}
+
+/// A request as the private data set takes it. That has all slots, and its own log indexes.
+fn for_entry(request: &Request, header: &RequestHeader) -> Request {
+    let skew = ClockSkew::new(header.now_ms, header.ahead_ms);
+    let converted = skew
+        .is_some()
+        .then(|| unix_time::in_region_time(&request.commands, skew));
+    let mut request = Request {
+        commands: converted
+            .flatten()
+            .unwrap_or_else(|| request.commands.clone()),
+        region: 0,
+        slots: Vec::new(),
+        keeps_copies: false,
+        ..request.clone()
+    };
+    if let Some(transaction) = &mut request.transaction {
+        let further = std::mem::take(&mut transaction.further_watches);
+        transaction
+            .watched
+            .extend(further.into_iter().flat_map(|it| it.watched));
+        transaction.unchanged_up_to = PrivateDataset::FIRST_INDEX.get();
+    }
+    request
+}

@@ -1,0 +1,193 @@
+//! The start and the end of an entry's execution. [`Execution`] has its requests.
+
+use std::cell::RefCell;
+
+use base::acl::databases::DbCount;
+use bytes::{Bytes, BytesMut};
+use commands::effects::Effects;
+use prost::Message;
+use storage::dataset::{Dataset, Txn};
+use storage::ids::{LogIndex, Term};
+use storage::level::Level;
+use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse};
+use storage::skew::ClockSkew;
+use storage::types::Limits;
+
+use crate::events::invalidations::Invalidations;
+use crate::waits::blocked_clients::EntryWaiters;
+use crate::{
+    ApplyContext, COMMANDS_PER_ANSWER, EntryResponses, Execution, Machine, database,
+    with_forward_session,
+};
+
+/// Bytes of a small request in an entry.
+const REQUEST_BYTES: usize = 48;
+
+/// Short replies share buffers of this size.
+const REPLIES_BYTES: usize = 1 << 10;
+
+/// The most requests to preallocate for when an entry is decoded.
+const MOST_ROOM: usize = 64;
+
+impl Machine {
+    /// Executes the entry at `index`. With `answer`, returns one response for each of its requests. If no client needs the replies, work
+    /// that only builds them is skipped.
+    pub fn apply(
+        &self,
+        dataset: &mut Dataset,
+        index: LogIndex,
+        term: Term,
+        data: &Bytes,
+        answer: bool,
+    ) -> storage::Result<Vec<RaftCmdResponse>> {
+        let mut responses = Vec::new();
+        let mut keep = |response| responses.push(response);
+        let answer = answer.then_some(&mut keep as &mut dyn FnMut(_));
+        self.apply_answering(dataset, index, term, data, answer)?;
+        Ok(responses)
+    }
+
+    /// Executes the entry at `index`, and passes the responses to `answer` in order, usually before the whole entry is executed.
+    pub fn apply_answering<'a>(
+        &'a self,
+        dataset: &mut Dataset,
+        index: LogIndex,
+        term: Term,
+        data: &Bytes,
+        answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
+    ) -> storage::Result<()> {
+        *self.last_begun.lock() = (index, term);
+        self.pending_requests.enter(term);
+        if data.is_empty() {
+            // The entry that opens a term.
+            let now_ms = dataset.now_ms();
+            dataset.begin(index, term, now_ms, 0);
+            return Ok(());
+        }
+        let mut entry = RaftCmdRequest {
+            requests: Vec::with_capacity(MOST_ROOM.min(data.len() / REQUEST_BYTES)),
+            ..RaftCmdRequest::default()
+        };
+        entry
+            .merge(data.clone())
+            .map_err(|error| storage::Error::corrupt("Raft entry", error.to_string()))?;
+        self.execute(dataset, index, term, &entry, answer)
+    }
+
+    /// Executes a decoded entry.
+    #[inline]
+    pub(crate) fn execute<'a>(
+        &'a self,
+        dataset: &mut Dataset,
+        index: LogIndex,
+        term: Term,
+        entry: &RaftCmdRequest,
+        answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
+    ) -> storage::Result<()> {
+        let header = entry.header.unwrap_or_default();
+        let mut txn = dataset.begin(index, term, header.now_ms, header.seed);
+        txn.set_limits(Limits::of(&header));
+        txn.raise_level(Level(entry.raise_level))?;
+        let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
+        if effects.is_some() {
+            txn.record_removals();
+        }
+        remove_keys(&mut txn, entry)?;
+        self.events.follow(&header, &entry.requests);
+        let invalidations = Invalidations::of_nobody(&self.tracking, self.events.history());
+        invalidations.notify(&mut txn);
+        invalidations.announce();
+        let recognised = self.pending_requests.recognise(&entry.requests);
+        let is_answered = answer.is_some() || !recognised.is_empty();
+        let keeps_replies = self.events.history().is_some()
+            && entry
+                .requests
+                .iter()
+                .any(|it| with_forward_session(it).is_some());
+        Execution {
+            machine: self,
+            header: &header,
+            around: ApplyContext {
+                skew: ClockSkew::new(header.now_ms, header.ahead_ms),
+                makes_replies: is_answered || keeps_replies,
+                reports_misses: is_answered,
+                lack: Lack::Nothing,
+                databases: DbCount::default(),
+                long_run: &self.long_run,
+                called: &self.called,
+                events: &self.events,
+                invalidations,
+                users: &self.users,
+                applied_users: &self.applied_users,
+                user: &[],
+                in_script: false,
+                has_other_members: header.has_other_members,
+                is_of_primary: false,
+                effects: effects.as_ref(),
+            },
+            txn,
+            replies: BytesMut::with_capacity(REPLIES_BYTES),
+            still_waits: false,
+            standby: EntryWaiters::default(),
+            pause: None,
+            elsewhere: None,
+            has_stopped: false,
+            executed: 0,
+            answers: EntryResponses {
+                waiting: Vec::with_capacity(
+                    answer
+                        .as_ref()
+                        .map_or(0, |_| entry.requests.len().min(COMMANDS_PER_ANSWER)),
+                ),
+                answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
+                pending_requests: &self.pending_requests,
+                recognised,
+                done: 0,
+            },
+        }
+        .run(&entry.requests)?;
+        if let Some(effects) = effects {
+            self.backlog.append(index, effects.into_inner().finish());
+        }
+        if let Some(check) = entry.state_check {
+            dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
+            dataset.check(u16::try_from(check.from_slot).unwrap_or(0))?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes the keys that an entry names as expired or evicted.
+fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()> {
+    // REPLICAOF or CLIENT PAUSE came first.
+    if txn.dataset().primary().is_some() || txn.dataset().is_paused() {
+        return Ok(());
+    }
+    let met = entry.requests.iter().map(|request| &request.expired);
+    for expired in met.chain(entry.delete_expired.as_ref().map(|expired| &expired.keys)) {
+        delete_expired(txn, expired)?;
+    }
+    for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
+        if txn.dataset().may_remove(&evicted.key) {
+            txn.select(database(evicted.db)?);
+            txn.evict(evicted)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes expired keys, unless they got a new expiry or were removed since the entry was proposed.
+fn delete_expired(txn: &mut Txn<'_>, expired: &[ExpiredKey]) -> storage::Result<()> {
+    for key in expired {
+        if !txn.dataset().may_remove(&key.key) {
+            continue;
+        }
+        txn.select(database(key.db)?);
+        if key.fields {
+            txn.remove_expired_fields(&key.key)?;
+        } else {
+            txn.remove_expired(&key.key, key.expire_at_ms)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! Transactions across Regions. A *transaction* is here a command, a MULTI or a script that may use keys of several slots.
+//!
+//! The *coordinator* is the Region of slot 0. Its leader takes the waiting transactions as a *batch*, one batch at a time:
+//!
+//! 1. **Hold.** Each *participant* logs a hold of the slots that the transactions name or watch. That entry decides WATCH.
+//! 2. **Run.** The transactions run in order, on a private data set that reads the held slots. If one uses another slot, the run is thrown
+//!    away. That slot is held too, and all run again.
+//! 3. **Commit.** The coordinator logs a change set for each participant, with the messages and the replies. The clients are answered.
+//! 4. **Release.** Each participant logs its change set, which ends its hold. Then the coordinator forgets the change set.
+//!
+//! [`storage::shard::commit`] has the state in the logs. Nothing here does I/O or reads a clock by itself: the server and the simulation
+//! each implement [`CoordinatorNode`].
+//!
+//! | what is lost | what happens |
+//! |---|---|
+//! | the coordinator's leader, before the commit | nothing was done. The clients' nodes send again, and the participants ask the next leader |
+//! | the same, after the commit | the clients' nodes find the replies in the log. The next leader releases |
+//! | a participant's leader | the hold is in its log |
+//! | a participant | the transactions that need it are refused, and their nodes retry. The others go on |
+//! | a client, or its node | its transaction runs, or has run |
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `member`, `batch` | a waiting request; the first three steps |
+//! | `release` | the fourth step, and the end of holds that a leader has left behind |
+//! | `node`, `driver` | what all this needs of a node; the server's implementation |
+
+mod batch;
+mod driver;
+mod member;
+mod node;
+mod release;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use base::insight::hot::{CommandUsage, Hot};
+use parking_lot::Mutex;
+use storage::ids::RegionId;
+use storage::proto::insight::HotSpots;
+use storage::proto::shard::{BatchPart, ChangeSet};
+use tokio::sync::{Notify, oneshot};
+
+use super::RouteResult;
+use crate::region::batch::CommandBatch;
+use crate::region::failure::Failure;
+use member::Member;
+
+pub use member::Callback;
+pub use node::{CoordinatorNode, read_held};
+
+/// The most keys that the transactions of a batch name together, unless it has only one.
+const BATCH_KEYS: usize = 1024;
+
+/// The most keys of one request that count for [`Coordinator::hot_keys`].
+const COUNTED_KEYS: usize = 16;
+
+/// How long a participant may take to grant a hold, at least. The other participants hold their slots meanwhile.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// A node's part as the coordinator's leader. It is idle on all other nodes.
+#[derive(Default)]
+pub struct Coordinator {
+    state: Mutex<State>,
+    has_requests: Notify,
+    has_releases: Notify,
+    /// The newest batch that this node knows to be decided.
+    known_batch: AtomicU64,
+    /// The work of this node as the coordinator's leader.
+    pub counts: Counts,
+    hot: Hot,
+}
+
+/// Counters for INFO.
+#[derive(Default)]
+pub struct Counts {
+    /// Committed transactions.
+    pub transactions: AtomicU64,
+    /// Committed batches.
+    pub batches: AtomicU64,
+    /// Runs, including those that were thrown away.
+    pub runs: AtomicU64,
+}
+
+impl Counts {
+    /// CONFIG RESETSTAT.
+    pub fn reset(&self) {
+        for counter in [&self.transactions, &self.batches, &self.runs] {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// A connection has one request at a time, so the clients bound this queue.
+    waiting: VecDeque<Member>,
+    to_release: Vec<Arc<ChangeSet>>,
+    releasing: Vec<BatchPart>,
+    /// The change sets that the next commit forgets.
+    released: Vec<BatchPart>,
+    /// The participants that have not granted a hold in time. They are not asked again until their release has ended.
+    silent: BTreeSet<RegionId>,
+    /// How long each participant's last release took.
+    release_times: BTreeMap<RegionId, Duration>,
+}
+
+impl Coordinator {
+    /// Queues a request for the next batch. `callback` gets its result exactly once.
+    pub fn submit(&self, batch: CommandBatch, callback: Callback) {
+        let member = Member::new(batch, callback);
+        self.state.lock().waiting.push_back(member);
+        self.has_requests.notify_one();
+    }
+
+    /// Runs a request in the next batch.
+    pub async fn run_request(&self, batch: CommandBatch) -> RouteResult {
+        let (sender, answer) = oneshot::channel();
+        self.submit(batch, Box::new(|result| drop(sender.send(result))));
+        answer.await.unwrap_or(Err(Failure::Unknown))
+    }
+
+    /// Runs batches and their releases, for as long as the future is polled.
+    pub async fn run(&self, node: &impl CoordinatorNode) -> Infallible {
+        tokio::select! {
+            biased;
+            never = self.run_releases(node) => never,
+            never = batch::run_all(self, node) => never,
+        }
+    }
+
+    /// See [`super::sender::NodeView::learn_batch`].
+    pub fn learn_batch(&self, batch: u64) -> u64 {
+        match self.known_batch.load(Ordering::Acquire) {
+            known if known >= batch => known,
+            _ => self
+                .known_batch
+                .fetch_max(batch, Ordering::AcqRel)
+                .max(batch),
+        }
+    }
+
+    /// Waits for requests, and takes those of the next batch. All were sent to one Region.
+    async fn next_members(&self) -> Vec<Member> {
+        loop {
+            let members = self.state.lock().take_members();
+            if !members.is_empty() {
+                return members;
+            }
+            self.has_requests.notified().await;
+        }
+    }
+
+    /// Counts a committed batch.
+    fn count(&self, members: &[Member]) {
+        let transactions: usize = members.iter().map(Member::transactions).sum();
+        self.counts
+            .transactions
+            .fetch_add(transactions as u64, Ordering::Relaxed);
+        self.counts.batches.fetch_add(1, Ordering::Relaxed);
+        self.hot.advance(Instant::now());
+        for member in members {
+            let keys: Vec<_> = member
+                .keys
+                .iter()
+                .take(COUNTED_KEYS)
+                .map(|(_, key)| &key[..])
+                .collect();
+            self.hot.add(
+                "",
+                &CommandUsage {
+                    keys: &keys,
+                    bytes: 0,
+                    time_ns: 0,
+                },
+                1,
+            );
+        }
+    }
+
+    /// The requests that this node has committed in the last 30 to 60 seconds, and their most frequent keys.
+    pub fn hot_keys(&self) -> HotSpots {
+        self.hot.advance(Instant::now());
+        self.hot.report()
+    }
+
+    /// Leaves members to the next batch.
+    fn put_back(&self, members: Vec<Member>) {
+        let waiting = &mut self.state.lock().waiting;
+        members
+            .into_iter()
+            .rev()
+            .for_each(|it| waiting.push_front(it));
+    }
+}
+
+impl State {
+    fn take_members(&mut self) -> Vec<Member> {
+        let (region, mut keys) = (self.waiting.front().map(Member::region), 0);
+        let fits = |member: &&Member| {
+            let is_first = keys == 0;
+            keys += member.keys.len().max(1);
+            is_first || (keys <= BATCH_KEYS && Some(member.region()) == region)
+        };
+        let count = self.waiting.iter().take_while(fits).count();
+        self.waiting.drain(..count).collect()
+    }
+}

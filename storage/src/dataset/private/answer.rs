@@ -1,0 +1,176 @@
+//! A participant's answers to the reads of a private data set. Nothing in them is specific to the replica or the Region.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::Result;
+use crate::dataset::Dataset;
+use crate::dataset::checkpoint::copies::relocate;
+use crate::dataset::cold::layers::RecordOrder;
+use crate::dataset::cold::walk::{self, Range};
+use crate::dataset::format::position::{Position, slot_of};
+use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey};
+use crate::dataset::sharded::export::{self, database_of, malformed};
+use crate::ids::{DB_COUNT, DbIndex, Slot};
+use crate::proto::remote::held_query::Of;
+use crate::proto::remote::{ElementSpan, HeldPage, HeldQuery, KeySpan, RawRecord, SlotCount};
+use crate::proto::shard::MovedKey;
+use crate::shard::Slots;
+use crate::types::Kind;
+
+/// The place of every collection's elements in queries and pages.
+pub(super) const COMMON_PLACE: ElementPlace = ElementPlace {
+    slot: 0,
+    db: PhysicalDb(0),
+    incarnation: Incarnation(0),
+};
+
+/// A larger value is not copied for a guess.
+const MOST_GUESSED_BYTES: usize = 16 << 10;
+
+impl HeldQuery {
+    /// The query for one key.
+    pub fn of_key(db: u32, key: Bytes) -> Self {
+        Self {
+            db,
+            of: Some(Of::Key(key)),
+        }
+    }
+
+    /// The slot that it reads. `None` for the counts.
+    pub fn slot(&self) -> Option<Slot> {
+        match self.of.as_ref()? {
+            Of::Key(key) | Of::Elements(ElementSpan { key, .. }) => Some(slot_of(key)),
+            Of::Keys(span) => Position::from_cursor(span.first).map(|at| Slot(at.slot)),
+            Of::Counts(_) => None,
+        }
+    }
+}
+
+impl Dataset {
+    /// Reads slots that are held for a batch. `None` if this replica does not have that hold, or not yet.
+    pub fn read_held(&self, batch: u64, query: &HeldQuery) -> Result<Option<HeldPage>> {
+        let held = self.commits.held().filter(|it| {
+            it.part.batch == batch && query.slot().is_none_or(|slot| it.slots.has(slot))
+        });
+        held.map(|held| self.read_page(query, &held.slots))
+            .transpose()
+    }
+
+    /// The present value of a key that is not held, if it is small and in memory.
+    pub fn guess(&self, db: DbIndex, key: &[u8]) -> Option<MovedKey> {
+        let (db, at) = (self.physical(db), self.hasher.position(key));
+        let entry = self.database(db).find(at, key)?;
+        let is_small = entry.collected().is_none() && entry.bytes().len() <= MOST_GUESSED_BYTES;
+        Some(is_small.then(|| export::read(self, db, at, key))?.ok()?.0)
+    }
+
+    /// Answers a query. The counts are those of `slots`.
+    pub fn read_page(&self, query: &HeldQuery, slots: &Slots) -> Result<HeldPage> {
+        let (db, mut page) = (self.physical(database_of(query.db)?), HeldPage::default());
+        match query
+            .of
+            .as_ref()
+            .ok_or_else(|| malformed("an empty query"))?
+        {
+            Of::Key(key) => page
+                .keys
+                .push(export::read(self, db, self.hasher.position(key), key)?.0),
+            Of::Keys(span) => page.keys = self.keys_of(db, span)?,
+            Of::Elements(span) => page.records = self.elements_of(db, span)?,
+            Of::Counts(_) => page.counts = self.counts_of(slots),
+        }
+        Ok(page)
+    }
+
+    fn keys_of(&self, db: PhysicalDb, span: &KeySpan) -> Result<Vec<MovedKey>> {
+        let from = Position::from_cursor(span.first).ok_or_else(|| malformed("no such slot"))?;
+        let mut found = Vec::new();
+        let range = Range::of_names(db, from, span.last as u32);
+        let _ = walk::walk_slot(self, range, |hash, group| {
+            found.extend(
+                group
+                    .drain(..)
+                    .map(|it| (Position { hash, ..from }, it.key)),
+            );
+            match found.len() >= span.most as usize {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        })?;
+        found
+            .iter()
+            .map(|(at, key)| Ok(export::read(self, db, *at, key)?.0))
+            .collect()
+    }
+
+    /// The elements of a collection, and their order records.
+    fn elements_of(&self, db: PhysicalDb, span: &ElementSpan) -> Result<Vec<RawRecord>> {
+        let (kind, place) = self
+            .collection_at(db, &span.key)?
+            .ok_or_else(|| malformed("no such collection"))?;
+        let layers = self.layers(place.db).of_collection(place);
+        let start = relocate(&span.start, COMMON_PLACE, place);
+        if span.end.is_empty() {
+            let value = RecordKey::of_element(&start).map_or(Ok(None), |key| layers.get(&key))?;
+            return Ok(Vec::from_iter(value.map(|value| RawRecord {
+                key: span.start.clone(),
+                value,
+            })));
+        }
+        let (middle, end) = (place.end(), relocate(&span.end, COMMON_PLACE, place));
+        let (start, middle, end) = (&start[..], &middle[..], &end[..]);
+        let order = match kind {
+            Kind::ZSet => (place, RecordOrder::Score),
+            _ => (place.expiries(), RecordOrder::Key),
+        };
+        let mut halves = [
+            ((place, RecordOrder::Key), (start, end.min(middle))),
+            (order, (start.max(middle), end)),
+        ];
+        if span.backwards {
+            halves.reverse();
+        }
+        let records = halves
+            .into_iter()
+            .flat_map(|((place, by), range)| layers.range(place, by, range, span.backwards));
+        let common = |(key, value): (Bytes, _)| RawRecord {
+            key: relocate(&key, place, COMMON_PLACE).into(),
+            value,
+        };
+        records
+            .take(span.most as usize)
+            .map(|it| it.map(common))
+            .collect()
+    }
+
+    fn collection_at(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(Kind, ElementPlace)>> {
+        let at = self.hasher.position(key);
+        if let Some(entry) = self.database(db).find(at, key) {
+            return Ok(entry.collected().map(|(place, _)| (entry.kind(), place)));
+        }
+        let stored = self
+            .read_cold(db, at, key)?
+            .filter(|it| !it.encoding.is_flat());
+        stored
+            .map(|it| Ok((it.kind, it.elements(db, at.slot)?.0)))
+            .transpose()
+    }
+
+    fn counts_of(&self, slots: &Slots) -> Vec<SlotCount> {
+        let mut found = Vec::new();
+        for db in (0..DB_COUNT).map(DbIndex) {
+            let physical = self.physical(db);
+            let used = self
+                .used_slots(physical, 0)
+                .filter(|slot| slots.has(Slot(*slot)));
+            found.extend(used.map(|slot| SlotCount {
+                db: db.get().into(),
+                slot: slot.into(),
+                keys: self.database(physical).counts.of(slot),
+            }));
+        }
+        found
+    }
+}

@@ -1,0 +1,191 @@
+//! Transactions across Regions: a crash at every step, moves of the coordinator's slot, and a sabotage for each invariant.
+//! The swarms of `sharding` and `placement` have these clients too.
+
+use storage::engine::Durability;
+use storage::proto::shard::shard_command::Action;
+use tests::sim::sharded::{CommitStep, MoveStep, ShardedWorld};
+use tests::sim::{Options, Sabotage};
+
+use super::sabotage::assert_noticed_in;
+
+/// The Regions are 1 to this one. The first is the coordinator.
+const REGIONS: u64 = 3;
+
+const NOT_SERIALIZABLE: &str = "not serializable";
+const NOT_WHOLE: &str = "a transaction is not whole";
+
+/// Three nodes and three Regions, whose clients are busy.
+fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld {
+    let world = ShardedWorld::new(Options {
+        durability,
+        sabotage,
+        ..Options::new(seed)
+    });
+    assert!(world.order(Action::TurnOn(1)));
+    world.pin(0..=5_000, 1);
+    world.come_to_rest();
+    world.hurry_transactions();
+    world.start_load();
+    world
+}
+
+/// `fault` strikes right after `step`, once for each Region.
+fn strike(world: ShardedWorld, step: CommitStep, fault: impl Fn(&ShardedWorld, u64)) {
+    for region in 1..=REGIONS {
+        world.start_load();
+        world.run_ms(100);
+        world.run_until_next(step);
+        fault(&world, region);
+        // The others go on without the node.
+        world.run_ms(700);
+        world.come_to_rest();
+    }
+    let summary = world.finish();
+    assert!(summary.transactions > 10, "behind {step:?}: {summary:?}");
+}
+
+fn crash_leader(world: &ShardedWorld, region: u64) {
+    world.crash(world.leader(region).expect("a leader"));
+}
+
+/// The participants keep all that they have executed.
+fn black_out(world: &ShardedWorld, region: u64) {
+    world.begin_checkpoint(region);
+    world.black_out();
+    world.restart_all();
+}
+
+fn step_of(seed: u64) -> CommitStep {
+    CommitStep::ALL[seed as usize % CommitStep::ALL.len()]
+}
+
+#[test]
+fn each_leader_crashes_at_every_step() {
+    for seed in 0..6 {
+        strike(
+            world(seed, Durability::Synced, Sabotage::None),
+            step_of(seed),
+            crash_leader,
+        );
+    }
+}
+
+#[test]
+fn all_stores_lose_their_unsynced_logs_at_every_step() {
+    for seed in 0..3 {
+        strike(
+            world(seed, Durability::Buffered, Sabotage::None),
+            step_of(seed),
+            black_out,
+        );
+    }
+}
+
+/// Slot 0 visits all Regions. With an odd seed, the coordinator's leader crashes as the slot is about to leave.
+fn move_the_coordinator(seed: u64, sabotage: Sabotage) {
+    let world = world(seed, Durability::Synced, sabotage);
+    for (source, target) in [(1, 2), (2, 3), (3, 1)] {
+        world.start_load();
+        world.run_ms(50);
+        world.pin(0..=10, target);
+        world.run_until_executed(MoveStep::Commit);
+        if seed % 2 == 1 {
+            crash_leader(&world, source);
+        }
+        world.run_ms(400);
+        world.come_to_rest();
+    }
+    assert!(world.finish().transactions > 10);
+}
+
+#[test]
+fn the_coordinator_moves_with_slot_0() {
+    (0..4).for_each(|seed| move_the_coordinator(seed, Sabotage::None));
+}
+
+/// A run without faults must show the broken rule.
+fn assert_noticed_under_load(sabotage: Sabotage, expected: &str) {
+    assert_noticed_in(0..20, expected, |seed| {
+        let world = world(seed, Durability::Synced, sabotage);
+        world.run_ms(3_000);
+        world.finish();
+    });
+}
+
+fn assert_noticed_at_crashes(sabotage: Sabotage, expected: &str) {
+    assert_noticed_in(0..30, expected, |seed| {
+        strike(
+            world(seed, Durability::Synced, sabotage),
+            step_of(seed),
+            crash_leader,
+        )
+    });
+}
+
+#[test]
+fn a_write_to_a_held_slot_is_noticed() {
+    assert_noticed_under_load(Sabotage::WriteHeldSlots, NOT_SERIALIZABLE);
+}
+
+#[test]
+fn a_read_of_a_held_slot_is_noticed() {
+    assert_noticed_under_load(Sabotage::ReadHeldSlots, NOT_SERIALIZABLE);
+}
+
+#[test]
+fn a_hold_that_ignores_watch_is_noticed() {
+    assert_noticed_under_load(Sabotage::HoldWithoutWatch, "a watched key has changed");
+}
+
+#[test]
+fn an_mget_that_shows_a_part_is_noticed() {
+    assert_noticed_under_load(Sabotage::ReadInPart, "MGET shows a part");
+}
+
+#[test]
+fn a_participant_that_gives_up_is_noticed() {
+    assert_noticed_under_load(Sabotage::ReleaseAfterTimeout, NOT_WHOLE);
+}
+
+#[test]
+fn a_hold_that_nobody_ends_is_noticed() {
+    assert_noticed_at_crashes(Sabotage::NeverAskCoordinator, "a slot stays held");
+}
+
+#[test]
+fn a_change_set_that_is_forgotten_too_early_is_noticed() {
+    assert_noticed_at_crashes(Sabotage::ForgetUnreleased, NOT_WHOLE);
+}
+
+#[test]
+fn steps_that_are_not_synced_are_noticed() {
+    assert_noticed_in(0..30, NOT_WHOLE, |seed| {
+        strike(
+            world(
+                seed,
+                Durability::Buffered,
+                Sabotage::LeaveShardCommandsUnsynced,
+            ),
+            step_of(seed),
+            black_out,
+        );
+    });
+}
+
+fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
+    assert_noticed_in(0..200, expected, |seed| {
+        tests::sim::sharded::swarm::run(seed, sabotage);
+    });
+}
+
+#[test]
+fn a_commit_without_its_entry_is_noticed() {
+    assert_swarm_notices(Sabotage::CommitWithoutEntry, NOT_SERIALIZABLE);
+}
+
+#[test]
+fn decisions_that_stay_behind_are_noticed() {
+    assert_noticed_in(0..60, NOT_WHOLE, |seed| {
+        move_the_coordinator(2 * seed + 1, Sabotage::MoveWithoutDecisions)
+    });
+}
