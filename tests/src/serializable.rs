@@ -242,6 +242,11 @@ impl History {
         };
     }
 
+    /// Records that a transaction was not executed.
+    pub fn refuse(&mut self, transaction: &Transaction) {
+        self.operations[transaction.id as usize].outcome = Outcome::Refused;
+    }
+
     /// The number of transactions over several slots that have written and were acknowledged.
     pub fn acknowledged(&self) -> u64 {
         let counts =
@@ -313,7 +318,7 @@ impl History {
         })
     }
 
-    /// Checks that these logs have all writes of each transaction, or none, as those of a backup must. Returns the places of the writes.
+    /// Checks that these logs have all writes of each transaction, or none. Returns the places of the writes.
     fn check_whole(&self, logs: &[Vec<usize>]) -> Result<Places, String> {
         let mut places = Places::new();
         for (log, ids) in (0..).zip(logs) {
@@ -335,12 +340,6 @@ impl History {
             }
         }
         Ok(places)
-    }
-
-    /// Checks the replies to [`Self::final_reads`] from a restored backup.
-    pub fn check_backup(&self, replies: &[Frame]) -> Result<(), String> {
-        self.check_whole(&Vec::from_iter(replies.iter().map(ids_of)))
-            .map(drop)
     }
 }
 

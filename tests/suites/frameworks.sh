@@ -3,6 +3,8 @@
 # the middle of the work. The programs are in tests/suites/frameworks; they use the two nodes that survive.
 #
 #   tests/suites/frameworks.sh [NAME...]
+#
+# With SHARDED_NODES, the cluster is that of sharding/restless.py instead, with this many nodes.
 . "$(dirname "$0")/lib.sh"
 
 PROGRAMS=$ROOT/tests/suites/frameworks
@@ -13,6 +15,7 @@ fi
 [ $# -eq 0 ] || NAMES=("$@")
 
 need redis-cli redis-tools
+need_redis_py
 for name in "${NAMES[@]}"; do
     case $name in
         bullmq) need_npm frameworks bullmq ioredis ;;
@@ -51,23 +54,52 @@ run_sidekiq() {
     return "$status"
 }
 
+# start_plain_cluster: sets SURVIVORS (ports) and VICTIM (a process).
+start_plain_cluster() {
+    local at
+    start_cluster
+    SURVIVORS=()
+    for at in 0 1 2; do
+        if [ "${PORTS[at]}" = "$LEADER" ]; then VICTIM=${PIDS[at]}; else SURVIVORS+=("${PORTS[at]}"); fi
+    done
+}
+
+# kill_at_half NAME: kills the leader when the program prints "half", or after three seconds.
+kill_at_half() {
+    for _ in $(seq 30); do
+        holds '^half' <"$WORK/$1.out" && break
+        sleep 0.1
+    done
+    { kill -9 "$VICTIM" && wait "$VICTIM"; } 2>/dev/null || true
+}
+
+# start_restless_cluster: sets SURVIVORS.
+start_restless_cluster() {
+    local ports=()
+    for _ in $(seq "$SHARDED_NODES"); do
+        free_port
+        ports+=("$PORT")
+    done
+    SURVIVORS=("${ports[@]:0:2}")
+    mkdir "$WORK/cluster-nodes"
+    : >"$WORK/cluster-story"
+    "$PYTHON" "$ROOT/tests/suites/sharding/restless.py" "$TINYKV_BIN" "$WORK/cluster-nodes" "${ports[@]}" --spare 2 --kill-every 0.7 \
+        >"$WORK/cluster-story" &
+    PIDS+=("$!")
+    until holds '^ready' <"$WORK/cluster-story"; do
+        kill -0 "${PIDS[0]}" 2>/dev/null || fail "the cluster does not start"
+        sleep 0.05
+    done
+}
+
 for name in "${NAMES[@]}"; do
     rm -rf "$WORK"/cluster-*
     PIDS=()
-    start_cluster
-    survivors=()
-    for at in 0 1 2; do
-        if [ "${PORTS[at]}" = "$LEADER" ]; then victim=${PIDS[at]}; else survivors+=("${PORTS[at]}"); fi
-    done
+    if [ -n "${SHARDED_NODES:-}" ]; then start_restless_cluster; else start_plain_cluster; fi
     : >"$WORK/$name.out"
-    run_program "$name" "${survivors[@]}" >"$WORK/$name.out" 2>&1 &
+    run_program "$name" "${SURVIVORS[@]}" >"$WORK/$name.out" 2>&1 &
     program=$!
-    # The leader is killed when the program prints "half", or after three seconds.
-    for _ in $(seq 30); do
-        holds '^half' <"$WORK/$name.out" && break
-        sleep 0.1
-    done
-    { kill -9 "$victim" && wait "$victim"; } 2>/dev/null || true
+    [ -n "${SHARDED_NODES:-}" ] || kill_at_half "$name"
     for _ in $(seq 1200); do
         kill -0 "$program" 2>/dev/null || break
         sleep 0.1
@@ -75,8 +107,10 @@ for name in "${NAMES[@]}"; do
     kill "$program" 2>/dev/null && { tail -20 "$WORK/$name.out" >&2; fail "$name does not come to its end"; }
     wait "$program" || { tail -20 "$WORK/$name.out" >&2; fail "$name"; }
     tail -1 "$WORK/$name.out"
+    [ -z "${SHARDED_NODES:-}" ] || kill -0 "${PIDS[0]}" || fail "the cluster has ended by itself"
     for pid in "${PIDS[@]}"; do
         kill "$pid" 2>/dev/null || true
         wait "$pid" 2>/dev/null || true
     done
+    [ -z "${SHARDED_NODES:-}" ] || echo "    $SHARDED_NODES nodes: $(tail -1 "$WORK/cluster-story")"
 done

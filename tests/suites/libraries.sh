@@ -7,6 +7,8 @@
 # redis-server or libraries/NAME.left-out excuses it. Tests that race against the clock run at the end, one at a time, and only on
 # tinykv-server. They need a machine that does nothing else. Those of JSON and Bloom filters run only on tinykv-server too: no package of
 # Redis has the modules.
+#
+# With SHARDED_NODES, each tinykv-server is a node in the cluster of sharding/restless.py, which has this many nodes.
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)
@@ -16,15 +18,17 @@ fi
 [ $# -eq 0 ] || NAMES=("$@")
 HERE=$ROOT/tests/suites/libraries
 STORE=$CACHE/libraries
-LOGS=$STORE/logs
+LOGS=$STORE/logs${SHARDED_NODES:-}
 # For one library on one server.
-TIMEOUT_S=900
+TIMEOUT_S=$((900 * ${SHARDED_NODES:-1}))
 
 need python3 python3
 need_newer_servers
 need ip iproute2
 need mount mount
 need unshare util-linux
+need_redis_py
+export OPERATOR_PYTHON=$PYTHON
 mkdir -p "$STORE"
 export PYTHONDONTWRITEBYTECODE=1
 

@@ -13,7 +13,7 @@ proc empty_database {} {
     r config set maxmemory 0
     r flushall
     # Each Region has its own table, so a sharded server needs keys of many slots.
-    for {set key 0} {$key < ($::cluster_mode ? 64 : 1)} {incr key} {
+    for {set key 0} {$key < ([info exists ::env(SHARDED)] ? 64 : 1)} {incr key} {
         r set $key 1
         r del $key
     }

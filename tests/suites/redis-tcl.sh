@@ -26,14 +26,12 @@ NEXT_PORT=24000
 LEFT_OUT=("$ROOT/tests/suites/redis-tcl.left-out")
 DOWNLOAD=$CACHE/redis-tcl-source
 LOGS=$CACHE/redis-tcl
-MODE=()
 
 # sharded-tcl.sh sets SHARDED. Slots then move before each test of these units. The others would notice the connection that orders it.
 MOVING_UNITS='^unit/(type/.*|bitfield|bitops|expire|geo|hyperloglog|keyspace|scan|sort)$'
 if [ -n "${SHARDED:-}" ]; then
     LEFT_OUT+=("$ROOT/tests/suites/sharded-tcl.left-out")
     LOGS=$CACHE/sharded-tcl
-    MODE=(--cluster-mode)
     SHORT_UNITS=(unit/type/incr unit/{keyspace,multi,functions,tracking})
     SKIPPED_TAGS+=" -repl"
 fi
@@ -150,7 +148,7 @@ run_unit() {
     left_out "$1" "not begun: " | sed 's#^#/#' >"$3/skipped"
     ! is_short || echo "/$SHORT_SKIPPED" >>"$3/skipped"
     (cd "$3" && TERM=dumb tclsh tests/test_helper.tcl --single "$1" --baseport "$2" --portcount 40 --clients 1 --timeout 400 \
-        --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped "${MODE[@]}") >"$4" 2>&1 || true
+        --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped) >"$4" 2>&1 || true
 }
 
 # judge_unit UNIT FOLDER LOG: prints its lines of the table. Fails if the unit does.

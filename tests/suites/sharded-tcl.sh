@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Redis's own Tcl tests in their cluster mode, on servers with four Regions. See redis-tcl.sh.
+# Redis's own Tcl tests with a plain client, on servers with four Regions. See redis-tcl.sh.
 #
 #   tests/suites/sharded-tcl.sh [UNIT...]
 #

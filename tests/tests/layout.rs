@@ -147,7 +147,8 @@ fn the_top_folder_holds_what_it_should() {
 
 #[test]
 fn no_file_is_too_long() {
-    for (name, text) in all() {
+    let is_written = |(_, text): &(String, String)| !text.starts_with("// This file is @generated");
+    for (name, text) in all().into_iter().filter(is_written) {
         let lines = text.lines().count();
         assert!(lines <= MAX_LINES, "{name} has {lines} lines: split it");
     }

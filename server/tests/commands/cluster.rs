@@ -20,7 +20,7 @@ use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHea
 use storage::proto::shard::ChangeSet;
 use storage::skew::ClockSkew;
 
-use super::private::run_privately;
+use super::private::{key_events, run_privately};
 
 /// How commands reach the data set, and what is below it. What clients see must not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,25 +39,12 @@ impl Mode {
     }
 }
 
-fn apply(
-    dataset: &Arc<RwLock<Dataset>>,
-    index: LogIndex,
-    entry: &Bytes,
-    answer: bool,
-) -> Vec<Bytes> {
-    let machine = Machine::new(dataset.clone());
-    let responses = machine.apply(&mut dataset.write(), index, Term(1), entry, answer);
-    responses
-        .unwrap()
-        .into_iter()
-        .map(|it| it.replies)
-        .collect()
-}
-
 /// One replica.
 struct Replica {
     engine: Arc<dyn Engine>,
     dataset: Arc<RwLock<Dataset>>,
+    /// The events that scripts have taken from the data set.
+    of_scripts: Vec<KeyEvent>,
 }
 
 impl Replica {
@@ -72,7 +59,26 @@ impl Replica {
         Self {
             engine,
             dataset: Arc::new(RwLock::new(dataset)),
+            of_scripts: Vec::new(),
         }
+    }
+
+    fn apply(&mut self, index: LogIndex, entry: &Bytes, answer: bool) -> Vec<Bytes> {
+        let machine = Machine::new(self.dataset.clone());
+        let responses = machine.apply(&mut self.dataset.write(), index, Term(1), entry, answer);
+        self.of_scripts.extend(key_events(&machine));
+        responses
+            .unwrap()
+            .into_iter()
+            .map(|it| it.replies)
+            .collect()
+    }
+
+    fn take_events(&mut self) -> Vec<KeyEvent> {
+        let mut events = std::mem::take(&mut self.of_scripts);
+        events.extend(self.dataset.write().take_events());
+        events.retain(|event| event.kind != MISSED);
+        events
     }
 
     /// Applies a change set, and loads the collections that it has brought.
@@ -217,7 +223,7 @@ impl Cluster {
         let ran = is_private.then(|| run_privately(&self.leader.dataset, &entry));
         let entry = Bytes::from(entry.encode_to_vec());
         assert!(
-            apply(&self.follower.dataset, self.index, &entry, false).is_empty(),
+            self.follower.apply(self.index, &entry, false).is_empty(),
             "nobody waits at the follower"
         );
         let replies = match ran.flatten() {
@@ -225,7 +231,7 @@ impl Cluster {
                 self.leader.release(self.index, self.now_ms, &changes);
                 replies
             }
-            None => apply(&self.leader.dataset, self.index, &entry, true),
+            None => self.leader.apply(self.index, &entry, true),
         };
         self.check();
         replies
@@ -233,9 +239,7 @@ impl Cluster {
 
     /// Both replicas have the same state, and had the same events.
     fn check(&mut self) {
-        let [mut of_leader, mut events] =
-            [&self.leader, &self.follower].map(|it| it.dataset.write().take_events());
-        of_leader.retain(|event| event.kind != MISSED);
+        let (of_leader, mut events) = (self.leader.take_events(), self.follower.take_events());
         assert_eq!(of_leader, events, "in entry {}", self.index);
         self.events.append(&mut events);
         let digest = |replica: &Replica| replica.dataset.read().digest().unwrap();

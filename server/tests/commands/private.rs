@@ -5,13 +5,16 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use machine::{Call, Machine, Reach, RegionEvent, framing};
 use parking_lot::RwLock;
 use prost::Message;
-use std::sync::Arc;
-use storage::dataset::{Dataset, HeldSource, MISSED, Participants, PrivateDataset, slot_of};
+
+use storage::dataset::{
+    Dataset, HeldSource, KeyEvent, MISSED, Participants, PrivateDataset, slot_of,
+};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, Request, WatchedKey};
 use storage::proto::remote::{HeldPage, HeldQuery};
@@ -45,6 +48,21 @@ impl Participants for OneRegion {
     fn guess(&self, _: RegionId, db: DbIndex, key: &[u8]) -> Option<MovedKey> {
         self.0.read().guess(db, key)
     }
+}
+
+/// Takes the events of changed keys from a machine's queue.
+pub(super) fn key_events(machine: &Machine) -> Vec<KeyEvent> {
+    let of_change = |(_, it)| match it {
+        RegionEvent::Event(event, _) if event.kind != MISSED => Some(event),
+        _ => None,
+    };
+    machine
+        .events()
+        .take()
+        .events
+        .into_iter()
+        .filter_map(of_change)
+        .collect()
 }
 
 /// Runs an entry on private data sets until it has all its slots. `None` if it has a command that no such transaction may have.
@@ -87,18 +105,8 @@ pub(super) fn run_privately(
         let missing = private.take_missing().unwrap();
         if missing.is_empty() {
             machine.events().gather(&mut machine.change());
-            let events =
-                machine
-                    .events()
-                    .take()
-                    .events
-                    .into_iter()
-                    .filter_map(|(_, it)| match it {
-                        RegionEvent::Event(event, _) if event.kind != MISSED => Some(event),
-                        _ => None,
-                    });
             let mut changes = private
-                .into_changes(events.collect(), usize::MAX)
+                .into_changes(key_events(&machine), usize::MAX)
                 .unwrap()
                 .expect("they fit");
             let replies = responses.into_iter().map(|it| it.replies).collect();

@@ -7,6 +7,7 @@ on tinykv-server when nothing else runs.
 """
 
 import json
+import os
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -69,6 +70,9 @@ class LeftOut:
 
     def __init__(self, library: str) -> None:
         lines = (HERE / f"{library}.left-out").read_text().splitlines()
+        if "SHARDED_NODES" in os.environ:
+            sharded = (HERE / "sharded.left-out").read_text().splitlines()
+            lines += [line.partition(": ")[2] for line in sharded if line.startswith(f"{library}: ")]
         self.reasons = dict(line.split(" -- ", 1) for line in lines if line and line[0] != "#")
 
     def reason(self, test: str) -> str:

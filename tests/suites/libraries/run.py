@@ -27,6 +27,8 @@ from results import HERE, OF_MODULES, LeftOut, Result
 TIMEOUT_S = 30
 # Each test of redis-rs has its own server, and mostly waits.
 AT_ONCE = 2
+# In a sharded cluster.
+KILL_EVERY_S = 5
 
 # The other files need no server, or else other modules, TLS, Redis Cluster, Sentinel or a cloud account.
 REDIS_PY_SUBJECTS = [
@@ -102,7 +104,7 @@ def new_server(job: Job, port: int) -> Iterator[None]:
         if server.poll() is not None:
             sys.exit(f"{job.out.name} ended with status {server.returncode}")
     finally:
-        server.kill()
+        server.terminate()
         server.wait()
 
 
@@ -112,6 +114,7 @@ def run_pytest(job: Job, protocol: str, port: int, options: list[str], files: li
         "protocol": protocol,
         "out": str(job.out),
         "alone": job.alone,
+        "port": port,
     }
     if job.alone:
         # Most files have no such test, and collecting them takes seconds.
@@ -210,9 +213,12 @@ def main() -> None:
     if os.getpid() != 1:
         sys.exit("not in a namespace of its own: use libraries.sh")
     # The tests read addresses of other servers from the environment.
-    for name in os.environ.keys() - {"PATH", "TMPDIR"}:
+    for name in os.environ.keys() - {"PATH", "TMPDIR", "SHARDED_NODES", "OPERATOR_PYTHON"}:
         del os.environ[name]
     os.environ["SERVER_BIN"] = server
+    os.environ["KILL_EVERY"] = "0" if phase == "alone" else str(KILL_EVERY_S)
+    if Path(out).name != "tinykv-server":
+        os.environ.pop("SHARDED_NODES", None)
     runners = {
         "redis-py": run_redis_py,
         "fakeredis": run_fakeredis,

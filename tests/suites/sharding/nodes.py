@@ -1,4 +1,4 @@
-"""Three nodes that can be sharded and killed, and an operator who keeps their slots moving."""
+"""Nodes that can be sharded and killed, and an operator who keeps their slots moving."""
 
 import argparse
 import math
@@ -31,7 +31,7 @@ def arguments(description):
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("server")
     parser.add_argument("work", type=Path)
-    parser.add_argument("ports", type=int, nargs=3)
+    parser.add_argument("ports", type=int, nargs="+")
     return parser
 
 
@@ -58,7 +58,8 @@ class Node:
 
     def start(self):
         with self.log.open("a") as log:
-            self.process = subprocess.Popen([str(part) for part in self.command], stdout=log, stderr=log)
+            # A node ends with this program, even if that is killed.
+            self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, self.command)], stdout=log, stderr=log)
         self.is_killed = False
 
     def kill(self):
@@ -86,7 +87,7 @@ class Kill:
 class Cluster:
     def __init__(self, given, *options):
         self.ports, self.work, self.kills = given.ports, given.work, []
-        self.nodes = [Node(given, number, options) for number in (1, 2, 3)]
+        self.nodes = [Node(given, number, options) for number in range(1, len(given.ports) + 1)]
 
     def __enter__(self):
         return self
@@ -161,15 +162,17 @@ class Moves:
         self.cluster, self.arrived = cluster, 0
 
     def __enter__(self):
+        self.regions = sorted({row["id"] for node in self.cluster.living() for row in node.regions() if row["slots"]})
         self.stop = threading.Event()
         self.operator = ThreadPoolExecutor(1).submit(self.run)
+        return self.operator
 
     def __exit__(self, *_):
         self.stop.set()
         self.operator.result()
 
     def run(self):
-        regions = [row["id"] for row in self.cluster.living()[0].regions()]
+        regions = self.regions
         while not self.stop.wait(0.05):
             lap, part = self.arrived // len(self.PARTS), self.PARTS[self.arrived % len(self.PARTS)]
             first, end = (nth * SLOTS // len(self.PARTS) for nth in (part, part + 1))

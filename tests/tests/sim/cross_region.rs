@@ -81,26 +81,42 @@ fn all_stores_lose_their_unsynced_logs_at_every_step() {
     }
 }
 
-/// Slot 0 visits all Regions. With an odd seed, the coordinator's leader crashes as the slot is about to leave.
-fn move_the_coordinator(seed: u64, sabotage: Sabotage) {
-    let world = world(seed, Durability::Synced, sabotage);
-    for (source, target) in [(1, 2), (2, 3), (3, 1)] {
-        world.start_load();
-        world.run_ms(50);
-        world.pin(0..=10, target);
-        world.run_until_executed(MoveStep::Commit);
-        if seed % 2 == 1 {
-            crash_leader(&world, source);
+/// With an odd seed, the coordinator's leader crashes as the slot is about to leave.
+#[test]
+fn the_coordinator_moves_with_slot_0() {
+    for seed in 0..2 {
+        let world = world(seed, Durability::Synced, Sabotage::None);
+        for (source, target) in [(1, 2), (2, 3), (3, 1)] {
+            world.start_load();
+            world.run_ms(50);
+            world.pin(0..=10, target);
+            world.run_until_executed(MoveStep::Commit);
+            if seed % 2 == 1 {
+                crash_leader(&world, source);
+            }
+            world.run_ms(400);
+            world.come_to_rest();
         }
-        world.run_ms(400);
-        world.come_to_rest();
+        assert!(world.finish().transactions > 10);
     }
-    assert!(world.finish().transactions > 10);
+}
+
+/// Slot 0 leaves while a participant has no leader. Then the node that was to send the change set crashes too.
+fn move_with_a_change_set(seed: u64, sabotage: Sabotage) {
+    let world = world(seed, Durability::Synced, sabotage);
+    world.run_ms(100);
+    world.run_until_next(CommitStep::Commit);
+    let sender = world.leader(1).expect("a leader");
+    crash_leader(&world, 3);
+    world.pin(0..=10, 2);
+    world.run_until_executed(MoveStep::Commit);
+    world.crash(sender);
+    world.finish();
 }
 
 #[test]
-fn the_coordinator_moves_with_slot_0() {
-    (0..4).for_each(|seed| move_the_coordinator(seed, Sabotage::None));
+fn change_sets_move_with_slot_0() {
+    (0..4).for_each(|seed| move_with_a_change_set(seed, Sabotage::None));
 }
 
 /// A run without faults must show the broken rule.
@@ -172,20 +188,24 @@ fn steps_that_are_not_synced_are_noticed() {
     });
 }
 
-fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
-    assert_noticed_in(0..200, expected, |seed| {
-        tests::sim::sharded::swarm::run(seed, sabotage);
+#[test]
+fn a_commit_without_its_entry_is_noticed() {
+    assert_noticed_in(0..30, NOT_SERIALIZABLE, |seed| {
+        let world = world(seed, Durability::Synced, Sabotage::CommitWithoutEntry);
+        world.run_ms(100);
+        world.run_until_next(CommitStep::Hold);
+        let coordinator = world.leader(1).expect("a leader");
+        (1..=REGIONS)
+            .filter(|it| *it != coordinator)
+            .for_each(|it| world.crash(it));
+        world.run_ms(3_000);
+        world.finish();
     });
 }
 
 #[test]
-fn a_commit_without_its_entry_is_noticed() {
-    assert_swarm_notices(Sabotage::CommitWithoutEntry, NOT_SERIALIZABLE);
-}
-
-#[test]
 fn decisions_that_stay_behind_are_noticed() {
-    assert_noticed_in(0..60, NOT_WHOLE, |seed| {
-        move_the_coordinator(2 * seed + 1, Sabotage::MoveWithoutDecisions)
+    assert_noticed_in(0..20, NOT_WHOLE, |seed| {
+        move_with_a_change_set(seed, Sabotage::MoveWithoutDecisions)
     });
 }

@@ -97,7 +97,8 @@ pub const ROWS: &[Directive] = &[
         "no",
         bool_of!(ordered_pipelines),
         "Makes a sharded cluster execute all commands of a pipeline in their order. With `no`, only the commands of one slot keep their \
-         order, and Regions work in parallel, which is faster. Replies always keep their order.",
+         order, and Regions work in parallel, which is faster. Replies always keep their order. With `yes`, MSET, DEL and \
+         MGET over several slots are also atomic, as transactions across Regions.",
     )
     .cluster_wide()
     .own(),

@@ -22,7 +22,7 @@ use crate::torture::network::Network;
 use crate::torture::nodes::{FreePorts, Nodes};
 use crate::torture::stage::{Health, Setting, Stage, Terms};
 use crate::torture::workloads::{Phase, Workload, locks, messages, queues};
-use crate::torture::{check, reported, shards};
+use crate::torture::{check, reported, shards, transactions};
 
 /// Clients whose histories are judged, and writers of many keys beside them.
 const CLIENTS: u64 = 6;
@@ -94,6 +94,8 @@ struct Totals {
     held: u64,
     off: u64,
     scripts: u64,
+    /// Acknowledged transactions that have written to two logs.
+    transactions: u64,
     /// What the checkers of queues, messages and locks have counted.
     counts: BTreeMap<&'static str, usize>,
 }
@@ -199,10 +201,13 @@ fn cycle(
         shards::wait_until_balanced(&nodes.addresses());
     }
     wait_for(&clients, 100, "operations after the faults");
+    let history = Arc::clone(&clients.history);
     let seen = clients.stop();
     let verdict = load.stop(number);
     let mut client = until("a node serves", || serving(nodes));
     check::check(number, habits, &seen, &mut client)?;
+    transactions::check(&history.lock(), &mut client)?;
+    totals.transactions += history.lock().acknowledged();
     for gone in nodes.count()..addresses.len() {
         stage.set_health(gone, Health::Down);
     }
@@ -326,6 +331,10 @@ impl Totals {
             self.held, self.off
         );
         println!("scripts: {}", self.scripts);
+        println!(
+            "transactions that wrote to two slots, in serializable histories: {}",
+            self.transactions
+        );
         println!("workers, subscribers and locks: {:?}", self.counts);
         println!("errors that clients saw: {:?}", self.errors);
     }

@@ -1,4 +1,4 @@
-//! Clients at all nodes, and what they saw. What they do is in [`crate::torture::registers`] and [`crate::torture::accounts`].
+//! Clients at all nodes, and what they saw. What they do is in `registers`, `accounts` and `transactions`.
 
 use std::collections::HashMap;
 use std::io;
@@ -9,10 +9,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use resp::{Frame, encode_command};
 use tests::process::Client;
+use tests::serializable::History;
 use tests::sim::linearizable::Event;
 
 use crate::torture::accounts::Transfer;
@@ -73,16 +75,21 @@ pub(crate) struct Habits {
     pub(crate) watch: bool,
     /// Whether they let followers read without asking the leader.
     pub(crate) stale_reads: bool,
-    /// Whether keys that are used together need a hash tag.
+    /// Whether the cluster is sharded.
     pub(crate) sharded: bool,
 }
 
 impl Habits {
-    /// The part of their names that such keys of a cycle share.
+    /// Whether keys that are used together are in several Regions. In every third cycle they have a hash tag instead.
+    pub(crate) fn crosses_regions(self, cycle: u64) -> bool {
+        self.sharded && !cycle.is_multiple_of(3)
+    }
+
+    /// The part of their names that such keys share.
     pub(crate) fn tag(self, cycle: u64) -> String {
-        match self.sharded {
-            true => format!("{{{cycle}}}"),
-            false => cycle.to_string(),
+        match self.crosses_regions(cycle) {
+            true => cycle.to_string(),
+            false => format!("{{{cycle}}}"),
         }
     }
 }
@@ -92,6 +99,8 @@ pub(crate) struct Clients {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
     threads: Vec<JoinHandle<Seen>>,
+    /// Their transactions on logs.
+    pub(crate) history: Arc<Mutex<History>>,
 }
 
 impl Clients {
@@ -105,6 +114,7 @@ impl Clients {
     ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicU64::new(0));
+        let history = Arc::new(Mutex::new(History::new(format!("log:{cycle}:"))));
         let threads = (0..count)
             .map(|number| {
                 let worker = Worker {
@@ -118,6 +128,7 @@ impl Clients {
                     habits,
                     next: 0,
                     seen: Seen::default(),
+                    history: Arc::clone(&history),
                 };
                 std::thread::spawn(move || worker.run())
             })
@@ -126,6 +137,7 @@ impl Clients {
             stop,
             acknowledged,
             threads,
+            history,
         }
     }
 
@@ -168,10 +180,11 @@ pub(crate) struct Worker {
     pub(crate) random: ChaCha8Rng,
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
-    habits: Habits,
+    pub(crate) habits: Habits,
     /// Numbers of values and elements, unique over all clients.
     next: u64,
     pub(crate) seen: Seen,
+    pub(crate) history: Arc<Mutex<History>>,
 }
 
 impl Worker {
@@ -211,7 +224,7 @@ impl Worker {
         Ok(client)
     }
 
-    fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.habits.epoch.elapsed().as_nanos() as u64
     }
 
@@ -222,13 +235,14 @@ impl Worker {
 
     /// One operation; false if the connection is of no more use.
     fn operate(&mut self, client: &mut Client) -> bool {
-        match self.random.random_range(0..32) {
+        match self.random.random_range(0..44) {
             0..10 => self.use_register(client),
             10..14 => self.use_pair(client),
             14..18 => self.swap(client),
             18..22 => self.transfer(client),
             22..26 => self.swap_by_script(client),
             26..30 => self.transfer_by_script(client),
+            30..42 => self.transact(client),
             _ => self.audit(client),
         }
     }
@@ -305,7 +319,7 @@ impl Worker {
         let text = frame.as_str().unwrap_or_default().to_owned();
         let word = text.split(' ').next().unwrap_or_default().to_owned();
         if word == "CROSSSLOT" || word == "MOVED" {
-            self.seen.wrong = Some(format!("a plain client with keys of one slot got {text}"));
+            self.seen.wrong = Some(format!("a plain client got {text}"));
         }
         let not_done = NOT_DONE.contains(&word.as_str());
         *self.seen.errors.entry(word).or_default() += 1;

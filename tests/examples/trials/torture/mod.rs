@@ -25,6 +25,7 @@ mod outages;
 mod registers;
 mod shards;
 mod stage;
+mod transactions;
 mod workloads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

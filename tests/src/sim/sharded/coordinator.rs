@@ -111,16 +111,18 @@ impl CoordinatorNode for SimNode {
                 store.log_in(region, request).await
             });
         }
-        let is_release = matches!(step_of(&request), Some(Step::Release(_)));
-        // A step goes on even if its sender has given up.
-        match store
-            .spawn(async move |store| store.log_in(region, request).await)
-            .await
-            .unwrap_or(Err(AGAIN))
+        if store.breaks(Sabotage::ForgetUnreleased)
+            && matches!(step_of(&request), Some(Step::Release(_)))
         {
-            Err(_) if is_release && store.breaks(Sabotage::ForgetUnreleased) => made_up_success(),
-            result => result,
+            return tokio::select! {
+                biased;
+                result = store.log_in(region, request) => result,
+                () = store.scene.rest_ms(50..51) => made_up_success(),
+            };
         }
+        // A step goes on even if its sender has given up.
+        let sent = store.spawn(async move |store| store.log_in(region, request).await);
+        sent.await.unwrap_or(Err(AGAIN))
     }
 
     async fn catch_up(&self, _: RegionId, _: LogIndex, _: Term) {

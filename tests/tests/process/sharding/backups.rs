@@ -24,11 +24,11 @@ const COMMON: [&str; 4] = [
 ];
 const LIBRARY: &str = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('get', keys[1]) end)";
 
-fn options<'a>(more: &[&'a str]) -> Vec<&'a str> {
+pub(super) fn options<'a>(more: &[&'a str]) -> Vec<&'a str> {
     [&COMMON, more].concat()
 }
 
-fn saving<'a>(url: &'a str, regions: &'a str) -> Vec<&'a str> {
+pub(super) fn saving<'a>(url: &'a str, regions: &'a str) -> Vec<&'a str> {
     options(&[
         "--backup-url",
         url,

@@ -15,7 +15,7 @@ pub(super) fn three_regions(options: &[&str]) -> Cluster {
     cluster
 }
 
-fn show(frame: &Frame) -> String {
+pub(super) fn show(frame: &Frame) -> String {
     match (frame.as_slice(), frame.as_str(), frame.as_integer()) {
         (Some(elements), ..) => format!(
             "[{}]",
@@ -42,7 +42,7 @@ pub(super) fn pipe(client: &mut Client, lines: &[impl AsRef<str>]) -> Vec<String
 
 /// Sends the commands, and checks the start of each reply.
 #[track_caller]
-fn expect(client: &mut Client, talk: &[(&str, &str)]) {
+pub(super) fn expect(client: &mut Client, talk: &[(&str, &str)]) {
     let lines: Vec<_> = talk.iter().map(|(line, _)| line).collect();
     for (reply, (line, start)) in pipe(client, &lines).iter().zip(talk) {
         assert!(reply.starts_with(start), "{line}: {reply}");
@@ -96,24 +96,25 @@ const DIVIDED: &[(&str, &str)] = &[
 /// `b` and `f` have different slots of one Region.
 const ATOMIC: &[(&str, &str)] = &[
     ("RPUSH b 1", "1"),
-    ("RENAME b f", "CROSSSLOT"),
-    ("BLPOP b f 1", "CROSSSLOT"),
-    ("WATCH b f", "CROSSSLOT"),
-    ("SORT b GET w*", "CROSSSLOT BY or GET"),
-    ("SET {b}1 x", "OK"),
+    ("RENAME b f", "OK"),
+    ("BLMOVE f b LEFT LEFT 1", "1"),
+    ("MSET w1 y {b}1 x", "OK"),
+    ("SORT b GET w*", "[y]"),
     ("SORT b GET {b}*", "[x]"),
     ("SWAPDB 0 1", "ERR SWAPDB is not allowed"),
     ("EVAL return(redis.call('get','{b}1')) 1 b", "x"),
-    ("EVAL return(redis.call('get','f')) 1 b", "CROSSSLOT Script"),
-    ("EVAL return(redis.call('set','f',1)) 0", "CROSSSLOT Script"),
+    ("EVAL return(redis.call('get','w1')) 1 b", "y"),
     (
-        "EVAL return(redis.call('dbsize')) 0",
-        "ERR This command concerns all Regions",
+        "EVAL return(redis.call('get','w1')) 1 {b}1",
+        "CROSSSLOT Script",
     ),
+    ("EVAL return(redis.call('set','f',1)) 0", "OK"),
+    ("EVAL return(redis.call('dbsize')) 0", "4"),
+    ("WATCH b f", "OK"),
     ("MULTI", "OK"),
-    ("INCR a", "QUEUED"),
     ("INCR f", "QUEUED"),
-    ("EXEC", "CROSSSLOT"),
+    ("DBSIZE", "QUEUED"),
+    ("EXEC", "[2 4]"),
     ("MULTI", "OK"),
     ("INCR a", "QUEUED"),
     ("INCR {a}2", "QUEUED"),
@@ -131,7 +132,7 @@ const ATOMIC: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn every_node_divides_what_can_be_divided_and_refuses_the_rest() {
+fn every_node_runs_commands_of_several_slots() {
     let cluster = three_regions(&[]);
     assert_eq!(
         say(
@@ -250,6 +251,17 @@ fn waiting_clients_follow_their_slot_and_a_watch_does_not() {
         .map(|worker| show(&worker.reply().expect("a job")))
         .collect();
     assert_eq!(Vec::from_iter(jobs), ["[a 1]", "[a 2]", "[a 3]"]);
+}
+
+#[test]
+fn with_cluster_enabled_no_transaction_crosses_slots() {
+    let cluster = three_regions(&["--cluster-enabled", "yes"]);
+    let talk = [
+        ("RENAME a b", "CROSSSLOT"),
+        ("MGET a b", "CROSSSLOT"),
+        ("EVAL return(redis.call('set','f',1)) 0", "CROSSSLOT Script"),
+    ];
+    expect(&mut cluster.nodes[0].client(), &talk);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn start_sharded(options: &[&str]) -> (Cluster, usize, Client) {
     (cluster, at, other)
 }
 
-fn subscribe(node: &Server, channel: &str) -> Client {
+pub(super) fn subscribe(node: &Server, channel: &str) -> Client {
     let mut client = node.client();
     client
         .call(&["SUBSCRIBE", channel])
@@ -55,7 +55,7 @@ fn last_word(frame: &Frame) -> String {
     }
 }
 
-fn hear<const N: usize>(client: &mut Client) -> [String; N] {
+pub(super) fn hear<const N: usize>(client: &mut Client) -> [String; N] {
     [(); N].map(|()| last_word(&client.reply().expect("a message")))
 }
 

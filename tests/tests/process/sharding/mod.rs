@@ -9,6 +9,7 @@ mod memory;
 mod moves;
 mod operators;
 mod placement;
+mod transactions;
 
 use tests::process::{Client, Server, until};
 

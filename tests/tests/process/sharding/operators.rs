@@ -259,7 +259,7 @@ fn a_dry_run_names_commands_and_programs_of_other_nodes() {
             "STRLEN b",
             "DBSIZE",
             "EXEC",
-            "EVAL redis.call('TTL','b');redis.call('TYPE','{a}1') 1 a",
+            "EVAL redis.call('TTL','b');redis.call('TYPE','{a}1') 1 {a}2",
         ] {
             call(program, line);
         }
@@ -272,20 +272,19 @@ fn a_dry_run_names_commands_and_programs_of_other_nodes() {
             .unwrap_or_else(|| panic!("no {part:?} in:\n{report}"))
     };
     for (subject, part) in [
-        ("CROSSSLOT", "SUNION"),
-        ("CROSSSLOT", "name=shop"),
-        ("CROSSSLOT", "STRLEN in MULTI"),
-        ("in a transaction", "DBSIZE"),
+        ("across Regions", "SUNION"),
+        ("across Regions", "name=shop"),
+        ("across Regions", "STRLEN in MULTI"),
         ("declared slot", "TTL"),
         ("not as one step", "MGET"),
         ("would be refused", "SWAPDB (1)"),
-        ("in one slot", "SDIFF (1)"),
+        ("in several slots", "SDIFF (1)"),
         ("verdict", "not ready"),
     ] {
         assert_has(line(subject), part);
     }
     assert!(
-        !line("CROSSSLOT").contains("SINTER") && !report.contains("TYPE"),
+        !line("across Regions").contains("SINTER") && !report.contains("TYPE"),
         "{report}"
     );
     assert_eq!(program.info("raft", "raft_sharding"), "off");

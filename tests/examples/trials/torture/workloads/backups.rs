@@ -18,6 +18,9 @@ use crate::torture::stage::{Moment, Stage, call, numbers};
 
 pub(super) const OPTIONS: &str = "--backup-url DIR/backups --backup-log-interval 1";
 
+/// Even numbers also go to a list of another slot.
+const PUSH_TWICE: &str = "redis.call('RPUSH',KEYS[1],ARGV[1]);redis.call('RPUSH',KEYS[2],ARGV[1])";
+
 /// Between two writes of a client.
 const PAUSE: Duration = Duration::from_millis(30);
 
@@ -74,7 +77,10 @@ fn write(line: &mut Line<'_>, writes: &Mutex<Vec<Span>>) -> io::Result<()> {
             writes.push(Span::begin());
             writes.len() - 1
         };
-        line.demand(&format!("RPUSH saved {id}"))?;
+        line.demand(&match id % 2 {
+            0 => format!("EVAL {PUSH_TWICE} 2 saved twin {id}"),
+            _ => format!("RPUSH saved {id}"),
+        })?;
         writes.lock()[id].acknowledge();
         line.pace(PAUSE)?;
     }
@@ -118,7 +124,13 @@ impl Backups {
             }
             let mut client =
                 Client::connect(setting.spare_port).map_err(|error| error.to_string())?;
-            call(&mut client, "LRANGE saved 0 -1").map(|list| Ok(numbers(&list)))
+            let saved = numbers(&call(&mut client, "LRANGE saved 0 -1")?);
+            let twin = numbers(&call(&mut client, "LRANGE twin 0 -1")?);
+            let is_whole = saved.iter().filter(|id| *id % 2 == 0).eq(&twin);
+            Ok(ensure(is_whole, || {
+                format!("a transaction is there in part: {saved:?}, {twin:?}")
+            })
+            .map(|()| saved))
         })?
     }
 }

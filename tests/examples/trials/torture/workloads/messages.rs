@@ -53,7 +53,9 @@ impl Way {
             Self::Publish => vec![publish],
             Self::WritingScript => vec![format!("EVAL {set};{by_script} 1 note")],
             Self::ReadingScript => vec![format!("EVAL {by_script} {keys}")],
-            Self::Transaction => vec!["MULTI".into(), "SET note 1".into(), publish, "EXEC".into()],
+            Self::Transaction => ["MULTI", "SET note 1", "SET memo 1", &publish, "EXEC"]
+                .map(String::from)
+                .into(),
             Self::Set => vec![format!("SET {prefix}:set:{id} 1")],
             Self::SetByScript => vec![format!("EVAL {set} 1 {prefix}:set:{id}")],
             Self::Expiry => vec![format!("SET {prefix}:expired:{id} 1 PX 100")],

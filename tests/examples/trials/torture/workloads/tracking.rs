@@ -33,7 +33,7 @@ const READS: &[(&[&str], bool)] = &[
     (&["GETRANGE K 0 -1"], true),
     (&["EVAL return(redis.call('GET',KEYS[1])) 1 K"], true),
     (&["MULTI", "GET K", "EXEC"], true),
-    (&["MULTI", "SET {K}:note 1", "GET K", "EXEC"], true),
+    (&["MULTI", "SET note 1", "GET K", "EXEC"], true),
     (&["SET note 1", "GET K"], true),
     (&["EXISTS K"], false),
     (&["TYPE K"], false),
@@ -201,9 +201,9 @@ fn hold(line: &mut Line<'_>, shared: &Mutex<Copies>, me: usize, mode: &str) -> i
             continue;
         }
         let commands = missing.iter().flat_map(|&(key, way)| {
-            let (name, tag) = (format!(" copy:{key}"), format!("{{copy:{key}}}"));
+            let name = format!(" copy:{key}");
             let commands = READS[way].0.iter();
-            commands.map(move |command| command.replace(" K", &name).replace("{K}", &tag))
+            commands.map(move |command| command.replace(" K", &name))
         });
         let sent = Moment::now();
         line.post(&commands.collect::<Vec<_>>())?;

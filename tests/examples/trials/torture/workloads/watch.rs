@@ -48,7 +48,7 @@ struct Vigil {
 impl Vigil {
     fn send_exec(&mut self) {
         // A connection that is closed executes nothing.
-        let set = format!("SET {{{}}}:executed 1", self.key);
+        let set = format!("SET {}:executed 1", self.key);
         let _ = post(&mut self.client, &["MULTI", &set, "EXEC"]);
     }
 }
@@ -152,9 +152,7 @@ impl Watch {
             let reply = (0..3).try_fold(resp::Frame::Null, |_, _| vigil.client.reply());
             let hangs = matches!(&reply, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
             ensure(!hangs, || format!("EXEC hangs at node {}", vigil.place + 1))?;
-            let exists = self
-                .stage
-                .ask(&format!("EXISTS {{{}}}:executed", vigil.key))?;
+            let exists = self.stage.ask(&format!("EXISTS {}:executed", vigil.key))?;
             let was_executed = number(&exists) == Some(1);
             if was_executed || reply.is_ok_and(|reply| reply.is_null()) {
                 let vigils = &mut self.seen.lock().vigils;

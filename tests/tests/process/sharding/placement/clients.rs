@@ -3,6 +3,7 @@
 use tests::process::{Client, Server, until};
 
 use super::super::say;
+use super::super::transactions::{add_job, whole_jobs};
 use super::{Placed, Region};
 use crate::process::limits::clusters::long_replies_wait_for_their_client;
 
@@ -267,4 +268,30 @@ fn cluster_clients_are_sent_to_the_leaders() {
 fn a_node_holds_few_replies() {
     let placed = Placed::start(4, &[]);
     long_replies_wait_for_their_client(placed.nodes.values(), &placed.nodes[&4]);
+}
+
+#[test]
+fn a_transaction_reads_and_changes_regions_that_its_coordinator_lacks() {
+    let placed = Placed::start(6, &[]);
+    let mut clients: Vec<_> = placed.nodes.values().map(Server::client).collect();
+    for id in 1..=60 {
+        assert_eq!(add_job(&mut clients[id % 6]), Some(id));
+    }
+    let members = Vec::from_iter((0..3000).map(|it| it.to_string())).join(" ");
+    assert_eq!(
+        say(&mut clients[0], &format!("SADD set:0 {members}")),
+        "3000"
+    );
+    for (nth, client) in clients.iter_mut().enumerate() {
+        assert_eq!(whole_jobs(client), 60);
+        assert_eq!(
+            say(client, &format!("RENAME set:{nth} set:{}", nth + 1)),
+            "OK"
+        );
+        assert_eq!(
+            say(client, &format!("SMOVE set:{} moved {nth}", nth + 1)),
+            "1"
+        );
+    }
+    assert_eq!(say(&mut clients[0], "SUNIONSTORE all moved set:6"), "3000");
 }

@@ -77,6 +77,9 @@ async fn go_on_alone(call: &AdminCall, outlook: Option<ReplyFormat>) -> CommandR
     restart(call, &NextStart::Recover)
 }
 
+/// The Regions' logs may have lost different entries.
+const IN_PART: &str = "The last transactions across Regions may be there only in part.\n";
+
 /// Fails unless the logs of all Regions fit together. Returns a text that says where the logs besides the Root's end.
 fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String> {
     let refusal = |why: String| {
@@ -107,7 +110,8 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
         Some(id) => Err(refusal(format!(
             "its logs end at different moments, and Region {id} disagrees with the others about slots, users or scripts"
         ))),
-        None => Ok(text),
+        None if text.is_empty() => Ok(text),
+        None => Ok(text + IN_PART),
     }
 }
 

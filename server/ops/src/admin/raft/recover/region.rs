@@ -17,6 +17,7 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Empty, Lost, Move, Recovery};
 use storage::shard::{Shard, Slots, survivor};
 
+use super::IN_PART;
 use super::loss::LostRegion;
 
 /// The recovery of one lost Region.
@@ -82,6 +83,7 @@ impl<'a> RegionRecovery<'a> {
         Ok(format!(
             "{text}\
              While those nodes may return, nothing is lost. To go on means that {}.\n\
+             {IN_PART}\
              Before that:\n\
              - If any of these nodes can be started again with its data, start it instead.\n\
              - Make sure that none of them runs. They could serve the old Region to their own clients, and those writes would be lost too.\n\

@@ -212,7 +212,7 @@ fn read_what_is_stored(stage: &Stage, queue: &mut Queue) -> Result<(), String> {
         Take::PopMin => queue.left = list(format!("ZRANGE {key} 0 -1"))?,
         Take::Move => {
             queue.left = list(format!("LRANGE {key} 0 -1"))?;
-            queue.kept = list(format!("LRANGE {{{key}}}:taken 0 -1"))?;
+            queue.kept = list(format!("LRANGE {key}:taken 0 -1"))?;
         }
         Take::Group => {
             let pending = stage.ask(&format!("XPENDING {key} workers - + 1000000"))?;
@@ -271,8 +271,8 @@ fn take_command(queue: &Queue, me: usize, timeout: Duration) -> String {
     let (key, seconds, ms) = (&queue.key, timeout.as_secs_f64(), timeout.as_millis());
     match queue.take {
         Take::Pop => format!("BLPOP {key} {seconds}"),
-        Take::PopMin => format!("BZPOPMIN {key} {seconds}"),
-        Take::Move => format!("BLMOVE {key} {{{key}}}:taken LEFT RIGHT {seconds}"),
+        Take::PopMin => format!("BZPOPMIN {key}:urgent {key} {seconds}"),
+        Take::Move => format!("BLMOVE {key} {key}:taken LEFT RIGHT {seconds}"),
         Take::Group => format!("XREADGROUP GROUP workers {me} COUNT 1 BLOCK {ms} STREAMS {key} >"),
     }
 }

@@ -1,0 +1,48 @@
+"""A sharded cluster for plain clients. Its slots move all the time, and its nodes are killed in turn, until this program is ended.
+
+With more than three nodes it is placed. It prints "ready" when it is sharded, and at its end what has happened.
+"""
+
+import shlex
+import sys
+import time
+from itertools import cycle
+
+from nodes import Cluster, Moves, arguments
+
+# How long a killed node stays away.
+AWAY_SECONDS = 1
+
+
+def main():
+    parser = arguments(__doc__)
+    parser.add_argument("--spare", type=int, default=1, help="the first nodes have the clients, and are not killed")
+    parser.add_argument("--kill-every", type=float, metavar="SECONDS", help="without it, no node is killed")
+    parser.add_argument("--first", type=shlex.split, metavar="OPTIONS", help="the first node restarts with these when it is sharded")
+    given = parser.parse_args()
+    options = ["--enable-debug-command", "yes", *(["--shard-replicas", 3] if len(given.ports) > 3 else [])]
+    with Cluster(given, *options) as cluster:
+        cluster.wait_until_ready()
+        cluster.shard("ON")
+        cluster.wait_for("balanced")
+        victims, first = cycle(cluster.nodes[given.spare :]), cluster.nodes[0]
+        if given.first:
+            # Its tests count connections and commands, so the operator keeps away from it.
+            cluster.nodes.remove(first)
+            first.kill()
+            first.command += [*given.first, "--cluster-port", first.port + 10000, "--dir", given.work / "node-1"]
+            first.start()
+        print("ready")
+        try:
+            with Moves(cluster) as operator:
+                while not operator.done() and first.process.poll() is None:
+                    time.sleep(given.kill_every or 0.1)
+                    if given.kill_every:
+                        with cluster.without(next(victims)):
+                            time.sleep(AWAY_SECONDS)
+            sys.exit("the first node has ended")
+        finally:
+            print(cluster.story())
+
+
+main()

@@ -1,0 +1,280 @@
+//! Transactions across Regions. `b`, `c` and `a` are in the Regions 1, 2 and 3, and the first one coordinates.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use tests::process::{Client, Cluster, Server, until};
+
+use super::backups::{back_up, options, saving, until_saved};
+use super::clients::{expect, pipe, show, three_regions};
+use super::listeners::{hear, subscribe};
+use super::{say, shard};
+use crate::process::backups::wait_for;
+
+/// Counts in `a`, stores a key that is named by the count, and lists that in `c`.
+const ADD_JOB: &str = "local id = redis.call('incr', KEYS[1])
+    redis.call('hset', 'job:' .. id, 'state', 'new')
+    redis.call('rpush', KEYS[2], id)
+    redis.call('publish', 'jobs', id)
+    return id";
+
+fn sum_of(cluster: &Cluster, field: &str) -> u64 {
+    let count = |node: &Server| {
+        node.client()
+            .info("stats", field)
+            .parse::<u64>()
+            .expect("a number")
+    };
+    cluster.nodes.iter().map(count).sum()
+}
+
+fn block(node: &Server, line: &str) -> Client {
+    let (mut worker, mut observer) = (node.client(), node.client());
+    let mut blocked = || {
+        observer
+            .info("clients", "blocked_clients")
+            .parse::<u64>()
+            .expect("a number")
+    };
+    let before = blocked();
+    worker.send(format!("{line}\r\n").as_bytes()).expect("sent");
+    until("it waits", || (blocked() == before + 1).then_some(()));
+    worker
+}
+
+/// The job's id, if it is acknowledged.
+pub(super) fn add_job(client: &mut Client) -> Option<usize> {
+    let id = client.call(&["EVAL", ADD_JOB, "2", "a", "c"]).ok()?;
+    Some(id.as_integer()? as usize)
+}
+
+/// The number of jobs. Each must be whole.
+#[track_caller]
+pub(super) fn whole_jobs(client: &mut Client) -> usize {
+    let script = "return {tonumber(redis.call('get', 'a')) or 0, redis.call('llen', 'c'), #redis.call('keys', 'job:*')}";
+    let counts = client.call(&["EVAL", script, "0"]).expect("a reply");
+    let distinct = BTreeSet::from_iter(counts.as_slice().expect("three counts").iter().map(show));
+    assert_eq!(distinct.len(), 1, "{counts:?}");
+    distinct
+        .first()
+        .and_then(|it| it.parse().ok())
+        .expect("a count")
+}
+
+#[test]
+fn a_watched_key_of_any_region_ends_a_transaction() {
+    let cluster = three_regions(&[]);
+    let [mut one, mut other] = [1, 2].map(|at| cluster.nodes[at].client());
+    let transaction = |reply| {
+        [
+            ("MULTI", "OK"),
+            ("INCR x", "QUEUED"),
+            ("INCR y", "QUEUED"),
+            ("EXEC", reply),
+        ]
+    };
+    for change in [
+        "SET a 1",
+        "SET b 1",
+        "SET c 1",
+        "RENAME a d",
+        "MSETNX e 1 a 1",
+    ] {
+        expect(&mut one, &[("WATCH a b", "OK"), ("WATCH c", "OK")]);
+        assert!(!say(&mut other, change).starts_with("ERR"));
+        expect(&mut one, &transaction("nil"));
+    }
+    expect(&mut one, &[("WATCH a b c", "OK")]);
+    // A hold alone changes no key.
+    expect(&mut other, &[("MSETNX a 2 b 2", "0"), ("SET {a}2 1", "OK")]);
+    expect(&mut one, &transaction("[1 1]"));
+}
+
+#[test]
+fn blocked_clients_get_each_element_once_and_in_the_order_of_their_keys() {
+    let cluster = three_regions(&[]);
+    let mut pusher = cluster.nodes[0].client();
+    let mut workers: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|node| block(node, "BLPOP a b c 0"))
+        .collect();
+    shard(&cluster.nodes, "MOVE 7365 3");
+    expect(&mut pusher, &[("RPUSH c 1", "1"), ("RPUSH b 2 3", "2")]);
+    let jobs = BTreeSet::from_iter(
+        workers
+            .iter_mut()
+            .map(|it| show(&it.reply().expect("a job"))),
+    );
+    assert_eq!(Vec::from_iter(jobs), ["[b 2]", "[b 3]", "[c 1]"]);
+
+    let mut mover = block(&cluster.nodes[1], "BLMOVE a b LEFT LEFT 0");
+    let mut last = block(&cluster.nodes[2], "BLPOP b 0");
+    expect(
+        &mut pusher,
+        &[("RPUSH c 4", "1"), ("LMOVE c a LEFT LEFT", "4")],
+    );
+    assert_eq!(
+        [&mut mover, &mut last].map(|it| show(&it.reply().expect("a job"))),
+        ["4", "[b 4]"]
+    );
+
+    drop(block(&cluster.nodes[1], "BRPOP a b 0"));
+    until("it has left", || {
+        (cluster.nodes[1].client().info("clients", "blocked_clients") == "0").then_some(())
+    });
+    expect(
+        &mut pusher,
+        &[
+            ("BLPOP a b 0.05", "nil"),
+            ("RPUSH a 5", "1"),
+            ("RPUSH c 6", "1"),
+        ],
+    );
+    expect(&mut pusher, &[("BLPOP b c a 0", "[c 6]"), ("LLEN a", "1")]);
+
+    let mut reader = block(&cluster.nodes[1], "XREAD BLOCK 0 STREAMS b c $ $");
+    expect(&mut pusher, &[("XADD c 1-1 f v", "1-1")]);
+    assert_eq!(
+        show(&reader.reply().expect("an entry")),
+        "[[c [[1-1 [f v]]]]]"
+    );
+}
+
+#[test]
+fn events_messages_and_invalidations_come_once_although_a_script_runs_again() {
+    let cluster = three_regions(&["--notify-keyspace-events", "Eh"]);
+    let mut events: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|it| subscribe(it, "__keyevent@0__:hset"))
+        .collect();
+    let mut messages: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|it| subscribe(it, "jobs"))
+        .collect();
+    let [mut writer, mut cache] = [1, 2].map(|at| cluster.nodes[at].client());
+    pipe(
+        &mut cache,
+        &["HELLO 3", "CLIENT TRACKING ON", "EXISTS job:2"],
+    );
+    for id in [1, 2] {
+        assert_eq!(add_job(&mut writer), Some(id));
+    }
+    assert_eq!(hear(&mut cache), ["job:2"]);
+    assert_eq!(say(&mut cache, "HGET job:2 state"), "new");
+    pipe(
+        &mut writer,
+        &["PUBLISH jobs end", "PUBLISH __keyevent@0__:hset end"],
+    );
+    for (events, messages) in events.iter_mut().zip(&mut messages) {
+        let mut heard: [_; 3] = hear(events);
+        heard[..2].sort();
+        assert_eq!(heard, ["job:1", "job:2", "end"]);
+        assert_eq!(hear(messages), ["1", "2", "end"]);
+    }
+    let counts = ["transactions", "batches", "runs"]
+        .map(|it| sum_of(&cluster, &format!("cross_region_{it}")));
+    assert_eq!(counts, [2, 2, 4]);
+    let status = say(&mut writer, "RAFT.SHARD STATUS");
+    assert!(
+        status.contains("2 requests have crossed Regions") && status.contains(" a (2)"),
+        "{status}"
+    );
+}
+
+#[test]
+fn a_transaction_that_is_too_large_or_finds_no_memory_has_no_effect() {
+    let cluster = three_regions(&["--command-max-memory", "3mb"]);
+    let client = &mut cluster.nodes[1].client();
+    expect(
+        client,
+        &[
+            ("SETRANGE a 2000000 x", "2000001"),
+            ("MULTI", "OK"),
+            ("INCR c", "QUEUED"),
+            ("RENAME a b", "QUEUED"),
+        ],
+    );
+    let refusal = say(client, "EXEC");
+    assert!(refusal.contains("hash tag"), "{refusal}");
+    expect(
+        client,
+        &[
+            ("EXISTS b c", "0"),
+            ("STRLEN a", "2000001"),
+            ("RENAME a {a}2", "OK"),
+            ("SET b 1", "OK"),
+        ],
+    );
+    expect(client, &[("RAFT.CLUSTER SET maxmemory 1mb", "OK")]);
+    until("memory is full", || {
+        say(client, "SET {a}3 1").starts_with("OOM").then_some(())
+    });
+    expect(
+        client,
+        &[
+            ("COPY b a", "OOM"),
+            ("EVAL return(redis.call('set',ARGV[1],1)) 1 b a", "OOM"),
+        ],
+    );
+    expect(
+        client,
+        &[
+            ("EXISTS a", "0"),
+            (
+                "EVAL return(redis.call('del',ARGV[1],KEYS[1])) 1 b {a}2",
+                "2",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn jobs_are_whole_after_each_node_is_killed_and_in_every_restore() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut cluster = Cluster::start(&saving(&url, "1"));
+    wait_for(&cluster.nodes[0], "ok");
+    shard(&cluster.nodes, "ON");
+    let (ports, ends, mut moments) = (cluster.ports(), AtomicBool::new(false), Vec::new());
+    let work = |port| {
+        let mut acknowledged = Vec::new();
+        while !ends.load(Ordering::Relaxed) {
+            let mut client = until("a connection", || Client::connect(port).ok());
+            while let (false, Some(id)) = (ends.load(Ordering::Relaxed), add_job(&mut client)) {
+                acknowledged.push(id);
+            }
+        }
+        acknowledged
+    };
+    let acknowledged: Vec<_> = thread::scope(|scope| {
+        let workers = Vec::from_iter(ports.iter().map(|port| scope.spawn(|| work(*port))));
+        for at in 0..3 {
+            cluster.nodes[at].kill();
+            moments.push(until_saved(&cluster.nodes[(at + 1) % 3]));
+            cluster.nodes[at].start_again();
+            cluster.nodes[at].wait_until_it_answers();
+        }
+        back_up(&cluster.nodes[0]);
+        moments.push(until_saved(&cluster.nodes[0]));
+        ends.store(true, Ordering::Relaxed);
+        workers
+            .into_iter()
+            .flat_map(|it| it.join().expect("no panic"))
+            .collect()
+    });
+    let ids = BTreeSet::from_iter(&acknowledged);
+    assert_eq!(ids.len(), acknowledged.len(), "an id was given twice");
+    assert!(Some(&&whole_jobs(&mut cluster.nodes[0].client())) >= ids.last());
+    drop(cluster);
+    for time in moments.iter().map(u64::to_string) {
+        let restored = Server::start(
+            &dir.path().join(&time),
+            &options(&["--restore", &url, "--restore-time", &time]),
+        );
+        assert!(whole_jobs(&mut restored.client()) > 0);
+    }
+}
