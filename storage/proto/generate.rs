@@ -34,6 +34,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.shard.MoveChunk.commits")
         .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
+        .boxed(".tinykv.command.RaftCmdResponse.script_reads")
         .boxed(".tinykv.store.StoreAddress.announced")
         .compile_fds(files)?;
     for name in PACKAGES {

@@ -110,7 +110,7 @@ impl Machine {
             around: ApplyContext {
                 skew: ClockSkew::new(header.now_ms, header.ahead_ms),
                 makes_replies: is_answered || keeps_replies,
-                reports_misses: is_answered,
+                reports_misses: is_answered && self.events.misses_are_wanted(),
                 lack: Lack::Nothing,
                 databases: DbCount::default(),
                 long_run: &self.long_run,

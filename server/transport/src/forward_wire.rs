@@ -203,6 +203,7 @@ mod tests {
             at_once: true,
             is_postponed: true,
             newer_batch: 13,
+            script_reads: Some(Default::default()),
             events_index: 11,
             pause: Some(Default::default()),
         };

@@ -196,7 +196,7 @@ pub struct Dataset {
     shard: Arc<Shard>,
     commits: Arc<CommitState>,
     /// `Some` in a private data set.
-    private: Option<Arc<MissingSlots>>,
+    private: Option<Box<private::Notes>>,
     moving: sharded::Moving,
     uploads: uploads::Uploads,
     speculative_results: Arc<speculative_results::SpeculativeResults>,

@@ -572,6 +572,15 @@ pub struct RaftCmdResponse {
     /// if not 0, a batch after `known_batch` may have changed the slots. This is the newest one decided
     #[prost(uint64, tag = "21")]
     pub newer_batch: u64,
+    /// of a cross-Region request with `keeps_copies`, unless they are too many
+    #[prost(message, optional, boxed, tag = "22")]
+    pub script_reads: ::core::option::Option<::prost::alloc::boxed::Box<ScriptReads>>,
+}
+/// The keys that scripts have read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScriptReads {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// How far a member's wall clock is ahead of the leader's; negative if it is behind. The error is up to `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

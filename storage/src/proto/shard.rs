@@ -548,6 +548,9 @@ pub struct ChangeSet {
     /// the tracking client that has made all changes of the batch, if there is one
     #[prost(uint64, tag = "8")]
     pub writer: u64,
+    /// the keys that were used, for eviction; in the form of `watched`
+    #[prost(fixed64, repeated, tag = "9")]
+    pub used: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeEvent {

@@ -190,16 +190,12 @@ fn steps_that_are_not_synced_are_noticed() {
 
 #[test]
 fn a_commit_without_its_entry_is_noticed() {
-    assert_noticed_in(0..30, NOT_SERIALIZABLE, |seed| {
-        let world = world(seed, Durability::Synced, Sabotage::CommitWithoutEntry);
-        world.run_ms(100);
-        world.run_until_next(CommitStep::Hold);
-        let coordinator = world.leader(1).expect("a leader");
-        (1..=REGIONS)
-            .filter(|it| *it != coordinator)
-            .for_each(|it| world.crash(it));
-        world.run_ms(3_000);
-        world.finish();
+    assert_noticed_in(0..30, NOT_WHOLE, |seed| {
+        strike(
+            world(seed, Durability::Synced, Sabotage::CommitWithoutEntry),
+            CommitStep::Release,
+            crash_leader,
+        );
     });
 }
 

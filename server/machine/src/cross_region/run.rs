@@ -14,7 +14,7 @@ use storage::types::Limits;
 
 use crate::request::{framing, unix_time};
 use crate::script::called::Called;
-use crate::{EventQueue, FULL_BYTES, Machine, RegionEvent};
+use crate::{FULL_BYTES, Machine, RegionEvent};
 
 /// A change set is in memory about this often: in the export, in its entry, and in the log's engine.
 const COPIES: usize = 3;
@@ -57,6 +57,7 @@ pub struct RunEffects {
 pub struct PrivateEffects {
     called: Vec<Called>,
     missed: Vec<KeyEvent>,
+    lookups: (u64, u64),
 }
 
 impl Machine {
@@ -68,7 +69,7 @@ impl Machine {
     ) -> storage::Result<PrivateRun> {
         let data = PrivateDataset::new(&self.dataset, source)?;
         let machine = Self {
-            events: Arc::new(EventQueue::private()),
+            events: Arc::new(self.events.private(most_bytes(&header))),
             called: Arc::new(self.called.deferring()),
             long_run: Arc::clone(&self.long_run),
             users: Arc::clone(&self.users),
@@ -92,12 +93,11 @@ impl Machine {
 
     /// Carries out the local effects of a run that is committed.
     pub fn finish_private_run(&self, effects: PrivateEffects) {
+        self.dataset.read().count_lookups(effects.lookups);
         for called in effects.called {
             self.called.add(called, &self.users.log);
         }
-        if self.events.misses_are_wanted() {
-            self.events.keep(effects.missed);
-        }
+        self.events.keep(effects.missed);
     }
 }
 
@@ -117,6 +117,7 @@ impl PrivateRun {
             (self.data.writes(), self.messages.len()),
             RaftCmdResponse::default(),
         );
+        self.data.list_script_reads(request.keeps_copies);
         {
             let dataset = &mut *self.machine.dataset.write();
             let index = LogIndex(dataset.apply_state().applied_index).next();
@@ -130,6 +131,7 @@ impl PrivateRun {
             self.machine.events.gather(dataset);
         }
         self.collect_events();
+        response.script_reads = self.data.list_script_reads(false).map(Box::new);
         self.reply_bytes += response.replies.len();
         Ok(PrivateOutcome {
             response,
@@ -145,14 +147,10 @@ impl PrivateRun {
 
     /// The effects of all requests. `None` if they are too large for one write.
     pub fn finish(self) -> storage::Result<Option<RunEffects>> {
-        let most_bytes = Limits::of(&self.header)
-            .command_max_bytes
-            .min(framing::MAX_BYTES)
-            / COPIES;
         let (missed, events) = self.events.into_iter().partition(|it| it.kind == MISSED);
         let Some(changes) = self
             .data
-            .into_changes(events, most_bytes)?
+            .into_changes(events, most_bytes(&self.header))?
             .filter(|_| !self.has_gap)
         else {
             return Ok(None);
@@ -160,6 +158,7 @@ impl PrivateRun {
         let local = PrivateEffects {
             called: self.machine.called.take_deferred(),
             missed,
+            lookups: changes.lookups,
         };
         Ok(Some(RunEffects {
             changes,
@@ -187,6 +186,11 @@ impl PrivateRun {
             }
         }
     }
+}
+
+/// The most bytes of changes, and of events.
+fn most_bytes(header: &RequestHeader) -> usize {
+    Limits::of(header).command_max_bytes.min(framing::MAX_BYTES) / COPIES
 }
 
 /// A request as the private data set takes it. That has all slots, and its own log indexes.

@@ -28,6 +28,9 @@ use crate::events::history::{EventHistory, HistoryRecord, RetentionOptions};
 /// The most events that wait for delivery. Beyond it, a [`RegionEvent::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
 
+/// The memory of a waiting event with a short key.
+const EVENT_BYTES: usize = 128;
+
 /// An event or message for subscribers, or a marker between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegionEvent {
@@ -98,6 +101,8 @@ pub struct EventQueue {
     /// Each entry up to this one wakes [`Self::arrived`].
     awaited: AtomicU64,
     waiting: Mutex<Vec<(MessageOrigin, RegionEvent)>>,
+    /// A lower limit than [`MOST_WAITING`].
+    most_waiting: Option<usize>,
     arrived: Notify,
     history: Option<EventHistory>,
     /// The history keeps the events of the present entry. Other nodes may want any class of them.
@@ -110,10 +115,15 @@ impl EventQueue {
         Self::default().beside(dataset, false)
     }
 
-    /// Creates the queue of a private data set. It keeps all events, because any node may want them.
-    pub(crate) fn private() -> Self {
+    /// Creates the queue of a private data set. It keeps all events of changes, because any node may want them, but only `most_bytes`.
+    pub(crate) fn private(&self, most_bytes: usize) -> Self {
         Self {
+            common: Arc::new(SharedEventState {
+                misses_are_wanted: self.misses_are_wanted().into(),
+                ..SharedEventState::default()
+            }),
             keeps_all_events: true.into(),
+            most_waiting: Some(MOST_WAITING.min(most_bytes / EVENT_BYTES)),
             ..Self::default()
         }
     }
@@ -383,7 +393,7 @@ impl EventQueue {
 
     fn add_here(&self, origin: MessageOrigin, events: impl IntoIterator<Item = RegionEvent>) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() >= MOST_WAITING {
+        if waiting.len() >= self.most_waiting.unwrap_or(MOST_WAITING) {
             let gap = RegionEvent::Gap("they came faster than this node could deliver them");
             *waiting = vec![(MessageOrigin::Now, gap)];
         }

@@ -114,7 +114,7 @@ impl LongRun {
             )),
             Some(now) if now.writes => Err(CommandError::reply(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. It ends by itself after the \
-                 work that script-max-work-ms allows.",
+                 work that script-max-work-ms allows. So does any script across Regions.",
             )),
             Some(now) if now.function.is_some() != function => Err(busy(now)),
             Some(_) => {

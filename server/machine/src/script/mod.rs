@@ -13,7 +13,7 @@ pub(crate) mod long_run;
 pub(crate) mod meter;
 pub(crate) mod runnable;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base::acl::databases::DbCount;
 use base::notify::pubsub::Space;
@@ -55,6 +55,9 @@ const RUN_AGAIN_UP_TO_ONE_IN: u64 = 10;
 
 /// The fuel of a read on a thread that serves other clients: tens of milliseconds. An entry always allows at least as much.
 const QUICK_FUEL: u64 = 4 << 20;
+
+/// A script across Regions that misses a slot ends after this time, and runs again with all slots. So only one of its runs is long.
+const LONGEST_VOID_RUN: Duration = Duration::from_millis(100);
 
 /// The fuel of a script in an entry of this level, with this `script-max-work-ms`.
 pub fn most_fuel(level: Level, work_ms: u64) -> u64 {
@@ -557,7 +560,8 @@ struct Applying<'t, 'a> {
     args: &'t [&'t [u8]],
     function: Option<String>,
     around: &'t ApplyContext<'t>,
-    has_paused: bool,
+    /// When it turned out to be long.
+    first_pause: Option<Instant>,
     /// The entry's seed when the script diverged. Later commands go on with it.
     common_seed: Option<u64>,
     meter: FuelMeter,
@@ -604,6 +608,8 @@ impl Host for Applying<'_, '_> {
             {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
+            txn.dataset()
+                .note_script_reads(|| call.is_tracked().then(|| call.keys()));
             txn.select(db);
             Ok((Ran::Answered, self.meter.apply(call, txn, &around, out)?))
         });
@@ -615,12 +621,23 @@ impl Host for Applying<'_, '_> {
     }
 
     fn pause(&mut self) -> Result<(), Stop> {
-        if !self.has_paused {
-            self.has_paused = true;
-            let function = self.function.take();
-            self.around.long_run.writes(function, self.args);
+        let first_pause = self.first_pause.get_or_insert_with(|| {
+            self.around.long_run.writes(self.function.take(), self.args);
+            Instant::now()
+        });
+        // A private run is on one node only, so it may look at the clock. Its commands are slower than their fuel says.
+        let Some(missing) = self.txn.dataset().missing_slots() else {
+            return Ok(());
+        };
+        let elapsed = first_pause.elapsed();
+        if missing.is_any() && elapsed > LONGEST_VOID_RUN {
+            missing.needs_all();
+            return Err(Stop);
         }
-        Ok(())
+        match elapsed > Duration::from_millis(self.txn.limits().script_max_work_ms) {
+            true => Err(Stop),
+            false => Ok(()),
+        }
     }
 
     fn fuel_of_command(&mut self) -> u64 {
@@ -701,7 +718,7 @@ pub(crate) fn apply(
         args,
         function: found.name(),
         around,
-        has_paused: false,
+        first_pause: None,
         common_seed: None,
         meter: FuelMeter::default(),
         failed: None,
@@ -718,7 +735,7 @@ pub(crate) fn apply(
         called.end(outcome.ending, out.since(start));
         around.called.add(called, &around.users.log);
     }
-    if host.has_paused {
+    if host.first_pause.is_some() {
         around.long_run.has_written();
     }
     match host.common_seed {

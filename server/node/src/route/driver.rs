@@ -1,6 +1,7 @@
 //! The server's driver of a [`RequestSender`]: sockets, timers and replicas. It decides nothing.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +121,13 @@ impl Regions {
                     self.track_remote_reads(sender);
                     Event::Answer(answer)
                 }
-                Action::Done(answer) => return answer,
+                Action::Done(answer) => {
+                    if sender.batch().request.keeps_copies && sender.batch().request.crosses_regions
+                    {
+                        self.invalidate_undeclared_reads(&sender.batch().request, &answer);
+                    }
+                    return answer;
+                }
                 wait => Box::pin(self.delay(wait, sender)).await,
             };
         }
@@ -348,6 +355,32 @@ impl Regions {
         tokio::select! {
             () = over => true,
             _ = stop.wait_for(|stop| *stop != StopMode::No) => false,
+        }
+    }
+
+    /// A key that a cross-Region script has not declared may have changed before this node hears of the read. So the client keeps no copy.
+    #[cold]
+    fn invalidate_undeclared_reads(&self, request: &Request, answer: &RouteResult) {
+        let commands: Vec<_> = framing::iter(&request.commands).flatten().collect();
+        let scripts: Vec<_> = commands
+            .iter()
+            .filter_map(|args| Call::find(args))
+            .filter(|it| it.runs_script())
+            .collect();
+        if let Ok(response) = answer
+            && response.elsewhere.is_none()
+            && !scripts.is_empty()
+        {
+            let declared: BTreeSet<_> = scripts.iter().flat_map(|it| it.keys()).collect();
+            let read = response
+                .script_reads
+                .as_ref()
+                .map(|it| it.keys.iter().map(|key| &key[..]));
+            let undeclared =
+                read.map(|keys| Vec::from_iter(keys.filter(|key| !declared.contains(key))));
+            self.store
+                .tracking
+                .forget(request.client, undeclared.as_deref());
         }
     }
 

@@ -299,11 +299,13 @@ impl Dataset {
         self.eviction.recent_uses.as_ref()
     }
 
-    /// Notes the use of a key, in memory or not, for eviction from the disk.
+    /// Notes the use of a key, in memory or not, for eviction from the disk. A private data set notes it for the key's Region.
     #[inline]
     pub(crate) fn note_use(&self, db: PhysicalDb, at: Position) {
         if let Some(uses) = self.recent_uses() {
             uses.note(db, at);
+        } else if let Some(notes) = &self.private {
+            notes.note_use(db, at);
         }
     }
 

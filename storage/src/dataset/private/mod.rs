@@ -25,17 +25,25 @@ use parking_lot::{Mutex, RwLock};
 use self::held::HeldRecords;
 use self::source::{HeldSource, Missing, MissingSlots};
 use crate::dataset::checkpoint::write_set::Departures;
+use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::counts::SlotCounts;
 use crate::dataset::sharded::export::{Export, database_of};
 use crate::dataset::{Dataset, Digest, KeyEvent, slot_of, watch};
 use crate::engine::Reader;
-use crate::ids::{DB_COUNT, FIRST_REGION, LogIndex, RegionId, Slot};
+use crate::ids::{DB_COUNT, DbIndex, FIRST_REGION, LogIndex, RegionId, Slot};
+use crate::proto::command::ScriptReads;
 use crate::proto::remote::HeldQuery;
 use crate::proto::remote::held_query::Of;
 use crate::proto::shard::{ChangeEvent, ChangeSet, Empty, SlotRange};
 use crate::shard::{Shard, Slots};
 use crate::{Error, Result};
+
+/// Further uses of keys in one run do not count for eviction.
+const MOST_USES: usize = 16_384;
+
+/// The most keys that are listed as read.
+const MOST_READS: usize = 1024;
 
 /// A private data set, and what is needed to find its changes.
 pub struct PrivateDataset {
@@ -53,13 +61,54 @@ pub struct PrivateChanges {
     pub change_sets: BTreeMap<RegionId, ChangeSet>,
     /// The scripts that were run for the first time.
     pub scripts: Vec<Bytes>,
+    /// The lookups that found their key, and those that did not.
+    pub lookups: (u64, u64),
+}
+
+/// What a private data set notes beside its changes.
+pub(super) struct Notes {
+    missing: Arc<MissingSlots>,
+    /// See [`ChangeSet::used`].
+    used: Mutex<Vec<u64>>,
+    /// The keys that scripts have read. `None` if nobody asks, or they are too many.
+    read: Mutex<Option<BTreeSet<Bytes>>>,
+}
+
+impl Notes {
+    #[cold]
+    pub(super) fn note_use(&self, db: PhysicalDb, at: Position) {
+        let mut used = self.used.lock();
+        if used.len() < MOST_USES {
+            used.push(watch::encode_key(DbIndex(db.0), at));
+        }
+    }
 }
 
 impl Dataset {
     /// In a private data set: the notes of the slots that it misses.
     #[inline]
     pub fn missing_slots(&self) -> Option<&Arc<MissingSlots>> {
-        self.private.as_ref()
+        self.private.as_ref().map(|it| &it.missing)
+    }
+
+    /// In a private data set: notes keys that a script reads.
+    #[inline]
+    pub fn note_script_reads<'k, K: Iterator<Item = &'k [u8]>>(
+        &self,
+        keys: impl FnOnce() -> Option<K>,
+    ) {
+        if let Some(notes) = &self.private {
+            let mut read = notes.read.lock();
+            if let Some((read, keys)) = read.as_mut().zip(keys()) {
+                read.extend(keys.map(Bytes::copy_from_slice));
+            }
+            read.take_if(|it| it.len() > MOST_READS);
+        }
+    }
+
+    /// Counts the [`PrivateChanges::lookups`] of a committed run.
+    pub fn count_lookups(&self, (hits, misses): (u64, u64)) {
+        self.counters.add_lookups(hits, misses);
     }
 }
 
@@ -76,7 +125,11 @@ impl PrivateDataset {
             dataset
         };
         dataset.shard = Arc::new(Shard::new(FIRST_REGION));
-        dataset.private = Some(Arc::clone(&source.missing));
+        dataset.private = Some(Box::new(Notes {
+            missing: Arc::clone(&source.missing),
+            used: Mutex::default(),
+            read: Mutex::default(),
+        }));
         dataset.applied.applied_index = Self::FIRST_INDEX.get();
         dataset.recent.begin(Self::FIRST_INDEX);
         dataset.mapping = std::array::from_fn(|number| PhysicalDb(number as u8));
@@ -107,6 +160,18 @@ impl PrivateDataset {
     /// change users, functions or loaded scripts: no change set could hold that.
     pub fn dataset(&self) -> &Arc<RwLock<Dataset>> {
         &self.dataset
+    }
+
+    /// Sets whether the next reads of scripts are listed. Returns the list so far, if it is complete.
+    pub fn list_script_reads(&self, is_wanted: bool) -> Option<ScriptReads> {
+        let dataset = self.dataset.read();
+        let listed = std::mem::replace(
+            &mut *dataset.private.as_ref()?.read.lock(),
+            is_wanted.then(BTreeSet::new),
+        );
+        listed.map(|it| ScriptReads {
+            keys: Vec::from_iter(it),
+        })
     }
 
     /// A number that rises with each change of a record.
@@ -149,6 +214,15 @@ impl PrivateDataset {
                 .ok_or_else(|| Error::corrupt("change set", "a database has changed"))?;
             sets.of(Slot(at.slot))?.watched.push(*change);
         }
+        for key in dataset
+            .private
+            .iter()
+            .flat_map(|it| std::mem::take(&mut *it.used.lock()))
+        {
+            if let Some((_, at, _)) = watch::decode_change(key) {
+                sets.of(Slot(at.slot))?.used.push(key);
+            }
+        }
         for event in events {
             let set = sets.of(slot_of(&event.key))?;
             set.counted += u64::from(!matches!(
@@ -173,6 +247,7 @@ impl PrivateDataset {
         Ok(Some(PrivateChanges {
             change_sets,
             scripts: new.map(|(_, source)| source.clone()).collect(),
+            lookups: dataset.counters.hits_and_misses(),
         }))
     }
 }

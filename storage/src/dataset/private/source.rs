@@ -84,6 +84,11 @@ pub struct MissingSlots {
 }
 
 impl MissingSlots {
+    /// Whether the present transaction has used a slot that is not held.
+    pub fn is_any(&self) -> bool {
+        !self.noted.lock().is_empty()
+    }
+
     /// Notes that a command needs all slots. Returns whether they are held.
     pub fn needs_all(&self) -> bool {
         self.noted.lock().all |= !self.has_all;

@@ -11,6 +11,7 @@ use super::transfer::TransferDestination;
 use crate::Result;
 use crate::dataset::cold::loading::ChangedElements;
 use crate::dataset::format::record::ElementPlace;
+use crate::dataset::memory::access;
 use crate::dataset::sharded::export::{database_of, malformed};
 use crate::dataset::watch::changed::Changed;
 use crate::dataset::watch::{self, Happened};
@@ -60,12 +61,16 @@ impl Txn<'_> {
         for moved in &changes.keys {
             let to = self.destination(moved)?;
             let entry = self.dataset.database(to.db).find(to.at, to.key);
+            let frequency = entry.map(|it| it.access().frequency(self.now_ms));
             match entry
                 .and_then(|it| it.collected())
                 .filter(|_| moved.goes_on)
             {
                 Some((place, _)) => self.change_in_memory(to, place, moved)?,
                 None => self.write_moved(to, moved)?,
+            }
+            if let Some(entry) = self.dataset.database(to.db).find(to.at, to.key) {
+                entry.access().pretend(self.now_ms, None, frequency);
             }
             self.note_quiet_change(to.db, to.at);
             self.dataset.note_changed(|| Changed::Key(to.key.into()));
@@ -79,6 +84,27 @@ impl Txn<'_> {
             let (db, at, happened) =
                 watch::decode_change(*change).ok_or_else(|| malformed("no such change"))?;
             self.dataset.note_change(self.index, db, at, happened);
+        }
+        for (nth, (db, at, _)) in (0..).zip(
+            changes
+                .used
+                .iter()
+                .filter_map(|it| watch::decode_change(*it)),
+        ) {
+            let db = self.dataset.physical(db);
+            self.dataset.note_use(db, at);
+            // Rarely, this is another key with the same hash.
+            if let Some(entry) = self
+                .dataset
+                .database(db)
+                .slot(at.slot)
+                .and_then(|it| it.find(at.hash, |_| true))
+            {
+                entry.access().touch(
+                    self.now_ms,
+                    access::chance(at.hash.wrapping_add(nth), self.index),
+                );
+            }
         }
         for event in &changes.events {
             self.dataset.counters.expired_keys += u64::from(event.kind == "expired");

@@ -95,6 +95,11 @@ impl KeyChange {
     }
 }
 
+/// A key as written, in the form of [`decode_change`].
+pub(super) fn encode_key(db: DbIndex, at: Position) -> u64 {
+    KeyChange::new(db, at, Happened::Written).0
+}
+
 /// The change of one key. `None` for the change of a database.
 pub(super) fn decode_change(bits: u64) -> Option<(DbIndex, Position, Happened)> {
     let change = KeyChange(bits);

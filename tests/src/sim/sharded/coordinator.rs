@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use machine::Machine;
 use node::region::batch::response_of;
-use node::region::failure::{AGAIN, Failure};
+use node::region::failure::AGAIN;
 use node::route::RouteResult;
 use node::route::coordinator::{CoordinatorNode, read_held};
 use node::route::sender::{NodeView, Route};
@@ -80,16 +80,14 @@ impl CoordinatorNode for SimNode {
     }
 
     async fn propose(&self, mut request: Request) -> RouteResult {
-        let (store, is_commit) = (&self.0, matches!(step_of(&request), Some(Step::Commit(_))));
-        request.client = store.scene.tasks.time_ns();
-        let result = store
-            .propose(RegionId(request.region), request)
-            .await
-            .map_err(Failure::from);
-        match result {
-            Err(_) if is_commit && store.breaks(Sabotage::CommitWithoutEntry) => made_up_success(),
-            result => result,
+        let store = &self.0;
+        if store.breaks(Sabotage::CommitWithoutEntry)
+            && matches!(step_of(&request), Some(Step::Commit(_)))
+        {
+            return made_up_success();
         }
+        request.client = store.scene.tasks.time_ns();
+        Ok(store.propose(RegionId(request.region), request).await?)
     }
 
     async fn send(&self, mut request: Request) -> RouteResult {

@@ -93,13 +93,15 @@ fn a_watched_key_of_any_region_ends_a_transaction() {
 
 #[test]
 fn blocked_clients_get_each_element_once_and_in_the_order_of_their_keys() {
-    let cluster = three_regions(&[]);
+    let cluster = Cluster::start(&["--regions-per-node", "1"]);
     let mut pusher = cluster.nodes[0].client();
-    let mut workers: Vec<_> = cluster
-        .nodes
-        .iter()
-        .map(|node| block(node, "BLPOP a b c 0"))
-        .collect();
+    let mut workers = vec![block(&cluster.nodes[0], "BLPOP a b c 0")];
+    shard(&cluster.nodes, "ON");
+    workers.extend(
+        cluster.nodes[1..]
+            .iter()
+            .map(|node| block(node, "BLPOP a b c 0")),
+    );
     shard(&cluster.nodes, "MOVE 7365 3");
     expect(&mut pusher, &[("RPUSH c 1", "1"), ("RPUSH b 2 3", "2")]);
     let jobs = BTreeSet::from_iter(
@@ -165,6 +167,11 @@ fn events_messages_and_invalidations_come_once_although_a_script_runs_again() {
     }
     assert_eq!(hear(&mut cache), ["job:2"]);
     assert_eq!(say(&mut cache, "HGET job:2 state"), "new");
+    assert_eq!(
+        say(&mut cache, "EVAL return(redis.call('hlen','job:1')) 1 a"),
+        "1"
+    );
+    assert_eq!(hear(&mut cache), ["job:1"]);
     pipe(
         &mut writer,
         &["PUBLISH jobs end", "PUBLISH __keyevent@0__:hset end"],
@@ -177,22 +184,49 @@ fn events_messages_and_invalidations_come_once_although_a_script_runs_again() {
     }
     let counts = ["transactions", "batches", "runs"]
         .map(|it| sum_of(&cluster, &format!("cross_region_{it}")));
-    assert_eq!(counts, [2, 2, 4]);
+    assert_eq!(counts, [3, 3, 6]);
     let status = say(&mut writer, "RAFT.SHARD STATUS");
     assert!(
-        status.contains("2 requests have crossed Regions") && status.contains(" a (2)"),
+        status.contains("3 requests have crossed Regions") && status.contains(" a (3)"),
         "{status}"
     );
+}
+
+#[test]
+fn reads_and_writes_across_regions_count_as_uses_and_lookups() {
+    let cluster = three_regions(&[
+        "--maxmemory-policy",
+        "allkeys-lfu",
+        "--lfu-log-factor",
+        "0",
+        "--lfu-decay-time",
+        "0",
+        "--follower-reads",
+        "no",
+    ]);
+    let client = &mut cluster.nodes[0].client();
+    expect(client, &[("MSET a 1 b 1", "OK")]);
+    let frequencies = |client: &mut Client| pipe(client, &["OBJECT FREQ a", "OBJECT FREQ b"]);
+    assert_eq!(frequencies(client), ["5", "5"]);
+    let lookups = || ["keyspace_hits", "keyspace_misses"].map(|it| sum_of(&cluster, it));
+    let [hits, misses] = lookups();
+    for _ in 0..3 {
+        pipe(client, &["MULTI", "GET a", "GET none", "INCR b", "EXEC"]);
+    }
+    assert_eq!(lookups(), [hits + 3, misses + 3]);
+    assert_eq!(frequencies(client), ["8", "8"]);
 }
 
 #[test]
 fn a_transaction_that_is_too_large_or_finds_no_memory_has_no_effect() {
     let cluster = three_regions(&["--command-max-memory", "3mb"]);
     let client = &mut cluster.nodes[1].client();
+    for _ in 0..20 {
+        client.text(&["APPEND", "a", &"x".repeat(100_000)]);
+    }
     expect(
         client,
         &[
-            ("SETRANGE a 2000000 x", "2000001"),
             ("MULTI", "OK"),
             ("INCR c", "QUEUED"),
             ("RENAME a b", "QUEUED"),
@@ -204,7 +238,7 @@ fn a_transaction_that_is_too_large_or_finds_no_memory_has_no_effect() {
         client,
         &[
             ("EXISTS b c", "0"),
-            ("STRLEN a", "2000001"),
+            ("STRLEN a", "2000000"),
             ("RENAME a {a}2", "OK"),
             ("SET b 1", "OK"),
         ],
@@ -230,6 +264,20 @@ fn a_transaction_that_is_too_large_or_finds_no_memory_has_no_effect() {
             ),
         ],
     );
+}
+
+#[test]
+fn an_endless_script_ends_after_one_long_run() {
+    let cluster = three_regions(&["--script-max-work-ms", "300"]);
+    let client = &mut cluster.nodes[1].client();
+    let ended = client.text(&[
+        "EVAL",
+        "for i = 1, 1e9 do redis.call('get', 'key' .. i) end",
+        "0",
+    ]);
+    assert!(ended.starts_with("ERR the script was ended"), "{ended}");
+    assert_eq!(sum_of(&cluster, "cross_region_runs"), 2);
+    assert_eq!(add_job(client), Some(1));
 }
 
 #[test]

@@ -245,6 +245,18 @@ impl Tracking {
         }
     }
 
+    /// Tells one client to forget these keys, or all. They were read where no change of them was watched.
+    pub fn forget(&self, client: u64, keys: Option<&[&[u8]]>) {
+        let state = &mut *self.state.lock();
+        if let Some(listener) = state
+            .listeners
+            .get_mut(&client)
+            .filter(|_| keys.is_none_or(|it| !it.is_empty()))
+        {
+            listener.notify(&mut Invalidation::of(keys), &state.output);
+        }
+    }
+
     /// Records that a client may cache these keys. Call it under the same lock as the read.
     pub fn has_read<'k>(&self, client: u64, keys: impl Iterator<Item = &'k [u8]>) {
         let state = &mut *self.state.lock();

@@ -99,6 +99,7 @@ pub(super) async fn run_all(coordinator: &Coordinator, node: &impl CoordinatorNo
             }
         };
         let mut batch = Batch::new(coordinator, node, (leadership, machine), id, members);
+        let began_ns = node.view().now_ns();
         let run = batch.hold_and_run().await;
         let is_committed = batch.commit(run).await;
         last = match is_committed && batch.floor < id {
@@ -106,6 +107,8 @@ pub(super) async fn run_all(coordinator: &Coordinator, node: &impl CoordinatorNo
             false => batch.end_generation().await,
         }
         .map(|id| (leadership, id));
+        let took = Duration::from_nanos(node.view().now_ns() - began_ns);
+        coordinator.gather(node, batch.clients, took).await;
     }
 }
 
@@ -182,6 +185,8 @@ struct Batch<'c, N> {
     /// The newest batch that a participant has released. It is above `id` only after RAFT.RECOVER.
     floor: u64,
     cache: Arc<PageCache>,
+    /// The members and the waiting requests, at the commit.
+    clients: usize,
 }
 
 impl<'c, N: CoordinatorNode> Batch<'c, N> {
@@ -205,6 +210,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             header: None,
             floor: 0,
             cache: Arc::default(),
+            clients: 0,
         }
     }
 
@@ -556,6 +562,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         };
         self.machine.finish_private_run(local);
         self.coordinator.count(&self.members);
+        self.clients = self.members.len() + self.coordinator.state.lock().waiting.len();
         for (member, outcome) in self.members.drain(..).zip(outcomes) {
             member.answer(Ok(RaftCmdResponse {
                 events_index,

@@ -61,6 +61,10 @@ const COUNTED_KEYS: usize = 16;
 /// How long a participant may take to grant a hold, at least. The other participants hold their slots meanwhile.
 const PATIENCE: Duration = Duration::from_millis(100);
 
+/// The longest wait for the clients of a batch to send again, and the number of requests that end it in any case.
+const LONGEST_GATHERING: Duration = Duration::from_millis(4);
+const ENOUGH_MEMBERS: usize = 256;
+
 /// A node's part as the coordinator's leader. It is idle on all other nodes.
 #[derive(Default)]
 pub struct Coordinator {
@@ -151,6 +155,20 @@ impl Coordinator {
                 return members;
             }
             self.has_requests.notified().await;
+        }
+    }
+
+    /// Waits a moment until `expected` requests wait. Otherwise busy clients form two groups that take turns, and each pays for all rounds.
+    async fn gather(&self, node: &impl CoordinatorNode, expected: usize, last_batch: Duration) {
+        let gathered = async {
+            while self.state.lock().waiting.len() < expected.min(ENOUGH_MEMBERS) {
+                self.has_requests.notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = gathered => {}
+            () = node.sleep(LONGEST_GATHERING.min(last_batch / 3)) => {}
         }
     }
 

@@ -111,6 +111,8 @@ pub struct InfoFacts {
     pub commands: Vec<CommandCounters>,
     /// Error codes and how often each was returned.
     pub errors: Vec<(String, u64)>,
+    /// The keys that this node's cross-Region transactions have used most in the last minute, and how often.
+    pub crossing_keys: Vec<(Vec<u8>, u64)>,
     /// Databases that have keys, counted as DBSIZE does.
     pub databases: Vec<DatabaseFacts>,
 }

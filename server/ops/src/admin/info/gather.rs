@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use base::insight::process;
+use base::insight::{Measure, process};
 use base::notify::pubsub::Space;
 use commands::script::{Kept, lua_bytes};
 use node::health::findings;
@@ -102,6 +102,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
         store_id: shared.store.id,
         commands,
         errors: errors(shared),
+        crossing_keys: crossing_keys(shared),
         databases: databases(&sum(regions.iter().filter(is_counted))),
         sharding: Sharding::of(&shard),
         region_count: 1 + shard.map().regions.len(),
@@ -261,4 +262,13 @@ fn databases(data: &DatasetStats) -> Vec<DatabaseFacts> {
         avg_ttl_ms: data.avg_ttl_ms[db],
     };
     used.map(facts).collect()
+}
+
+fn crossing_keys(shared: &Shared) -> Vec<(Vec<u8>, u64)> {
+    const NAMED_KEYS: usize = 5;
+    let hot = shared.regions.coordinator().hot_keys();
+    let keys = Measure::Requests
+        .heaviest(&hot.keys, NAMED_KEYS)
+        .into_iter();
+    keys.map(|it| (it.name.to_vec(), it.requests)).collect()
 }

@@ -355,6 +355,18 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     text.field("cross_region_batches", counters.cross_region_batches);
     text.field("cross_region_runs", counters.cross_region_runs);
     text.field("cross_region_waits", counters.cross_region_waits);
+    for (number, (key, requests)) in facts.crossing_keys.iter().enumerate() {
+        // Clients split a value at these signs.
+        let name = key
+            .escape_ascii()
+            .to_string()
+            .replace(',', r"\x2c")
+            .replace('=', r"\x3d");
+        text.field(
+            &format!("cross_region_key{number}"),
+            format!("name={name},requests={requests}"),
+        );
+    }
 }
 
 /// The CPU time of the process. There are no child processes to count.

@@ -123,6 +123,7 @@ fn facts() -> InfoFacts {
             latency: Default::default(),
         }],
         errors: vec![("ERR".into(), 3)],
+        crossing_keys: vec![(b"a,b=\xff".to_vec(), 4)],
         databases: vec![DatabaseFacts {
             index: 9,
             keys: 2,
@@ -188,6 +189,10 @@ fn the_default_sections() {
     );
     assert_eq!(field("Keyspace", "db9"), "keys=2,expires=1,avg_ttl=50");
     assert_eq!(field("Errorstats", "errorstat_ERR"), "count=3");
+    assert_eq!(
+        field("Stats", "cross_region_key0"),
+        r"name=a\x2cb\x3d\xff,requests=4"
+    );
     assert_eq!(field("Raft", "raft_role"), "leader");
     assert_eq!(field("Raft", "raft_commit_index"), "9");
     assert_eq!(
