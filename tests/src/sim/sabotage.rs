@@ -94,13 +94,13 @@ pub enum Sabotage {
     ReadHeldSlots,
     /// A hold does not check the watched keys.
     HoldWithoutWatch,
-    /// A batch counts as committed although its entry has failed.
+    /// A batch counts as committed without an entry.
     CommitWithoutEntry,
     /// A participant that has waited long ends its hold by itself.
     ReleaseAfterTimeout,
     /// A participant waits for ever.
     NeverAskCoordinator,
-    /// The coordinator forgets a change set whose release has failed.
+    /// The coordinator forgets a change set whose release takes long.
     ForgetUnreleased,
     /// Slot 0 moves without the coordinator's decisions.
     MoveWithoutDecisions,

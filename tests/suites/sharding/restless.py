@@ -30,7 +30,7 @@ def main():
             # Its tests count connections and commands, so the operator keeps away from it.
             cluster.nodes.remove(first)
             first.kill()
-            first.command += [*given.first, "--cluster-port", first.port + 10000, "--dir", given.work / "node-1"]
+            first.command += [*given.first, "--cluster-peers", "", "--cluster-port", first.port + 10000, "--dir", given.work / "node-1"]
             first.start()
         print("ready")
         try:
