@@ -70,16 +70,15 @@ class LeftOut:
 
     def __init__(self, library: str) -> None:
         lines = (HERE / f"{library}.left-out").read_text().splitlines()
-        if "SHARDED_NODES" in os.environ:
-            sharded = (HERE / "sharded.left-out").read_text().splitlines()
-            lines += [line.partition(": ")[2] for line in sharded if line.startswith(f"{library}: ")]
         self.reasons = dict(line.split(" -- ", 1) for line in lines if line and line[0] != "#")
+        sharded = (HERE / "sharded.left-out").read_text().splitlines() if "SHARDED_NODES" in os.environ else []
+        self.if_sharded = {line.split()[1] for line in sharded if line.startswith(f"{library}: ")}
 
     def reason(self, test: str) -> str:
         return self.reasons.get(without_parameters(test), "")
 
     def excuses(self, test: str) -> bool:
-        return bool(self.reason(test)) and not self.isolates(test)
+        return without_parameters(test) in self.if_sharded or (bool(self.reason(test)) and not self.isolates(test))
 
     def forbids(self, test: str) -> bool:
         return self.reason(test).startswith("not begun: ")
