@@ -268,7 +268,7 @@ impl CommitState {
     }
 
     /// Ends the generation, because the data goes on with a new log, whose terms begin again.
-    pub(crate) fn forget_term(&mut self) {
+    pub fn forget_term(&mut self) {
         self.term = 0;
     }
 }

@@ -90,10 +90,8 @@ impl Execution<'_, '_> {
         request: &Request,
         step: &CommitStep,
     ) -> storage::Result<()> {
-        let (term, mut changed) = (
-            Term(self.txn.dataset().apply_state().applied_term),
-            Vec::new(),
-        );
+        // The header has the entry's term also in a restore, which executes all entries in the first term.
+        let (term, mut changed) = (Term(self.header.term), Vec::new());
         let took_effect = match &step.step {
             None => false,
             Some(Step::Begin(floor)) => {
@@ -125,7 +123,6 @@ impl Execution<'_, '_> {
         };
         let header = RequestHeader {
             now_ms: self.txn.now_ms(),
-            term: term.get(),
             ..*self.header
         };
         StepResult {
@@ -165,5 +162,82 @@ impl Execution<'_, '_> {
             }
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::RwLock;
+    use storage::dataset::DatasetOptions;
+    use storage::engine::memory::MemoryEngine;
+    use storage::ids::{FIRST_REGION, LogIndex};
+    use storage::level;
+    use storage::proto::command::RaftCmdRequest;
+    use storage::proto::shard::BatchPart;
+
+    use super::*;
+
+    /// Executes a step that was proposed in `term`, as a restore does.
+    fn replay(machine: &Machine, term: u64, step: Step) -> StepResult {
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                term,
+                ..RequestHeader::default()
+            }),
+            raise_level: level::NEWEST.0,
+            requests: vec![Request {
+                commit_step: Some(Box::new(CommitStep { step: Some(step) })),
+                ..Request::default()
+            }],
+            ..RaftCmdRequest::default()
+        };
+        let dataset = &mut *machine.change();
+        let index = LogIndex(dataset.apply_state().applied_index).next();
+        let responses = machine
+            .apply(dataset, index, Term(1), &entry.encode_to_vec().into(), true)
+            .unwrap();
+        StepResult::decode(responses[0].replies.clone()).unwrap()
+    }
+
+    #[test]
+    fn a_batch_commits_only_in_the_term_that_has_begun_it() {
+        let dataset =
+            Dataset::open(FIRST_REGION, MemoryEngine::new(), DatasetOptions::default()).unwrap();
+        let machine = Machine::new(Arc::new(RwLock::new(dataset)));
+        let first = replay(&machine, 7, Step::Begin(0)).batch + 1;
+        let commits = |term, batch| {
+            replay(
+                &machine,
+                term,
+                Step::Commit(Commit {
+                    batch,
+                    ..Commit::default()
+                }),
+            )
+            .took_effect
+        };
+        assert_eq!(
+            [commits(8, first), commits(7, first), commits(7, first)],
+            [false, true, false]
+        );
+
+        let aborts = || {
+            replay(
+                &machine,
+                7,
+                Step::Abort(BatchPart {
+                    batch: first + 1,
+                    region: 2,
+                }),
+            )
+            .took_effect
+        };
+        assert!(!aborts(), "it may still commit");
+        {
+            let dataset = &mut *machine.change();
+            let index = LogIndex(dataset.apply_state().applied_index).next();
+            dataset.begin(index, Term(1), 0, 0).commits().forget_term();
+        }
+        assert!(aborts(), "the terms of a restored cluster begin anew");
     }
 }

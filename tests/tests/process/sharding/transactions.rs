@@ -219,7 +219,14 @@ fn reads_and_writes_across_regions_count_as_uses_and_lookups() {
 
 #[test]
 fn a_transaction_that_is_too_large_or_finds_no_memory_has_no_effect() {
-    let cluster = three_regions(&["--command-max-memory", "3mb"]);
+    let cluster = three_regions(&[
+        "--command-max-memory",
+        "3mb",
+        "--maxmemory-policy",
+        "volatile-lru",
+        "--maxmemory",
+        "64mb",
+    ]);
     let client = &mut cluster.nodes[1].client();
     for _ in 0..20 {
         client.text(&["APPEND", "a", &"x".repeat(100_000)]);

@@ -197,3 +197,51 @@ fn a_node_with_all_regions_goes_on_alone() {
         assert_eq!(cluster.client(joined).text(&["GET", key]), *key);
     }
 }
+
+#[test]
+fn a_region_that_is_lost_while_it_holds_slots_serves_them_after_its_recovery() {
+    let options = [
+        "--script-max-work-ms",
+        "3000",
+        "--election-hold-ms",
+        "30000",
+    ];
+    let mut cluster = Placed::start(5, &options);
+    let before = cluster.until_balanced();
+    let lost = [before[0].nodes[0], before[0].nodes[1]];
+    let asked = *cluster
+        .nodes
+        .keys()
+        .find(|id| !before[0].nodes.contains(id))
+        .expect("a node");
+    let (client, mut holder) = (&mut cluster.client(asked), cluster.client(asked));
+    let keys = fill(client, &before);
+    until_copied(&cluster, &before);
+    holder
+        .send(b"EVAL \"redis.call('dbsize') while true do end\" 0\r\n")
+        .expect("sent");
+    until("the script has all slots", || {
+        let runs = |node: &Server| node.client().info("stats", "cross_region_runs");
+        cluster
+            .nodes
+            .values()
+            .any(|it| runs(it) == "2")
+            .then_some(())
+    });
+    lost.iter().for_each(|id| cluster.node(*id).kill());
+    for region in before
+        .iter()
+        .filter(|it| lost.iter().all(|id| it.nodes.contains(id)))
+    {
+        assert!(recover(client, region)[0].contains("only in part"));
+    }
+    for key in &keys {
+        until("the slot is released", || {
+            (client.text(&["GET", key]) == *key).then_some(())
+        });
+    }
+    until("a transaction commits", || {
+        (client.text(&["RENAME", &keys[0], &keys[1]]) == "OK").then_some(())
+    });
+    assert_eq!(client.text(&["GET", &keys[1]]), keys[0]);
+}
