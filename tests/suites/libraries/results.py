@@ -8,6 +8,7 @@ on tinykv-server when nothing else runs.
 
 import json
 import os
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -78,7 +79,8 @@ class LeftOut:
         return self.reasons.get(without_parameters(test), "")
 
     def excuses(self, test: str) -> bool:
-        return without_parameters(test) in self.if_sharded or (bool(self.reason(test)) and not self.isolates(test))
+        is_named = any(fnmatchcase(without_parameters(test), pattern) for pattern in self.if_sharded)
+        return is_named or (bool(self.reason(test)) and not self.isolates(test))
 
     def forbids(self, test: str) -> bool:
         return self.reason(test).startswith("not begun: ")
