@@ -249,7 +249,7 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
         ),
         Effect::CrossesRegions => (
             "cross-Region",
-            "would work as transactions across Regions, which take two to four times as long, and share one core",
+            "would work as transactions across Regions, which take several times as long, and share one core",
             "If that is too slow, give keys that are used together one hash tag, as in {user1}:name and {user1}:mail.",
         ),
         Effect::Divided => (
