@@ -189,7 +189,9 @@ impl Connection {
             loop {
                 let mut chunk = Vec::with_capacity(64 << 10);
                 if source.read_buf(&mut chunk).await? == 0 {
-                    return Ok(());
+                    // As on a real network, what was sent before the end still arrives.
+                    drop(sender);
+                    return std::future::pending().await;
                 }
                 let rule = self.rule(from, to);
                 if rand::rng().random_ratio(rule.lost_permille.min(1000), 1000) {
