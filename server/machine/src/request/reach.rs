@@ -118,37 +118,44 @@ impl Reach {
 }
 
 /// The keys that a script may use in a sharded cluster.
-pub(crate) enum KeyScope {
-    /// Those of the slot of its declared keys.
-    Slot(Option<Slot>),
-    /// Any keys, in a cross-Region transaction.
-    Any(Arc<MissingSlots>),
+pub(crate) struct KeyScope {
+    /// The slot of its declared keys.
+    slot: Option<Slot>,
+    /// In a cross-Region transaction it may use other slots too.
+    across: Option<Arc<MissingSlots>>,
 }
 
 impl KeyScope {
     /// `None` without sharding: a script may then use any key.
     pub(crate) fn around(declared: &[&[u8]], dataset: &Dataset) -> Option<Self> {
-        let of_declared = || Self::Slot(declared.first().map(|key| slot_of(key)));
-        match dataset.missing_slots() {
-            None => dataset.shard().is_sharded().then(of_declared),
-            // Such a script has the same limit as in an entry, whatever its neighbours in a pipeline are.
-            Some(_) if have_one_hash_tag(declared.iter().copied()) => Some(of_declared()),
-            Some(missing) => Some(Self::Any(Arc::clone(missing))),
-        }
+        let across = dataset.missing_slots();
+        (across.is_some() || dataset.shard().is_sharded()).then(|| Self {
+            slot: declared.first().map(|key| slot_of(key)),
+            // With one hash tag, a script has the same limit as in an entry, whatever its neighbours in a pipeline are.
+            across: across
+                .filter(|_| !have_one_hash_tag(declared.iter().copied()))
+                .cloned(),
+        })
     }
 
     pub(crate) fn check(&self, call: Call<'_>) -> CommandResult {
         let reach = Reach::of(call);
-        let refusal = match (self, reach.atomic()) {
-            (_, Reach::Refused(text)) | (Self::Slot(_), Reach::Across(text)) => Some(text),
-            (Self::Slot(own), Reach::Slot(slot)) => (*own != Some(slot)).then_some(UNDECLARED),
-            // No client sees this error: the run is thrown away.
-            (Self::Any(missing), _) if matches!(reach, Reach::Everywhere(_)) => {
-                (!missing.needs_all()).then_some(NOT_ATOMIC)
-            }
-            _ => None,
+        let text = match reach.atomic() {
+            Reach::Refused(text) => return Err(CommandError::reply(text)),
+            Reach::Across(text) => text,
+            Reach::Slot(slot) if self.slot != Some(slot) => UNDECLARED,
+            _ => return Ok(()),
         };
-        refusal.map_or(Ok(()), |text| Err(CommandError::reply(text)))
+        let missing = self
+            .across
+            .as_ref()
+            .ok_or_else(|| CommandError::reply(text))?;
+        missing.note_straying();
+        // No client sees this error: the run is thrown away.
+        match matches!(reach, Reach::Everywhere(_)) && !missing.needs_all() {
+            true => Err(CommandError::reply(text)),
+            false => Ok(()),
+        }
     }
 }
 

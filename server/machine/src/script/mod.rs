@@ -745,7 +745,12 @@ pub(crate) fn apply(
     txn.select(db);
     match (outcome.ending, failed) {
         (_, Some(error)) => Err(CommandError::Storage(error)),
-        (Ending::UsedUp | Ending::Stopped, None) => Err(used_up(txn)),
+        (Ending::UsedUp | Ending::Stopped, None) => {
+            if let Some(missing) = txn.dataset().missing_slots() {
+                missing.note_used_up();
+            }
+            Err(used_up(txn))
+        }
         (Ending::Replied | Ending::Failed { .. }, None) => Ok(()),
     }
 }

@@ -47,6 +47,9 @@ impl Failure {
 const TOO_LARGE_TO_CROSS: &str = "ERR the transaction changes too much for one write across Regions, and was not executed. Give its keys \
     one hash tag, or raise command-max-memory";
 
+const NEED_NOT_CROSS: &str =
+    "ERR the command exceeds a limit of transactions across Regions, and was not executed";
+
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -76,6 +79,8 @@ pub enum Refusal {
     Held,
     /// A cross-Region transaction changes more than one write may.
     TooLargeToCross,
+    /// A cross-Region transaction exceeds a limit, but may run without the coordinator. Its node does that.
+    NeedNotCross,
     /// The other node gave this reason.
     Remote(String),
 }
@@ -86,6 +91,7 @@ impl Refusal {
         match reason.as_str() {
             TOO_LARGE_TO_LOAD => Self::TooLargeToLoad,
             TOO_LARGE_TO_CROSS => Self::TooLargeToCross,
+            NEED_NOT_CROSS => Self::NeedNotCross,
             HELD_TOO_LONG => Self::Held,
             _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
             _ => Self::Remote(reason),
@@ -96,11 +102,7 @@ impl Refusal {
     pub fn is_for_lack_of_room(&self) -> bool {
         matches!(
             self,
-            Self::OutOfMemory
-                | Self::AboveMaxdisk
-                | Self::DiskFull
-                | Self::TooLargeToLoad
-                | Self::TooLargeToCross
+            Self::OutOfMemory | Self::AboveMaxdisk | Self::DiskFull | Self::TooLargeToLoad
         )
     }
 }
@@ -231,6 +233,7 @@ pub fn text(failure: &Failure) -> String {
         Failure::Refused(Refusal::Busy) => "TRYAGAIN Too many commands are waiting; this one was not executed".to_owned(),
         Failure::Refused(Refusal::Held) => "TRYAGAIN A transaction across Regions holds a slot of the command for too long; it was not executed".to_owned(),
         Failure::Refused(Refusal::TooLargeToCross) => TOO_LARGE_TO_CROSS.to_owned(),
+        Failure::Refused(Refusal::NeedNotCross) => NEED_NOT_CROSS.to_owned(),
         Failure::Refused(Refusal::TooLargeToLoad) => budget::too_large_to_load().to_string(),
         Failure::Refused(Refusal::Remote(reason)) => format!("ERR the leader refused: {reason}"),
         Failure::Unknown => "UNCERTAIN the command may or may not have been executed: the leader was lost before it \

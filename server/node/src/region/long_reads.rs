@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use machine::{Call, framing};
 use storage::dataset::NotedUses;
 use storage::proto::command::Request;
+use transport::LinkRoom;
 
 use super::read::{self, ReadProof};
 use super::{CommandReader, OnDisk, Region};
@@ -25,6 +26,8 @@ pub(super) enum NoReply {
     NotLoaded,
     /// It has to run under the lock.
     NeedsLock,
+    /// Its link has no room for the reply.
+    NoRoom,
 }
 
 impl Region {
@@ -45,11 +48,16 @@ pub(super) async fn run(
     region: &Arc<Region>,
     request: &Request,
     proof: ReadProof,
+    room: Option<&LinkRoom>,
 ) -> Option<Result<Bytes, NoReply>> {
     if !fits_a_read_snapshot(request) {
         return Some(Err(NoReply::NeedsLock));
     }
     let turn = Arc::clone(&region.long_reads).acquire_owned().await;
+    // It must not wait for room with its turn: one slow link would stop the long reads of all clients.
+    if room.is_some_and(|it| !it.is_free()) {
+        return Some(Err(NoReply::NoRoom));
+    }
     let (region, request) = (Arc::clone(region), request.clone());
     let ran = tokio::task::spawn_blocking(move || {
         // The read goes on when its client is gone.

@@ -21,6 +21,7 @@ use storage::dataset::{Dataset, UnreadKey, WARM_KEYS};
 use storage::ids::LogIndex;
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use tokio::time::timeout;
+use transport::LinkRoom;
 
 use super::batch::{CommandBatch, ENOUGH_REPLY_BYTES};
 use super::long_reads::{self, NoReply};
@@ -65,21 +66,25 @@ impl Region {
         Ok(read())
     }
 
-    /// Answers a batch of reads, linearizably.
-    pub async fn read(self: &Arc<Self>, batch: &CommandBatch) -> Result<Bytes> {
+    /// Answers a batch of reads, linearizably. Those of another node run only while its link has `room` for replies.
+    pub async fn read(
+        self: &Arc<Self>,
+        batch: &CommandBatch,
+        room: Option<&LinkRoom>,
+    ) -> Result<Bytes> {
         let (request, may_be_older) = (&batch.request, batch.properties.is_of_one_key);
         if batch.properties.counts_keys {
             self.until_counts_are_exact().await;
         }
         if let Some(replies) = self
-            .read_memory(request, may_be_older, ReadProof::Lease)
+            .read_memory(request, may_be_older, ReadProof::Lease, room)
             .await
         {
             return replies;
         }
         self.barrier().await?;
         let replies = self
-            .read_memory(request, may_be_older, ReadProof::Given)
+            .read_memory(request, may_be_older, ReadProof::Given, room)
             .await;
         replies.unwrap_or(Ok(Bytes::new()))
     }
@@ -129,7 +134,9 @@ impl Region {
             if !freshness::within(self, bound).await {
                 break;
             }
-            let replies = self.read_memory(request, false, ReadProof::Given).await;
+            let replies = self
+                .read_memory(request, false, ReadProof::Given, None)
+                .await;
             // The memory may have grown too old during the read.
             if self.freshness.is_within(bound) {
                 return replies;
@@ -150,6 +157,7 @@ impl Region {
         request: &Request,
         may_be_older: bool,
         proof: ReadProof,
+        room: Option<&LinkRoom>,
     ) -> Option<Result<Bytes>> {
         if request.region != 0
             && let Some(batch) = self.with_proof(proof, || self.machine.blocker_of(request))?
@@ -162,6 +170,10 @@ impl Region {
         }
         let (mut loads, mut may_defer) = (ReadLoads::default(), true);
         loop {
+            // This is the last wait. Otherwise all reads that wait together would find the same room.
+            if let Some(room) = room {
+                room.until_free().await;
+            }
             let on_disk = loads.on_disk(may_be_older);
             let reader = || self.deferring(request, on_disk, may_defer && on_disk.refuse);
             let read = || run(|| Some(self.memory()), request, reader(), BytesMut::new());
@@ -170,10 +182,11 @@ impl Region {
                 Err(DeferredRead::Elsewhere) => return Some(Err(Error::Elsewhere)),
                 Err(DeferredRead::Needs(key)) => loads.load(self, &key).await,
                 Err(DeferredRead::TakesLong) => {
-                    match Box::pin(long_reads::run(self, request, proof)).await? {
+                    match Box::pin(long_reads::run(self, request, proof, room)).await? {
                         Ok(replies) => return Some(Ok(replies)),
                         Err(NoReply::NeedsLock) => may_defer = false,
                         Err(NoReply::NotLoaded) => loads.count_try(),
+                        Err(NoReply::NoRoom) => {}
                     }
                 }
             }

@@ -13,14 +13,23 @@ use machine::{Call, LongReadPolicy, Ran};
 use raftstore::{Error, Result};
 use resp::Writer;
 use storage::proto::command::Request;
+use transport::LinkRoom;
 
 use super::batch::first_command;
 use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
 impl Region {
-    /// Answers the one script of a request, linearizably. `None` if it has something to write.
-    pub async fn read_script(self: &Arc<Self>, request: &Request) -> Result<Option<Bytes>> {
+    /// Answers the one script of a request, linearizably. `None` if it has something to write. See [`Self::read`] for `room`.
+    pub async fn read_script(
+        self: &Arc<Self>,
+        request: &Request,
+        room: Option<&LinkRoom>,
+    ) -> Result<Option<Bytes>> {
+        if let Some(room) = room {
+            room.until_free().await;
+        }
+        self.until_not_held(request).await?;
         match self.linearizably(|| run(self, request, None)).await? {
             (Ran::Answered, replies) => Ok(Some(replies)),
             (Ran::TakesLong, _) => self.read_long_script(request).await,
@@ -32,6 +41,7 @@ impl Region {
     /// Like [`Self::read_script`], for a script that is known to take long.
     pub async fn read_long_script(self: &Arc<Self>, request: &Request) -> Result<Option<Bytes>> {
         self.barrier().await?;
+        self.until_not_held(request).await?;
         let (region, request) = (Arc::clone(self), request.clone());
         let ran = tokio::task::spawn_blocking(move || {
             run(&region, &request, Some(long_read_policy(&region)))
@@ -39,6 +49,14 @@ impl Region {
         // An error means that the runtime is about to stop.
         let (ran, replies) = ran.await.map_err(|_| Error::Stopped)?;
         Ok((ran == Ran::Answered).then_some(replies))
+    }
+
+    /// Waits for the hold that a script meets. Otherwise it would run in an entry, where it has a limit of work.
+    async fn until_not_held(&self, request: &Request) -> Result<()> {
+        match self.machine.blocker_of(request) {
+            Some(batch) => Box::pin(self.until_released(batch)).await,
+            None => Ok(()),
+        }
     }
 }
 

@@ -186,7 +186,7 @@ impl Region {
     ) -> Result<RaftCmdResponse, Error> {
         batch.request.waiting = None;
         if batch.reads_only() {
-            return self.read(&batch).await.map(response_of);
+            return self.read(&batch, None).await.map(response_of);
         }
         let proposal = |callback| Proposal::new(header, batch.request, callback);
         let submit = |callback| self.submit(batch.properties, proposal(callback));

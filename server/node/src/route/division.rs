@@ -6,7 +6,8 @@
 //! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of
 //! one slot are always in one part, so none overtakes another.
 //!
-//! Cross-Region transactions are a fan-out with one part, for the [coordinator](super::coordinator).
+//! Cross-Region transactions are a fan-out with one part, for the [coordinator](super::coordinator). One that exceeds its limits, and
+//! need not cross, runs again in the Regions of its declared keys.
 //!
 //! A divided read never shows half of such a transaction. That needs a transaction that commits while the read is under way. So each part
 //! names the newest batch that was decided before, and its Region reports if a later one has changed its slots. The read is then repeated.
@@ -59,6 +60,8 @@ pub struct RegionBatch {
     pub batch: CommandBatch,
     /// The items of the fan-out that this part holds.
     pub items: Items,
+    /// It is a command that has exceeded a limit of the coordinator.
+    pub has_exceeded: bool,
 }
 
 /// Positions among the items of a fan-out.
@@ -89,6 +92,8 @@ pub struct BatchSplit {
     is_ordered: bool,
     /// A leader has refused several transactions together, perhaps because of only one.
     is_one_by_one: bool,
+    /// The command that has exceeded a limit of the coordinator. It is a fan-out of its own.
+    exceeding: Option<usize>,
     /// A Region has refused the slots of a part since the last call of [`Self::next`].
     was_refused: bool,
     /// The `known_batch` of the current fan-out; 0 if it has no divided read.
@@ -124,6 +129,7 @@ impl BatchSplit {
             items: Vec::new(),
             is_ordered,
             is_one_by_one: false,
+            exceeding: None,
             was_refused: false,
             known_batch: 0,
             newer_batch: 0,
@@ -223,6 +229,10 @@ impl BatchSplit {
             Err(Failure::Refused(refusal)) if are_transactions && refusal.is_for_lack_of_room() => {
                 self.is_one_by_one = true;
             }
+            Err(Failure::Refused(Refusal::NeedNotCross)) => match items[..] {
+                [item] => self.run_as_declared(self.items[item].command),
+                _ => self.is_one_by_one = true,
+            },
             Err(failure) => {
                 let error = self.error(&failure);
                 items
@@ -235,6 +245,17 @@ impl BatchSplit {
                 self.distribute_replies(items, response.replies);
             }
         }
+    }
+
+    /// Ends the fan-out before a command that the coordinator has given back. No later command has been sent.
+    fn run_as_declared(&mut self, command: usize) {
+        self.routed_commands[command].reach = routed_command::declared_reach(
+            self.commands(command),
+            self.request.transaction.as_deref(),
+        );
+        self.exceeding = Some(command);
+        self.fan_out.end = command;
+        self.items.retain(|item| item.command < command);
     }
 
     /// Answers the refused commands of the fan-out with an error, because their slots were not found in time.
@@ -262,13 +283,15 @@ impl BatchSplit {
 
     fn begin_fan_out(&mut self, node: &impl NodeView) {
         let (start, may_cross) = (self.fan_out.end, node.may_cross_regions());
-        self.fan_out = start
-            ..start
-                + routed_command::fan_out_len(
-                    &self.routed_commands[start..],
-                    self.is_ordered,
-                    may_cross,
-                );
+        let len = match self.exceeding == Some(start) {
+            true => 1,
+            false => routed_command::fan_out_len(
+                &self.routed_commands[start..],
+                self.is_ordered,
+                may_cross,
+            ),
+        };
+        self.fan_out = start..start + len;
         if self.known_batch > 0 {
             self.torn_tries = 0;
         }
@@ -356,6 +379,7 @@ impl BatchSplit {
             region,
             batch,
             items,
+            has_exceeded: self.exceeding == Some(self.fan_out.start),
         }
     }
 

@@ -403,7 +403,7 @@ impl Regions {
 async fn run_here(sender: &Sender<'_>) -> RouteResult {
     let (region, batch) = (replica_of(sender), sender.batch());
     Ok(match batch.reads_only() {
-        true => region.response_to_reads(&batch.request, region.read(batch).await?),
+        true => region.response_to_reads(&batch.request, region.read(batch, None).await?),
         false => region.write(batch).await?,
     })
 }

@@ -119,6 +119,23 @@ pub(super) fn only(batch: &CommandBatch, node: &impl NodeView) -> Option<RoutedC
     })
 }
 
+/// The reach of a request's one command or transaction, if its scripts keep to the slot of their declared keys.
+pub(super) fn declared_reach(commands: &[u8], transaction: Option<&Transaction>) -> Reach {
+    let of_commands = framing::iter(commands).map(|args| {
+        let args = args.unwrap_or_else(unreadable);
+        Reach::of(Call::of(&args).unwrap_or_else(unreadable))
+    });
+    let watched = transaction
+        .into_iter()
+        .flat_map(watches)
+        .flat_map(|it| &it.watched);
+    of_commands
+        .chain(watched.map(|it| Reach::Slot(slot_of(&it.key))))
+        .chain(transaction.map(|_| Reach::Anywhere))
+        .reduce(Reach::with)
+        .unwrap_or(Reach::Anywhere)
+}
+
 /// The watches of a transaction, one for each Region.
 pub(super) fn watches(transaction: &Transaction) -> impl Iterator<Item = &Transaction> {
     std::iter::once(transaction).chain(&transaction.further_watches)

@@ -99,8 +99,7 @@ impl Regions {
         } else if may_only_read && region.has_lease() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
-                room.until_free().await;
-                match region.read_script(&batch.request).await {
+                match region.read_script(&batch.request, Some(&room)).await {
                     Ok(None) => submit(&region, batch, arrived_ns, reply),
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
                     Err(error) => reply(Err(to_forward_error(error))),
@@ -119,8 +118,10 @@ impl Regions {
         } else {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
-                room.until_free().await;
-                let replies = region.read(&batch).await.map_err(to_forward_error);
+                let replies = region
+                    .read(&batch, Some(&room))
+                    .await
+                    .map_err(to_forward_error);
                 reply(replies.map(|replies| region.response_to_reads(&batch.request, replies)));
             });
         }

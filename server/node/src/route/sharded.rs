@@ -18,7 +18,7 @@ use super::driver::may_publish;
 use super::sender::{self, Destination, NodeView, SlotRetry};
 use super::{Regions, RouteResult, Target, catalog, routed_command};
 use crate::region::Region;
-use crate::region::batch::CommandBatch;
+use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{Failure, Refusal};
 
 /// A list with one item for each Region of a pipeline.
@@ -106,7 +106,7 @@ impl Regions {
             if self.is_sharded() {
                 self.bring_scripts(target, &batch.request).await?;
             }
-            Ok(region.read_script(&batch.request).await?)
+            Ok(region.read_script(&batch.request, None).await?)
         };
         self.read_in_owner(batch, read).await.ok()?
     }
@@ -234,7 +234,12 @@ impl Regions {
                         self.write_parts_at_once(&mut division, parts, regions)
                             .await;
                     } else {
-                        let run = parts.iter().map(|part| self.run_part(&part.batch, reads));
+                        let run = parts.iter().map(async |part| {
+                            match self.read_exceeding_script(part).await {
+                                Some(replies) => Ok(response_of(replies)),
+                                None => self.run_part(&part.batch, reads).await,
+                            }
+                        });
                         for (part, answer) in parts.iter().zip(join_all(run).await) {
                             division.answer(&part.items, answer);
                         }
@@ -255,6 +260,18 @@ impl Regions {
                 Err(failure) => division.give_up(&failure),
             }
         }
+    }
+
+    /// Tries a script that took too long for the coordinator as a long read, which has no limit. A remote Region's leader does that itself.
+    async fn read_exceeding_script(&self, part: &RegionBatch) -> Option<Bytes> {
+        if !part.has_exceeded || !part.batch.is_one_script() {
+            return None;
+        }
+        let (target, request) = (self.target(part.region)?, &part.batch.request);
+        Box::pin(self.bring_scripts(&target, request)).await.ok()?;
+        Box::pin(target.replica()?.read_long_script(request))
+            .await
+            .ok()?
     }
 
     /// The Region of each part, if all of them [take theirs at once](Region::can_write_at_once).

@@ -58,7 +58,7 @@ impl PageCache {
     }
 }
 
-/// What a transaction has used without a hold. Its run does not count then.
+/// What a transaction has used without a hold, and how its scripts have behaved. Its run counts only if nothing is missing.
 #[derive(Debug, Default)]
 pub struct Missing {
     /// Keys, with their databases.
@@ -67,6 +67,10 @@ pub struct Missing {
     pub slots: Vec<Slot>,
     /// It needs all slots.
     pub all: bool,
+    /// A script has used a key outside the slot of its declared keys, held or not.
+    pub has_strayed: bool,
+    /// A script has reached its limit of work or time.
+    pub is_used_up: bool,
 }
 
 impl Missing {
@@ -93,6 +97,16 @@ impl MissingSlots {
     pub fn needs_all(&self) -> bool {
         self.noted.lock().all |= !self.has_all;
         self.has_all
+    }
+
+    /// Notes [`Missing::has_strayed`].
+    pub fn note_straying(&self) {
+        self.noted.lock().has_strayed = true;
+    }
+
+    /// Notes [`Missing::is_used_up`].
+    pub fn note_used_up(&self) {
+        self.noted.lock().is_used_up = true;
     }
 }
 

@@ -288,6 +288,36 @@ fn an_endless_script_ends_after_one_long_run() {
 }
 
 #[test]
+fn a_script_that_keeps_to_one_slot_does_not_fail_at_the_limits_of_crossing() {
+    let cluster = three_regions(&["--script-max-work-ms", "100", "--command-max-memory", "3mb"]);
+    let value = "x".repeat(600_000);
+    for (node, key) in cluster.nodes.iter().zip(["a", "b", "c"]) {
+        let client = &mut node.client();
+        // The text of these scripts does not tell which key they use.
+        let write = "redis.call('set', KEYS[1] .. '', ARGV[1]) return redis.call('append', KEYS[1], ARGV[1])";
+        assert_eq!(client.text(&["EVAL", write, "1", key, &value]), "1200000");
+        let read = "for i = 1, 3e7 do end return redis.call('strlen', KEYS[1] .. '')";
+        let runs = sum_of(&cluster, "cross_region_runs");
+        assert_eq!(client.text(&["EVAL", read, "1", key]), "1200000");
+        assert_eq!(sum_of(&cluster, "cross_region_runs"), runs + 1);
+
+        let strays = "return redis.call('rename', KEYS[1], 'other')";
+        let refusal = client.text(&["EVAL", strays, "1", key]);
+        assert!(refusal.contains("hash tag"), "{refusal}");
+    }
+    let client = &mut cluster.nodes[0].client();
+    let write = "EVAL return(redis.call('append',KEYS[1]..'','y')) 1";
+    let lines = [
+        format!("{write} small"),
+        format!("{write} a"),
+        "STRLEN a".to_owned(),
+        format!("{write} small"),
+    ];
+    let replies = pipe(client, &lines);
+    assert_eq!(replies, ["1", "1200001", "1200001", "2"]);
+}
+
+#[test]
 fn jobs_are_whole_after_each_node_is_killed_and_in_every_restore() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());

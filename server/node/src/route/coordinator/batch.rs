@@ -231,10 +231,23 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 }
             };
             self.keep_first(outcomes.len());
+            let first_missing = outcomes.iter().position(|it| !it.missing.is_empty());
+            let is_too_large = effects.is_none() && outcomes.len() == 1;
+            // A program that needs only one slot at a time must not fail at a limit that an entry does not have.
+            let need_not_cross = self.members.iter().zip(&outcomes).position(
+                |(member, PrivateOutcome { missing, .. })| {
+                    (is_too_large || missing.is_used_up) && member.need_not_cross(missing)
+                },
+            );
+            if let Some(at) = need_not_cross.filter(|_| first_missing.is_none()) {
+                self.members
+                    .remove(at)
+                    .answer(Err(Failure::Refused(Refusal::NeedNotCross)));
+                continue;
+            }
             if let Some(effects) = effects {
                 return Some(Run { outcomes, effects });
             }
-            let first_missing = outcomes.iter().position(|it| !it.missing.is_empty());
             for (member, outcome) in self.members.iter_mut().zip(outcomes) {
                 member.learn(outcome.missing);
             }

@@ -93,6 +93,17 @@ impl Member {
         }
     }
 
+    /// Whether its node can run it without the coordinator, or can send its transactions one by one.
+    pub(super) fn need_not_cross(&self, missing: &Missing) -> bool {
+        let declared = || {
+            routed_command::declared_reach(
+                &self.request.commands,
+                self.request.transaction.as_deref(),
+            )
+        };
+        self.transactions() > 1 || !(missing.has_strayed || matches!(declared(), Reach::Across(_)))
+    }
+
     pub(super) fn answer(self, result: RouteResult) {
         self.callback.into_inner()(result);
     }
