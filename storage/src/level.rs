@@ -174,6 +174,9 @@ pub const FOLLOWER_READS: Level = Level(15);
 /// From here on entries hold the steps that commit a cross-Region transaction, and checkpoints hold their state.
 pub const CROSS_REGION: Level = Level(15);
 
+/// From here on a database may have search indexes.
+pub const SEARCH: Level = Level(15);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

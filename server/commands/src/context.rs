@@ -61,6 +61,12 @@ impl<'a> ReadContext<'a> {
         defers
     }
 
+    /// Like [`Self::defers`], for a command that has found out by itself that it takes long.
+    pub fn defer(&self) -> bool {
+        self.is_deferred.set(self.may_defer);
+        self.may_defer
+    }
+
     /// Like [`Self::defers`], for an unknown number of elements. Counts `elements` only if `most` of them would take long.
     pub fn defers_counting<I: Iterator>(
         &self,

@@ -42,6 +42,7 @@ pub mod json;
 pub mod key;
 pub mod list;
 pub mod script;
+pub mod search;
 pub mod set;
 pub mod sort;
 pub mod stream;
@@ -63,6 +64,7 @@ pub static FAMILIES: &[&[DataCommand]] = &[
     geo::COMMANDS,
     json::COMMANDS,
     bloom::COMMANDS,
+    search::COMMANDS,
     key::COMMANDS,
     sort::COMMANDS,
     script::COMMANDS,

@@ -119,6 +119,8 @@ pub enum Group {
     Json,
     /// Bloom filters.
     Bloom,
+    /// Search indexes.
+    Search,
     /// Keys of any type.
     Generic,
     /// The connection.
@@ -148,7 +150,7 @@ impl Group {
             Self::Geo => "geo",
             Self::Bitmap => "bitmap",
             Self::HyperLogLog => "hyperloglog",
-            Self::Json | Self::Bloom => "module",
+            Self::Json | Self::Bloom | Self::Search => "module",
             Self::Generic => "generic",
             Self::Connection => "connection",
             Self::Server => "server",
@@ -164,6 +166,7 @@ impl Group {
         match self {
             Self::Json => Some("ReJSON"),
             Self::Bloom => Some("bf"),
+            Self::Search => Some("search"),
             _ => None,
         }
     }
@@ -228,6 +231,7 @@ impl<H: Copy> Command<H> {
     /// A new row. A module's command gets the module's flag and level.
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: H) -> Self {
         let (flags, level) = match group.module() {
+            Some(_) if matches!(group, Group::Search) => (Flags::MODULE, level::SEARCH),
             Some(_) => (Flags::MODULE, level::MODULES),
             None => (Flags::NONE, level::FIRST),
         };

@@ -9,7 +9,7 @@ pub enum Spread {
     Divided(Join),
     /// All slots.
     Everywhere(Cover),
-    /// It changes scripts or functions, which every Region has.
+    /// It changes scripts, functions or the definitions of indexes, which every Region has.
     Catalog,
     /// All slots atomically, which a sharded cluster cannot provide.
     Impossible,
@@ -49,4 +49,6 @@ pub enum Cover {
     Random,
     /// FLUSHDB and FLUSHALL.
     Flush,
+    /// A command that reads a search index.
+    Search,
 }

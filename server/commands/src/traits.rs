@@ -371,7 +371,7 @@ impl DataCommand {
             Group::Bitmap | Group::Bloom => self.traits.selection.is_none(),
             // MEMORY USAGE.
             Group::Server => self.traits.is_local,
-            Group::String | Group::HyperLogLog | Group::Scripting => false,
+            Group::String | Group::HyperLogLog | Group::Scripting | Group::Search => false,
             Group::Connection | Group::Cluster | Group::Transactions | Group::PubSub => false,
         };
         by_group && !self.traits.ignores_values

@@ -12,7 +12,7 @@ use commands::budget;
 use commands::context::{ReadContext, WriteContext};
 use commands::effects::{Effects, Write};
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{DataCommand, DataHandler, Flags};
+use commands::spec::{DataCommand, DataHandler, Flags, Group};
 use commands::table::{Lookup, data_commands};
 use commands::unchanged::{Probe, Unchanged};
 use resp::Writer;
@@ -165,6 +165,12 @@ impl<'a> Call<'a> {
         matches!(self.command.handler, DataHandler::Program(_))
     }
 
+    /// Whether it is a command about search indexes.
+    #[inline]
+    pub fn is_search(&self) -> bool {
+        self.command.spec.group == Group::Search
+    }
+
     /// Whether [`Self::read`] may be enough: the command reads, or may turn out to change nothing.
     #[inline]
     pub fn may_only_read(&self) -> bool {
@@ -190,6 +196,13 @@ impl<'a> Call<'a> {
             && let Some(needs) = self.command.needs(self.args, &Limits::default())
         {
             view.focus(needs, seed);
+        }
+        if self.is_search()
+            && let Err(error) = effects
+                .caller
+                .check_index(view.dataset(), view.db(), self.args)
+        {
+            return answer(out, |_| Err(error)).map(|()| Ran::Answered);
         }
         let mut context = ReadContext::new(view, seed, skew);
         context.in_script = effects.in_script;
@@ -316,6 +329,11 @@ impl<'a> Call<'a> {
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         let mut cursor = self.cursor();
+        if self.is_search()
+            && let Err(error) = self.prepare_search(txn, around)
+        {
+            return answer(out, |_| Err(error));
+        }
         let is_read_only = txn.dataset().primary().is_some() && !around.is_of_primary;
         let handler = match self.command.handler {
             _ if is_read_only && self.command.spec.flags.has(Flags::WRITE) => {
@@ -392,6 +410,20 @@ impl<'a> Call<'a> {
             DataHandler::Either { .. } | DataHandler::Container => {
                 answer(out, |_| Err(CommandError::SYNTAX))
             }
+        }
+    }
+
+    /// Lets a search see the entry's earlier writes, and checks its user.
+    #[cold]
+    fn prepare_search(&self, txn: &mut Txn<'_>, around: &ApplyContext<'_>) -> CommandResult {
+        txn.settle_indexes();
+        match around.is_of_primary {
+            true => Ok(()),
+            false => Caller::new(
+                around.users,
+                &around.applied_users.load().of_request(around.user),
+            )
+            .check_index(txn.dataset(), txn.db(), self.args),
         }
     }
 

@@ -149,6 +149,7 @@ impl Machine {
         if let Some(effects) = effects {
             self.backlog.append(index, effects.into_inner().finish());
         }
+        self.note_indexes(dataset);
         if let Some(check) = entry.state_check {
             dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
             dataset.check(u16::try_from(check.from_slot).unwrap_or(0))?;

@@ -116,6 +116,7 @@ pub struct Machine {
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
     primary_changed: Arc<Notify>,
+    indexes_changed: Arc<Notify>,
     backlog: Arc<Backlog>,
 }
 
@@ -140,6 +141,7 @@ impl Machine {
             commits,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
+            indexes_changed: Arc::default(),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
             large_slots,
@@ -361,6 +363,18 @@ impl Machine {
         self.primary_changed.notify_one();
     }
 
+    /// Waits until the search indexes may have new work. Only one task may call it.
+    pub async fn until_indexes_lag(&self) {
+        self.indexes_changed.notified().await;
+    }
+
+    #[inline]
+    fn note_indexes(&self, dataset: &Dataset) {
+        if dataset.has_indexes() {
+            self.indexes_changed.notify_one();
+        }
+    }
+
     /// The stream for Redis replicas.
     pub fn backlog(&self) -> &Arc<Backlog> {
         &self.backlog
@@ -373,6 +387,7 @@ impl Machine {
         self.kept_replies.begin_behind(dataset);
         self.backlog.end();
         self.note_commits(dataset);
+        self.note_indexes(dataset);
         self.note_shard(dataset);
         self.note_catalog(dataset)
     }

@@ -32,7 +32,7 @@
 //! | | their eviction: `victims` |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
-//! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
+//! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
@@ -64,11 +64,13 @@ use memory::{database, evict, expiry, headroom};
 use unlocked::speculative_results;
 use watch::pins;
 
+pub use catalog::indexes::IndexRoom;
 pub use catalog::programs::{Digest, Program, Programs};
 pub use catalog::settings::CACHE_SETTING;
 pub use catalog::users::StoredUsers;
 pub use check::Checked;
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
+pub use checkpoint::write_set::{Indexes, SearchIndex};
 pub use checkpoint::{Checkpoint, CheckpointDone, FlushedRecords};
 pub use cold::early_reads::EarlyReads;
 pub use cold::fetching::{Fetch, Fetched, UnreadKey};
@@ -190,6 +192,9 @@ pub struct Dataset {
     programs: programs::Programs,
     users: StoredUsers,
     has_new_users: bool,
+    has_indexes: bool,
+    /// The definitions of indexes have changed since the last freeze.
+    has_new_indexes: bool,
     settings: ClusterSettings,
     pause: Pause,
     primary: Option<Primary>,
@@ -289,6 +294,8 @@ impl Dataset {
             programs: programs::Programs::default(),
             users: StoredUsers::default(),
             has_new_users: false,
+            has_indexes: false,
+            has_new_indexes: false,
             settings: ClusterSettings::default(),
             pause: Pause::default(),
             primary: None,

@@ -4,6 +4,7 @@ mod arrival;
 mod change_set;
 mod collections;
 mod fields;
+mod indexes;
 mod keyspace;
 mod loaded;
 mod parts;

@@ -62,6 +62,8 @@ pub struct View<'a> {
     fetched: &'a [Fetched],
     /// Whether fetched parts are used even if their keys have changed since.
     as_of_fetch: bool,
+    /// Whether reading a cold key counts towards loading it into memory.
+    promotes: bool,
 }
 
 /// The uses of keys that a view notes, for another replica.
@@ -119,6 +121,7 @@ impl<'a> View<'a> {
             noted_uses: NotedUses::None,
             fetched: &[],
             as_of_fetch: false,
+            promotes: true,
         }
     }
 
@@ -285,6 +288,12 @@ impl<'a> View<'a> {
         self
     }
 
+    /// Makes lookups leave no trace: they are no uses, and bring no key into memory.
+    pub fn inspecting(mut self) -> Self {
+        self.promotes = false;
+        self.without_touching()
+    }
+
     /// Takes the expired keys, and the hashes with expired fields, that lookups have found since the last call. They are invisible, but
     /// take memory and are counted until an entry removes them. The leader proposes their deletion.
     pub fn take_expired(&self) -> Vec<ExpiredKey> {
@@ -377,6 +386,12 @@ impl<'a> View<'a> {
     /// The value of `key`; counts as a use of it whatever [`Self::without_touching`] says (TOUCH).
     pub fn touch(&self, key: &[u8]) -> Result<Option<Object<'a>>> {
         self.find(key, true, true)
+    }
+
+    /// Counts a use of `key`, without reading the elements of a large collection. It is neither a hit nor a miss.
+    pub fn note_use(&self, key: &[u8]) -> Result<()> {
+        self.find(key, self.touches, false)
+            .map(|_| self.forget_lookups())
     }
 
     /// The value of `key`, without counting as a use of it (TYPE, TTL, OBJECT).
@@ -495,7 +510,9 @@ impl<'a> View<'a> {
                 return Ok(None);
             }
         }
-        self.dataset.note_cold_use(self.physical, key, &stored);
+        if self.promotes {
+            self.dataset.note_cold_use(self.physical, key, &stored);
+        }
         Ok(Some(Object::disk(stored, object, self.now_ms)))
     }
 

@@ -586,6 +586,8 @@ pub struct Catalog {
     /// of the Root's Source; 0 without one
     #[prost(uint64, tag = "9")]
     pub copy: u64,
+    #[prost(message, repeated, tag = "10")]
+    pub indexes: ::prost::alloc::vec::Vec<IndexDefinition>,
 }
 /// A program, named by its system record. Without a source, it is deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -594,6 +596,28 @@ pub struct CatalogProgram {
     pub name: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub source: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// The definitions of search indexes: in the catalog, and in a system record.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct IndexDefinitions {
+    #[prost(message, repeated, tag = "1")]
+    pub indexes: ::prost::alloc::vec::Vec<IndexDefinition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IndexDefinition {
+    /// logical in the catalog, physical in the system record
+    #[prost(uint32, tag = "1")]
+    pub db: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub name: ::prost::bytes::Bytes,
+    /// of FT.CREATE, after the name
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// of its keys
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Why a replica joins or leaves. Shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

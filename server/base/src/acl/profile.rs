@@ -5,7 +5,7 @@ use std::ops::Range;
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
 use commands::spec::{Group, Spec};
-use storage::level::{Level, MODULES, SAFEGUARDS, UNKNOWN_DENIALS, USERS};
+use storage::level::{Level, MODULES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS};
 
 /// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. The list is frozen:
 /// all members since [`USERS`] read exactly these names, and stored rules must stay readable. A new command needs no line here.
@@ -163,6 +163,9 @@ pub(super) fn may_exist_elsewhere(name: &str) -> bool {
 pub(super) fn level_of_rule(name: &str) -> Level {
     if matches!(name, "@bloom" | "@json") {
         return MODULES;
+    }
+    if name == "@search" {
+        return SEARCH;
     }
     if is_among(&OF_VALKEY, name) {
         return SAFEGUARDS;

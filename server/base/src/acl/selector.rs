@@ -266,6 +266,19 @@ impl Selector {
         Ok(())
     }
 
+    /// Whether all keys that begin with `prefix` may be read, or else written.
+    pub(super) fn allows_prefix(&self, prefix: &[u8], writes: bool) -> bool {
+        // A pattern that ends with a star matches every continuation of what it matches.
+        let is_open = |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.ends_with(b"\\*");
+        let needed = KeyAccess {
+            read: !writes,
+            write: writes,
+        };
+        self.keys.iter().any(|(pattern, access)| {
+            access.covers(needed) && is_open(pattern) && glob::matches(pattern, prefix)
+        })
+    }
+
     /// Whether a channel is allowed. A pattern of PSUBSCRIBE must equal one of the selector's patterns exactly.
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.channels.iter().any(|allowed| {

@@ -214,6 +214,24 @@ impl User {
         Err(closest)
     }
 
+    /// Whether the user may run a command on all keys with these prefixes: those of a search index.
+    pub fn allows_index(
+        &self,
+        command: &Profile,
+        args: &[&[u8]],
+        db: DbIndex,
+        prefixes: &[Bytes],
+    ) -> bool {
+        let writes = commands::search::deletes_keys(args);
+        let allows = |it: &Selector, prefix: &Bytes| {
+            it.allows_prefix(prefix, false) && (!writes || it.allows_prefix(prefix, true))
+        };
+        let fits = |it: &Selector| {
+            it.check(command, args, db).is_ok() && prefixes.iter().all(|prefix| allows(it, prefix))
+        };
+        self.is_unrestricted || self.selectors.iter().any(fits)
+    }
+
     /// Whether the user may stay subscribed to a channel or pattern.
     pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors

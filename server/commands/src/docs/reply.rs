@@ -7,7 +7,7 @@ use crate::key_specs::{KeySpec, Place};
 use crate::spec::{Flags, Group, Spec};
 
 /// All ACL categories, in Redis's order.
-pub const CATEGORIES: [&str; 23] = [
+pub const CATEGORIES: [&str; 24] = [
     "@keyspace",
     "@read",
     "@write",
@@ -31,6 +31,7 @@ pub const CATEGORIES: [&str; 23] = [
     "@scripting",
     "@bloom",
     "@json",
+    "@search",
 ];
 
 /// The ACL categories of a command: those of its documentation, and those that follow from its flags.
@@ -67,6 +68,7 @@ fn of_group(group: Group) -> &'static [&'static str] {
         Group::HyperLogLog => &["@hyperloglog"],
         Group::Json => &["@json"],
         Group::Bloom => &["@bloom"],
+        Group::Search => &["@search"],
         Group::Generic => &["@keyspace"],
         Group::Scripting => &["@scripting"],
         Group::Connection | Group::Server | Group::Cluster => &[],

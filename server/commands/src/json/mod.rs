@@ -267,3 +267,21 @@ fn check_number_arrays(root: Json<'_>, ways: &Ways, rules: &Rules) -> CommandRes
     }
     Ok(())
 }
+
+/// Checks a path for a search index.
+pub(crate) fn check_path(path: &[u8]) -> CommandResult {
+    path::Path::parse(path, &Rules::default()).map(drop)
+}
+
+/// Calls `visit` with each match of a path, for a search index.
+pub(crate) fn for_each_match<'d>(
+    root: Json<'d>,
+    path: &[u8],
+    mut visit: impl FnMut(Json<'d>) -> CommandResult,
+) -> CommandResult {
+    let rules = Rules::default();
+    rules.meter.allow_for(root);
+    path::Path::parse(path, &rules)?
+        .select(root, &rules, &mut |found, _| visit(found))
+        .map(drop)
+}

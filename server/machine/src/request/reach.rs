@@ -93,7 +93,9 @@ impl Reach {
     pub fn atomic(self) -> Self {
         match self {
             Self::Divided(_) => Self::Across(CROSS_SLOT),
-            Self::Everywhere(Cover::Flush) | Self::Catalog => Self::Refused(NOT_ATOMIC),
+            Self::Everywhere(Cover::Flush | Cover::Search) | Self::Catalog => {
+                Self::Refused(NOT_ATOMIC)
+            }
             Self::Everywhere(_) => Self::Across(NOT_ATOMIC),
             reach => reach,
         }

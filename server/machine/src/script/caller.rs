@@ -1,9 +1,11 @@
-//! The user who runs a script. The commands of the script have that user's permissions.
+//! The user who runs a script or a search. Their keys are known only to the Region, so it checks that user's permissions.
 
 use std::sync::Arc;
 
 use base::acl::{AclRefusal, CommandContext, CommandDirectory, User};
-use commands::error::CommandError;
+use commands::error::{CommandError, CommandResult};
+use commands::search;
+use storage::dataset::Dataset;
 use storage::ids::DbIndex;
 use storage::level::Level;
 
@@ -34,5 +36,25 @@ impl Caller {
         );
         let refusal = AclRefusal::of_command(denial, CommandContext::Lua, user, command, args);
         Some((CommandError::reply(text), refusal))
+    }
+
+    /// Refuses a search command unless the user may read all keys of its index.
+    #[inline(never)]
+    pub fn check_index(&self, dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> CommandResult {
+        let Some((directory, user)) = &self.0 else {
+            return Ok(());
+        };
+
+        let prefixes = search::prefixes_of(dataset, db, args);
+        match directory
+            .command_at(args, dataset.level())
+            .is_none_or(|it| user.allows_index(it, args, db, &prefixes))
+        {
+            true => Ok(()),
+            false => Err(CommandError::reply(format!(
+                "NOPERM User {} does not have the required permissions to query the index: all keys with its prefixes",
+                user.display_name()
+            ))),
+        }
     }
 }

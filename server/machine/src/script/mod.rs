@@ -602,10 +602,9 @@ impl Host for Applying<'_, '_> {
             ..*self.around
         };
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
-            if call.command.traits.is_local
-                && around.has_other_members
-                && txn.level() >= NO_LOCAL_FIGURES
-            {
+            // A replay of the log may not have built the index yet.
+            let has_other_runs = around.has_other_members || call.is_search();
+            if call.command.traits.is_local && has_other_runs && txn.level() >= NO_LOCAL_FIGURES {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
             txn.dataset()

@@ -3,7 +3,7 @@
 
 use base::session::{Multi, Session};
 use commands::error::{CommandError, CommandResult};
-use commands::spec::Flags;
+use commands::spec::{Flags, Group};
 
 use storage::proto::store::LinkState;
 
@@ -108,9 +108,11 @@ fn permitted(
     }
     user.check(&entry.profile, args, session.next_db())
         .map_err(|denial| denial.error(user, &entry.profile))?;
-    if entry.runs_script() && shared.store.users.version() == 0 {
+    if (entry.runs_script() || entry.spec.group == Group::Search)
+        && shared.store.users.version() == 0
+    {
         return Err(CommandError::reply(
-            "TRYAGAIN scripts of this user can run when the users are replicated: start or update all nodes",
+            "TRYAGAIN scripts and searches of this user can run when the users are replicated: start or update all nodes",
         ));
     }
     Ok(())

@@ -456,7 +456,12 @@ impl<'c> PipelineRunner<'c> {
             {
                 break;
             }
-            let cut = long.cut(&shared.regions, self.session.db, &builder, next.call());
+            let cut = match next.call().is_search() {
+                // A search may wait for its index, so it must not enter the log with writes.
+                true if at > from => BatchBoundary::Before,
+                true => BatchBoundary::Behind,
+                false => long.cut(&shared.regions, self.session.db, &builder, next.call()),
+            };
             if cut == BatchBoundary::Before {
                 break;
             }

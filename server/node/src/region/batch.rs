@@ -40,6 +40,8 @@ pub struct BatchProperties {
     pub runs_script: bool,
     /// A command looks for scripts, and runs none.
     pub finds_scripts: bool,
+    /// A command is about a search index.
+    pub searches: bool,
     /// A command counts keys.
     pub counts_keys: bool,
     /// The reply to a command differs between replicas.
@@ -56,6 +58,7 @@ impl BatchProperties {
         needs_memory: false,
         runs_script: false,
         finds_scripts: false,
+        searches: false,
         counts_keys: false,
         is_local: false,
         is_of_one_key: false,
@@ -83,6 +86,7 @@ impl BatchProperties {
             needs_memory: self.needs_memory || more.needs_memory,
             runs_script: self.runs_script || more.runs_script,
             finds_scripts: self.finds_scripts || more.finds_scripts,
+            searches: self.searches || more.searches,
             counts_keys: self.counts_keys || more.counts_keys,
             is_local: self.is_local || more.is_local,
             is_of_one_key: self.commands == 0 && more.is_of_one_key,
@@ -97,6 +101,7 @@ impl BatchProperties {
         self.needs_memory |= call.command.spec.flags.has(Flags::DENYOOM);
         self.runs_script |= call.runs_script();
         self.finds_scripts |= call.command.traits.finds_scripts;
+        self.searches |= call.is_search();
         self.counts_keys |= call.command.traits.counts_keys;
         self.is_local |= call.command.traits.is_local;
         self.is_of_one_key =

@@ -50,6 +50,8 @@ const TOO_LARGE_TO_CROSS: &str = "ERR the transaction changes too much for one w
 const NEED_NOT_CROSS: &str =
     "ERR the command exceeds a limit of transactions across Regions, and was not executed";
 
+pub(super) const INDEXES_ARE_FULL: &str = "OOM command not allowed when search indexes take half of 'maxmemory'. Raise it, delete keys, or drop an index";
+
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -63,6 +65,8 @@ pub enum Refusal {
     OutOfMemory,
     /// The data exceeds `maxdisk`, and nothing may be evicted.
     AboveMaxdisk,
+    /// The search indexes take too much memory.
+    IndexesAreFull,
     /// This node's memory is older than the reads accept.
     TooStale(Duration),
     /// A request of this many bytes fits no log entry.
@@ -93,6 +97,7 @@ impl Refusal {
             TOO_LARGE_TO_CROSS => Self::TooLargeToCross,
             NEED_NOT_CROSS => Self::NeedNotCross,
             HELD_TOO_LONG => Self::Held,
+            INDEXES_ARE_FULL => Self::IndexesAreFull,
             _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
             _ => Self::Remote(reason),
         }
@@ -102,7 +107,11 @@ impl Refusal {
     pub fn is_for_lack_of_room(&self) -> bool {
         matches!(
             self,
-            Self::OutOfMemory | Self::AboveMaxdisk | Self::DiskFull | Self::TooLargeToLoad
+            Self::OutOfMemory
+                | Self::AboveMaxdisk
+                | Self::DiskFull
+                | Self::IndexesAreFull
+                | Self::TooLargeToLoad
         )
     }
 }
@@ -220,6 +229,7 @@ pub fn text(failure: &Failure) -> String {
         Failure::Refused(Refusal::DiskFull) => CommandError::DISK_FULL.to_string(),
         Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
         Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),
+        Failure::Refused(Refusal::IndexesAreFull) => INDEXES_ARE_FULL.to_owned(),
         Failure::Refused(Refusal::TooStale(bound)) => format!(
             "MASTERDOWN This node could not show within {} ms that its memory is not older than that",
             bound.as_millis()

@@ -114,7 +114,7 @@ impl Region {
         let (request, properties) = (&batch.request, batch.properties);
         let is_plain = batch.reads_only()
             && !(properties.runs_script || properties.finds_scripts)
-            && !(properties.counts_keys || properties.is_local)
+            && !(properties.counts_keys || (properties.is_local && !properties.searches))
             && request.transaction.is_none()
             && !request.crosses_regions;
         is_plain

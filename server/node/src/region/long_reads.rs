@@ -2,6 +2,7 @@
 //! [`storage::dataset::ReadSnapshot`].
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use machine::{Call, framing};
@@ -10,7 +11,7 @@ use storage::proto::command::Request;
 use transport::LinkRoom;
 
 use super::read::{self, ReadProof};
-use super::{CommandReader, OnDisk, Region};
+use super::{CommandReader, OnDisk, Region, searches};
 use crate::store::unreadable;
 
 /// Long reads of a Region that run at once; further ones wait. Each takes a core, and memory for its reply.
@@ -50,10 +51,16 @@ pub(super) async fn run(
     proof: ReadProof,
     room: Option<&LinkRoom>,
 ) -> Option<Result<Bytes, NoReply>> {
-    if !fits_a_read_snapshot(request) {
+    let (is_search, began) = (searches::has_search(request), Instant::now());
+    if !is_search && !fits_a_read_snapshot(request) {
         return Some(Err(NoReply::NeedsLock));
     }
-    let turn = Arc::clone(&region.long_reads).acquire_owned().await;
+    let turns = if is_search {
+        &region.searches
+    } else {
+        &region.long_reads
+    };
+    let turn = Arc::clone(turns).acquire_owned().await;
     // It must not wait for room with its turn: one slow link would stop the long reads of all clients.
     if room.is_some_and(|it| !it.is_free()) {
         return Some(Err(NoReply::NoRoom));
@@ -62,7 +69,10 @@ pub(super) async fn run(
     let ran = tokio::task::spawn_blocking(move || {
         // The read goes on when its client is gone.
         let _turn = turn;
-        region.with_proof(proof, || read(&region, &request).unwrap_or_else(unreadable))
+        region.with_proof(proof, || match is_search {
+            true => searches::run(&region, &request, began),
+            false => read(&region, &request).unwrap_or_else(unreadable),
+        })
     });
     // The runtime is about to stop.
     ran.await.unwrap_or(Some(Err(NoReply::NeedsLock)))

@@ -20,6 +20,7 @@
 //! | `reader`, `freshness` | runs reads on the memory; bounds the memory's age for stale reads |
 //! | `loading`, `prefetch` | large collections and records that are only on disk, read without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
+//! | `indexing`, `searches` | keeps search indexes up to date; searches that run without the lock |
 //! | `script`, `script_in_multi` | scripts, tried as reads |
 //! | [`gather`], `pending` | proposals of one I/O thread, handed over together; results that other callers await |
 //! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of expired keys; eviction, and the key uses that guide it |
@@ -32,6 +33,7 @@ pub mod failure;
 mod follower_reads;
 mod freshness;
 pub mod gather;
+mod indexing;
 mod lazy_expiry;
 mod loading;
 mod long_reads;
@@ -43,6 +45,7 @@ mod reader;
 mod root;
 mod script;
 mod script_in_multi;
+mod searches;
 mod shard;
 mod status;
 mod uses;
@@ -59,6 +62,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::store::{Store, pause};
 
+pub use indexing::IndexStatus;
 pub use loading::ReadLoads;
 pub use pending::ResponseFuture;
 pub use reader::{CommandReader, OnDisk};
@@ -80,6 +84,8 @@ pub struct Region {
     load_turn: loading::LoadTurn,
     prefetches: Semaphore,
     long_reads: Arc<Semaphore>,
+    searches: Arc<Semaphore>,
+    indexing: indexing::Indexing,
     long_writes: long_writes::LongWrites,
     uses: uses::Uses,
 
@@ -115,11 +121,14 @@ impl Region {
             load_turn: Default::default(),
             prefetches: Semaphore::new(prefetch::AT_ONCE),
             long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
+            searches: Arc::new(Semaphore::new(searches::AT_ONCE)),
+            indexing: Default::default(),
             long_writes: Default::default(),
             uses: Default::default(),
         });
         region.spawn(wait::serve_due(Arc::clone(&region)));
         region.spawn(uses::serve(Arc::clone(&region)));
+        region.spawn(indexing::serve(Arc::clone(&region)));
         region
     }
 }

@@ -133,6 +133,7 @@ impl Region {
                 || self.throttle_delay_for(request).is_some()
                 || script_in_multi::applies_to(self, properties, request)
                 || self.machine.pressure().is_high()
+                || self.indexing.may_delay()
                 || long_writes::may_wait(self, request))
     }
 
@@ -149,6 +150,9 @@ impl Region {
             return Err(Error::Elsewhere);
         }
         batch::check_length(request).await?;
+        if self.indexing.may_delay() {
+            self.admit_to_indexes(request).await?;
+        }
         loading::settle(self, request).await?;
         if script_in_multi::applies_to(self, properties, request)
             && let Some(replies) = script_in_multi::try_first(self, request).await?

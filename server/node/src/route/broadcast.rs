@@ -76,7 +76,11 @@ impl Regions {
                 .await
                 .map(|sizes| out.integer(sizes.values().sum::<usize>() as i64)),
             Cover::Random => broadcast.random_key(out).await,
-            Cover::Flush => return Ok(response_of(self.flush(batch).await)),
+            Cover::Flush => {
+                self.drop_flushed_indexes(batch).await?;
+                return Ok(response_of(self.flush(batch).await));
+            }
+            Cover::Search => return Box::pin(self.search(batch, reads)).await,
         };
         match outcome {
             Ok(()) => Ok(response_of(reply.freeze())),

@@ -9,6 +9,7 @@
 //! | `routed_command`, `replies` | the slot of each command; the bounds of encoded replies |
 //! | [`coordinator`], `script_reach` | transactions across Regions; which scripts need one |
 //! | `broadcast`, [`flush`] | commands about all keys |
+//! | `search` | searches over several Regions; their cursors |
 //! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
 //! | `serve` | the leader's end: batches that another node forwards |
@@ -26,6 +27,7 @@ pub(crate) mod replies;
 mod routed_command;
 mod running_script;
 mod script_reach;
+mod search;
 pub mod sender;
 mod serve;
 mod shard_commands;
@@ -80,6 +82,7 @@ pub struct Regions {
     shares: Arc<share::Shares>,
     coordinator: Arc<Coordinator>,
     verdicts: Arc<script_reach::Verdicts>,
+    cursors: Arc<search::Cursors>,
 }
 
 impl Regions {
@@ -96,6 +99,7 @@ impl Regions {
             shares: Arc::default(),
             coordinator: Arc::default(),
             verdicts: Arc::default(),
+            cursors: Arc::default(),
         };
         regions.add(root);
         regions
@@ -110,6 +114,7 @@ impl Regions {
     /// Runs a batch of a client's commands, on whichever nodes lead their Regions.
     pub async fn run(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         if !self.is_sharded()
+            && !batch.properties.searches
             && self.root.can_write_at_once(batch)
             && let Some(answer) = self.if_final(self.root.write_at_once(batch.clone()).await)
         {
@@ -125,6 +130,7 @@ impl Regions {
         reads: Reads,
     ) -> LocalBoxFuture<'r, RouteResult> {
         match self.is_sharded() {
+            _ if search::is_for_node(batch) => Box::pin(self.search(batch, reads)),
             true => Box::pin(self.run_sharded(batch, reads)),
             false => Box::pin(self.run_unsharded(batch, reads)),
         }

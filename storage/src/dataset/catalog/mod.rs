@@ -1,7 +1,9 @@
-//! The catalog, which entries of every Region need: users, functions, loaded scripts, settings, the pause, and any Redis Cluster copy.
+//! The catalog, which entries of every Region need: users, functions, loaded scripts, the definitions of search indexes, settings, the
+//! pause, and any Redis Cluster copy.
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
 
+pub(super) mod indexes;
 pub(super) mod pause;
 pub(super) mod primary;
 pub(super) mod programs;
@@ -28,6 +30,7 @@ impl Dataset {
             programs: self.programs.loaded(),
             script_flushes: self.shard.script_flushes(),
             copy: self.shard.map().copy(),
+            indexes: self.definitions(),
         }
     }
 
@@ -62,6 +65,7 @@ impl Dataset {
         }
         self.set_settings(catalog.settings.clone().unwrap_or_default());
         self.pause = catalog.pause.unwrap_or_default();
+        self.adopt_definitions(&catalog.indexes);
         if catalog.script_flushes != self.shard.script_flushes() {
             self.programs.forget_cached();
         }

@@ -10,6 +10,7 @@
 //! | `s` digest:20 | a script: its number among the evictable scripts (from 1), or 0 if it was loaded; then the source |
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
+//! | `i` | IndexDefinitions; absent without any |
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `t` | CommitRecord; absent until the first cross-Region transaction |
@@ -30,7 +31,7 @@ use crate::dataset::memory::database::Database;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
 use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex};
-use crate::proto::shard::{CommitRecord, ShardState};
+use crate::proto::shard::{CommitRecord, IndexDefinitions, ShardState};
 use crate::proto::store::{ClusterSettings, Pause, Primary};
 use crate::shard::Shard;
 use crate::shard::commit::CommitState;
@@ -42,6 +43,7 @@ const HALF: usize = DB_COUNT as usize;
 const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
+const INDEXES: &[u8] = b"i";
 const PINS: &[u8] = b"k";
 const UPLOADS: &[u8] = b"p";
 const PAUSE: &[u8] = b"h";
@@ -88,6 +90,13 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     }
     if std::mem::take(&mut dataset.has_new_users) {
         put(USERS, Some(dataset.users.encode()));
+    }
+    if std::mem::take(&mut dataset.has_new_indexes) {
+        let record = IndexDefinitions {
+            indexes: dataset.stored_definitions(),
+        }
+        .encode_to_vec();
+        put(INDEXES, (!record.is_empty()).then(|| record.into()));
     }
     for (name, value) in dataset.programs.take_changed() {
         put(&name, value);
@@ -141,6 +150,11 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
             Some(USERS) => {
                 dataset.users = StoredUsers::decode(&value)
                     .ok_or_else(|| Error::corrupt("users", "no version"))?;
+            }
+            Some(INDEXES) => {
+                let record = IndexDefinitions::decode(value)
+                    .map_err(|error| Error::corrupt("search indexes", error.to_string()))?;
+                dataset.load_definitions(&record.indexes);
             }
             Some(SETTINGS) => {
                 let settings = ClusterSettings::decode(value)

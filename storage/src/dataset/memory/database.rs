@@ -7,7 +7,7 @@ use super::collection;
 use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
-use crate::dataset::checkpoint::write_set::{LARGE_BYTES, SharedValue, WriteSet};
+use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey};
 use crate::ids::{LogIndex, SLOT_COUNT};
@@ -347,6 +347,7 @@ impl Database {
             _field_expiry: std::mem::take(&mut self.field_expiry),
             _write_set: std::mem::take(&mut self.write_set),
             _entries: std::mem::take(&mut self.discarded),
+            _indexes: Indexes::default(),
         }
     }
 }
@@ -366,7 +367,7 @@ fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
     }
 }
 
-/// The contents of a flushed database, or removed large objects. Dropping it takes time in proportion to its size.
+/// The contents of a flushed database, removed large objects, or indexes. Dropping it takes time in proportion to its size.
 #[derive(Default)]
 pub struct Garbage {
     objects: u64,
@@ -375,12 +376,21 @@ pub struct Garbage {
     _field_expiry: ExpiryIndex,
     _write_set: WriteSet,
     _entries: Vec<Entry>,
+    _indexes: Indexes,
 }
 
 impl Garbage {
     /// How many values it holds.
     pub fn objects(&self) -> u64 {
         self.objects
+    }
+
+    /// Garbage that consists of search indexes.
+    pub(crate) fn of_indexes(indexes: Indexes) -> Self {
+        Self {
+            _indexes: indexes,
+            ..Self::default()
+        }
     }
 
     /// Garbage that consists of single entries.

@@ -17,6 +17,7 @@ const MOST_PARTS: u64 = 2;
 pub struct StoreMemory {
     weight: Sum,
     used_disk: Sum,
+    indexes: Sum,
     headroom: Sum,
 }
 
@@ -27,6 +28,8 @@ pub(crate) struct MemoryShare {
     pub(crate) weight: SumShare,
     /// The last reported value of [`Dataset::used_disk`].
     used_disk: SumShare,
+    /// The last reported value of [`Dataset::index_bytes`].
+    pub(crate) indexes: SumShare,
     headroom: Sum,
 }
 
@@ -36,6 +39,7 @@ impl MemoryShare {
         Self {
             weight: self.weight.sum().share(),
             used_disk: self.used_disk.sum().share(),
+            indexes: self.indexes.sum().share(),
             headroom: self.headroom.clone(),
         }
     }
@@ -57,6 +61,7 @@ impl Dataset {
         self.memory = MemoryShare {
             weight: store.weight.share(),
             used_disk: store.used_disk.share(),
+            indexes: store.indexes.share(),
             headroom: store.headroom.clone(),
         };
         self.report_memory();
@@ -87,6 +92,7 @@ impl Dataset {
     pub fn report_memory(&self) {
         self.memory.weight.set(self.bytes_to_weigh());
         self.memory.used_disk.set(self.used_disk());
+        self.memory.indexes.set(self.index_bytes());
     }
 
     /// The size on disk that the other data sets have reported.

@@ -2,6 +2,7 @@
 
 use super::Txn;
 use crate::Result;
+use crate::dataset::checkpoint::write_set::Indexes;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::object::is_expired;
@@ -156,8 +157,19 @@ impl Txn<'_> {
         self.dataset
             .uploads
             .retain(|_, upload| upload.place.db != db);
+        let kept = Some(self.take_indexes(db)).filter(|_| self.dataset.shard.is_sharded());
         let garbage = self.dataset.database_mut(db).flush(index);
         self.dataset.garbage.push(garbage);
+        self.dataset
+            .change_indexes(db, |it| *it = kept.unwrap_or_default());
+    }
+
+    /// Takes the indexes of a database, and returns their definitions.
+    fn take_indexes(&mut self, db: PhysicalDb) -> Indexes {
+        let mut taken = Indexes::default();
+        self.dataset
+            .change_indexes(db, |it| taken = std::mem::take(it).emptied());
+        taken
     }
 
     /// Exchanges the contents of two databases. O(1), apart from the checks of watched keys.
@@ -165,9 +177,19 @@ impl Txn<'_> {
         self.dataset.note_swap(self.index, a, b)?;
         self.dataset.note_touch_of_all();
         self.dataset.note_changed(|| Changed::All);
+        // In a sharded cluster the definitions of indexes are the catalog's, so they stay with the logical database.
+        let kept = self
+            .dataset
+            .shard
+            .is_sharded()
+            .then(|| [a, b].map(|db| (db, self.take_indexes(self.dataset.physical(db)))));
         self.dataset
             .mapping
             .swap(usize::from(a.get()), usize::from(b.get()));
+        for (db, indexes) in kept.into_iter().flatten() {
+            self.dataset
+                .change_indexes(self.dataset.physical(db), |it| *it = indexes);
+        }
         self.select(self.db);
         Ok(())
     }

@@ -14,6 +14,7 @@ mod export;
 mod followed;
 mod frozen;
 mod index;
+mod indexed;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ pub(crate) use self::departures::Departures;
 pub(crate) use self::followed::Followed;
 pub(crate) use self::frozen::{FrozenSet, rank_records};
 use self::index::{BUCKET_BYTES, Index};
+pub use self::indexed::{Indexes, SearchIndex};
 use super::copies::PendingCopies;
 use crate::dataset::format::record::order::ScoreChange;
 use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
@@ -241,6 +243,8 @@ pub(crate) struct WriteSet {
     followed: Vec<Followed>,
     /// Notes what changes in the slots that move away.
     pub(crate) departures: Option<Arc<Mutex<Departures>>>,
+    /// The database's search indexes, which are told of changed keys.
+    pub(crate) indexes: Indexes,
     /// The most bytes that the order records of sorted sets will take on disk.
     ranks_bytes: usize,
     pub(crate) copies: PendingCopies,
@@ -275,6 +279,7 @@ impl WriteSet {
     pub(crate) fn replace(&mut self, mut next: Self) -> Self {
         next.followed = std::mem::take(&mut self.followed);
         next.departures = self.departures.take();
+        next.indexes = std::mem::take(&mut self.indexes);
         std::mem::replace(self, next)
     }
 
@@ -514,6 +519,11 @@ impl WriteSet {
         }
         if let Some(departures) = &self.departures {
             departures.lock().note(key);
+        }
+        if !self.indexes.all.is_empty()
+            && let Some(key) = key.of_key
+        {
+            self.indexes.note(key);
         }
     }
 

@@ -99,6 +99,8 @@ pub(crate) struct RecordKey<'a> {
     head_bytes: u8,
     pub(crate) rest: Cow<'a, [u8]>,
     pub(crate) position: Position,
+    /// The whole key, if this was made for a key's own record. `rest` may be cut.
+    pub(crate) of_key: Option<&'a [u8]>,
 }
 
 impl<'a> RecordKey<'a> {
@@ -110,7 +112,10 @@ impl<'a> RecordKey<'a> {
         position: Position,
         key: &'a [u8],
     ) -> Self {
-        Self::at(db, position, bounded(hasher, key))
+        Self {
+            of_key: Some(key),
+            ..Self::at(db, position, bounded(hasher, key))
+        }
     }
 
     #[inline]
@@ -121,6 +126,7 @@ impl<'a> RecordKey<'a> {
             head_bytes: PREFIX_BYTES as u8,
             rest,
             position,
+            of_key: None,
         }
     }
 
@@ -183,6 +189,7 @@ impl<'a> RecordKey<'a> {
             head: [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q],
             head_bytes: ELEMENT_HEAD_BYTES as u8,
             rest,
+            of_key: None,
             position: Position {
                 slot: place.slot,
                 hash: mixed as u32,

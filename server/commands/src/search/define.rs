@@ -1,0 +1,236 @@
+//! The definitions of indexes: FT.CREATE FT.ALTER FT.DROPINDEX FT.ALIASADD FT.ALIASUPDATE FT.ALIASDEL.
+//!
+//! With `IS_LENIENT`, a command succeeds if its effect is there already.
+
+use bytes::Bytes;
+use resp::Writer;
+use search::{KeyType, Schema};
+use storage::dataset::{Dataset, Indexes, SearchIndex};
+use storage::ids::DbIndex;
+
+use super::find;
+use crate::args::Args;
+use crate::context::WriteContext;
+use crate::error::{CommandError, CommandResult};
+use crate::json;
+
+/// The most indexes of a database, and the most aliases.
+const MAX_INDEXES: usize = 1000;
+const MAX_NAME_BYTES: usize = 1024;
+
+/// Whether a command is FT.DROPINDEX with DD. The client's node runs that: it deletes the keys, and then drops the index.
+pub fn deletes_keys(args: &[&[u8]]) -> bool {
+    matches!(args, [name, _, option] if name.eq_ignore_ascii_case(b"FT.DROPINDEX") && option.eq_ignore_ascii_case(b"DD"))
+}
+
+/// The prefixes of the indexes that a command names or creates. Its user must be allowed to read all their keys.
+pub fn prefixes_of(dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> Vec<Bytes> {
+    let name = args[0].to_ascii_uppercase();
+    if name.ends_with(b"CREATE") || name.ends_with(b"CREATEIFNX") {
+        return Schema::parse(&args[2..])
+            .map(|it| it.prefixes)
+            .unwrap_or_default();
+    }
+    let names = args
+        .iter()
+        .skip(1)
+        .take(if name.windows(5).any(|it| it == b"ALIAS") {
+            2
+        } else {
+            1
+        });
+    names
+        .filter_map(|name| dataset.indexes(db).get(name))
+        .flat_map(|it| it.prefixes.clone())
+        .collect()
+}
+
+/// The indexes of the command's database. A Region's copy of the catalog must not change by itself.
+fn indexes<'c>(ctx: &'c WriteContext<'_, '_>) -> CommandResult<&'c Indexes> {
+    let dataset = ctx.txn.dataset();
+    match dataset.shard().is_sharded() && ctx.txn.holds_expiry() {
+        true => Err(CommandError::reply(
+            "ERR the indexes of a Redis Cluster are not copied. Do not change them until the switch",
+        )),
+        false => Ok(dataset.indexes(ctx.txn.db())),
+    }
+}
+
+fn check_new_name(name: &[u8], count: usize, what: &str) -> CommandResult {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(CommandError::reply(format!(
+            "SEARCH_LIMIT_OVER A name may have {MAX_NAME_BYTES} bytes at most"
+        )));
+    }
+    match count < MAX_INDEXES {
+        true => Ok(()),
+        false => Err(CommandError::reply(format!(
+            "SEARCH_LIMIT_OVER A database may have {MAX_INDEXES} {what} at most"
+        ))),
+    }
+}
+
+/// Checks a definition, and stores it.
+fn define(ctx: &mut WriteContext<'_, '_>, name: &[u8], arguments: &[&[u8]]) -> CommandResult {
+    let schema = Schema::parse(arguments)?;
+    for field in schema
+        .fields
+        .iter()
+        .filter(|_| schema.key_type == KeyType::Json)
+    {
+        let invalid = |error: CommandError| {
+            CommandError::quoting([
+                b"SEARCH_PARSE_ARGS Invalid JSONPath '",
+                &field.path,
+                b"': ",
+                error.to_string().as_bytes(),
+            ])
+        };
+        json::check_path(&field.path).map_err(invalid)?;
+    }
+    let arguments = arguments
+        .iter()
+        .copied()
+        .map(Bytes::copy_from_slice)
+        .collect();
+    ctx.txn.set_index(SearchIndex::new(
+        Bytes::copy_from_slice(name),
+        arguments,
+        schema.prefixes,
+    ));
+    Ok(())
+}
+
+/// FT.CREATE index [option ...] SCHEMA field [field ...]
+pub(super) fn create<const IS_LENIENT: bool>(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (name, indexes) = (args.bytes()?, indexes(ctx)?);
+    if indexes.get(name).is_none() {
+        check_new_name(name, indexes.all().len(), "indexes")?;
+        define(ctx, name, args.rest())?;
+    } else if !IS_LENIENT {
+        return Err(CommandError::reply(
+            "SEARCH_INDEX_EXISTS Index already exists",
+        ));
+    }
+    out.ok();
+    Ok(())
+}
+
+/// FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field [field ...]
+pub(super) fn alter<const IS_LENIENT: bool>(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    indexes(ctx)?;
+    let index = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?.clone();
+    args.flag("SKIPINITIALSCAN");
+    if !(args.flag("SCHEMA") && args.flag("ADD")) || args.is_empty() {
+        return Err(CommandError::reply(
+            "SEARCH_PARSE_ARGS ALTER must be followed by SCHEMA ADD and a field",
+        ));
+    }
+    let (before, added) = (
+        Vec::from_iter(index.arguments.iter().map(|it| &it[..])),
+        args.rest(),
+    );
+    // The new fields must be fields by themselves, and no options of the last old one.
+    let (old, new) = (
+        Schema::parse(&before)?,
+        Schema::parse(&[&[&b"SCHEMA"[..]], added].concat())?,
+    );
+    if !(IS_LENIENT && old.field(&new.fields[0].name).is_some()) {
+        let arguments = [&before, added].concat();
+        if Schema::parse(&arguments)?.fields.len() != old.fields.len() + new.fields.len() {
+            return Err(CommandError::reply(
+                "SEARCH_PARSE_ARGS The name of the new field is an option of the last one",
+            ));
+        }
+        define(ctx, &index.name, &arguments)?;
+    }
+    out.ok();
+    Ok(())
+}
+
+/// FT.DROPINDEX index
+pub(super) fn drop_index<const IS_LENIENT: bool>(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let name = args.bytes()?;
+    if args.flag("DD") {
+        return Err(CommandError::reply(
+            "ERR FT.DROPINDEX with DD is not allowed in a transaction or a script. Send it by itself",
+        ));
+    }
+    // A primary sends the deletions by themselves, and redis-py 5 an empty argument.
+    let _ = args.flag("_FORCEKEEPDOCS") || args.flag("");
+    args.finish()?;
+    if !(IS_LENIENT && indexes(ctx)?.get(name).is_none()) {
+        let name = find(ctx.txn.dataset(), ctx.txn.db(), name)?.name.clone();
+        indexes(ctx)?;
+        ctx.txn.remove_index(&name);
+    }
+    out.ok();
+    Ok(())
+}
+
+/// FT.ALIASADD alias index
+pub(super) fn add_alias<const IS_LENIENT: bool>(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    match indexes(ctx)?.aliases().contains_key(args.all()[1]) {
+        true if !IS_LENIENT => Err(CommandError::reply(
+            "SEARCH_INDEX_EXISTS Alias already exists",
+        )),
+        _ => update_alias(ctx, args, out),
+    }
+}
+
+/// FT.ALIASUPDATE alias index
+pub(super) fn update_alias(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (alias, indexes) = (args.bytes()?, indexes(ctx)?);
+    let name = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?
+        .name
+        .clone();
+    if indexes.named(alias).is_some() {
+        return Err(CommandError::reply(
+            "SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name",
+        ));
+    }
+    if !indexes.aliases().contains_key(alias) {
+        check_new_name(alias, indexes.aliases().len(), "aliases")?;
+    }
+    ctx.txn.set_alias(alias, Some(name));
+    out.ok();
+    Ok(())
+}
+
+/// FT.ALIASDEL alias
+pub(super) fn delete_alias<const IS_LENIENT: bool>(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let alias = args.bytes()?;
+    if indexes(ctx)?.aliases().contains_key(alias) {
+        ctx.txn.set_alias(alias, None);
+    } else if !IS_LENIENT {
+        return Err(CommandError::reply(
+            "SEARCH_INDEX_NOT_FOUND Alias does not exist",
+        ));
+    }
+    out.ok();
+    Ok(())
+}

@@ -1,0 +1,362 @@
+//! The COMMAND DOCS entries for search, sorted by name. The versions are those of Redis's module.
+
+use crate::docs::{Argument, Doc};
+
+const INDEX: Argument = Argument::string("index");
+const ALIAS: Argument = Argument::string("alias");
+const QUERY: Argument = Argument::string("query");
+const VERBATIM: Argument = Argument::token("verbatim", "VERBATIM").optional();
+const SCORER: Argument = Argument::string("scorer").after("SCORER").optional();
+const TIMEOUT: Argument = Argument::integer("timeout").after("TIMEOUT").optional();
+const DIALECT: Argument = Argument::integer("dialect").after("DIALECT").optional();
+const LANGUAGE: Argument = Argument::string("language").after("LANGUAGE").optional();
+const LIMIT: Argument = Argument::block(
+    "limit",
+    &[Argument::integer("offset"), Argument::integer("count")],
+)
+.after("LIMIT")
+.optional();
+const PARAMS: Argument = list("params", "PARAMS");
+const DIRECTION: Argument = Argument::oneof(
+    "order",
+    &[
+        Argument::token("asc", "ASC"),
+        Argument::token("desc", "DESC"),
+    ],
+)
+.optional();
+
+/// An option with a count, and that many arguments.
+const fn list(name: &'static str, token: &'static str) -> Argument {
+    const ITEMS: &[Argument] = &[
+        Argument::integer("count"),
+        Argument::string("item").multiple(),
+    ];
+    Argument::block(name, ITEMS).after(token).optional()
+}
+
+const FIELD: Argument = Argument::block(
+    "field",
+    &[
+        Argument::string("identifier"),
+        Argument::string("attribute").after("AS").optional(),
+        Argument::oneof(
+            "type",
+            &[
+                Argument::token("text", "TEXT"),
+                Argument::token("tag", "TAG"),
+                Argument::token("numeric", "NUMERIC"),
+                Argument::token("geo", "GEO"),
+                Argument::token("vector", "VECTOR"),
+            ],
+        ),
+        Argument::string("option").optional().multiple(),
+    ],
+)
+.multiple();
+
+const OF_CREATE: &[Argument] = &[
+    INDEX,
+    Argument::oneof(
+        "data-type",
+        &[
+            Argument::token("hash", "HASH"),
+            Argument::token("json", "JSON"),
+        ],
+    )
+    .after("ON")
+    .optional(),
+    list("prefix", "PREFIX"),
+    LANGUAGE,
+    Argument::double("score").after("SCORE").optional(),
+    Argument::string("score-field")
+        .after("SCORE_FIELD")
+        .optional(),
+    list("stopwords", "STOPWORDS"),
+    Argument::token("schema", "SCHEMA"),
+    FIELD,
+];
+const OF_ALTER: &[Argument] = &[
+    INDEX,
+    Argument::token("schema", "SCHEMA"),
+    Argument::token("add", "ADD"),
+    FIELD,
+];
+const OF_DROP: &[Argument] = &[INDEX, Argument::token("dd", "DD").optional()];
+
+const STEP: Argument = Argument::oneof(
+    "step",
+    &[
+        Argument::block(
+            "groupby",
+            &[
+                Argument::integer("count"),
+                Argument::string("property").multiple(),
+                Argument::block(
+                    "reduce",
+                    &[
+                        Argument::string("function"),
+                        Argument::integer("count"),
+                        Argument::string("argument").optional().multiple(),
+                        Argument::string("name").after("AS").optional(),
+                    ],
+                )
+                .after("REDUCE")
+                .optional()
+                .multiple()
+                .with_token_each(),
+            ],
+        )
+        .after("GROUPBY"),
+        Argument::block(
+            "sortby",
+            &[
+                Argument::integer("count"),
+                Argument::block("key", &[Argument::string("property"), DIRECTION]).multiple(),
+                Argument::integer("max").after("MAX").optional(),
+            ],
+        )
+        .after("SORTBY"),
+        Argument::block(
+            "apply",
+            &[
+                Argument::string("expression"),
+                Argument::string("name").after("AS"),
+            ],
+        )
+        .after("APPLY"),
+        Argument::string("filter").after("FILTER"),
+    ],
+)
+.optional()
+.multiple();
+
+const IN_BACKGROUND: &str = "O(1), and O(N) for N keys in the background";
+const CONSTANT: &str = "O(1)";
+const MATCHES: &str = "O(N) for N matches";
+
+pub(super) const ALIASADDIFNX: &Doc = &Doc::new(
+    "ft._aliasaddifnx",
+    "2.0.0",
+    "Adds an alias, or updates it. A Redis primary sends this.",
+)
+.complexity(CONSTANT)
+.system()
+.arguments(&[ALIAS, INDEX]);
+
+pub(super) const ALIASDELIFX: &Doc = &Doc::new(
+    "ft._aliasdelifx",
+    "2.0.0",
+    "Deletes an alias if it exists. A Redis primary sends this.",
+)
+.complexity(CONSTANT)
+.system()
+.arguments(&[ALIAS]);
+
+pub(super) const ALTERIFNX: &Doc = &Doc::new(
+    "ft._alterifnx",
+    "2.0.0",
+    "Adds fields to an index unless they exist. A Redis primary sends this.",
+)
+.complexity(IN_BACKGROUND)
+.system()
+.arguments(OF_ALTER);
+
+pub(super) const CREATEIFNX: &Doc = &Doc::new(
+    "ft._createifnx",
+    "2.0.0",
+    "Creates an index unless it exists. A Redis primary sends this.",
+)
+.complexity(IN_BACKGROUND)
+.system()
+.arguments(OF_CREATE);
+
+pub(super) const DROPINDEXIFX: &Doc = &Doc::new(
+    "ft._dropindexifx",
+    "2.0.0",
+    "Drops an index if it exists. A Redis primary sends this.",
+)
+.complexity(CONSTANT)
+.system()
+.arguments(&[
+    INDEX,
+    Argument::token("forcekeepdocs", "_FORCEKEEPDOCS").optional(),
+]);
+
+pub(super) const LIST: &Doc = &Doc::new(
+    "ft._list",
+    "2.0.0",
+    "Lists the search indexes of the database.",
+)
+.complexity("O(N) for N indexes")
+.arguments(&[]);
+
+pub(super) const AGGREGATE: &Doc = &Doc::new(
+    "ft.aggregate",
+    "1.1.0",
+    "Groups, transforms and sorts the documents that match a query.",
+)
+.complexity(MATCHES)
+.arguments(&[
+    INDEX,
+    QUERY,
+    VERBATIM,
+    list("load", "LOAD"),
+    Argument::token("addscores", "ADDSCORES").optional(),
+    SCORER,
+    STEP,
+    LIMIT,
+    Argument::block(
+        "cursor",
+        &[
+            Argument::token("withcursor", "WITHCURSOR"),
+            Argument::integer("count").after("COUNT").optional(),
+            Argument::integer("maxidle").after("MAXIDLE").optional(),
+        ],
+    )
+    .optional(),
+    TIMEOUT,
+    PARAMS,
+    DIALECT,
+]);
+
+pub(super) const ALIASADD: &Doc = &Doc::new("ft.aliasadd", "1.0.0", "Gives an index another name.")
+    .complexity(CONSTANT)
+    .arguments(&[ALIAS, INDEX]);
+
+pub(super) const ALIASDEL: &Doc =
+    &Doc::new("ft.aliasdel", "1.0.0", "Deletes an alias of an index.")
+        .complexity(CONSTANT)
+        .arguments(&[ALIAS]);
+
+pub(super) const ALIASUPDATE: &Doc = &Doc::new(
+    "ft.aliasupdate",
+    "1.0.0",
+    "Lets an alias stand for an index, whichever it stood for.",
+)
+.complexity(CONSTANT)
+.arguments(&[ALIAS, INDEX]);
+
+pub(super) const ALTER: &Doc = &Doc::new(
+    "ft.alter",
+    "1.0.0",
+    "Adds fields to an index, which is then built anew.",
+)
+.complexity(IN_BACKGROUND)
+.arguments(OF_ALTER);
+
+pub(super) const CREATE: &Doc = &Doc::new(
+    "ft.create",
+    "1.0.0",
+    "Creates a search index over hashes or JSON documents.",
+)
+.complexity(IN_BACKGROUND)
+.arguments(OF_CREATE);
+
+pub(super) const CURSOR: &Doc = &Doc::new(
+    "ft.cursor",
+    "1.1.0",
+    "Reads the next rows of an aggregation, or ends its cursor.",
+)
+.complexity("O(N) for N rows")
+.arguments(&[
+    Argument::oneof(
+        "action",
+        &[
+            Argument::token("read", "READ"),
+            Argument::token("del", "DEL"),
+        ],
+    ),
+    INDEX,
+    Argument::integer("cursor-id"),
+    Argument::integer("count").after("COUNT").optional(),
+]);
+
+pub(super) const DROPINDEX: &Doc = &Doc::new(
+    "ft.dropindex",
+    "2.0.0",
+    "Drops an index, and with DD its keys too.",
+)
+.complexity("O(1), or O(N) for N keys with DD")
+.arguments(OF_DROP);
+
+pub(super) const HYBRID: &Doc = &Doc::new(
+    "ft.hybrid",
+    "8.4.0",
+    "Ranks documents by their text and by a vector together.",
+)
+.complexity(MATCHES)
+.arguments(&[
+    INDEX,
+    QUERY.after("SEARCH"),
+    SCORER,
+    Argument::block(
+        "vsim",
+        &[Argument::string("field"), Argument::string("vector")],
+    )
+    .after("VSIM"),
+    list("knn", "KNN"),
+    list("range", "RANGE"),
+    Argument::block(
+        "combine",
+        &[
+            Argument::oneof(
+                "method",
+                &[
+                    Argument::token("rrf", "RRF"),
+                    Argument::token("linear", "LINEAR"),
+                ],
+            ),
+            Argument::integer("count"),
+            Argument::string("option").optional().multiple(),
+        ],
+    )
+    .after("COMBINE")
+    .optional(),
+    list("load", "LOAD"),
+    STEP,
+    LIMIT,
+    TIMEOUT,
+    PARAMS,
+]);
+
+pub(super) const INFO: &Doc = &Doc::new(
+    "ft.info",
+    "1.0.0",
+    "Returns the schema and the state of an index.",
+)
+.complexity(CONSTANT)
+.arguments(&[INDEX]);
+
+pub(super) const SEARCH: &Doc = &Doc::new(
+    "ft.search",
+    "1.0.0",
+    "Returns the documents that match a query.",
+)
+.complexity(MATCHES)
+.arguments(&[
+    INDEX,
+    QUERY,
+    Argument::token("nocontent", "NOCONTENT").optional(),
+    VERBATIM,
+    Argument::token("withscores", "WITHSCORES").optional(),
+    list("inkeys", "INKEYS"),
+    list("infields", "INFIELDS"),
+    list("return", "RETURN"),
+    Argument::integer("slop").after("SLOP").optional(),
+    Argument::token("inorder", "INORDER").optional(),
+    LANGUAGE,
+    SCORER,
+    Argument::block("sortby", &[Argument::string("field"), DIRECTION])
+        .after("SORTBY")
+        .optional(),
+    LIMIT,
+    TIMEOUT,
+    PARAMS,
+    DIALECT,
+]);
+
+pub(super) const TAGVALS: &Doc =
+    &Doc::new("ft.tagvals", "1.0.0", "Lists the distinct tags of a field.")
+        .complexity("O(N) for N tags")
+        .arguments(&[INDEX, Argument::string("field")]);

@@ -1,0 +1,301 @@
+//! Runs the commands that read an index.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use resp::Writer;
+use search::{Document, Error, Found, KeyType, Part, Request, Source, Stage, Summary, Verb};
+use storage::dataset::{SearchIndex, View};
+use storage::proto::shard::IndexDefinition;
+
+use super::contents::{self, Contents, Lag};
+use super::document::KeyDocument;
+use super::{find, info, reply};
+use crate::args::Args;
+use crate::budget::too_large_to_load;
+use crate::context::ReadContext;
+use crate::error::{CommandError, CommandResult};
+
+/// A search that takes longer than this is deferred, and so is one whose index takes longer to catch up.
+const QUICK_MICROS: usize = 1000;
+/// A search that cannot be deferred goes on with a backfill for this long. Then it is an error.
+const BACKFILL_MICROS: usize = 200_000;
+
+const VERBS: [(&str, Verb); 6] = [
+    ("FT.SEARCH", Verb::Search),
+    ("FT.AGGREGATE", Verb::Aggregate),
+    ("FT.HYBRID", Verb::Hybrid),
+    ("FT.INFO", Verb::Info),
+    ("FT.TAGVALS", Verb::TagValues),
+    ("FT.DROPINDEX", Verb::Keys),
+];
+
+/// A parsed command that reads an index.
+pub struct Command<'a> {
+    /// Which command it is.
+    pub verb: Verb,
+    /// Its arguments after the index's name.
+    pub request: Request<'a>,
+}
+
+/// The error of a search that has used up its time.
+pub fn timed_out(timeout_ms: u64) -> CommandError {
+    CommandError::reply(format!(
+        "SEARCH_TIMEOUT Timeout limit was reached after {timeout_ms} ms. Narrow the query, or raise its TIMEOUT"
+    ))
+}
+
+impl<'a> Command<'a> {
+    /// The verb of the command with this name, if it reads an index.
+    pub fn verb_of(name: &[u8]) -> Option<Verb> {
+        VERBS
+            .iter()
+            .find(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()))
+            .map(|(_, verb)| *verb)
+    }
+
+    /// Parses the arguments of a command that has a verb, the name first.
+    pub fn parse(args: &'a [&'a [u8]]) -> CommandResult<Self> {
+        let verb = Self::verb_of(args[0]).expect("the caller has checked");
+        Ok(Self {
+            verb,
+            request: Request::parse(verb, &args[2..])?,
+        })
+    }
+
+    /// Whether it can be answered although the index has this lag. FT.INFO tells the progress of a backfill.
+    pub fn accepts(&self, lag: Lag) -> bool {
+        lag == Lag::None || (self.verb == Verb::Info && matches!(lag, Lag::Backfill | Lag::NoRoom))
+    }
+
+    /// The error for an index that has not caught up in time. `code` tells the client whether to try again.
+    pub fn not_ready(
+        code: &str,
+        lag: Lag,
+        unscanned_slots: usize,
+        view: &View<'_>,
+    ) -> CommandError {
+        let slots = view.dataset().shard().slots().len().max(1);
+        CommandError::reply(match lag {
+            Lag::NoRoom => "OOM The index is not complete, because search indexes take too much of 'maxmemory'. Raise it, delete keys, or drop an index".to_owned(),
+            _ => format!("{code} The index is being built: {} % are done. FT.INFO tells the progress", 100 * (slots - unscanned_slots) / slots),
+        })
+    }
+
+    /// The part of one Region. Its index has caught up, but for `unscanned_slots`.
+    pub fn run(
+        &self,
+        stored: &SearchIndex,
+        contents: &Contents,
+        unscanned_slots: usize,
+        source: &mut dyn Source,
+    ) -> search::Result<Part> {
+        let mut part = contents.index.run(&self.request, source)?;
+        part.summary.unscanned_slots = unscanned_slots as u64;
+        part.definition = match self.verb {
+            Verb::Info => IndexDefinition {
+                name: stored.name.clone(),
+                arguments: stored.arguments.clone(),
+                ..IndexDefinition::default()
+            }
+            .encode_to_vec()
+            .into(),
+            _ => contents::of(stored).digest.clone(),
+        };
+        Ok(part)
+    }
+
+    /// Writes the reply of the only Region that is asked, or its part for the node that asks several.
+    pub fn answer(
+        &self,
+        part: Part,
+        source: &mut dyn Source,
+        out: &mut Writer<'_>,
+    ) -> search::Result {
+        match self.request.stage {
+            Stage::Whole => self.merge(vec![part], source, out),
+            Stage::Count | Stage::Part(_) => {
+                out.bulk(&part.encode());
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes the reply, given the parts of all Regions.
+    pub fn merge(
+        &self,
+        parts: Vec<Part>,
+        source: &mut dyn Source,
+        out: &mut Writer<'_>,
+    ) -> search::Result {
+        if self.verb != Verb::Info {
+            let Found { total, rows } = self.request.finish(parts, source)?;
+            reply::write(self, total, &rows, out);
+            return Ok(());
+        }
+        let (mut definition, mut summary) = (Bytes::new(), Summary::default());
+        for part in parts {
+            definition = part.definition;
+            summary.add(part.summary);
+        }
+        info::write(
+            &IndexDefinition::decode(definition).unwrap_or_default(),
+            &summary,
+            out,
+        )
+    }
+}
+
+/// The keys of a view, as the documents of an index.
+pub struct Keys<'v, 'a> {
+    /// The view. Its lookups count as uses, if it says so.
+    pub view: &'v View<'a>,
+    /// The type of the index's keys.
+    pub key_type: KeyType,
+}
+
+impl Keys<'_, '_> {
+    /// [`Source::read`]. The outer error is that of the key, and the inner one that of `visit`.
+    pub fn read(
+        &self,
+        key: &[u8],
+        is_use: bool,
+        visit: &mut dyn FnMut(&dyn Document) -> search::Result,
+    ) -> CommandResult<search::Result> {
+        // The given view may refuse to read the disk.
+        let mut own = self.view.dataset().view(self.view.db(), self.view.now_ms());
+        own.limit_loads();
+        let own = own.inspecting();
+        let object = own.lookup(key)?;
+        own.forget_lookups();
+        if is_use {
+            self.view.note_use(key)?;
+        }
+        match object
+            .as_ref()
+            .and_then(|it| KeyDocument::of(&own, it, self.key_type))
+        {
+            Some(document) => Ok(visit(&document)),
+            None if own.has_refused_load() => Err(too_large_to_load()),
+            // Its expiry has passed since the index has caught up at a later time.
+            None => Ok(Ok(())),
+        }
+    }
+}
+
+/// The source of a search under the Region's lock. It has no clock, so it believes the estimates of work.
+struct UnderLock<'v, 'a> {
+    keys: Keys<'v, 'a>,
+    may_defer: bool,
+    left_ns: u64,
+    /// Why a key could not be read.
+    error: Option<CommandError>,
+}
+
+impl Source for UnderLock<'_, '_> {
+    fn read(
+        &mut self,
+        key: &[u8],
+        is_use: bool,
+        visit: &mut dyn FnMut(&dyn Document) -> search::Result,
+    ) -> search::Result {
+        if self.may_defer && self.keys.view.is_cold(key) {
+            return Err(Error::Interrupted);
+        }
+        self.keys.read(key, is_use, visit).unwrap_or_else(|error| {
+            self.error = Some(error);
+            Err(Error::Interrupted)
+        })
+    }
+
+    fn spend(&mut self, ns: u64) -> search::Result {
+        self.left_ns = self.left_ns.checked_sub(ns).ok_or(Error::Interrupted)?;
+        Ok(())
+    }
+
+    fn max_bytes(&self) -> usize {
+        self.keys.view.command_max_bytes()
+    }
+}
+
+/// FT.SEARCH FT.AGGREGATE FT.HYBRID FT.INFO FT.TAGVALS, and the keys for FT.DROPINDEX.
+pub(super) fn read(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let view = &ctx.view;
+    let stored: &Arc<SearchIndex> = find(view.dataset(), view.db(), args.bytes()?)?;
+    let (command, derived) = (Command::parse(args.all())?, contents::of(stored));
+    if command.request.cursor().is_some() && command.request.stage == Stage::Whole {
+        return super::cursor(ctx, args, out);
+    }
+    let current = derived
+        .contents
+        .try_read()
+        .filter(|it| it.lag(stored, view) == Lag::None);
+    let contents = match (current, ctx.may_defer) {
+        (Some(contents), _) => contents,
+        (None, true) => {
+            // A backfill may read the disk, and a move has to look at all keys.
+            let is_quick = |it: &Contents| {
+                view.is_complete() && matches!(it.lag(stored, view), Lag::None | Lag::Changes(_))
+            };
+            let Some(mut contents) = derived.contents.try_write().filter(|it| is_quick(it)) else {
+                ctx.defer();
+                return Ok(());
+            };
+            if contents.advance(stored, view, QUICK_MICROS)? != Lag::None {
+                ctx.defer();
+                return Ok(());
+            }
+            parking_lot::RwLockWriteGuard::downgrade(contents)
+        }
+        (None, false) => {
+            let mut contents = derived.contents.write();
+            let mut lag = contents.advance(stored, view, BACKFILL_MICROS)?;
+            while let Lag::Changes(_) = lag {
+                lag = contents.advance(stored, view, BACKFILL_MICROS)?;
+            }
+            if !command.accepts(lag) {
+                // No client may send the transaction again by itself.
+                return Err(Command::not_ready(
+                    "ERR",
+                    lag,
+                    contents.unscanned_slots(view),
+                    view,
+                ));
+            }
+            parking_lot::RwLockWriteGuard::downgrade(contents)
+        }
+    };
+    let (timeout_ms, keys) = (
+        command.request.timeout_ms,
+        Keys {
+            view,
+            key_type: derived.schema.key_type,
+        },
+    );
+    let left_ns = if ctx.may_defer {
+        1000 * QUICK_MICROS as u64
+    } else {
+        timeout_ms.saturating_mul(1_000_000)
+    };
+    let source = &mut UnderLock {
+        keys,
+        may_defer: ctx.may_defer,
+        left_ns,
+        error: None,
+    };
+    let part = command.run(stored, &contents, contents.unscanned_slots(view), source);
+    match (
+        part.and_then(|part| command.answer(part, source, out)),
+        source.error.take(),
+    ) {
+        (_, Some(error)) => Err(error),
+        (Err(Error::Interrupted), _) if ctx.defer() => Ok(()),
+        (Err(Error::Interrupted), _) => Err(timed_out(timeout_ms)),
+        (outcome, None) => Ok(outcome?),
+    }
+}

@@ -1,0 +1,233 @@
+//! Keeps the search indexes of a replica up to date, in the background. See [`commands::search::contents`].
+//!
+//! A search never depends on this task, because it catches up by itself. The task only keeps that short. It first indexes keys, and then
+//! links vectors into their graphs. Without an index it sleeps, and takes no thread.
+//!
+//! Admission slows the writers of an index that lags, and refuses them when the indexes take too much memory.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use commands::search::contents::{self, Lag};
+use commands::spec::Flags;
+use machine::Call;
+use machine::transaction;
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use raftstore::{Error, Result};
+use storage::dataset::{Dataset, IndexRoom, SearchIndex};
+use storage::ids::DbIndex;
+use storage::proto::command::Request;
+use tokio::time::sleep;
+
+use super::Region;
+use super::failure::INDEXES_ARE_FULL;
+use crate::store::unreadable;
+
+/// The work under one hold of the locks.
+pub(super) const SLICE: Duration = Duration::from_millis(1);
+/// The work of one turn on a thread. If changed keys are left after it, writers are slowed.
+const ROUND: Duration = Duration::from_millis(50);
+/// The pause after a round that has left nothing, so that a round serves many entries.
+const PAUSE: Duration = Duration::from_millis(5);
+/// How long the holder of an index's lock waits for the Region's. An entry that has the Region's lock may be waiting for the index.
+pub(super) const LOCK_PATIENCE: Duration = Duration::from_millis(20);
+
+/// What the last round has found.
+#[derive(Default)]
+pub(super) struct Indexing {
+    lags: AtomicBool,
+    lacks_room: AtomicBool,
+    /// All indexes were complete at some time since the start.
+    was_complete: AtomicBool,
+    /// How many indexes are being built, and the least progress among them.
+    backfills: AtomicU64,
+    percent: AtomicU64,
+}
+
+/// The indexes of a replica, for operators.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IndexStatus {
+    /// How many are being built.
+    pub backfills: u64,
+    /// The progress of the one that has done least, from 0 to 100.
+    pub percent: u64,
+    /// Those that the replica has started with are still being built.
+    pub is_starting: bool,
+}
+
+impl Indexing {
+    /// Whether [`Region::admit_to_indexes`] may have something to do.
+    #[inline]
+    pub(super) fn may_delay(&self) -> bool {
+        self.lags.load(Ordering::Relaxed) || self.lacks_room.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) async fn serve(region: Arc<Region>) {
+    let has_indexes = region.memory().has_indexes();
+    region
+        .indexing
+        .was_complete
+        .store(!has_indexes, Ordering::Relaxed);
+    let mut has_work = has_indexes;
+    loop {
+        if !has_work {
+            sleep(PAUSE).await;
+            region.machine.until_indexes_lag().await;
+        }
+        let region = Arc::clone(&region);
+        // An error means that the runtime is about to stop.
+        has_work = tokio::task::spawn_blocking(move || round(&region))
+            .await
+            .unwrap_or(false);
+    }
+}
+
+/// Returns whether work is left.
+fn round(region: &Region) -> bool {
+    let (began, state) = (Instant::now(), &region.indexing);
+    let mut open: Vec<_> = region
+        .memory()
+        .all_indexes()
+        .map(|(db, index)| (db, Arc::clone(index), Lag::Backfill, 0))
+        .collect();
+    let all: Vec<_> = open
+        .iter()
+        .map(|(_, index, ..)| Arc::clone(index))
+        .collect();
+    let has_work = |lag: &Lag| matches!(lag, Lag::Changes(_) | Lag::Backfill);
+    // Each index gets a slice in turn, and at least one.
+    loop {
+        for (db, index, lag, percent) in open.iter_mut().filter(|it| has_work(&it.2)) {
+            (*lag, *percent) = advance(region, *db, index).unwrap_or((*lag, *percent));
+        }
+        if began.elapsed() > ROUND || !open.iter().any(|it| has_work(&it.2)) {
+            break;
+        }
+    }
+    let building = || open.iter().filter(|it| it.3 < 100).map(|it| it.3);
+    state
+        .backfills
+        .store(building().count() as u64, Ordering::Relaxed);
+    state
+        .percent
+        .store(building().min().unwrap_or(100), Ordering::Relaxed);
+    state.was_complete.fetch_or(
+        open.iter().all(|it| it.3 == 100 || it.2 == Lag::NoRoom),
+        Ordering::Relaxed,
+    );
+    state.lags.store(
+        open.iter().any(|it| matches!(it.2, Lag::Changes(_))),
+        Ordering::Relaxed,
+    );
+    state.lacks_room.store(
+        region.memory().index_room() != IndexRoom::Free,
+        Ordering::Relaxed,
+    );
+    // `count` gives each graph its turn.
+    open.iter().any(|it| has_work(&it.2)) || all.iter().filter(|it| link(it)).count() > 0
+}
+
+/// Does a slice of an index's work. Returns what is left, and the progress of its backfill. `None` if the Region's lock was busy.
+fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<(Lag, u64)> {
+    let lock = &contents::of(index).contents;
+    // Searches need not make way if there is nothing to do. The log's time is never ahead of a search's.
+    if let Some((contents, dataset)) = lock.try_read().zip(region.try_memory(Duration::ZERO))
+        && contents.lag(index, &dataset.view(db, dataset.now_ms())) == Lag::None
+    {
+        return Some((Lag::None, 100));
+    }
+    let mut contents = lock.write();
+    let dataset = region.try_memory(LOCK_PATIENCE)?;
+    if !is_in(&dataset, db, index) {
+        return Some((Lag::None, 100));
+    }
+    let view = dataset.view(db, dataset.now_ms());
+    let lag = contents
+        .advance(index, &view, SLICE.as_micros() as usize)
+        .unwrap_or_else(unreadable);
+    let percent = 100
+        - (100 * contents.unscanned_slots(&view)).div_ceil(dataset.shard().slots().len().max(1));
+    drop(view);
+    RwLockReadGuard::unlock_fair(dataset);
+    RwLockWriteGuard::unlock_fair(contents);
+    Some((lag, percent as u64))
+}
+
+/// Works on the graphs of an index for a few slices. Returns whether work is left.
+fn link(index: &SearchIndex) -> bool {
+    let (lock, began) = (&contents::of(index).contents, Instant::now());
+    if !lock.read().index.needs_upkeep() {
+        return false;
+    }
+    let mut contents = lock.write();
+    while contents.index.upkeep() && began.elapsed() < PAUSE {
+        RwLockWriteGuard::bump(&mut contents);
+    }
+    true
+}
+
+/// Whether a database still has this index. A flush, SWAPDB or a snapshot may have taken it away.
+pub(super) fn is_in(
+    dataset: &impl Deref<Target = Dataset>,
+    db: DbIndex,
+    index: &Arc<SearchIndex>,
+) -> bool {
+    dataset
+        .indexes(db)
+        .named(&index.name)
+        .is_some_and(|it| Arc::ptr_eq(it, index))
+}
+
+impl Region {
+    /// The state of its search indexes.
+    pub fn index_status(&self) -> IndexStatus {
+        let state = &self.indexing;
+        IndexStatus {
+            backfills: state.backfills.load(Ordering::Relaxed),
+            percent: state.percent.load(Ordering::Relaxed),
+            is_starting: !state.was_complete.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Delays or refuses a write that makes an index grow.
+    pub(super) async fn admit_to_indexes(&self, request: &Request) -> Result<()> {
+        let state = &self.indexing;
+        let (room, grows) = {
+            let dataset = self.memory();
+            (dataset.index_room(), grows_index(&dataset, request))
+        };
+        state
+            .lacks_room
+            .store(room != IndexRoom::Free, Ordering::Relaxed);
+        if grows && room != IndexRoom::Free {
+            return Err(Error::Refused {
+                reason: INDEXES_ARE_FULL.to_owned(),
+            });
+        }
+        let began = Instant::now();
+        while grows && state.lags.load(Ordering::Relaxed) && began.elapsed() < 2 * ROUND {
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+}
+
+/// Whether a request may add data to a key of an index, or adds to the definitions.
+fn grows_index(dataset: &Dataset, request: &Request) -> bool {
+    let none = Box::default();
+    transaction::commands(request, request.transaction.as_ref().unwrap_or(&none))
+        .flatten()
+        .any(|(db, args)| {
+            let indexes = machine::database(db).map_or(&[][..], |db| dataset.indexes(db).all());
+            let grows = Call::find(&args).filter(|it| it.command.spec.flags.has(Flags::DENYOOM));
+            grows.is_some_and(|call| {
+                call.is_search()
+                    || call
+                        .keys()
+                        .any(|key| indexes.iter().any(|it| it.covers(key)))
+            })
+        })
+}

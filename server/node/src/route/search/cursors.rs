@@ -1,0 +1,171 @@
+//! The cursors of FT.AGGREGATE. A cursor holds the rest of a finished result, so no later write, move or failover affects it.
+//!
+//! | when | a cursor |
+//! |---|---|
+//! | it was read to its end, or not for its `MAXIDLE` | ends |
+//! | its connection ends | stays: a pool reads it through any connection of the same user, to the same node |
+//! | its node stops | is lost, and FT.CURSOR says so |
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::search::write_rows;
+use parking_lot::Mutex;
+use resp::Writer;
+use search::{Found, Row};
+use storage::proto::command::Request;
+use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep_until};
+
+use crate::region::batch::first_command;
+
+/// The most cursors of one index on a node. All cursors together may take `command-max-memory`.
+const MOST_OF_INDEX: usize = 128;
+
+/// The open cursors of a node, by id.
+#[derive(Default)]
+pub(in crate::route) struct Cursors(Mutex<HashMap<u64, Cursor>>);
+
+struct Cursor {
+    /// The user, the database, and the name of the index.
+    owner: (Bytes, u32, Bytes),
+    total: u64,
+    rows: std::vec::IntoIter<Row>,
+    bytes: usize,
+    /// The rows of a page.
+    count: usize,
+    max_idle: Duration,
+    last_read: Instant,
+    /// Ends the cursor when it is idle.
+    timer: Option<AbortHandle>,
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        self.timer.iter().for_each(AbortHandle::abort);
+    }
+}
+
+impl Cursor {
+    /// Writes the next page. Returns whether rows are left.
+    fn write_page(&mut self, id: u64, out: &mut Writer<'_>) -> bool {
+        let page: Vec<_> = self.rows.by_ref().take(self.count).collect();
+        self.bytes -= page.iter().map(Row::bytes).sum::<usize>();
+        self.last_read = Instant::now();
+        out.array(2);
+        write_rows(self.total, &page, out);
+        out.integer(if self.rows.len() > 0 { id as i64 } else { 0 });
+        self.rows.len() > 0
+    }
+}
+
+fn owner(request: &Request, index: &[u8]) -> (Bytes, u32, Bytes) {
+    (
+        Bytes::copy_from_slice(&request.user),
+        request.db,
+        Bytes::copy_from_slice(index),
+    )
+}
+
+impl Cursors {
+    /// Writes the first page of the result of `request`, and keeps the rest.
+    pub(super) fn open(
+        self: &Arc<Self>,
+        request: &Request,
+        found: Found,
+        options: search::Cursor,
+        max_bytes: usize,
+        runtime: &Handle,
+        out: &mut Writer<'_>,
+    ) -> CommandResult {
+        // Nobody can guess it, and a float holds it exactly.
+        let id = (RandomState::new().hash_one(()) >> 12) + 1;
+        let mut cursor = Cursor {
+            owner: owner(request, first_command(&request.commands)[1]),
+            total: found.total,
+            bytes: found.rows.iter().map(Row::bytes).sum(),
+            rows: found.rows.into_iter(),
+            count: options.count,
+            max_idle: Duration::from_millis(options.max_idle_ms),
+            last_read: Instant::now(),
+            timer: None,
+        };
+        if !cursor.write_page(id, out) {
+            return Ok(());
+        }
+        let mut all = self.0.lock();
+        let of_index = all
+            .values()
+            .filter(|it| (it.owner.1, &it.owner.2) == (cursor.owner.1, &cursor.owner.2))
+            .count();
+        if of_index >= MOST_OF_INDEX
+            || all.values().map(|it| it.bytes).sum::<usize>() + cursor.bytes > max_bytes
+        {
+            return Err(CommandError::reply(format!(
+                "SEARCH_LIMIT_OVER Too many cursors: a node keeps {MOST_OF_INDEX} for an index, within command-max-memory. Read them to their end, or send FT.CURSOR DEL"
+            )));
+        }
+        cursor.timer = Some(
+            runtime
+                .spawn(Arc::clone(self).end_when_idle(id))
+                .abort_handle(),
+        );
+        all.insert(id, cursor);
+        Ok(())
+    }
+
+    async fn end_when_idle(self: Arc<Self>, id: u64) {
+        let end = || {
+            self.0
+                .lock()
+                .get(&id)
+                .map(|it| it.last_read + it.max_idle)
+                .filter(|it| *it > Instant::now())
+        };
+        while let Some(end) = end() {
+            sleep_until(end).await;
+        }
+        let _ended = self.0.lock().remove(&id);
+    }
+
+    /// FT.CURSOR READ index id [COUNT count], or FT.CURSOR DEL index id
+    pub(super) fn run(&self, request: &Request, args: &[&[u8]]) -> CommandResult<Bytes> {
+        let (args, mut reply) = (&mut Args::new(args), BytesMut::new());
+        let reads = args.flag("READ");
+        if !reads && !args.flag("DEL") {
+            return Err(CommandError::reply(
+                "SEARCH_PARSE_ARGS FT.CURSOR must be followed by READ or DEL",
+            ));
+        }
+        let (owner, id) = (owner(request, args.bytes()?), args.int()? as u64);
+        let count = (reads && args.flag("COUNT"))
+            .then(|| args.int())
+            .transpose()?;
+        args.finish()?;
+        let (mut all, out) = (
+            self.0.lock(),
+            &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
+        );
+        let Some(cursor) = all.get_mut(&id).filter(|it| it.owner == owner) else {
+            return Err(CommandError::reply(format!(
+                "ERR Cursor not found, id: {id}. It has ended, or it belongs to another node or user"
+            )));
+        };
+        cursor.count = count
+            .filter(|it| *it > 0)
+            .map_or(cursor.count, |it| it as usize);
+        if !reads {
+            out.ok();
+        }
+        if !(reads && cursor.write_page(id, out)) {
+            all.remove(&id);
+        }
+        Ok(reply.freeze())
+    }
+}

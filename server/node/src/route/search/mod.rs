@@ -1,0 +1,292 @@
+//! The client's node's share of a search: asks all Regions and merges their parts, keeps [cursors](cursors), and runs FT.DROPINDEX DD.
+//!
+//! Each Region is asked for exactly the slots that this node expects it to have. If one has others, all are asked again. So each key is
+//! found once, also while slots move. Each part is linearizable; together they are not one step.
+
+mod cursors;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base::session::Reads;
+use bytes::{Bytes, BytesMut};
+use commands::args::is_one_of;
+use commands::error::{CommandError, CommandResult};
+use commands::search::{Command, deletes_keys, timed_out};
+use futures_util::future::join_all;
+use machine::Caller;
+use resp::Writer;
+use search::{Part, Source, Stage, Statistics, Verb};
+use storage::ids::DbIndex;
+use storage::proto::command::Request;
+
+pub(super) use self::cursors::Cursors;
+use super::broadcast::whole;
+use super::sender::SlotRetry;
+use super::share::regions_with_slots;
+use super::{Regions, RouteResult, replies};
+use crate::region::batch::{CommandBatch, first_command, response_of};
+use crate::region::failure::Failure;
+
+/// Parts of more bytes than this are merged on another thread.
+const QUICK_BYTES: usize = 64 << 10;
+
+/// Whether a batch is one command that needs [`Regions::search`] even without sharding.
+#[inline]
+pub(super) fn is_for_node(batch: &CommandBatch) -> bool {
+    let needs_node = |args: &[&[u8]]| {
+        let may_open_cursor = is_one_of(args[0], &["FT.AGGREGATE"])
+            && args.iter().any(|it| is_one_of(it, &["WITHCURSOR"]));
+        may_open_cursor || is_one_of(args[0], &["FT.CURSOR"]) || deletes_keys(args)
+    };
+    batch.properties.searches
+        && batch.request.transaction.is_none()
+        && needs_node(&first_command(&batch.request.commands))
+}
+
+/// The limits of a merge, which reads no key.
+struct Merging {
+    deadline: Option<Instant>,
+    max_bytes: usize,
+}
+
+impl Source for Merging {
+    fn read(
+        &mut self,
+        _: &[u8],
+        _: bool,
+        _: &mut dyn FnMut(&dyn search::Document) -> search::Result,
+    ) -> search::Result {
+        unreachable!("the Regions have read all fields")
+    }
+
+    fn spend(&mut self, _: u64) -> search::Result {
+        match self.deadline.is_some_and(|it| Instant::now() > it) {
+            true => Err(search::Error::Interrupted),
+            false => Ok(()),
+        }
+    }
+
+    fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+}
+
+impl Regions {
+    /// Runs a search command that is the only one of its batch.
+    pub(super) async fn search(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+        let args = first_command(&batch.request.commands);
+        let outcome = match Command::verb_of(args[0]) {
+            None => self.cursors.run(&batch.request, &args),
+            Some(Verb::Keys) => self.drop_with_keys(batch, &args).await,
+            Some(_) => self.search_all(batch, &args, reads).await,
+        };
+        Ok(response_of(outcome.unwrap_or_else(|error| {
+            let mut reply = BytesMut::new();
+            Writer::new(&mut reply, machine::protocol(batch.request.protocol))
+                .error(&error.to_string());
+            reply.freeze()
+        })))
+    }
+
+    async fn search_all(
+        &self,
+        batch: &CommandBatch,
+        args: &[&[u8]],
+        reads: Reads,
+    ) -> CommandResult<Bytes> {
+        let (began, command) = (Instant::now(), Command::parse(args));
+        let mut statistics = None;
+        if command
+            .as_ref()
+            .is_ok_and(|it| it.request.needs_statistics())
+            && self.is_sharded()
+        {
+            let (parts, _) = self.parts(batch, args, Stage::Count, reads).await?;
+            parts.iter().for_each(|it| {
+                statistics
+                    .get_or_insert_with(Statistics::default)
+                    .add(&it.statistics)
+            });
+        }
+        // The Regions tell a missing index before a mistake in the arguments.
+        let (parts, bytes) = self
+            .parts(batch, args, Stage::Part(statistics), reads)
+            .await?;
+        let (command, request, cursors) =
+            (command?, batch.request.clone(), Arc::clone(&self.cursors));
+        let limits = Merging {
+            deadline: began.checked_add(Duration::from_millis(command.request.timeout_ms)),
+            max_bytes: self.store.config.load().command_max_bytes(),
+        };
+        let background = self.store.background.clone();
+        let merge = move || {
+            merge(&request, parts, limits, |found, cursor, max_bytes, out| {
+                cursors.open(&request, found, cursor, max_bytes, &background, out)
+            })
+        };
+        // Even a few rows may have expensive steps.
+        match bytes > QUICK_BYTES || !matches!(command.verb, Verb::Search | Verb::Info) {
+            true => tokio::task::spawn_blocking(merge)
+                .await
+                .map_err(|_| Failure::from(raftstore::Error::Stopped))?,
+            false => merge(),
+        }
+    }
+
+    /// The parts of all Regions, and their bytes.
+    async fn parts(
+        &self,
+        batch: &CommandBatch,
+        args: &[&[u8]],
+        stage: Stage,
+        reads: Reads,
+    ) -> CommandResult<(Vec<Part>, usize)> {
+        let marks = stage.arguments();
+        let batch = batch.only(
+            &[
+                &args[..2],
+                &Vec::from_iter(marks.iter().map(Vec::as_slice)),
+                &args[2..],
+            ]
+            .concat(),
+        );
+        let mut retry = SlotRetry::new(self);
+        loop {
+            let asked: Vec<_> = match self.is_sharded() {
+                true => regions_with_slots(&retry.owners)
+                    .into_iter()
+                    .map(|it| whole(&batch, it, &retry.owners))
+                    .collect(),
+                false => vec![batch.clone()],
+            };
+            let (mut parts, mut bytes) = (Vec::new(), 0);
+            for answer in join_all(asked.iter().map(|it| self.run_part(it, reads))).await {
+                match answer.map(|it| it.replies) {
+                    Err(Failure::Elsewhere) => {}
+                    Err(failure) => return Err(failure.into()),
+                    Ok(reply) => {
+                        bytes += reply.len();
+                        let part = Part::decode(reply.slice_ref(replies::bulk(check(&reply)?)));
+                        parts.push(part.ok_or_else(|| {
+                            CommandError::reply(
+                                "ERR a Region's answer cannot be read: update all nodes",
+                            )
+                        })?);
+                    }
+                }
+            }
+            // The Regions get a change of the definition one after the other.
+            if parts.len() == asked.len()
+                && parts.iter().all(|it| it.definition == parts[0].definition)
+            {
+                return Ok((parts, bytes));
+            }
+            self.wait_for_slots(&mut retry).await?;
+        }
+    }
+
+    /// FT.DROPINDEX DD. If it fails halfway, the index is still there, so the command can be sent again.
+    async fn drop_with_keys(&self, batch: &CommandBatch, args: &[&[u8]]) -> CommandResult<Bytes> {
+        let (request, users) = (&batch.request, &self.store.users);
+        self.catch_up_in(&self.root).await?;
+        if users.version() > 0 {
+            Caller::new(users, &users.newest().of_request(&request.user)).check_index(
+                &self.root.memory(),
+                DbIndex(request.db as u8),
+                args,
+            )?;
+        }
+        loop {
+            let (parts, _) = self
+                .parts(batch, &args[..2], Stage::Part(None), Reads::Leader)
+                .await?;
+            let is_last = parts.iter().all(|it| it.keys().count() < Verb::MOST_KEYS);
+            for part in parts.iter().filter(|it| it.keys().next().is_some()) {
+                let unlink = Vec::from_iter(std::iter::once(&b"UNLINK"[..]).chain(part.keys()));
+                check(
+                    &Box::pin(self.run(&batch.only(&unlink), Reads::Leader))
+                        .await?
+                        .replies,
+                )?;
+            }
+            if is_last {
+                return Ok(Box::pin(self.run(&batch.only(&args[..2]), Reads::Leader))
+                    .await?
+                    .replies);
+            }
+        }
+    }
+
+    /// Drops the indexes of the databases that a flush names. In a sharded cluster only the Root can, and it may have no slots to flush.
+    pub(super) async fn drop_flushed_indexes(&self, flush: &CommandBatch) -> Result<(), Failure> {
+        let args = first_command(&flush.request.commands);
+        if args.len() > 2
+            || args
+                .get(1)
+                .is_some_and(|it| !is_one_of(it, &["SYNC", "ASYNC"]))
+        {
+            return Ok(());
+        }
+        self.catch_up_in(&self.root).await?;
+        let is_flushed = |db: DbIndex| {
+            is_one_of(args[0], &["FLUSHALL"]) || u32::from(db.get()) == flush.request.db
+        };
+        let names: Vec<_> = self
+            .root
+            .memory()
+            .all_indexes()
+            .filter(|(db, _)| is_flushed(*db))
+            .map(|(db, it)| (db, it.name.clone()))
+            .collect();
+        for (db, name) in &names {
+            let mut drop = flush.only(&[b"FT._DROPINDEXIFX", name, b"_FORCEKEEPDOCS"]);
+            (drop.request.db, drop.request.region, drop.request.slots) =
+                (db.get().into(), self.root.id().get(), Vec::new());
+            self.run_part(&drop, Reads::Leader).await?;
+        }
+        match names.is_empty() {
+            true => Ok(()),
+            false => self.pass_change_on().await,
+        }
+    }
+}
+
+/// A reply, unless it is an error.
+fn check(reply: &[u8]) -> CommandResult<&[u8]> {
+    match reply.strip_prefix(b"-") {
+        Some(error) => Err(CommandError::Reply(error.trim_ascii_end().to_vec().into())),
+        None => Ok(reply),
+    }
+}
+
+/// The reply to a request, given the parts of all Regions. `open` writes the first page of a cursor.
+fn merge(
+    request: &Request,
+    parts: Vec<Part>,
+    mut limits: Merging,
+    open: impl FnOnce(search::Found, search::Cursor, usize, &mut Writer<'_>) -> CommandResult,
+) -> CommandResult<Bytes> {
+    let (args, mut reply) = (first_command(&request.commands), BytesMut::new());
+    let (command, out) = (
+        Command::parse(&args)?,
+        &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
+    );
+    let of_error = |error| match error {
+        search::Error::Interrupted => timed_out(command.request.timeout_ms),
+        error => error.into(),
+    };
+    match command.request.cursor() {
+        Some(cursor) => open(
+            command
+                .request
+                .finish(parts, &mut limits)
+                .map_err(of_error)?,
+            cursor,
+            limits.max_bytes,
+            out,
+        )?,
+        None => command.merge(parts, &mut limits, out).map_err(of_error)?,
+    }
+    Ok(reply.freeze())
+}

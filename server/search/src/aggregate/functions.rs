@@ -1,0 +1,272 @@
+//! The functions in expressions. Times are Unix times in seconds, and dates are in UTC.
+
+use std::fmt::Write;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Utc};
+
+use super::expression::number;
+use crate::error::{Error, Result};
+use crate::geo::Point;
+use crate::text;
+use crate::value::Value;
+
+/// No result takes more than this many times the memory of its arguments.
+pub(super) const GROWTH: usize = 24;
+
+/// A row of [`FUNCTIONS`].
+#[derive(Debug)]
+pub(super) struct Function {
+    pub(super) name: &'static str,
+    pub(super) arity: RangeInclusive<usize>,
+    body: Body,
+}
+
+#[derive(Debug)]
+enum Body {
+    Math(fn(f64) -> f64),
+    Date(fn(DateTime<Utc>) -> i64),
+    /// All arguments are texts.
+    Text(fn(&[Bytes]) -> Result<Value>),
+    /// It is called with nulls too.
+    Any(fn(&[Value]) -> Result<Value>),
+}
+
+const fn function(name: &'static str, arity: RangeInclusive<usize>, body: Body) -> Function {
+    Function { name, arity, body }
+}
+
+static FUNCTIONS: &[Function] = &[
+    function("abs", 1..=1, Body::Math(f64::abs)),
+    function("ceil", 1..=1, Body::Math(f64::ceil)),
+    function("exp", 1..=1, Body::Math(f64::exp)),
+    function("floor", 1..=1, Body::Math(f64::floor)),
+    function("log", 1..=1, Body::Math(f64::ln)),
+    function("log2", 1..=1, Body::Math(f64::log2)),
+    function("sqrt", 1..=1, Body::Math(f64::sqrt)),
+    function("to_number", 1..=1, Body::Math(|it| it)),
+    function(
+        "minute",
+        1..=1,
+        Body::Date(|it| it.timestamp().div_euclid(60) * 60),
+    ),
+    function(
+        "hour",
+        1..=1,
+        Body::Date(|it| it.timestamp().div_euclid(3600) * 3600),
+    ),
+    function("day", 1..=1, Body::Date(day)),
+    function(
+        "month",
+        1..=1,
+        Body::Date(|it| day(it) - 86_400 * i64::from(it.day0())),
+    ),
+    function(
+        "dayofweek",
+        1..=1,
+        Body::Date(|it| it.weekday().num_days_from_sunday().into()),
+    ),
+    function("dayofmonth", 1..=1, Body::Date(|it| it.day().into())),
+    function("dayofyear", 1..=1, Body::Date(|it| it.ordinal0().into())),
+    function("monthofyear", 1..=1, Body::Date(|it| it.month0().into())),
+    function("year", 1..=1, Body::Date(|it| it.year().into())),
+    function("timefmt", 1..=2, Body::Any(format_time)),
+    function("parsetime", 2..=2, Body::Text(parse_time)),
+    function(
+        "to_str",
+        1..=1,
+        Body::Text(|it| Ok(Value::Text(it[0].clone()))),
+    ),
+    function(
+        "lower",
+        1..=1,
+        Body::Text(|it| Ok(Value::Text(text::lower_case(it[0].to_vec()).into()))),
+    ),
+    function(
+        "upper",
+        1..=1,
+        Body::Text(|it| {
+            Ok(Value::Text(
+                String::from_utf8_lossy(&it[0]).to_uppercase().into(),
+            ))
+        }),
+    ),
+    function(
+        "strlen",
+        1..=1,
+        Body::Text(|it| Ok(Value::Number(it[0].len() as f64))),
+    ),
+    function(
+        "startswith",
+        2..=2,
+        Body::Text(|it| Ok(it[0].starts_with(&it[1]).into())),
+    ),
+    function("contains", 2..=2, Body::Text(contains)),
+    function("substr", 3..=3, Body::Text(substring)),
+    function("split", 1..=3, Body::Text(split)),
+    function("format", 1..=usize::MAX, Body::Any(format)),
+    function(
+        "exists",
+        1..=1,
+        Body::Any(|it| Ok((it[0] != Value::Null).into())),
+    ),
+    function(
+        "case",
+        3..=3,
+        Body::Any(|it| Ok(it[if it[0].is_true() { 1 } else { 2 }].clone())),
+    ),
+    function("geodistance", 2..=4, Body::Text(distance)),
+];
+
+pub(super) fn find(name: &[u8]) -> Option<&'static Function> {
+    FUNCTIONS
+        .iter()
+        .find(|it| name.eq_ignore_ascii_case(it.name.as_bytes()))
+}
+
+impl Function {
+    pub(super) fn call(&self, arguments: &[Value]) -> Result<Value> {
+        match self.body {
+            Body::Any(body) => body(arguments),
+            _ if arguments.contains(&Value::Null) => Ok(Value::Null),
+            Body::Math(body) => Ok(Value::Number(body(
+                arguments[0].number().unwrap_or(f64::NAN),
+            ))),
+            Body::Date(body) => {
+                Ok(date(&arguments[0]).map_or(Value::Null, |it| Value::Number(body(it) as f64)))
+            }
+            Body::Text(body) => arguments
+                .iter()
+                .map(Value::text)
+                .collect::<Option<Vec<_>>>()
+                .map_or(Ok(Value::Null), |it| body(&it)),
+        }
+    }
+}
+
+fn date(seconds: &Value) -> Option<DateTime<Utc>> {
+    DateTime::from_timestamp(
+        seconds.number().filter(|it| it.is_finite())?.floor() as i64,
+        0,
+    )
+}
+
+fn day(time: DateTime<Utc>) -> i64 {
+    time.timestamp().div_euclid(86_400) * 86_400
+}
+
+fn format_time(arguments: &[Value]) -> Result<Value> {
+    let format = arguments
+        .get(1)
+        .and_then(Value::text)
+        .unwrap_or(Bytes::from_static(b"%FT%TZ"));
+    let (Some(time), mut text) = (date(&arguments[0]), String::new()) else {
+        return Ok(Value::Null);
+    };
+    write!(text, "{}", time.format(&String::from_utf8_lossy(&format)))
+        .map_err(|_| Error::argument("Bad format for timefmt()"))?;
+    Ok(Value::Text(text.into()))
+}
+
+fn parse_time(texts: &[Bytes]) -> Result<Value> {
+    let (text, format) = (
+        String::from_utf8_lossy(&texts[0]),
+        String::from_utf8_lossy(&texts[1]),
+    );
+    let of_date =
+        |_| NaiveDate::parse_from_str(&text, &format).map(|it| it.and_time(NaiveTime::MIN));
+    let time = NaiveDateTime::parse_from_str(&text, &format).or_else(of_date);
+    Ok(time.map_or(Value::Null, |it| {
+        Value::Number(it.and_utc().timestamp() as f64)
+    }))
+}
+
+/// How often the first text has the second.
+fn contains(texts: &[Bytes]) -> Result<Value> {
+    Ok(Value::Number(
+        String::from_utf8_lossy(&texts[0])
+            .matches(&*String::from_utf8_lossy(&texts[1]))
+            .count() as f64,
+    ))
+}
+
+/// A negative offset or length counts from the end.
+fn substring(texts: &[Bytes]) -> Result<Value> {
+    let (text, integer) = (&texts[0], |nth: usize| {
+        number(&Value::Text(texts[nth].clone())).map(|it| it as isize)
+    });
+    let start = match integer(1)? {
+        offset @ ..0 => text.len().saturating_add_signed(offset),
+        offset => text.len().min(offset as usize),
+    };
+    let end = match integer(2)? {
+        length @ ..0 => text.len().saturating_add_signed(length + 1).max(start),
+        length => text.len().min(start.saturating_add(length as usize)),
+    };
+    Ok(Value::Text(text.slice(start..end)))
+}
+
+/// Splits at any byte of the second text, and strips those of the third.
+fn split(texts: &[Bytes]) -> Result<Value> {
+    let set_of = |nth: usize, default: &[u8]| {
+        let mut set = [false; 256];
+        texts
+            .get(nth)
+            .map_or(default, |it| it)
+            .iter()
+            .for_each(|it| set[usize::from(*it)] = true);
+        move |byte: &u8| set[usize::from(*byte)]
+    };
+    let (is_separator, is_stripped) = (set_of(1, b","), set_of(2, b" "));
+    let strip = |part: &[u8]| {
+        let (first, last) = (
+            part.iter().position(|it| !is_stripped(it))?,
+            part.iter().rposition(|it| !is_stripped(it))?,
+        );
+        Some(Value::Text(texts[0].slice_ref(&part[first..=last])))
+    };
+    Ok(Value::List(
+        texts[0].split(is_separator).filter_map(strip).collect(),
+    ))
+}
+
+/// Only `%s` and `%%`.
+fn format(arguments: &[Value]) -> Result<Value> {
+    let (format, mut values, mut text) = (
+        arguments[0].text().unwrap_or_default(),
+        arguments[1..].iter(),
+        Vec::new(),
+    );
+    let mut bytes = format.iter();
+    while let Some(&byte) = bytes.next() {
+        match (byte == b'%').then(|| bytes.next()) {
+            None | Some(Some(b'%')) => text.push(byte),
+            Some(Some(b's')) => {
+                let value = values
+                    .next()
+                    .ok_or_else(|| Error::argument("Not enough arguments for format()"))?;
+                text.extend_from_slice(value.text().as_deref().unwrap_or(b"(null)"));
+            }
+            Some(_) => return Err(Error::argument("format() knows only %s and %%")),
+        }
+    }
+    Ok(Value::Text(text.into()))
+}
+
+/// In metres, to the centimetre. Each point is one argument or two.
+fn distance(texts: &[Bytes]) -> Result<Value> {
+    let points = [(1, 1), (1, 2), (2, 1), (2, 2)]
+        .iter()
+        .filter(|(a, b)| a + b == texts.len());
+    let mut points = points.filter_map(|&(first, _)| {
+        Point::parse(&texts[..first].join(&b','))?
+            .distance_m(Point::parse(&texts[first..].join(&b','))?)
+            .into()
+    });
+    Ok(Value::Number(
+        points
+            .next()
+            .map_or(f64::NAN, |metres: f64| (metres * 100.0).round() / 100.0),
+    ))
+}

@@ -1,0 +1,458 @@
+//! The contents of an index, and how documents get in and out.
+//!
+//! Each document has a small number, so sets of documents are bitmaps. A document keeps the numbers of its words in order. They serve its
+//! removal, phrases and scores, so a word needs no list of positions.
+
+mod load;
+mod matching;
+mod run;
+mod scoring;
+pub(crate) mod slab;
+mod terms;
+mod values;
+
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hashbrown::{DefaultHashBuilder, HashTable};
+use roaring::RoaringBitmap;
+use smallvec::SmallVec;
+
+use self::slab::Slab;
+use self::terms::{TermId, Terms};
+use self::values::{Parsed, Values};
+use crate::error::shown;
+use crate::geo::Point;
+use crate::part::Summary;
+use crate::schema::{Field, FieldKind, Schema};
+use crate::source::{Content, Document};
+use crate::text;
+use crate::vector::Vectors;
+
+/// The number of a document.
+pub(crate) type DocId = u32;
+/// The position of a field in its schema.
+type FieldId = u16;
+
+/// Stands between the words of two values of one field. No phrase goes across it.
+const GAP: TermId = TermId::MAX;
+
+/// The memory of an entry in an ordered set.
+const ORDERED_BYTES: usize = 26;
+
+/// A document of the index.
+#[derive(Default)]
+struct Doc {
+    key: Box<[u8]>,
+    /// The fields that it has, in the schema's order.
+    fields: Box<[Stored]>,
+    /// When it or one of its fields expires; 0 for never.
+    changes_at_ms: u64,
+    /// The factor of its scores.
+    score: f32,
+    /// The words of its text fields.
+    words: u32,
+}
+
+/// What the index has of one field of a document.
+struct Stored {
+    field: FieldId,
+    digest: u64,
+    /// The numbers of its words, tags or vectors. A float takes two of these, and a point four.
+    items: SmallVec<[u32; 4]>,
+}
+
+impl Doc {
+    fn items(&self, field: FieldId) -> &[u32] {
+        let at = self.fields.binary_search_by_key(&field, |it| it.field);
+        at.map_or(&[], |at| &self.fields[at].items)
+    }
+
+    fn numbers(&self, field: FieldId) -> impl Iterator<Item = f64> {
+        floats(self.items(field))
+    }
+
+    fn points(&self, field: FieldId) -> impl Iterator<Item = Point> {
+        let mut numbers = self.numbers(field);
+        std::iter::from_fn(move || {
+            Some(Point {
+                latitude: numbers.next()?,
+                longitude: numbers.next()?,
+            })
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        let of_field = |it: &Stored| {
+            size_of::<Stored>()
+                + if it.items.spilled() {
+                    size_of_val(&*it.items)
+                } else {
+                    0
+                }
+        };
+        let expiry = if self.changes_at_ms > 0 {
+            ORDERED_BYTES
+        } else {
+            0
+        };
+        size_of::<Self>()
+            + 2 * size_of::<DocId>()
+            + self.key.len().next_multiple_of(8)
+            + expiry
+            + self.fields.iter().map(of_field).sum::<usize>()
+    }
+}
+
+fn floats(items: &[u32]) -> impl Iterator<Item = f64> {
+    items
+        .as_chunks()
+        .0
+        .iter()
+        .map(|[high, low]| f64::from_bits(u64::from(*high) << 32 | u64::from(*low)))
+}
+
+fn halves(number: f64) -> [u32; 2] {
+    [(number.to_bits() >> 32) as u32, number.to_bits() as u32]
+}
+
+/// An integer that sorts as the number does.
+fn ordered(number: f64) -> u64 {
+    match (number + 0.0).to_bits() {
+        bits if bits >> 63 == 1 => !bits,
+        bits => bits | 1 << 63,
+    }
+}
+
+/// How the documents with a value are found.
+enum Column {
+    /// All text fields share [`Index::words`].
+    Text,
+    Tags(Terms),
+    /// Numbers, or the latitudes of points.
+    Ordered(BTreeSet<(u64, DocId)>),
+    Vectors(Box<Vectors>),
+}
+
+/// An index of documents.
+pub struct Index {
+    schema: Arc<Schema>,
+    docs: Slab<Doc>,
+    by_key: HashTable<DocId>,
+    hasher: DefaultHashBuilder,
+    /// The documents that are indexed. The others have a malformed field.
+    live: RoaringBitmap,
+    expiring: BTreeSet<(u64, DocId)>,
+    /// By field.
+    columns: Vec<Column>,
+    /// By field, the documents that have it.
+    present: Vec<RoaringBitmap>,
+    words: Terms,
+    /// The words of all documents.
+    word_count: u64,
+    doc_bytes: usize,
+    /// The last key that was left out, and why.
+    failure: (Bytes, String),
+}
+
+impl Index {
+    /// An index without documents.
+    pub fn new(schema: Arc<Schema>) -> Self {
+        let column = |field: &Field| match field.kind {
+            FieldKind::Text { .. } => Column::Text,
+            FieldKind::Tag { .. } => Column::Tags(Terms::default()),
+            FieldKind::Numeric | FieldKind::Geo => Column::Ordered(BTreeSet::new()),
+            FieldKind::Vector(spec) => Column::Vectors(Vectors::new(spec).into()),
+        };
+        Self {
+            docs: Slab::default(),
+            by_key: HashTable::new(),
+            hasher: DefaultHashBuilder::default(),
+            live: RoaringBitmap::new(),
+            expiring: BTreeSet::new(),
+            columns: schema.fields.iter().map(column).collect(),
+            present: vec![RoaringBitmap::new(); schema.fields.len()],
+            words: Terms::of_words(schema.language),
+            word_count: 0,
+            doc_bytes: 0,
+            failure: Default::default(),
+            schema,
+        }
+    }
+
+    fn id(&self, key: &[u8]) -> Option<DocId> {
+        self.by_key
+            .find(self.hasher.hash_one(key), |id| *self.docs[*id].key == *key)
+            .copied()
+    }
+
+    /// Whether a key was put, and not removed.
+    pub fn has(&self, key: &[u8]) -> bool {
+        self.id(key).is_some()
+    }
+
+    /// Adds a document, or brings it up to date. At `changes_at_ms` it [is due](Self::due) again, because it or a field expires.
+    ///
+    /// A malformed field keeps the whole document out of all results.
+    pub fn put(&mut self, key: &[u8], document: &dyn Document, changes_at_ms: Option<u64>) {
+        let id = self.begin_change(key, changes_at_ms);
+        let updated = self.update(id, document);
+        self.end_change(id, updated);
+    }
+
+    /// Like [`Self::put`], for a document that cannot be read.
+    pub fn put_failure(&mut self, key: &[u8], reason: String, changes_at_ms: Option<u64>) {
+        let id = self.begin_change(key, changes_at_ms);
+        self.end_change(id, Err(reason));
+    }
+
+    /// Removes a document, if it is there.
+    pub fn remove(&mut self, key: &[u8]) {
+        let Ok(entry) = self
+            .by_key
+            .find_entry(self.hasher.hash_one(key), |id| *self.docs[*id].key == *key)
+        else {
+            return;
+        };
+        let (id, _) = entry.remove();
+        self.doc_bytes -= self.docs[id].bytes();
+        self.clear(id);
+        self.expiring
+            .remove(&(self.docs.remove(id).changes_at_ms, id));
+        if self.by_key.len() < self.by_key.capacity() / 8 {
+            self.by_key
+                .shrink_to_fit(|id| self.hasher.hash_one(&*self.docs[*id].key));
+        }
+    }
+
+    /// Finds or makes a document, and takes it out of the count of memory until [`Self::end_change`].
+    fn begin_change(&mut self, key: &[u8], changes_at_ms: Option<u64>) -> DocId {
+        let id = self
+            .id(key)
+            .inspect(|id| self.doc_bytes -= self.docs[*id].bytes())
+            .unwrap_or_else(|| {
+                let id = self.docs.insert(Doc {
+                    key: key.into(),
+                    ..Doc::default()
+                });
+                self.by_key
+                    .insert_unique(self.hasher.hash_one(key), id, |id| {
+                        self.hasher.hash_one(&*self.docs[*id].key)
+                    });
+                id
+            });
+        let before =
+            std::mem::replace(&mut self.docs[id].changes_at_ms, changes_at_ms.unwrap_or(0));
+        self.expiring.remove(&(before, id));
+        self.expiring.extend(changes_at_ms.map(|it| (it, id)));
+        id
+    }
+
+    fn end_change(&mut self, id: DocId, outcome: Parsed<()>) {
+        match outcome {
+            Ok(()) => drop(self.live.insert(id)),
+            Err(reason) => {
+                self.clear(id);
+                self.failure = (Bytes::copy_from_slice(&self.docs[id].key), reason);
+            }
+        }
+        self.doc_bytes += self.docs[id].bytes();
+    }
+
+    /// Takes a document out of all results.
+    fn clear(&mut self, id: DocId) {
+        self.live.remove(id);
+        for stored in std::mem::take(&mut self.docs[id].fields) {
+            self.unindex(id, &stored);
+        }
+    }
+
+    /// Indexes the fields that have changed. After an error, the caller must [clear](Self::clear) the document.
+    fn update(&mut self, id: DocId, document: &dyn Document) -> Parsed<()> {
+        let schema = Arc::clone(&self.schema);
+        let own_score = schema
+            .score_field
+            .as_ref()
+            .and_then(|path| values::number(document.contents(path).ok()?.first()?));
+        self.docs[id].score = own_score.unwrap_or(schema.score) as f32;
+        let mut before = std::mem::take(&mut self.docs[id].fields)
+            .into_iter()
+            .peekable();
+        let mut fields = Vec::with_capacity(before.len());
+        let outcome = (0..).zip(&schema.fields).try_for_each(|(number, field)| {
+            let malformed =
+                |reason| format!("The field `{}` is malformed: {reason}", shown(&field.name));
+            let contents = document
+                .contents(&field.path)
+                .map_err(|it| malformed(it.to_string()))?;
+            let is_present = contents.iter().any(|it| *it != Content::Null);
+            let digest = is_present.then(|| values::digest(&contents));
+            match (before.next_if(|it| it.field == number), digest) {
+                (Some(stored), Some(digest)) if stored.digest == digest => fields.push(stored),
+                (stored, digest) => {
+                    stored.iter().for_each(|it| self.unindex(id, it));
+                    if let Some(digest) = digest {
+                        let items = self.index(
+                            id,
+                            number,
+                            field,
+                            Values::of(field, &contents).map_err(malformed)?,
+                        );
+                        fields.push(Stored {
+                            field: number,
+                            digest,
+                            items,
+                        });
+                    }
+                }
+            }
+            Ok(())
+        });
+        self.docs[id].fields = fields.into_iter().chain(before).collect();
+        outcome
+    }
+
+    fn index(
+        &mut self,
+        id: DocId,
+        number: FieldId,
+        field: &Field,
+        values: Values<'_>,
+    ) -> SmallVec<[u32; 4]> {
+        self.present[usize::from(number)].insert(id);
+        let mut items = SmallVec::new();
+        match (values, &mut self.columns[usize::from(number)]) {
+            (Values::Texts(_), _) if field.has("NOINDEX") => {}
+            (Values::Texts(texts), Column::Tags(tags)) => {
+                items.extend(
+                    texts
+                        .iter()
+                        .flat_map(|it| values::tags(field, it))
+                        .map(|it| tags.add(&it, number, id)),
+                );
+            }
+            (Values::Texts(texts), _) => {
+                for text in texts {
+                    items.extend((!items.is_empty()).then_some(GAP));
+                    let empty = (text.is_empty() && field.has("INDEXEMPTY")).then(Vec::new);
+                    let words = text::words(text)
+                        .filter(|it| !self.schema.stop_words.contains(it))
+                        .chain(empty);
+                    items.extend(words.map(|it| self.words.add(&it, number, id)));
+                }
+                let count = items.iter().filter(|it| **it != GAP).count();
+                self.docs[id].words += count as u32;
+                self.word_count += count as u64;
+            }
+            (Values::Numbers(numbers), Column::Ordered(set)) => {
+                set.extend(numbers.iter().map(|it| (ordered(*it), id)));
+                items.extend(numbers.into_iter().flat_map(halves));
+            }
+            (Values::Points(points), Column::Ordered(set)) => {
+                set.extend(points.iter().map(|it| (ordered(it.latitude), id)));
+                items.extend(
+                    points
+                        .iter()
+                        .flat_map(|it| [it.latitude, it.longitude])
+                        .flat_map(halves),
+                );
+            }
+            (Values::Vectors(vectors), Column::Vectors(column)) => {
+                items.extend(column.add(id, &vectors))
+            }
+            _ => unreachable!("a field's type decides its values and its column"),
+        }
+        items.shrink_to_fit();
+        items
+    }
+
+    fn unindex(&mut self, id: DocId, Stored { field, items, .. }: &Stored) {
+        self.present[usize::from(*field)].remove(id);
+        let terms = || items.iter().copied().filter(|it| *it != GAP);
+        let distinct = || {
+            let mut terms: Vec<_> = terms().collect();
+            terms.sort_unstable();
+            terms.dedup();
+            terms.into_iter()
+        };
+        match &mut self.columns[usize::from(*field)] {
+            Column::Text => {
+                distinct().for_each(|term| self.words.remove(term, *field, id));
+                self.docs[id].words -= terms().count() as u32;
+                self.word_count -= terms().count() as u64;
+            }
+            Column::Tags(tags) => distinct().for_each(|term| tags.remove(term, *field, id)),
+            // The longitudes of points are not in the set.
+            Column::Ordered(set) => {
+                for number in floats(items) {
+                    set.remove(&(ordered(number), id));
+                }
+            }
+            Column::Vectors(vectors) => items.iter().for_each(|node| vectors.remove(*node)),
+        }
+    }
+
+    /// All keys that were put, in no order.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.by_key.iter().map(|id| &*self.docs[*id].key)
+    }
+
+    /// The keys that have changed by themselves before `now_ms`, and must be put or removed again.
+    pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
+        self.expiring
+            .range(..(now_ms, 0))
+            .map(|(_, id)| &*self.docs[*id].key)
+    }
+
+    fn vectors(&self) -> impl Iterator<Item = &Vectors> {
+        self.columns.iter().filter_map(|column| match column {
+            Column::Vectors(vectors) => Some(&**vectors),
+            _ => None,
+        })
+    }
+
+    /// Whether [`Self::upkeep`] has work.
+    pub fn needs_upkeep(&self) -> bool {
+        self.vectors().any(Vectors::needs_upkeep)
+    }
+
+    /// Links a new vector into its graph, or mends the graph after removals. That takes about a millisecond. It makes searches faster,
+    /// and none has to wait for it. False if there was nothing to do.
+    pub fn upkeep(&mut self) -> bool {
+        self.columns.iter_mut().any(|column| match column {
+            Column::Vectors(vectors) => vectors.upkeep(),
+            _ => false,
+        })
+    }
+
+    /// About the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let of_column = |column: &Column| match column {
+            Column::Text => 0,
+            Column::Tags(tags) => tags.bytes(),
+            Column::Ordered(set) => set.len() * ORDERED_BYTES,
+            Column::Vectors(vectors) => vectors.bytes(),
+        };
+        self.doc_bytes
+            + self.words.bytes()
+            + size_of_val(&*self.columns)
+            + self.columns.iter().map(of_column).sum::<usize>()
+    }
+
+    /// Its state, for FT.INFO.
+    pub fn summary(&self) -> Summary {
+        Summary {
+            documents: self.live.len(),
+            words: self.words.len() as u64,
+            bytes: self.bytes() as u64,
+            vector_bytes: self.vectors().map(|it| it.bytes() as u64).sum(),
+            unlinked_vectors: self.vectors().map(Vectors::unlinked).sum(),
+            failures: self.docs.len() as u64 - self.live.len(),
+            failed_key: self.failure.0.clone(),
+            failure: self.failure.1.clone(),
+            unscanned_slots: 0,
+        }
+    }
+}

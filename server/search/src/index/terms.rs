@@ -1,0 +1,241 @@
+//! An ordered dictionary of words or tags, each with the documents that have it.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+use roaring::RoaringBitmap;
+use smallvec::SmallVec;
+
+use super::slab::Slab;
+use super::{DocId, FieldId};
+use crate::error::Result;
+use crate::query::PatternKind;
+use crate::source::Meter;
+use crate::text::{self, Language};
+
+/// The number of a word or tag.
+pub(super) type TermId = u32;
+
+/// The memory of a term besides its text, of a stem, and of one document of a term.
+const TERM_BYTES: usize = 130;
+const STEM_BYTES: usize = 70;
+const POSTING_BYTES: usize = 3;
+/// The extra memory of a term that has many documents.
+const BITMAP_BYTES: usize = 100;
+
+/// The documents of a term in one field. Most terms have very few, and a bitmap has a fixed cost.
+enum Postings {
+    Few(SmallVec<[DocId; 4]>),
+    Many(RoaringBitmap),
+}
+
+#[derive(Default)]
+struct Term {
+    text: Arc<[u8]>,
+    postings: SmallVec<[(FieldId, Postings); 1]>,
+}
+
+#[derive(Default)]
+pub(super) struct Terms {
+    ids: BTreeMap<Arc<[u8]>, TermId>,
+    terms: Slab<Term>,
+    /// `None` for tags.
+    language: Option<Language>,
+    /// The words of each stem, except for the stem itself.
+    stems: HashMap<Box<[u8]>, SmallVec<[TermId; 4]>>,
+    bytes: usize,
+}
+
+impl Terms {
+    pub(super) fn of_words(language: Language) -> Self {
+        Self {
+            language: Some(language),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.terms.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn id(&self, text: &[u8]) -> Option<TermId> {
+        self.ids.get(text).copied()
+    }
+
+    pub(super) fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        self.ids.keys().map(|it| &**it)
+    }
+
+    /// Notes that a document has a term. It may do so several times.
+    pub(super) fn add(&mut self, text: &[u8], field: FieldId, document: DocId) -> TermId {
+        let id = self.id(text).unwrap_or_else(|| self.create(text));
+        let postings = &mut self.terms[id].postings;
+        let at = postings
+            .iter()
+            .position(|(it, _)| *it == field)
+            .unwrap_or_else(|| {
+                postings.push((field, Postings::Few(SmallVec::new())));
+                postings.len() - 1
+            });
+        let postings = &mut postings[at].1;
+        self.bytes += match postings {
+            Postings::Few(few) if few.contains(&document) => 0,
+            Postings::Few(few) if few.len() < few.inline_size() => {
+                few.push(document);
+                POSTING_BYTES
+            }
+            Postings::Few(few) => {
+                *postings = Postings::Many(few.iter().copied().chain([document]).collect());
+                POSTING_BYTES + BITMAP_BYTES
+            }
+            Postings::Many(many) => POSTING_BYTES * usize::from(many.insert(document)),
+        };
+        id
+    }
+
+    fn create(&mut self, text: &[u8]) -> TermId {
+        let text: Arc<[u8]> = text.into();
+        let id = self.terms.insert(Term {
+            text: Arc::clone(&text),
+            postings: SmallVec::new(),
+        });
+        self.bytes += TERM_BYTES + text.len();
+        if let Some(stem) = self.language.and_then(|it| it.stem(&text)) {
+            self.stems.entry(stem).or_default().push(id);
+            self.bytes += STEM_BYTES;
+        }
+        self.ids.insert(text, id);
+        id
+    }
+
+    /// Undoes all additions of a term to one field of a document.
+    pub(super) fn remove(&mut self, id: TermId, field: FieldId, document: DocId) {
+        let all = &mut self.terms[id].postings;
+        let at = all
+            .iter()
+            .position(|(it, _)| *it == field)
+            .expect("the term was added");
+        self.bytes -= POSTING_BYTES;
+        let is_empty = match &mut all[at].1 {
+            Postings::Few(few) => {
+                few.retain(|it| *it != document);
+                few.is_empty()
+            }
+            Postings::Many(many) => many.remove(document) && many.is_empty(),
+        };
+        if is_empty && let (_, Postings::Many(_)) = all.swap_remove(at) {
+            self.bytes -= BITMAP_BYTES;
+        }
+        if all.is_empty() {
+            self.destroy(id);
+        }
+    }
+
+    fn destroy(&mut self, id: TermId) {
+        let text = self.terms.remove(id).text;
+        self.ids.remove(&text);
+        self.bytes -= TERM_BYTES + text.len();
+        if let Some(stem) = self.language.and_then(|it| it.stem(&text)) {
+            let words = self.stems.get_mut(&stem).expect("the word was listed");
+            words.retain(|it| *it != id);
+            if words.is_empty() {
+                self.stems.remove(&stem);
+            }
+            self.bytes -= STEM_BYTES;
+        }
+    }
+
+    /// Adds the documents that have a term in the fields that `counts` accepts.
+    pub(super) fn gather(
+        &self,
+        id: TermId,
+        counts: impl Fn(FieldId) -> bool,
+        found: &mut RoaringBitmap,
+        meter: &mut Meter<'_>,
+    ) -> Result {
+        for (_, postings) in self.terms[id]
+            .postings
+            .iter()
+            .filter(|(field, _)| counts(*field))
+        {
+            match postings {
+                Postings::Few(few) => {
+                    meter.spend(few.len(), 100)?;
+                    found.extend(few);
+                }
+                Postings::Many(many) => {
+                    meter.spend(
+                        1000 + many.len() as usize / 4 + found.len() as usize / 64,
+                        1,
+                    )?;
+                    *found |= many;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The words that have the same stem as `word`, which is in this language.
+    pub(super) fn with_stem_of(
+        &self,
+        word: &[u8],
+        language: Language,
+    ) -> impl Iterator<Item = TermId> {
+        let stem = language.stem(word);
+        let stem = stem.as_deref().unwrap_or(word);
+        self.id(stem)
+            .into_iter()
+            .chain(self.stems.get(stem).into_iter().flatten().copied())
+    }
+
+    /// All terms that fit a pattern.
+    pub(super) fn matching(
+        &self,
+        pattern: &[u8],
+        kind: PatternKind,
+        meter: &mut Meter<'_>,
+    ) -> Result<Vec<TermId>> {
+        let (prefix, ns_of_byte) = match kind {
+            PatternKind::Whole => return Ok(Vec::from_iter(self.id(pattern))),
+            PatternKind::Prefix => (pattern, 0),
+            PatternKind::Suffix => (&[][..], 0),
+            PatternKind::Infix => (&[][..], 1 + pattern.len() as u64 / 16),
+            PatternKind::Wildcard => (
+                pattern
+                    .split(|it| b"*?".contains(it))
+                    .next()
+                    .unwrap_or_default(),
+                4 + pattern.len() as u64,
+            ),
+            PatternKind::Fuzzy(_) => (&[][..], 20),
+        };
+        let letters = text::letters(pattern);
+        let fits = |term: &[u8]| match kind {
+            PatternKind::Whole | PatternKind::Prefix => true,
+            PatternKind::Suffix => term.ends_with(pattern),
+            PatternKind::Infix => {
+                pattern.is_empty() || term.windows(pattern.len()).any(|it| it == pattern)
+            }
+            PatternKind::Wildcard => text::fits(&letters, &text::letters(term)),
+            PatternKind::Fuzzy(changes) => {
+                term.len().abs_diff(pattern.len()) <= 4 * changes
+                    && text::is_near(&letters, &text::letters(term), changes)
+            }
+        };
+        let mut found = Vec::new();
+        let from_prefix = self
+            .ids
+            .range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        for (term, id) in from_prefix.take_while(|(term, _)| term.starts_with(prefix)) {
+            meter.spend(1, 40 + ns_of_byte * term.len() as u64)?;
+            found.extend(fits(term).then_some(*id));
+        }
+        Ok(found)
+    }
+}

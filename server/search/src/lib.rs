@@ -1,0 +1,44 @@
+//! Search indexes, for the `FT.*` commands. This crate knows no storage, socket, thread or clock.
+//!
+//! **Indexing.** An [`Index`] has a [`Schema`]. Its owner [puts](Index::put) each [`Document`] into it whenever that may have changed.
+//! The index keeps only what finds and ranks documents. It reads their values from a [`Source`], which also limits its work.
+//!
+//! **Searching** has two stages, because the keys may be spread over several indexes of one schema:
+//!
+//! 1. Each index [runs](Index::run) the [`Request`], and returns a [`Part`] with its best rows.
+//! 2. [`Request::finish`] merges the parts, and runs the steps of an aggregation.
+//!
+//! Scores of text depend on how many documents have a word. So with several indexes, a first round sums their [`Statistics`].
+//!
+//! No result depends on the order in which documents were put, except for the neighbours that an HNSW graph finds. Ties go by key.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `schema`, `request`, `query` | the parsers: of FT.CREATE, of the commands that search, and of their queries |
+//! | `index` | documents, words, tags and numbers; matching, scoring and loading |
+//! | `vector` | 8-bit codes of vectors, their scan, and the graph |
+//! | `aggregate` | the steps of FT.AGGREGATE, and their expressions |
+//! | `text`, `geo` | words and stems; points |
+//! | `source`, `value`, `part` | what goes in, and what comes out |
+
+mod aggregate;
+mod args;
+mod error;
+mod geo;
+mod index;
+mod part;
+mod query;
+mod request;
+mod schema;
+mod source;
+mod text;
+mod value;
+mod vector;
+
+pub use error::{Error, Result};
+pub use index::Index;
+pub use part::{Found, Part, Row, Statistics, Summary};
+pub use request::{Cursor, Request, Stage, Verb};
+pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};
+pub use source::{Content, Document, MAX_VALUES, Source};
+pub use value::{Value, number_text};

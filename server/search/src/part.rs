@@ -1,0 +1,285 @@
+//! What one index answers to a request, and its encoding between nodes.
+//!
+//! Nodes of different versions exchange parts, so fields are only ever added.
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::value::Value;
+
+/// The memory of a row, and of each of its fields besides the value.
+const ROW_BYTES: usize = 160;
+const NAME_BYTES: usize = 48;
+
+/// A document that was found, or a group of them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Row {
+    /// Its key; empty for a group.
+    pub key: Bytes,
+    /// Its score, if it has matched a query.
+    pub score: Option<f64>,
+    /// Its distance, if it is among the nearest neighbours.
+    pub(crate) distance: Option<f64>,
+    /// Its value for the SORTBY of FT.SEARCH.
+    pub(crate) sort: Value,
+    /// Its fields, by name.
+    pub fields: Vec<(Bytes, Value)>,
+}
+
+impl Row {
+    pub(crate) fn get(&self, name: &[u8]) -> &Value {
+        self.fields
+            .iter()
+            .find(|(it, _)| it == name)
+            .map_or(&Value::Null, |(_, value)| value)
+    }
+
+    pub(crate) fn set(&mut self, name: &Bytes, value: Value) {
+        match self.fields.iter_mut().find(|(it, _)| it == name) {
+            Some((_, old)) => *old = value,
+            None => self.fields.push((name.clone(), value)),
+        }
+    }
+
+    /// About the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let fields = self
+            .fields
+            .iter()
+            .map(|(name, value)| NAME_BYTES + name.len() + value.bytes());
+        ROW_BYTES + self.key.len() + self.sort.bytes() + fields.sum::<usize>()
+    }
+}
+
+/// The counts on which the scores of a query depend.
+#[derive(Clone, PartialEq, Message)]
+pub struct Statistics {
+    /// All documents.
+    #[prost(uint64, tag = "1")]
+    pub(crate) documents: u64,
+    /// The words of all documents.
+    #[prost(uint64, tag = "2")]
+    pub(crate) words: u64,
+    /// For each word of the query, the documents that have it.
+    #[prost(uint64, repeated, tag = "3")]
+    pub(crate) frequencies: Vec<u64>,
+}
+
+impl Statistics {
+    /// Adds those of another index.
+    pub fn add(&mut self, other: &Self) {
+        self.documents += other.documents;
+        self.words += other.words;
+        self.frequencies
+            .resize(self.frequencies.len().max(other.frequencies.len()), 0);
+        self.frequencies
+            .iter_mut()
+            .zip(&other.frequencies)
+            .for_each(|(sum, it)| *sum += it);
+    }
+}
+
+/// The state of an index, for FT.INFO.
+#[derive(Clone, PartialEq, Message)]
+pub struct Summary {
+    /// The indexed documents.
+    #[prost(uint64, tag = "1")]
+    pub documents: u64,
+    /// The distinct words. A word counts once in each index that is added.
+    #[prost(uint64, tag = "2")]
+    pub words: u64,
+    /// Its memory.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The part of its memory for vectors.
+    #[prost(uint64, tag = "4")]
+    pub vector_bytes: u64,
+    /// The vectors that wait for their place in a graph.
+    #[prost(uint64, tag = "5")]
+    pub unlinked_vectors: u64,
+    /// The keys that are left out, because a field is malformed.
+    #[prost(uint64, tag = "6")]
+    pub failures: u64,
+    /// The last key that was left out.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub failed_key: Bytes,
+    /// Why; empty if no key was.
+    #[prost(string, tag = "8")]
+    pub failure: String,
+    /// The hash slots whose keys are still to be indexed. The index's owner sets it.
+    #[prost(uint64, tag = "9")]
+    pub unscanned_slots: u64,
+}
+
+impl Summary {
+    /// Adds that of another index.
+    pub fn add(&mut self, other: Self) {
+        self.documents += other.documents;
+        self.words += other.words;
+        self.bytes += other.bytes;
+        self.vector_bytes += other.vector_bytes;
+        self.unlinked_vectors += other.unlinked_vectors;
+        self.failures += other.failures;
+        self.unscanned_slots += other.unscanned_slots;
+        if !other.failure.is_empty() {
+            (self.failed_key, self.failure) = (other.failed_key, other.failure);
+        }
+    }
+}
+
+/// The answer of one index.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Part {
+    /// Identifies the index's definition. Its owner sets it, and merges only parts that agree.
+    pub definition: Bytes,
+    /// Its counts, after [`Stage::Count`](crate::Stage::Count).
+    pub statistics: Statistics,
+    /// Its state, for FT.INFO.
+    pub summary: Summary,
+    pub(crate) total: u64,
+    pub(crate) rows: Vec<Row>,
+}
+
+/// The result of a request.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Found {
+    /// The number of rows without LIMIT.
+    pub total: u64,
+    /// The rows within it.
+    pub rows: Vec<Row>,
+}
+
+#[derive(Message)]
+struct PartMessage {
+    #[prost(bytes = "bytes", tag = "1")]
+    definition: Bytes,
+    #[prost(message, required, tag = "2")]
+    statistics: Statistics,
+    #[prost(message, required, tag = "3")]
+    summary: Summary,
+    #[prost(uint64, tag = "4")]
+    total: u64,
+    #[prost(message, repeated, tag = "5")]
+    rows: Vec<RowMessage>,
+}
+
+#[derive(Message)]
+struct RowMessage {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(double, optional, tag = "2")]
+    score: Option<f64>,
+    #[prost(double, optional, tag = "3")]
+    distance: Option<f64>,
+    #[prost(message, required, tag = "4")]
+    sort: FieldMessage,
+    #[prost(message, repeated, tag = "5")]
+    fields: Vec<FieldMessage>,
+}
+
+#[derive(Message)]
+struct FieldMessage {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(double, optional, tag = "2")]
+    number: Option<f64>,
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    text: Option<Bytes>,
+    #[prost(bool, tag = "4")]
+    is_list: bool,
+    #[prost(message, repeated, tag = "5")]
+    list: Vec<FieldMessage>,
+}
+
+impl FieldMessage {
+    fn of((name, value): (Bytes, Value)) -> Self {
+        let mut field = Self {
+            name,
+            ..Self::default()
+        };
+        match value {
+            Value::Null => {}
+            Value::Number(number) => field.number = Some(number),
+            Value::Text(text) => field.text = Some(text),
+            Value::List(list) => {
+                (field.is_list, field.list) = (true, list.into_iter().map(Self::unnamed).collect())
+            }
+        }
+        field
+    }
+
+    fn unnamed(value: Value) -> Self {
+        Self::of((Bytes::new(), value))
+    }
+
+    fn into_value(self) -> Value {
+        match (self.number, self.text, self.is_list) {
+            (Some(number), ..) => Value::Number(number),
+            (_, Some(text), _) => Value::Text(text),
+            (.., true) => Value::List(self.list.into_iter().map(Self::into_value).collect()),
+            _ => Value::Null,
+        }
+    }
+}
+
+impl Part {
+    /// The keys of its rows.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.rows.iter().map(|it| &it.key[..])
+    }
+
+    /// Its bytes for another node.
+    pub fn encode(self) -> Vec<u8> {
+        let row = |row: Row| RowMessage {
+            key: row.key,
+            score: row.score,
+            distance: row.distance,
+            sort: FieldMessage::unnamed(row.sort),
+            fields: row.fields.into_iter().map(FieldMessage::of).collect(),
+        };
+        let Self {
+            definition,
+            statistics,
+            summary,
+            total,
+            rows,
+        } = self;
+        PartMessage {
+            definition,
+            statistics,
+            summary,
+            total,
+            rows: rows.into_iter().map(row).collect(),
+        }
+        .encode_to_vec()
+    }
+
+    /// Reads what [`Self::encode`] has written.
+    pub fn decode(bytes: Bytes) -> Option<Self> {
+        let row = |row: RowMessage| Row {
+            key: row.key,
+            score: row.score,
+            distance: row.distance,
+            sort: row.sort.into_value(),
+            fields: row
+                .fields
+                .into_iter()
+                .map(|it| (it.name.clone(), it.into_value()))
+                .collect(),
+        };
+        let PartMessage {
+            definition,
+            statistics,
+            summary,
+            total,
+            rows,
+        } = PartMessage::decode(bytes).ok()?;
+        Some(Self {
+            definition,
+            statistics,
+            summary,
+            total,
+            rows: rows.into_iter().map(row).collect(),
+        })
+    }
+}

@@ -1,0 +1,223 @@
+//! A position in a query or an expression, and the pieces that both are made of.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use super::{Name, Parameters};
+use crate::error::{Error, Result, shown};
+use crate::text;
+
+/// The most brackets and operators around one clause.
+const MAX_DEPTH: usize = 128;
+/// The most clauses, words and tags.
+const MAX_CLAUSES: usize = 1 << 16;
+const MAX_BYTES: usize = 4 << 20;
+
+pub(crate) struct Scanner<'p, 'a> {
+    text: &'a [u8],
+    pub(crate) rest: &'a [u8],
+    parameters: &'p Parameters<'a>,
+    clauses: usize,
+    depth: usize,
+}
+
+impl<'p, 'a> Scanner<'p, 'a> {
+    pub(crate) fn new(text: &'a [u8], parameters: &'p Parameters<'a>) -> Result<Self> {
+        if text.len() > MAX_BYTES {
+            return Err(Error::limit(format!(
+                "A query may have {} MB at most",
+                MAX_BYTES >> 20
+            )));
+        }
+        Ok(Self {
+            text,
+            rest: text,
+            parameters,
+            clauses: 0,
+            depth: 0,
+        })
+    }
+
+    pub(crate) fn offset(&self) -> usize {
+        self.text.len() - self.rest.len()
+    }
+
+    /// An error at the present position.
+    pub(crate) fn error(&self, reason: impl Display) -> Error {
+        self.error_at(self.offset(), reason)
+    }
+
+    pub(crate) fn error_at(&self, offset: usize, reason: impl Display) -> Error {
+        Error::syntax(self.text, offset, reason)
+    }
+
+    /// Counts a clause.
+    pub(crate) fn count(&mut self) -> Result {
+        self.clauses += 1;
+        match self.clauses > MAX_CLAUSES {
+            true => Err(self.error(format!("there may be {MAX_CLAUSES} clauses at most"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Counts the copy of a parameter.
+    pub(crate) fn count_bytes(&mut self, bytes: usize) -> Result {
+        self.clauses += bytes / 64;
+        self.count()
+    }
+
+    /// Goes one level deeper, until [`Self::leave`].
+    pub(crate) fn enter(&mut self) -> Result {
+        self.depth += 1;
+        match self.depth > MAX_DEPTH {
+            true => Err(self.error(format!("clauses may be nested {MAX_DEPTH} deep at most"))),
+            false => self.count(),
+        }
+    }
+
+    pub(crate) fn leave(&mut self) {
+        self.depth -= 1;
+    }
+
+    /// The next byte after white space.
+    pub(crate) fn peek(&mut self) -> Option<u8> {
+        self.rest = self.rest.trim_ascii_start();
+        self.rest.first().copied()
+    }
+
+    /// Takes `token` if it follows at once.
+    pub(crate) fn eat_here(&mut self, token: &str) -> bool {
+        let start = self.rest.get(..token.len());
+        let is_next = start.is_some_and(|it| it.eq_ignore_ascii_case(token.as_bytes()));
+        if is_next {
+            self.rest = &self.rest[token.len()..];
+        }
+        is_next
+    }
+
+    /// Takes `token` if it follows after white space.
+    pub(crate) fn eat(&mut self, token: &str) -> bool {
+        self.peek();
+        self.eat_here(token)
+    }
+
+    pub(crate) fn expect(&mut self, token: &str) -> Result {
+        match self.eat(token) {
+            true => Ok(()),
+            false => Err(self.error(format!("expected `{token}`"))),
+        }
+    }
+
+    pub(crate) fn take_while(&mut self, is_taken: impl Fn(u8) -> bool) -> &'a [u8] {
+        let length = self.rest.iter().take_while(|it| is_taken(**it)).count();
+        let taken;
+        (taken, self.rest) = self.rest.split_at(length);
+        taken
+    }
+
+    /// Takes `@name`.
+    pub(crate) fn field(&mut self) -> Result<Name> {
+        self.expect("@")?;
+        self.name()
+    }
+
+    /// Takes the name of a field.
+    pub(crate) fn name(&mut self) -> Result<Name> {
+        let (offset, text) = (self.offset(), text::take_word(&mut self.rest));
+        match text.is_empty() {
+            true => {
+                Err(self
+                    .error("expected the name of a field. Put a backslash before its punctuation"))
+            }
+            false => Ok(Name { text, offset }),
+        }
+    }
+
+    /// Takes `$name` if it follows, and returns the parameter's value.
+    pub(crate) fn parameter(&mut self) -> Result<Option<&'a [u8]>> {
+        let [b'$', first, ..] = *self.rest else {
+            return Ok(None);
+        };
+        if !text::is_of_word(first) {
+            return Ok(None);
+        }
+        let offset = self.offset();
+        self.eat_here("$");
+        let name = self.take_while(text::is_of_word);
+        let missing = || self.error_at(offset, format!("No such parameter `{}`", shown(name)));
+        self.parameters
+            .get(name)
+            .copied()
+            .map(Some)
+            .ok_or_else(missing)
+    }
+
+    /// Takes a parameter, or the text up to white space or the end of a clause.
+    pub(crate) fn value(&mut self) -> Result<&'a [u8]> {
+        self.peek();
+        if let Some(value) = self.parameter()? {
+            return Ok(value);
+        }
+        match self.take_while(|it| !it.is_ascii_whitespace() && !b"[](){};,|".contains(&it)) {
+            [] => Err(self.error("expected a value")),
+            value => Ok(value),
+        }
+    }
+
+    /// Takes a [value](Self::value), and converts it.
+    pub(crate) fn parsed<T>(
+        &mut self,
+        expected: &str,
+        parse: impl FnOnce(&'a [u8]) -> Option<T>,
+    ) -> Result<T> {
+        self.peek();
+        let offset = self.offset();
+        let value = self.value().ok().and_then(parse);
+        if value.is_none() {
+            // A missing parameter is the better explanation.
+            self.rest = &self.text[offset..];
+            self.parameter()?;
+        }
+        value.ok_or_else(|| self.error_at(offset, format!("expected {expected}")))
+    }
+
+    /// Takes a text in quotes, if one follows. Its backslashes stay.
+    pub(crate) fn quoted(&mut self) -> Result<Option<&'a [u8]>> {
+        let Some((&quote @ (b'"' | b'\''), inside)) = self.rest.split_first() else {
+            return Ok(None);
+        };
+        let mut length = 0;
+        while *inside
+            .get(length)
+            .ok_or_else(|| self.error("the quote is not closed"))?
+            != quote
+        {
+            length += 1 + usize::from(inside[length] == b'\\');
+        }
+        self.rest = &inside[length + 1..];
+        Ok(Some(&inside[..length]))
+    }
+
+    /// Takes a text in quotes, if one follows, without its backslashes.
+    pub(crate) fn unquoted(&mut self) -> Result<Option<Cow<'a, [u8]>>> {
+        Ok(self.quoted()?.map(unescape))
+    }
+}
+
+/// Replaces each backslash by the byte that follows it.
+pub(super) fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return text.into();
+    }
+    let mut bytes = text.iter().copied();
+    let next = || {
+        bytes.next().map(|it| {
+            if it == b'\\' {
+                bytes.next().unwrap_or(it)
+            } else {
+                it
+            }
+        })
+    };
+    std::iter::from_fn(next).collect()
+}

@@ -1,0 +1,120 @@
+//! What an index needs of its owner: documents, and limits.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+use crate::error::{Error, Result};
+
+/// The most values of one field of a JSON document, elements of arrays included. A document with more is not indexed.
+pub const MAX_VALUES: usize = 1 << 20;
+
+/// Work is reported in amounts of at least this many nanoseconds.
+const REPORTED_NS: u64 = 50_000;
+
+/// A value in a document.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Content<'a> {
+    /// The value of a hash's field, which may spell any type.
+    Bytes(Cow<'a, [u8]>),
+    /// A JSON string.
+    String(&'a [u8]),
+    /// A JSON number.
+    Number(f64),
+    /// `true` or `false`.
+    Bool(bool),
+    /// `null`.
+    Null,
+    /// A JSON array.
+    Array(Vec<Content<'a>>),
+    /// A JSON object.
+    Object,
+}
+
+/// A hash or a JSON document.
+pub trait Document {
+    /// The value of a hash's field, or the matches of a JSON path.
+    fn contents(&self, path: &[u8]) -> Result<Vec<Content<'_>>>;
+
+    /// The same for a reply: the first match, or with `all_matches` a JSON array of all.
+    fn text(&self, path: &[u8], all_matches: bool) -> Result<Option<Bytes>>;
+
+    /// Calls `visit` with the name and value of each field. A JSON document has one, named `$`.
+    fn for_each_field(
+        &self,
+        all_matches: bool,
+        visit: &mut dyn FnMut(&[u8], Bytes) -> Result,
+    ) -> Result;
+}
+
+/// The documents of an index, as they were put.
+pub trait Source {
+    /// Calls `visit` with a document of the index. `is_use` is true if the client gets its fields.
+    fn read(
+        &mut self,
+        key: &[u8],
+        is_use: bool,
+        visit: &mut dyn FnMut(&dyn Document) -> Result,
+    ) -> Result;
+
+    /// Allows work that takes about `ns` nanoseconds, or ends the search.
+    fn spend(&mut self, ns: u64) -> Result;
+
+    /// The most memory that one search may take.
+    fn max_bytes(&self) -> usize;
+}
+
+/// Counts the work and the memory of one search.
+pub(crate) struct Meter<'s> {
+    pub(crate) source: &'s mut dyn Source,
+    unreported_ns: u64,
+    held_bytes: usize,
+}
+
+impl<'s> Meter<'s> {
+    pub(crate) fn new(source: &'s mut dyn Source) -> Self {
+        Self {
+            source,
+            unreported_ns: 0,
+            held_bytes: 0,
+        }
+    }
+
+    /// Counts `count` steps of `ns` nanoseconds each.
+    #[inline]
+    pub(crate) fn spend(&mut self, count: usize, ns: u64) -> Result {
+        self.unreported_ns += count as u64 * ns;
+        match self.unreported_ns >= REPORTED_NS {
+            true => self.source.spend(std::mem::take(&mut self.unreported_ns)),
+            false => Ok(()),
+        }
+    }
+
+    /// Counts memory until [`Self::release`].
+    pub(crate) fn hold(&mut self, bytes: usize) -> Result {
+        self.held_bytes = self.held_bytes.saturating_add(bytes);
+        if self.held_bytes > self.source.max_bytes() {
+            return Err(Error::too_much_memory());
+        }
+        self.spend(bytes / 4, 1)
+    }
+
+    pub(crate) fn release(&mut self, bytes: usize) {
+        self.held_bytes = self.held_bytes.saturating_sub(bytes);
+    }
+
+    /// Reads a document, and returns what `read` makes of it.
+    pub(crate) fn read<T: Default>(
+        &mut self,
+        key: &[u8],
+        is_use: bool,
+        mut read: impl FnMut(&dyn Document) -> Result<T>,
+    ) -> Result<T> {
+        self.spend(1, 1500)?;
+        let mut result = T::default();
+        self.source.read(key, is_use, &mut |document| {
+            read(document).map(|it| result = it)
+        })?;
+        Ok(result)
+    }
+}

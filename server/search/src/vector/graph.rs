@@ -1,0 +1,465 @@
+//! A hierarchical navigable small world, after Malkov and Yashunin (2016), over the codes of vectors.
+//!
+//! **Adding** puts a node into the *tail*, which every search scans. [`Hnsw::upkeep`] links it later, so no writer waits for the graph.
+//!
+//! **Removing** only marks a node as dead: searches still walk through it. When a tenth of the nodes are dead, a *pass* gives their
+//! neighbours other links, and then frees them. If most are dead, there is too little to mend, and the graph is built anew.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+
+use hashbrown::{HashMap, HashSet};
+use roaring::RoaringBitmap;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::code::{self, Probe};
+use super::{Node, NodeId};
+use crate::error::Result;
+use crate::index::slab::Slab;
+use crate::schema::{Graph, Metric};
+
+/// A pass begins when one node in this many is dead.
+const DEAD_PARTS: u64 = 10;
+/// The nodes that a pass looks at in one step, and how many of them it mends at most.
+const PASS_STEP: usize = 256;
+const MENDED_IN_STEP: usize = 8;
+
+/// A node with its estimated distance.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Scored(pub(super) f64, pub(super) NodeId);
+
+impl Eq for Scored {}
+
+impl Ord for Scored {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.total_cmp(&other.0).then(self.1.cmp(&other.1))
+    }
+}
+
+impl PartialOrd for Scored {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The mending of links to dead nodes.
+struct Pass {
+    /// The nodes that were dead when it began.
+    condemned: RoaringBitmap,
+    next: NodeId,
+}
+
+pub(super) struct Hnsw {
+    options: Graph,
+    metric: Metric,
+    /// The lowest layer: for each node its number of links, and room for all.
+    base: Vec<NodeId>,
+    /// The further layers of the nodes that have any.
+    upper: HashMap<NodeId, Vec<Vec<NodeId>>>,
+    /// A node of the highest layer.
+    entry: Option<NodeId>,
+    /// The nodes in the graph, dead ones included.
+    linked: RoaringBitmap,
+    dead: RoaringBitmap,
+    pub(super) tail: RoaringBitmap,
+    pass: Option<Pass>,
+    /// Seeds the height of the next node.
+    insertions: u64,
+}
+
+impl Hnsw {
+    pub(super) fn new(options: Graph, metric: Metric) -> Self {
+        Self {
+            options,
+            metric,
+            base: Vec::new(),
+            upper: HashMap::new(),
+            entry: None,
+            linked: RoaringBitmap::new(),
+            dead: RoaringBitmap::new(),
+            tail: RoaringBitmap::new(),
+            pass: None,
+            insertions: 0,
+        }
+    }
+
+    pub(super) fn add(&mut self, node: NodeId) {
+        self.tail.insert(node);
+    }
+
+    /// Returns whether the graph still needs the node's code.
+    pub(super) fn remove(&mut self, node: NodeId) -> bool {
+        !self.tail.remove(node) && self.dead.insert(node)
+    }
+
+    /// The mean memory of a node's links.
+    pub(super) fn bytes_of_node(&self) -> usize {
+        size_of::<NodeId>() * self.stride() + 12
+    }
+
+    /// About how many nodes a search looks at, to find `ef`.
+    pub(super) fn visits(&self, ef: usize) -> usize {
+        ef.saturating_add(20).saturating_mul(self.options.links) / 2
+    }
+
+    fn stride(&self) -> usize {
+        1 + self.most_links(0)
+    }
+
+    fn most_links(&self, layer: usize) -> usize {
+        self.options.links << usize::from(layer == 0)
+    }
+
+    /// The highest layer of a node.
+    fn height(&self, node: NodeId) -> usize {
+        self.upper.get(&node).map_or(0, Vec::len)
+    }
+
+    #[inline]
+    fn links(&self, node: NodeId, layer: usize) -> &[NodeId] {
+        if layer > 0 {
+            return &self.upper[&node][layer - 1];
+        }
+        let room = &self.base[node as usize * self.stride()..];
+        &room[1..=room[0] as usize]
+    }
+
+    fn set_links(&mut self, node: NodeId, layer: usize, links: &[NodeId]) {
+        assert!(links.len() <= self.most_links(layer));
+        if layer > 0 {
+            return links
+                .clone_into(&mut self.upper.get_mut(&node).expect("it is that high")[layer - 1]);
+        }
+        let start = node as usize * self.stride();
+        self.base[start] = links.len() as NodeId;
+        self.base[start + 1..][..links.len()].copy_from_slice(links);
+    }
+
+    /// The `ef` nearest live nodes that match. `None` if that takes more than `most_visits`. `spend` is told of the visits.
+    pub(super) fn search(
+        &self,
+        nodes: &Slab<Node>,
+        probe: &Probe,
+        ef: usize,
+        is_match: impl Fn(&Node) -> bool,
+        most_visits: usize,
+        mut spend: impl FnMut(usize) -> Result,
+    ) -> Result<Option<Vec<Scored>>> {
+        let Some(start) = self.descend(nodes, probe, 0) else {
+            return Ok(None);
+        };
+        let (mut visits, mut spent) = (0, Ok(()));
+        let goes_on = |more| {
+            (visits, spent) = (visits + more, spend(more));
+            visits <= most_visits && spent.is_ok()
+        };
+        let found = self.search_layer(nodes, probe, (start, 0), ef, is_match, goes_on);
+        spent.map(|()| (visits <= most_visits).then_some(found))
+    }
+
+    /// Goes greedily through the layers above `layer`, and returns the nearest node found.
+    fn descend(&self, nodes: &Slab<Node>, probe: &Probe, layer: usize) -> Option<Scored> {
+        let score = |node: &NodeId| Scored(probe.estimate(&nodes[*node].code, self.metric), *node);
+        let mut nearest = score(&self.entry?);
+        for layer in (layer + 1..=self.height(nearest.1)).rev() {
+            while let Some(nearer) = self
+                .links(nearest.1, layer)
+                .iter()
+                .map(score)
+                .min()
+                .filter(|it| *it < nearest)
+            {
+                nearest = nearer;
+            }
+        }
+        Some(nearest)
+    }
+
+    /// The `ef` nearest live nodes of one layer that match, the nearest first.
+    fn search_layer(
+        &self,
+        nodes: &Slab<Node>,
+        probe: &Probe,
+        (start, layer): (Scored, usize),
+        ef: usize,
+        is_match: impl Fn(&Node) -> bool,
+        mut goes_on: impl FnMut(usize) -> bool,
+    ) -> Vec<Scored> {
+        let is_kept = |node| is_match(&nodes[node]) && !self.dead.contains(node);
+        let mut visited = Visited::for_search(self.base.len() / self.stride(), self.visits(ef));
+        visited.insert(start.1);
+        let (mut open, mut best) = (
+            BinaryHeap::from([Reverse(start)]),
+            BinaryHeap::from_iter(is_kept(start.1).then_some(start)),
+        );
+        let is_beyond = |best: &BinaryHeap<Scored>, it: Scored| {
+            best.len() >= ef && best.peek().is_some_and(|worst| it.0 > worst.0)
+        };
+        let mut new = Vec::with_capacity(self.most_links(layer));
+        while let Some(Reverse(next)) = open
+            .pop()
+            .filter(|it| !is_beyond(&best, it.0) && goes_on(new.len()))
+        {
+            new.clear();
+            new.extend(
+                self.links(next.1, layer)
+                    .iter()
+                    .filter(|it| visited.insert(**it)),
+            );
+            // All loads begin before the first comparison, so that their waits overlap.
+            new.iter()
+                .for_each(|it: &NodeId| code::prefetch(&nodes[*it]));
+            new.iter().for_each(|it| nodes[*it].code.prefetch());
+            for &node in &new {
+                let scored = Scored(probe.estimate(&nodes[node].code, self.metric), node);
+                // Equal vectors must not keep the walk going.
+                if best.len() < ef || best.peek().is_some_and(|worst| scored.0 < worst.0) {
+                    code::prefetch(&self.base[node as usize * self.stride()]);
+                    open.push(Reverse(scored));
+                    best.extend(is_kept(node).then_some(scored));
+                    if best.len() > ef {
+                        best.pop();
+                    }
+                }
+            }
+        }
+        best.into_sorted_vec()
+    }
+
+    pub(super) fn needs_upkeep(&self) -> bool {
+        !self.tail.is_empty() || self.pass.is_some() || self.has_many_dead()
+    }
+
+    fn has_many_dead(&self) -> bool {
+        self.dead.len() > self.linked.len() / DEAD_PARTS
+    }
+
+    /// Links one node, or mends a few. False if there is nothing to do.
+    pub(super) fn upkeep(&mut self, nodes: &mut Slab<Node>) -> bool {
+        if self.dead.len() > self.linked.len() * 3 / 4 {
+            self.dead.iter().for_each(|it| drop(nodes.remove(it)));
+            let tail = (&self.linked - &self.dead) | &self.tail;
+            *self = Self {
+                tail,
+                ..Self::new(self.options, self.metric)
+            };
+        } else if let Some(pass) = self.pass.take() {
+            self.go_on(pass, nodes);
+        } else if self.has_many_dead() {
+            self.pass = Some(Pass {
+                condemned: self.dead.clone(),
+                next: 0,
+            });
+        } else if let Some(node) = self.tail.min() {
+            self.tail.remove(node);
+            self.link(node, nodes);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn link(&mut self, node: NodeId, nodes: &Slab<Node>) {
+        let end = (node as usize + 1) * self.stride();
+        if end > self.base.capacity() {
+            // Doubling would waste up to half of the links' memory.
+            self.base.reserve_exact(end + end / 8 - self.base.len());
+        }
+        self.base.resize(self.base.len().max(end), 0);
+        self.set_links(node, 0, &[]);
+        let height = self.draw_height();
+        if height > 0 {
+            self.upper.insert(node, vec![Vec::new(); height]);
+        }
+        let (probe, top) = (
+            nodes[node].code.to_probe(),
+            self.entry.map(|it| self.height(it)),
+        );
+        if let Some((mut start, top)) = self.descend(nodes, &probe, height).zip(top) {
+            for layer in (0..=height.min(top)).rev() {
+                let ef = self.options.ef_construction.max(self.options.links);
+                let near = self.search_layer(nodes, &probe, (start, layer), ef, |_| true, |_| true);
+                start = near.first().copied().unwrap_or(start);
+                let links = self.choose(nodes, Vec::new(), &near, self.options.links);
+                self.set_links(node, layer, &links);
+                links
+                    .iter()
+                    .for_each(|it| self.add_link(nodes, *it, layer, node));
+            }
+        }
+        if Some(height) > top {
+            self.entry = Some(node);
+        }
+        self.linked.insert(node);
+    }
+
+    /// One node in `M` reaches the next layer.
+    fn draw_height(&mut self) -> usize {
+        self.insertions += 1;
+        let (draw, links) = (
+            xxh3_64(&self.insertions.to_le_bytes()),
+            self.options.links as u64,
+        );
+        std::iter::successors(Some(draw), |it| Some(it / links))
+            .take_while(|it| *it > 0 && it % links == 0)
+            .count()
+    }
+
+    /// Adds `candidates` to `chosen`, the nearest first, up to `most`. One is left out if a chosen node is nearer to it: that node leads there.
+    fn choose(
+        &self,
+        nodes: &Slab<Node>,
+        mut chosen: Vec<NodeId>,
+        candidates: &[Scored],
+        most: usize,
+    ) -> Vec<NodeId> {
+        let mut probes: Vec<_> = chosen.iter().map(|it| nodes[*it].code.to_probe()).collect();
+        for &Scored(distance, node) in candidates {
+            if chosen.len() >= most {
+                break;
+            }
+            let code = &nodes[node].code;
+            // Of equal vectors one is enough, or they would have links only among themselves.
+            let leads_there = |it: &Probe| it.estimate(code, self.metric) <= distance;
+            if !probes.iter().any(leads_there)
+                || (chosen.len() < most / 4
+                    && probes
+                        .iter()
+                        .all(|it| it.estimate(code, self.metric) >= distance))
+            {
+                chosen.push(node);
+                probes.push(code.to_probe());
+            }
+        }
+        chosen
+    }
+
+    /// These nodes by their distance from `from`.
+    fn ranked(
+        &self,
+        nodes: &Slab<Node>,
+        from: NodeId,
+        others: impl Iterator<Item = NodeId>,
+    ) -> Vec<Scored> {
+        let probe = nodes[from].code.to_probe();
+        let mut ranked: Vec<_> = others
+            .map(|it| Scored(probe.estimate(&nodes[it].code, self.metric), it))
+            .collect();
+        ranked.sort_unstable();
+        ranked
+    }
+
+    fn add_link(&mut self, nodes: &Slab<Node>, from: NodeId, layer: usize, to: NodeId) {
+        let mut links = self.links(from, layer).to_vec();
+        if links.contains(&to) {
+            return;
+        }
+        links.push(to);
+        if links.len() > self.most_links(layer) {
+            let ranked = self.ranked(
+                nodes,
+                from,
+                links.into_iter().filter(|it| !self.dead.contains(*it)),
+            );
+            links = self.choose(nodes, Vec::new(), &ranked, self.most_links(layer));
+        }
+        self.set_links(from, layer, &links);
+    }
+
+    /// Does a step of a pass.
+    fn go_on(&mut self, mut pass: Pass, nodes: &mut Slab<Node>) {
+        let step: Vec<_> = self.linked.range(pass.next..).take(PASS_STEP).collect();
+        if step.is_empty() {
+            return self.free(&pass.condemned, nodes);
+        }
+        let mut mended = 0;
+        for node in step {
+            for layer in (0..=self.height(node)).filter(|_| !pass.condemned.contains(node)) {
+                if self
+                    .links(node, layer)
+                    .iter()
+                    .any(|it| pass.condemned.contains(*it))
+                {
+                    self.mend(nodes, node, layer);
+                    mended += 1;
+                }
+            }
+            pass.next = node + 1;
+            if mended >= MENDED_IN_STEP {
+                break;
+            }
+        }
+        self.pass = Some(pass);
+    }
+
+    /// Replaces a node's links to dead nodes by links to their neighbours.
+    fn mend(&mut self, nodes: &Slab<Node>, node: NodeId, layer: usize) {
+        let (dead, kept): (Vec<NodeId>, Vec<NodeId>) = self
+            .links(node, layer)
+            .iter()
+            .partition(|it| self.dead.contains(**it));
+        let behind = dead.iter().flat_map(|it| self.links(*it, layer)).copied();
+        let mut candidates: Vec<_> = behind
+            .filter(|it| *it != node && !self.dead.contains(*it) && !kept.contains(it))
+            .collect();
+        candidates.sort_unstable();
+        candidates.dedup();
+        let (before, ranked) = (kept.len(), self.ranked(nodes, node, candidates.into_iter()));
+        let mut links = self.choose(nodes, kept, &ranked, before + dead.len());
+        if let Some(nearest) = ranked.first().filter(|_| links.len() == before) {
+            links.push(nearest.1);
+        }
+        self.set_links(node, layer, &links);
+        if !self.dead.contains(node) {
+            // The dead node may have been the only way to this one.
+            links[before..]
+                .iter()
+                .for_each(|it| self.add_link(nodes, *it, layer, node));
+        }
+    }
+
+    /// Ends a pass: no other node has a link to these any more.
+    fn free(&mut self, condemned: &RoaringBitmap, nodes: &mut Slab<Node>) {
+        for node in condemned {
+            self.upper.remove(&node);
+            nodes.remove(node);
+        }
+        self.linked -= condemned;
+        self.dead -= condemned;
+        if self.entry.is_some_and(|it| condemned.contains(it)) {
+            let highest = self
+                .upper
+                .iter()
+                .map(|(node, layers)| (layers.len(), *node))
+                .max();
+            self.entry = highest.map(|(_, node)| node).or(self.linked.min());
+        }
+    }
+}
+
+/// The nodes that a search has seen: a bit for each node, unless clearing these would take longer than the search.
+enum Visited {
+    Bits(Vec<u64>),
+    Set(HashSet<NodeId>),
+}
+
+impl Visited {
+    fn for_search(nodes: usize, visits: usize) -> Self {
+        match nodes / 1024 < visits {
+            true => Self::Bits(vec![0; nodes.div_ceil(64)]),
+            false => Self::Set(HashSet::with_capacity(2 * visits)),
+        }
+    }
+
+    /// Returns whether the node is new.
+    #[inline]
+    fn insert(&mut self, node: NodeId) -> bool {
+        match self {
+            Self::Bits(words) => {
+                let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
+                std::mem::replace(word, *word | bit) & bit == 0
+            }
+            Self::Set(set) => set.insert(node),
+        }
+    }
+}

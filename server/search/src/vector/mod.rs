@@ -1,0 +1,306 @@
+//! The vectors of one field. The index keeps their [codes](code), and exact values stay in the documents.
+//!
+//! A search gives [`Candidate`]s with bounds of their distances. The caller reads only those that may be among the best. So a scan is
+//! exact, with a quarter of the memory. HNSW adds a [graph](graph), which chooses the vectors to look at.
+
+mod code;
+mod graph;
+
+use std::collections::BinaryHeap;
+
+use roaring::RoaringBitmap;
+
+use self::code::{Code, Probe};
+use self::graph::{Hnsw, Scored};
+use crate::error::Result;
+use crate::index::DocId;
+use crate::index::slab::Slab;
+use crate::schema::VectorSpec;
+use crate::source::Meter;
+
+/// The number of a vector.
+pub(crate) type NodeId = u32;
+
+/// A scan reports its work after this many vectors.
+const SCAN_STEP: usize = 64;
+/// It loads a vector into the cache this many steps ahead.
+const SCAN_AHEAD: usize = 4;
+
+#[derive(Default)]
+struct Node {
+    code: Code<i8>,
+    document: DocId,
+}
+
+/// A document that may be near a query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) document: DocId,
+    /// The bounds of the distance of one of its vectors.
+    pub(crate) least: f64,
+    pub(crate) most: f64,
+}
+
+/// Which vectors a search may find.
+#[derive(Clone, Copy)]
+pub(crate) struct Filter<'f> {
+    pub(crate) documents: &'f RoaringBitmap,
+    /// The vectors of a document.
+    pub(crate) nodes_of: &'f dyn Fn(DocId) -> &'f [NodeId],
+}
+
+pub(crate) struct Vectors {
+    pub(crate) spec: VectorSpec,
+    /// A removed vector stays here until the graph has no link to it.
+    nodes: Slab<Node>,
+    live: RoaringBitmap,
+    graph: Option<Hnsw>,
+    /// The most vectors that one document has had.
+    most_of_document: usize,
+}
+
+impl Vectors {
+    pub(crate) fn new(spec: VectorSpec) -> Self {
+        Self {
+            spec,
+            nodes: Slab::default(),
+            live: RoaringBitmap::new(),
+            graph: spec.graph.map(|it| Hnsw::new(it, spec.metric)),
+            most_of_document: 1,
+        }
+    }
+
+    /// Adds the vectors of a document. They are found at once, and linked later.
+    pub(crate) fn add(
+        &mut self,
+        document: DocId,
+        vectors: &[Vec<f64>],
+    ) -> impl Iterator<Item = NodeId> {
+        self.most_of_document = self.most_of_document.max(vectors.len());
+        vectors.iter().map(move |vector| {
+            let node = self.nodes.insert(Node {
+                code: Code::of(vector, self.spec.metric),
+                document,
+            });
+            self.live.insert(node);
+            self.graph.iter_mut().for_each(|it| it.add(node));
+            node
+        })
+    }
+
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        self.live.remove(node);
+        if !self.graph.as_mut().is_some_and(|it| it.remove(node)) {
+            self.nodes.remove(node);
+        }
+    }
+
+    /// Does a little of the graph's work. False if there was none.
+    pub(crate) fn upkeep(&mut self) -> bool {
+        self.graph
+            .as_mut()
+            .is_some_and(|it| it.upkeep(&mut self.nodes))
+    }
+
+    pub(crate) fn needs_upkeep(&self) -> bool {
+        self.graph.as_ref().is_some_and(Hnsw::needs_upkeep)
+    }
+
+    /// The vectors that are not in the graph yet.
+    pub(crate) fn unlinked(&self) -> u64 {
+        self.graph.as_ref().map_or(0, |it| it.tail.len())
+    }
+
+    /// Its memory. Removed vectors count as freed, or a cache would evict further keys for them.
+    pub(crate) fn bytes(&self) -> usize {
+        let links = self.graph.as_ref().map_or(0, Hnsw::bytes_of_node);
+        self.live.len() as usize
+            * (size_of::<Node>() + self.spec.dimensions.next_multiple_of(16) + links)
+    }
+
+    /// The time to compare two codes.
+    fn comparison_ns(&self) -> u64 {
+        15 + self.spec.dimensions as u64 / 8
+    }
+
+    /// The candidates for the `count` nearest documents, by their least distances. With `ef`, the graph chooses them if that is faster.
+    pub(crate) fn nearest(
+        &self,
+        query: &[f64],
+        count: usize,
+        ef: Option<usize>,
+        filter: Filter<'_>,
+        meter: &mut Meter<'_>,
+    ) -> Result<Vec<Candidate>> {
+        let probe = Probe::of_query(query, self.spec.metric);
+        // This many vectors belong to at least `count` documents.
+        let count = count.saturating_mul(self.most_of_document);
+        let mut best = Best {
+            count,
+            limit: f64::INFINITY,
+            greatest: BinaryHeap::new(),
+            found: Vec::new(),
+        };
+        match self.walk(&probe, count, ef, filter, meter)? {
+            Some((graph, found)) => {
+                found
+                    .into_iter()
+                    .for_each(|it| best.offer(self.candidate(&probe, it)));
+                let tail = graph
+                    .tail
+                    .iter()
+                    .filter(|it| filter.documents.contains(self.nodes[*it].document));
+                meter.spend(graph.tail.len() as usize, 10)?;
+                self.scan(&probe, tail, meter, |it| best.offer(it))?;
+            }
+            None => self.scan_all(&probe, filter, meter, |it| best.offer(it))?,
+        }
+        best.found.retain(|it| it.least <= best.limit);
+        best.found
+            .sort_unstable_by(|a, b| a.least.total_cmp(&b.least));
+        Ok(best.found)
+    }
+
+    /// The candidates for a distance of at most `radius`. This always scans, so none is missed.
+    pub(crate) fn within(
+        &self,
+        query: &[f64],
+        radius: f64,
+        filter: Filter<'_>,
+        meter: &mut Meter<'_>,
+    ) -> Result<Vec<Candidate>> {
+        let mut found = Vec::new();
+        let probe = Probe::of_query(query, self.spec.metric);
+        self.scan_all(&probe, filter, meter, |it| {
+            found.extend((it.least <= radius).then_some(it))
+        })?;
+        Ok(found)
+    }
+
+    /// What the graph finds. `None` if a scan is faster, or the graph finds fewer than `count` vectors.
+    fn walk(
+        &self,
+        probe: &Probe,
+        count: usize,
+        ef: Option<usize>,
+        filter: Filter<'_>,
+        meter: &mut Meter<'_>,
+    ) -> Result<Option<(&Hnsw, Vec<Scored>)>> {
+        let Some((graph, ef)) = self.graph.as_ref().zip(ef.map(|it| it.max(count))) else {
+            return Ok(None);
+        };
+        // The walk goes through all nodes, and keeps those that match. Each costs about twice as much as in a scan.
+        let matches = filter.documents.len().clamp(1, self.live.len().max(1)) as usize;
+        let expected = graph.visits(ef).saturating_mul(self.live.len() as usize) / matches;
+        if expected > matches / 2 {
+            return Ok(None);
+        }
+        let is_match = |node: &Node| filter.documents.contains(node.document);
+        let found = graph.search(&self.nodes, probe, ef, is_match, matches, |visits| {
+            meter.spend(visits, 2 * self.comparison_ns())
+        })?;
+        Ok(found.filter(|it| it.len() >= count).map(|it| (graph, it)))
+    }
+
+    fn scan_all(
+        &self,
+        probe: &Probe,
+        filter: Filter<'_>,
+        meter: &mut Meter<'_>,
+        visit: impl FnMut(Candidate),
+    ) -> Result {
+        let matches = filter.documents.len();
+        // All at once, so that a search that must not take long ends before it has wasted any time.
+        meter.spend(
+            matches.min(self.live.len()) as usize,
+            self.comparison_ns() / 2,
+        )?;
+        if matches < self.live.len() / 4 {
+            return self.scan(
+                probe,
+                filter.documents.iter().flat_map(filter.nodes_of).copied(),
+                meter,
+                visit,
+            );
+        }
+        self.scan(
+            probe,
+            self.live
+                .iter()
+                .filter(|it| filter.documents.contains(self.nodes[*it].document)),
+            meter,
+            visit,
+        )
+    }
+
+    fn scan(
+        &self,
+        probe: &Probe,
+        mut nodes: impl Iterator<Item = NodeId>,
+        meter: &mut Meter<'_>,
+        mut visit: impl FnMut(Candidate),
+    ) -> Result {
+        let mut step = Vec::with_capacity(SCAN_STEP);
+        loop {
+            step.clear();
+            step.extend(
+                nodes
+                    .by_ref()
+                    .take(SCAN_STEP)
+                    .inspect(|it| code::prefetch(&self.nodes[*it])),
+            );
+            for (nth, &node) in step.iter().enumerate() {
+                if let Some(ahead) = step.get(nth + SCAN_AHEAD) {
+                    self.nodes[*ahead].code.prefetch();
+                }
+                visit(self.candidate(
+                    probe,
+                    Scored(
+                        probe.estimate(&self.nodes[node].code, self.spec.metric),
+                        node,
+                    ),
+                ));
+            }
+            meter.spend(step.len(), self.comparison_ns() / 2)?;
+            if step.len() < SCAN_STEP {
+                return Ok(());
+            }
+        }
+    }
+
+    #[inline]
+    fn candidate(&self, probe: &Probe, Scored(estimate, node): Scored) -> Candidate {
+        let Node { code, document } = &self.nodes[node];
+        let (least, most) = probe.bounds(code, self.spec.metric, estimate);
+        Candidate {
+            document: *document,
+            least,
+            most,
+        }
+    }
+}
+
+/// Gathers the candidates that may be among the `count` nearest.
+struct Best {
+    count: usize,
+    /// At least `count` candidates are as near as this.
+    limit: f64,
+    /// The `count` smallest upper bounds.
+    greatest: BinaryHeap<Scored>,
+    found: Vec<Candidate>,
+}
+
+impl Best {
+    #[inline]
+    fn offer(&mut self, candidate: Candidate) {
+        if candidate.least > self.limit {
+            return;
+        }
+        self.found.push(candidate);
+        self.greatest.push(Scored(candidate.most, 0));
+        if self.greatest.len() > self.count {
+            self.greatest.pop();
+            self.limit = self.greatest.peek().map_or(f64::NEG_INFINITY, |it| it.0);
+        }
+    }
+}

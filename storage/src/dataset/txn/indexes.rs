@@ -1,0 +1,46 @@
+//! Writes that change the definitions of search indexes: see [`crate::dataset::catalog::indexes`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Txn;
+use crate::dataset::checkpoint::write_set::{Indexes, SearchIndex};
+
+impl Txn<'_> {
+    /// Adds an index to the selected database, replacing any of its name.
+    pub fn set_index(&mut self, index: Arc<SearchIndex>) {
+        self.change_indexes(|indexes| {
+            indexes.all.retain(|it| it.name != index.name);
+            let (Ok(at) | Err(at)) = indexes.position(&index.name);
+            indexes.all.insert(at, index);
+        });
+    }
+
+    /// Removes an index of the selected database, with its aliases.
+    pub fn remove_index(&mut self, name: &[u8]) {
+        self.change_indexes(|indexes| {
+            indexes.all.retain(|it| it.name != name);
+            indexes.aliases.retain(|_, of| of != name);
+        });
+    }
+
+    /// Lets an alias stand for the index of this name, or removes it.
+    pub fn set_alias(&mut self, alias: &[u8], name: Option<Bytes>) {
+        self.change_indexes(|indexes| match name {
+            Some(name) => drop(indexes.aliases.insert(Bytes::copy_from_slice(alias), name)),
+            None => drop(indexes.aliases.remove(alias)),
+        });
+    }
+
+    /// Tells the indexes of all changes of this entry so far. All replicas must do so at the same point, because it writes records.
+    pub fn settle_indexes(&mut self) {
+        self.write_back_now();
+    }
+
+    fn change_indexes(&mut self, change: impl FnOnce(&mut Indexes)) {
+        self.dataset.change_indexes(self.physical, change);
+        self.dataset.count_catalog_change(false);
+        self.dataset.counters.changes += 1;
+    }
+}
