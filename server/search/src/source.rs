@@ -11,6 +11,8 @@ pub const MAX_VALUES: usize = 1 << 20;
 
 /// Work is reported in amounts of at least this many nanoseconds.
 const REPORTED_NS: u64 = 50_000;
+/// The most work between two reports that a query and one value may cause.
+const LONGEST_STEP_NS: u64 = 300_000_000;
 
 /// A value in a document.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,6 +90,16 @@ impl<'s> Meter<'s> {
             true => self.source.spend(std::mem::take(&mut self.unreported_ns)),
             false => Ok(()),
         }
+    }
+
+    /// Counts the comparison of a query with one value, which cannot be interrupted. So a long one is refused.
+    pub(crate) fn spend_on_one_value(&mut self, ns: u64) -> Result {
+        if ns > LONGEST_STEP_NS {
+            return Err(Error::limit(
+                "A phrase or pattern is too long for the length of an indexed value. Shorten it",
+            ));
+        }
+        self.spend(1, ns)
     }
 
     /// Counts memory until [`Self::release`].

@@ -50,7 +50,7 @@ impl Value {
         }
     }
 
-    /// A total order: numbers, then texts, then lists.
+    /// A total order: numbers, then NaN, then texts, then lists.
     pub(crate) fn order(&self, other: &Self) -> Ordering {
         let rank = |value: &Self| match value {
             Self::Number(_) => 0,
@@ -59,7 +59,10 @@ impl Value {
             Self::Null => 3,
         };
         match (self, other) {
-            (Self::Number(a), Self::Number(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
+            // Not `total_cmp`: the sign of NaN differs between processors.
+            (Self::Number(a), Self::Number(b)) => a
+                .partial_cmp(b)
+                .unwrap_or_else(|| a.is_nan().cmp(&b.is_nan())),
             (Self::Text(a), Self::Text(b)) => a.cmp(b),
             (Self::List(a), Self::List(b)) => {
                 let first_difference = a

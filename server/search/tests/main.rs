@@ -1,1 +1,17 @@
-//! x
+//! All tests of this package's public side, in one program.
+
+// What the tests are made of.
+mod allocator;
+mod random;
+mod store;
+
+mod aggregation;
+mod documents;
+mod graph;
+mod limits;
+mod memory;
+mod model;
+mod parsers;
+mod parts;
+mod text;
+mod vectors;

@@ -34,9 +34,16 @@ pub(super) enum Expression {
 }
 
 impl Expression {
-    pub(super) fn parse(text: &[u8], parameters: &Parameters<'_>) -> Result<Self> {
+    /// `clauses` counts those of all expressions of a request. They share one limit, because each may copy parameters.
+    pub(super) fn parse(
+        text: &[u8],
+        parameters: &Parameters<'_>,
+        clauses: &mut usize,
+    ) -> Result<Self> {
         let scanner = &mut Scanner::new(text, parameters)?;
+        scanner.clauses = *clauses;
         let expression = Self::chain(scanner, 0)?;
+        *clauses = scanner.clauses;
         match scanner.peek() {
             Some(_) => Err(scanner.error("expected an operator")),
             None => Ok(expression),

@@ -175,6 +175,7 @@ impl Pipeline {
     /// Parses the expressions, and checks that the steps after a GROUPBY use only what it has left.
     pub(crate) fn bind(&mut self, parameters: &Parameters<'_>) -> Result {
         let mut known: Option<BTreeSet<Bytes>> = None;
+        let mut clauses = 0;
         // A SORTBY that a later LIMIT cuts must not drop rows by itself.
         let last_limit = self
             .steps
@@ -184,7 +185,7 @@ impl Pipeline {
             match step {
                 Step::Evaluate {
                     text, expression, ..
-                } => *expression = Expression::parse(text, parameters)?,
+                } => *expression = Expression::parse(text, parameters, &mut clauses)?,
                 Step::Arrange(it) if Some(nth) < last_limit => {
                     it.count = it.count.or(Some(MAX_ROWS))
                 }

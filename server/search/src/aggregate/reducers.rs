@@ -133,6 +133,9 @@ impl Grouping {
             let combinations = choices
                 .iter()
                 .fold(1, |product: usize, it| product.saturating_mul(it.len()));
+            if combinations > MAX_ROWS {
+                return Err(Error::too_many_rows());
+            }
             for mut nth in 0..combinations {
                 let mut key = Vec::with_capacity(choices.len());
                 for values in &choices {
@@ -223,7 +226,7 @@ impl Reducer {
         let distinct = || {
             let mut all: Vec<_> = values().collect();
             all.sort_unstable_by(|a, b| a.order(b));
-            all.dedup();
+            all.dedup_by(|a, b| a.order(b).is_eq());
             all
         };
         let mean = || numbers().sum::<f64>() / numbers().count() as f64;
@@ -241,7 +244,7 @@ impl Reducer {
             }
             Method::Quantile => {
                 let mut all: Vec<_> = numbers().collect();
-                all.sort_unstable_by(f64::total_cmp);
+                all.sort_unstable_by(|a, b| Value::Number(*a).order(&Value::Number(*b)));
                 let rank = (self.parameter * all.len() as f64).ceil() as usize;
                 all.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
             }

@@ -106,7 +106,7 @@ impl<'m, 's> Matcher<'m, 's> {
             weight: Some(1.0),
             candidates: &candidates,
         };
-        Ok(match self.near(matching.proximity, filter, scope)? {
+        Ok(match self.clause(filter, scope)? {
             Some(found) => Cow::Owned(found & &*candidates),
             // Optional words alone rank all documents.
             None if !self.words.is_empty() => candidates,
@@ -119,6 +119,10 @@ impl<'m, 's> Matcher<'m, 's> {
             .spend(300 + scope.candidates.len() as usize / 64, 1)?;
         Ok(Some(match clause {
             Clause::All => scope.candidates.clone(),
+            // SLOP and INORDER hold for each group of words, however deep it is.
+            Clause::And(_) if self.matching.proximity != Proximity::default() => {
+                return self.near(self.matching.proximity, clause, scope);
+            }
             Clause::And(clauses) => return self.all_of(clauses, scope),
             Clause::Or(clauses) => return self.any_of(clauses, scope),
             Clause::Not(clause) => {
@@ -382,7 +386,7 @@ impl<'m, 's> Matcher<'m, 's> {
         scope: Scope<'_>,
     ) -> Result<Matches> {
         let clauses = match clause {
-            Clause::Within(names, inner) if proximity != Proximity::default() => {
+            Clause::Within(names, inner) => {
                 let fields = self.narrowed(names, scope)?;
                 return self.near(
                     proximity,
@@ -393,7 +397,7 @@ impl<'m, 's> Matcher<'m, 's> {
                     },
                 );
             }
-            Clause::And(clauses) if proximity != Proximity::default() => clauses,
+            Clause::And(clauses) => clauses,
             clause => return self.clause(clause, scope),
         };
         let mut words = Vec::new();
@@ -421,7 +425,7 @@ impl<'m, 's> Matcher<'m, 's> {
         for id in found {
             let doc = &self.index.docs[id];
             self.meter
-                .spend(words.len() * (doc.words as usize + 1), 5)?;
+                .spend_on_one_value(5 * words.len() as u64 * (u64::from(doc.words) + 1))?;
             let is_near_in = |field: &FieldId| {
                 doc.items(*field)
                     .split(|it| *it == GAP)

@@ -147,6 +147,9 @@ impl Terms {
             if words.is_empty() {
                 self.stems.remove(&stem);
             }
+            if self.stems.len() < self.stems.capacity() / 8 {
+                self.stems.shrink_to_fit();
+            }
             self.bytes -= STEM_BYTES;
         }
     }
@@ -233,7 +236,7 @@ impl Terms {
             .ids
             .range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         for (term, id) in from_prefix.take_while(|(term, _)| term.starts_with(prefix)) {
-            meter.spend(1, 40 + ns_of_byte * term.len() as u64)?;
+            meter.spend_on_one_value(40 + ns_of_byte * term.len() as u64)?;
             found.extend(fits(term).then_some(*id));
         }
         Ok(found)

@@ -195,7 +195,12 @@ impl<'a> Parser<'_, 'a> {
 
     /// Takes a name for a distance.
     fn distance_name(&mut self) -> Result<Cow<'a, [u8]>> {
-        self.scanner.value().map(unescape)
+        self.scanner.peek();
+        match self.scanner.parameter()? {
+            // A backslash in a parameter is no escape.
+            Some(name) => self.scanner.count_bytes(name.len()).map(|()| name.into()),
+            None => self.scanner.value("a name").map(unescape),
+        }
     }
 
     /// Parses `=>{$name: value; ...}`, if that follows. `take` parses each value, and returns false for an unknown name.

@@ -17,7 +17,8 @@ pub(crate) struct Scanner<'p, 'a> {
     text: &'a [u8],
     pub(crate) rest: &'a [u8],
     parameters: &'p Parameters<'a>,
-    clauses: usize,
+    /// The clauses that were counted.
+    pub(crate) clauses: usize,
     depth: usize,
 }
 
@@ -60,10 +61,15 @@ impl<'p, 'a> Scanner<'p, 'a> {
         }
     }
 
-    /// Counts the copy of a parameter.
+    /// Counts a parameter that is copied or parsed. A short query may use a long one many times.
     pub(crate) fn count_bytes(&mut self, bytes: usize) -> Result {
-        self.clauses += bytes / 64;
-        self.count()
+        match bytes / 64 {
+            0 => Ok(()),
+            clauses => {
+                self.clauses += clauses - 1;
+                self.count()
+            }
+        }
     }
 
     /// Goes one level deeper, until [`Self::leave`].
@@ -153,13 +159,13 @@ impl<'p, 'a> Scanner<'p, 'a> {
     }
 
     /// Takes a parameter, or the text up to white space or the end of a clause.
-    pub(crate) fn value(&mut self) -> Result<&'a [u8]> {
+    pub(crate) fn value(&mut self, expected: &str) -> Result<&'a [u8]> {
         self.peek();
         if let Some(value) = self.parameter()? {
-            return Ok(value);
+            return self.count_bytes(value.len()).map(|()| value);
         }
-        match self.take_while(|it| !it.is_ascii_whitespace() && !b"[](){};,|".contains(&it)) {
-            [] => Err(self.error("expected a value")),
+        match self.take_while(|it| !it.is_ascii_whitespace() && !b"[](){};,|=".contains(&it)) {
+            [] => Err(self.error(format!("expected {expected}"))),
             value => Ok(value),
         }
     }
@@ -172,13 +178,8 @@ impl<'p, 'a> Scanner<'p, 'a> {
     ) -> Result<T> {
         self.peek();
         let offset = self.offset();
-        let value = self.value().ok().and_then(parse);
-        if value.is_none() {
-            // A missing parameter is the better explanation.
-            self.rest = &self.text[offset..];
-            self.parameter()?;
-        }
-        value.ok_or_else(|| self.error_at(offset, format!("expected {expected}")))
+        parse(self.value(expected)?)
+            .ok_or_else(|| self.error_at(offset, format!("expected {expected}")))
     }
 
     /// Takes a text in quotes, if one follows. Its backslashes stay.

@@ -6,6 +6,8 @@ use crate::schema::{Metric, VectorSpec, VectorType};
 
 /// Widens all bounds by this part of their size, for the rounding of floats.
 const SLACK: f64 = 1e-6;
+/// For the cosine, a vector with a smaller sum of squares counts as zeros. The product of two such sums would lose its precision.
+const LEAST_SQUARES: f64 = 1e-150;
 
 impl VectorType {
     fn bytes(self) -> usize {
@@ -74,7 +76,7 @@ impl VectorSpec {
             .fold(true, |all, it| all & (it.abs() <= f32::MAX.into()))
         {
             true => Ok(vector),
-            false => Err("the vector has NaN, or a number beyond the range of FLOAT32".to_owned()),
+            false => Err("vector has NaN, or a number beyond the range of FLOAT32".to_owned()),
         }
     }
 
@@ -83,9 +85,9 @@ impl VectorSpec {
         let distance = match self.metric {
             Metric::L2 => sum(a, b, |a, b| (a - b) * (a - b)),
             Metric::InnerProduct => 1.0 - dot(a, b),
-            Metric::Cosine => match (dot(a, a) * dot(b, b)).sqrt() {
-                0.0 => 1.0,
-                lengths => (1.0 - dot(a, b) / lengths).clamp(0.0, 2.0),
+            Metric::Cosine => match (dot(a, a), dot(b, b)) {
+                (of_a, of_b) if of_a.min(of_b) < LEAST_SQUARES => 1.0,
+                (of_a, of_b) => (1.0 - dot(a, b) / (of_a * of_b).sqrt()).clamp(0.0, 2.0),
             },
         };
         match distance as f32 {
@@ -131,8 +133,10 @@ pub(super) type Probe = Code<i16>;
 
 impl<T: Copy + Into<f64>> Code<T> {
     fn with_range(vector: &[f64], metric: Metric, range: f64, convert: impl Fn(f64) -> T) -> Self {
-        let factor = match (metric, dot(vector, vector).sqrt()) {
-            (Metric::Cosine, length) if length > 0.0 => 1.0 / length,
+        let squares = dot(vector, vector);
+        let has_no_direction = metric == Metric::Cosine && squares < LEAST_SQUARES;
+        let factor = match metric {
+            Metric::Cosine if !has_no_direction => 1.0 / squares.sqrt(),
             _ => 1.0,
         };
         let largest = vector.iter().fold(
@@ -151,7 +155,6 @@ impl<T: Copy + Into<f64>> Code<T> {
             (exact * factor - number * f64::from(scale)).powi(2)
         })
         .sqrt();
-        let has_no_direction = metric == Metric::Cosine && largest == 0.0;
         Self {
             numbers,
             scale,

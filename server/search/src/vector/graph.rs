@@ -314,19 +314,20 @@ impl Hnsw {
         most: usize,
     ) -> Vec<NodeId> {
         let mut probes: Vec<_> = chosen.iter().map(|it| nodes[*it].code.to_probe()).collect();
+        let mut last_distance = None;
         for &Scored(distance, node) in candidates {
             if chosen.len() >= most {
                 break;
             }
             let code = &nodes[node].code;
-            // Of equal vectors one is enough, or they would have links only among themselves.
-            let leads_there = |it: &Probe| it.estimate(code, self.metric) <= distance;
-            if !probes.iter().any(leads_there)
-                || (chosen.len() < most / 4
-                    && probes
-                        .iter()
-                        .all(|it| it.estimate(code, self.metric) >= distance))
-            {
+            // Equal vectors get only a few links, and they hide no other node. Otherwise no link would lead away from them.
+            let is_repeat = last_distance == Some(distance) && chosen.len() >= most / 4;
+            let leads_there = |it: &Probe| match it.estimate(code, self.metric) {
+                apart if is_repeat => apart <= distance,
+                apart => apart < distance,
+            };
+            if !probes.iter().any(leads_there) {
+                last_distance = Some(distance);
                 chosen.push(node);
                 probes.push(code.to_probe());
             }

@@ -1,0 +1,268 @@
+//! The expressions, reducers and steps of FT.AGGREGATE, with their results.
+
+use search::Verb;
+
+use crate::store::{Doc, Store, command, table};
+
+fn shop() -> Store {
+    let mut store = Store::new("SCHEMA kind TAG n NUMERIC tags TAG");
+    store.put(
+        "a",
+        Doc::hash(&[("kind", "x"), ("n", "4"), ("tags", "p, q"), ("other", "7")]),
+    );
+    store.put("b", Doc::hash(&[("kind", "y"), ("n", "10"), ("tags", "q")]));
+    store.put("c", Doc::hash(&[("kind", "x"), ("n", "1")]));
+    store.put("d", Doc::hash(&[("kind", "x"), ("n", "4")]));
+    store.put("e", Doc::hash(&[("kind", "y")]));
+    store
+}
+
+/// The rows of an aggregation, or its error.
+fn outcome(query: &str, steps: &str) -> String {
+    shop()
+        .run(Verb::Aggregate, &command(query, steps))
+        .map_or_else(|it| it.to_string(), |it| table(&it))
+}
+
+fn check_expressions(cases: &[(&str, &str)]) {
+    for (expression, expected) in cases {
+        let steps = format!(
+            "LOAD 2 @other @absent APPLY `{expression}` AS it GROUPBY 0 REDUCE FIRST_VALUE 1 @it AS it"
+        );
+        assert_eq!(
+            outcome("@tags:{p}", &steps),
+            format!("it={expected}"),
+            "{expression}"
+        );
+    }
+}
+
+#[test]
+fn operators_have_the_usual_strengths() {
+    check_expressions(&[
+        ("1 + 2 * 3", "7"),
+        ("(1 + 2) * 3", "9"),
+        ("10 - 3 - 2", "5"),
+        ("12 / 2 / 4", "1.5"),
+        ("7 % 4", "3"),
+        ("2 ^ 3 ^ 2", "512"),
+        ("-2 ^ 2", "-4"),
+        ("2 ^ -1", "0.5"),
+        ("1e-2 + .5", "0.51"),
+        ("@n-1", "3"),
+        ("@n * @other", "28"),
+        ("1 / 0", "nan"),
+        ("1 + 1 == 2", "1"),
+        ("1 || 0 && 0", "1"),
+        ("!0 && !''", "1"),
+        ("0 && 'x' + 1", "0"),
+        ("1 || 'x' + 1", "1"),
+    ]);
+}
+
+#[test]
+fn comparisons_convert_text_only_beside_a_number() {
+    check_expressions(&[
+        ("'10' < '9'", "1"),
+        ("'10' < 9", "0"),
+        ("@other >= 7", "1"),
+        ("@n <= 3", "0"),
+        ("@kind == \"x\"", "1"),
+        ("@kind != 1", "1"),
+        ("@kind > 1", "0"),
+    ]);
+}
+
+#[test]
+fn a_missing_value_is_null() {
+    check_expressions(&[
+        ("@absent + 1", "null"),
+        ("upper(@absent)", "null"),
+        ("@absent < 1", "0"),
+        ("@absent >= 1", "0"),
+        ("@absent == NULL", "1"),
+        ("exists(@absent)", "0"),
+        ("exists(@n)", "1"),
+        ("case(@absent, 1, 2)", "2"),
+        ("format('%s', @absent)", "'(null)'"),
+    ]);
+}
+
+#[test]
+fn functions_of_numbers_and_texts_give_their_values() {
+    check_expressions(&[
+        ("abs(-2)", "2"),
+        ("ceil(1.2)", "2"),
+        ("floor(-1.2)", "-2"),
+        ("exp(1)", "2.71828182846"),
+        ("log(exp(2))", "2"),
+        ("log2(8)", "3"),
+        ("SQRT(@n)", "2"),
+        ("sqrt(-1)", "nan"),
+        ("to_number('1.50')", "1.5"),
+        ("to_str(1.50)", "'1.5'"),
+        ("lower('ÄB')", "'äb'"),
+        ("upper('äb')", "'ÄB'"),
+        ("strlen('it\\'s')", "4"),
+        ("startswith('abc', 'ab')", "1"),
+        ("startswith('abc', 'b')", "0"),
+        ("contains('banana', 'an')", "2"),
+        ("substr('hello', 1, 3)", "'ell'"),
+        ("substr('hello', -2, -1)", "'lo'"),
+        ("substr('hello', 9, 1e30)", "''"),
+        ("substr('hello', -1e30, -1e30)", "''"),
+        ("split(@tags)", "['p','q']"),
+        ("split('a;-b-;', ';', '-')", "['a','b']"),
+        ("format('%s: %s%%', @kind, @n)", "'x: 4%'"),
+        ("geodistance('0,0', '0,1')", "111226.3"),
+        ("geodistance(0, 0, '0,1')", "111226.3"),
+        ("geodistance('0,0', 0, 1)", "111226.3"),
+        ("geodistance(0, 0, 0, 1)", "111226.3"),
+        ("geodistance('x', '0,1')", "nan"),
+    ]);
+}
+
+/// 1709214330 is Thursday, 29 February 2024, at 13:45:30.
+#[test]
+fn functions_of_times_use_utc() {
+    check_expressions(&[
+        ("minute(1709214330)", "1709214300"),
+        ("hour(1709214330)", "1709211600"),
+        ("day(1709214330)", "1709164800"),
+        ("month(1709214330)", "1706745600"),
+        ("dayofweek(1709214330)", "4"),
+        ("dayofmonth(1709214330)", "29"),
+        ("dayofyear(1709214330)", "59"),
+        ("monthofyear(1709214330)", "1"),
+        ("year(1709214330)", "2024"),
+        ("day(-1)", "-86400"),
+        ("year(1e300)", "null"),
+        ("timefmt(1709214330)", "'2024-02-29T13:45:30Z'"),
+        ("timefmt(0, '%Y')", "'1970'"),
+        ("parsetime('2024-02-29T13:45:30Z', '%FT%TZ')", "1709214330"),
+        ("parsetime('2024-02-29', '%F')", "1709164800"),
+        ("parsetime('never', '%F')", "null"),
+    ]);
+}
+
+#[test]
+fn reducers_skip_missing_values() {
+    for (reducer, of_x, of_y) in [
+        ("COUNT 0", "3", "2"),
+        ("COUNT_DISTINCT 1 @n", "2", "1"),
+        ("COUNT_DISTINCTISH 1 @n", "2", "1"),
+        ("SUM 1 @n", "9", "10"),
+        ("MIN 1 @n", "1", "10"),
+        ("MAX 1 @n", "4", "10"),
+        ("AVG 1 @n", "3", "10"),
+        ("STDDEV 1 @n", "1.73205080757", "0"),
+        ("QUANTILE 2 @n 0", "1", "10"),
+        ("QUANTILE 2 @n 0.5", "4", "10"),
+        ("TOLIST 1 @n", "[1,4]", "[10]"),
+        ("FIRST_VALUE 1 @__key", "'a'", "'b'"),
+        ("FIRST_VALUE 3 @__key BY @n", "'c'", "'b'"),
+        ("FIRST_VALUE 4 @__key BY @n DESC", "'a'", "'b'"),
+        ("RANDOM_SAMPLE 2 @kind 2", "['x','x']", "['y','y']"),
+    ] {
+        let expected = format!("kind='x' it={of_x}; kind='y' it={of_y}");
+        assert_eq!(
+            outcome("*", &format!("GROUPBY 1 @kind REDUCE {reducer} AS it")),
+            expected,
+            "{reducer}"
+        );
+    }
+}
+
+#[test]
+fn steps_run_in_their_order() {
+    for (steps, expected) in [
+        ("LOAD 1 @n", "n=4; n=10; n=1; n=4; "),
+        ("LOAD 3 @n AS m LIMIT 1 2", "m=10; m=1"),
+        ("LOAD * LIMIT 0 1", "kind='x' n=4 tags='p, q' other='7'"),
+        ("SORTBY 2 @n DESC", "n=10; n=4; n=4; n=1; "),
+        ("SORTBY 1 @n MAX 2", "n=1; n=4"),
+        (
+            "SORTBY 4 @kind DESC @n ASC LIMIT 1 2",
+            "kind='y'; kind='x' n=1",
+        ),
+        ("LIMIT 0 2 SORTBY 2 @n DESC", "n=10; n=4"),
+        ("FILTER @n>1 LIMIT 1 2", "n=10; n=4"),
+        ("LIMIT 1 2 FILTER @n>1", "n=10"),
+        ("APPLY @n*2 AS n APPLY @n+1 FILTER @n==2", "n=2 @n+1=3"),
+        ("FILTER @kind==$k PARAMS 2 k y", "kind='y'; kind='y'"),
+        ("GROUPBY 0 REDUCE SUM 1 @n", "__generated_aliassumn=19"),
+        (
+            "GROUPBY 2 @kind @n",
+            "kind='x' n=1; kind='x' n=4; kind='y' n=10; kind='y' n=null",
+        ),
+        (
+            "APPLY split(@tags) AS t GROUPBY 1 @t REDUCE COUNT 0 AS c",
+            "t='p' c=1; t='q' c=2; t=null c=3",
+        ),
+        (
+            "GROUPBY 1 @n REDUCE COUNT 0 AS c GROUPBY 1 @c REDUCE COUNT 0 AS d",
+            "c=1 d=3; c=2 d=1",
+        ),
+        (
+            "GROUPBY 1 @kind REDUCE AVG 1 @n AS m FILTER @m>5",
+            "kind='y' m=10",
+        ),
+    ] {
+        assert_eq!(outcome("*", steps), expected, "{steps}");
+    }
+}
+
+/// NaN has a sign, which differs between processors.
+#[test]
+fn nan_is_one_value_behind_all_numbers() {
+    let apply = "FILTER exists(@n) APPLY `case(@n == 1, 1, case(@n == 10, 1 / 0, sqrt(-@n)))` AS r";
+    assert_eq!(
+        outcome("*", &format!("{apply} GROUPBY 1 @r REDUCE COUNT 0 AS c")),
+        "r=1 c=1; r=nan c=3"
+    );
+    assert_eq!(
+        outcome("*", &format!("{apply} GROUPBY 0 REDUCE TOLIST 1 @r AS l")),
+        "l=[1,nan]"
+    );
+}
+
+#[test]
+fn the_total_counts_rows_before_their_limit() {
+    for (steps, total) in [
+        ("LIMIT 0 1", 5),
+        ("FILTER @n>1 SORTBY 1 @n MAX 1", 3),
+        ("GROUPBY 1 @kind LIMIT 0 0", 2),
+    ] {
+        assert_eq!(
+            shop()
+                .run(Verb::Aggregate, &command("*", steps))
+                .unwrap()
+                .total,
+            total,
+            "{steps}"
+        );
+    }
+}
+
+#[test]
+fn a_wrong_step_is_refused_with_its_reason() {
+    for (steps, reason) in [
+        ("APPLY @other AS o", "Property `other` not loaded"),
+        ("GROUPBY 1 @kind SORTBY 1 @n", "Property `n` not loaded"),
+        ("GROUPBY 1 @kind LOAD 1 @n", "LOAD cannot follow GROUPBY"),
+        ("APPLY @kind+1", "Invalid numeric value `x`"),
+        (
+            "APPLY `1 + nope(1)`",
+            "offset 4 near nope(1): Unknown function",
+        ),
+        ("APPLY abs(1,2)", "wrong number of arguments for abs()"),
+        ("APPLY `1 2`", "offset 2 near 2: expected an operator"),
+        ("APPLY format('%s')", "Not enough arguments"),
+        ("APPLY timefmt(0,'%Q')", "Bad format"),
+        ("GROUPBY 0 REDUCE QUANTILE 2 @n 2", "a number from 0 to 1"),
+        ("GROUPBY 0 REDUCE HLL 1 @n", "HLL is not supported"),
+    ] {
+        let error = outcome("*", steps);
+        assert!(error.contains(reason), "{steps}: {error}");
+    }
+}
