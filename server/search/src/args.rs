@@ -78,7 +78,7 @@ impl<'r, 'a> Args<'r, 'a> {
                 .filter(|it| range.contains(it))
         };
         match *range.end() {
-            usize::MAX => self.parsed("an integer that is not negative", parse),
+            usize::MAX => self.parsed(&format!("an integer of at least {}", range.start()), parse),
             last => self.parsed(
                 &format!("an integer from {} to {last}", range.start()),
                 parse,

@@ -112,6 +112,8 @@ pub(crate) fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
         Ok(letters) if !letters.is_ascii() => letters
             .chars()
             .flat_map(char::to_lowercase)
+            // The small sigma has two forms, and the capital one.
+            .map(|it| if it == 'ς' { 'σ' } else { it })
             .collect::<String>()
             .into_bytes(),
         _ => {

@@ -240,3 +240,14 @@ fn check_equal_vectors(mut clusters: Clusters, same: Vec<f64>) {
         others.len()
     );
 }
+
+#[test]
+fn vectors_that_their_codes_cannot_tell_apart_are_found() {
+    let mut clusters = Clusters::new("L2");
+    let numbers = clusters.centres.iter_mut().flatten();
+    numbers.for_each(|it| *it += 1000.0);
+    (0..COUNT).for_each(|nth| clusters.put(nth));
+    clusters.store.settle();
+    let recall = clusters.recall(0..COUNT, 10);
+    assert!(recall > 0.98, "{recall}");
+}

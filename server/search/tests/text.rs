@@ -171,3 +171,33 @@ fn a_hybrid_search_combines_both_rankings() {
         );
     }
 }
+
+#[test]
+fn both_small_sigmas_find_the_capital_one() {
+    let mut store = library();
+    store.put("5", Doc::hash(&[("t", "ΟΔΟΣ")]));
+    for word in ["οδος", "οδοσ"] {
+        assert_eq!(keys(&store.search(word, "")), ["5"]);
+    }
+}
+
+#[test]
+fn fields_with_noindex_match_nothing_and_still_sort() {
+    let mut store = Store::new("SCHEMA t TEXT NOINDEX n NUMERIC NOINDEX g TAG NOINDEX");
+    store.put("a", Doc::hash(&[("t", "red"), ("n", "2"), ("g", "red")]));
+    store.put("b", Doc::hash(&[("n", "1")]));
+    for query in ["@t:red", "@n:[0 9]", "@g:{red}"] {
+        assert_eq!(store.search(query, "").total, 0, "{query}");
+    }
+    assert_eq!(keys(&store.search("*", "SORTBY n")), ["b", "a"]);
+}
+
+#[test]
+fn a_key_with_too_many_different_words_in_all_its_fields_is_left_out() {
+    let mut store = Store::new("SCHEMA a TEXT b TEXT");
+    let text = String::from_iter((0..70_000).map(|nth| format!("{nth} ")));
+    store.put("k", Doc::hash(&[("a", &text)]));
+    assert_eq!(store.search("*", "").total, 1);
+    store.put("k", Doc::hash(&[("a", &text), ("b", &text)]));
+    assert_eq!(store.search("*", "").total, 0);
+}

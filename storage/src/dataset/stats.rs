@@ -100,6 +100,10 @@ pub struct DatasetStats {
     pub memory_bytes: u64,
     /// The part of `memory_bytes` that waits to be written to disk.
     pub waiting_bytes: u64,
+    /// Search indexes of all databases.
+    pub indexes: u64,
+    /// The part of `memory_bytes` that they take.
+    pub index_bytes: u64,
     /// See [`Dataset::used_disk`].
     pub used_disk_bytes: u64,
     /// See [`Dataset::is_counting_disk`].
@@ -168,6 +172,8 @@ impl Dataset {
             expired_keys: self.counters.expired_keys,
             expired_fields: self.counters.expired_fields,
             evicted_scripts: self.programs.evicted,
+            indexes: self.all_indexes().count() as u64,
+            index_bytes: self.index_bytes(),
             watched_keys: self.watchers.keys_of_clients(),
             loads: self.counters.loads,
             dropped: self.counters.dropped,

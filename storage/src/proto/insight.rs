@@ -273,4 +273,10 @@ pub struct Report {
     /// the keys of the cross-Region transactions that this node has coordinated
     #[prost(message, optional, tag = "19")]
     pub crossing: ::core::option::Option<HotSpots>,
+    /// search indexes that the node is building
+    #[prost(uint64, tag = "20")]
+    pub building_indexes: u64,
+    /// the progress of the one that has done least
+    #[prost(uint64, tag = "21")]
+    pub indexed_percent: u64,
 }

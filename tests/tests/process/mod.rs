@@ -47,6 +47,7 @@ mod roles;
 mod s3;
 mod safeguards;
 mod scripts;
+mod search;
 mod secrets;
 mod sentinel;
 mod settings;

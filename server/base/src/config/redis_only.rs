@@ -38,7 +38,7 @@ pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
 /// Why a line has no effect here. `None` if it asks for nothing that an operator would miss.
 pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     if loads_built_in_module(name, words) {
-        return Some("JSON and Bloom filters are built in, and take no arguments");
+        return Some("JSON, Bloom filters and search are built in, and take no arguments");
     }
     let value = words.join(" ");
     let found = UNMET.iter().find(|(names, ..)| {
@@ -49,11 +49,14 @@ pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     (!harmless.contains(&value.to_ascii_lowercase().as_str())).then_some(*reason)
 }
 
-/// Judges by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so` or `libvalkey_bloom.so`.
+/// Judges by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so`, `libvalkey_bloom.so` or `redisearch.so`.
 fn loads_built_in_module(name: &str, words: &[String]) -> bool {
     let file = words.first().and_then(|path| path.rsplit('/').next());
     let file = file.unwrap_or_default().to_ascii_lowercase();
-    name.eq_ignore_ascii_case("loadmodule") && (file.contains("json") || file.contains("bloom"))
+    name.eq_ignore_ascii_case("loadmodule")
+        && ["json", "bloom", "search"]
+            .iter()
+            .any(|it| file.contains(it))
 }
 
 /// What to do instead of a value that CONFIG SET refuses.
@@ -241,7 +244,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("cluster-announce-client-", ANNOUNCE),
     (
         "loadmodule",
-        "TinyKV cannot load Redis modules, and only JSON and Bloom filters are built in; remove this line",
+        "TinyKV cannot load Redis modules, and only JSON, Bloom filters and search are built in; remove this line",
     ),
     ("replica-announce-", ANNOUNCE),
     ("replicaof", REPLICAOF),

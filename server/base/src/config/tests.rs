@@ -600,7 +600,7 @@ fn only_modules_that_are_built_in_may_be_named() {
         let notices = configured(&[&path]).notices().concat();
         assert!(notices.contains("are built in"), "{module}: {notices}");
     }
-    for module in ["redisearch.so", "/opt/json/redistimeseries.so"] {
+    for module in ["redisgears.so", "/opt/json/redistimeseries.so"] {
         assert!(refusal(&["--loadmodule", module]).contains("cannot load"));
     }
 }

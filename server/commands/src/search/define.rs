@@ -33,7 +33,7 @@ pub fn prefixes_of(dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> Vec<Bytes>
     }
     let names = args
         .iter()
-        .skip(1)
+        .skip(if name == b"FT.CURSOR" { 2 } else { 1 })
         .take(if name.windows(5).any(|it| it == b"ALIAS") {
             2
         } else {

@@ -18,9 +18,9 @@ pub(super) fn write(command: &Command<'_>, total: u64, rows: &[Row], out: &mut W
             rows.iter().for_each(|it| write_fields(it, out));
             out.bulk(b"warnings");
             out.array(0);
-            // Data commands see no clock.
+
             out.bulk(b"execution_time");
-            out.double(0.0);
+            out.double(command.began.elapsed().as_secs_f64() * 1000.0);
         }
         Verb::Info | Verb::TagValues | Verb::Keys => {
             out.set(rows.len());

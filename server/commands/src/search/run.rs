@@ -1,6 +1,7 @@
 //! Runs the commands that read an index.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message;
@@ -37,6 +38,8 @@ pub struct Command<'a> {
     pub verb: Verb,
     /// Its arguments after the index's name.
     pub request: Request<'a>,
+    /// When its work began. FT.HYBRID tells its duration.
+    pub began: Instant,
 }
 
 /// The error of a search that has used up its time.
@@ -60,6 +63,7 @@ impl<'a> Command<'a> {
         let verb = Self::verb_of(args[0]).expect("the caller has checked");
         Ok(Self {
             verb,
+            began: Instant::now(),
             request: Request::parse(verb, &args[2..])?,
         })
     }

@@ -52,7 +52,7 @@ impl Caller {
         {
             true => Ok(()),
             false => Err(CommandError::reply(format!(
-                "NOPERM User {} does not have the required permissions to query the index: all keys with its prefixes",
+                "NOPERM User {} does not have the required permissions to query the index: to read all keys with its prefixes, and for DD to write them",
                 user.display_name()
             ))),
         }

@@ -381,8 +381,8 @@ impl RunContext {
 
 const WRITES: &str = "ERR Write commands are not allowed from read-only scripts.";
 
-const DIVERGED: &str = "ERR Write commands not allowed after OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ between nodes. \
-                        Read them first, and pass them to the script as arguments";
+const DIVERGED: &str = "ERR Write commands not allowed after a search, OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ \
+                        between nodes. Read them first, and pass them to the script as arguments";
 
 /// A run that may only read.
 struct ReadOnlyRun<'v, 'm> {

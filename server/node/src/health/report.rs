@@ -242,7 +242,10 @@ fn health(shared: &Shared) -> Report {
     let (insight, status) = (&shared.store.insight, shared.regions.root().status());
     let slow = insight.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
     let slow: Vec<_> = slow.map(|logged| logged.command).collect();
+    let indexes = shared.regions.index_status();
     Report {
+        building_indexes: indexes.backfills,
+        indexed_percent: indexes.percent,
         version: TINYKV_VERSION.to_owned(),
         role: status.role.name().to_owned(),
         clients: shared.clients.len() as u64,

@@ -19,7 +19,7 @@ use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, SearchIndex};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Region;
 use super::failure::INDEXES_ARE_FULL;
@@ -31,6 +31,8 @@ pub(super) const SLICE: Duration = Duration::from_millis(1);
 const ROUND: Duration = Duration::from_millis(50);
 /// The pause after a round that has left nothing, so that a round serves many entries.
 const PAUSE: Duration = Duration::from_millis(5);
+/// How often indexes that lack room look for it.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the holder of an index's lock waits for the Region's. An entry that has the Region's lock may be waiting for the index.
 pub(super) const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 
@@ -41,20 +43,45 @@ pub(super) struct Indexing {
     lacks_room: AtomicBool,
     /// All indexes were complete at some time since the start.
     was_complete: AtomicBool,
-    /// How many indexes are being built, and the least progress among them.
+    /// How many indexes are being built, and the most work that one of them has left.
     backfills: AtomicU64,
-    percent: AtomicU64,
+    percent_left: AtomicU64,
 }
 
-/// The indexes of a replica, for operators.
-#[derive(Clone, Copy, Debug, Default)]
+/// The indexes of a replica or a node, for operators.
+#[derive(Clone, Copy, Debug)]
 pub struct IndexStatus {
     /// How many are being built.
     pub backfills: u64,
     /// The progress of the one that has done least, from 0 to 100.
     pub percent: u64,
-    /// Those that the replica has started with are still being built.
+    /// Those that it has started with are still being built.
     pub is_starting: bool,
+    /// They take so much memory that writes to them are refused.
+    pub lacks_room: bool,
+}
+
+impl Default for IndexStatus {
+    fn default() -> Self {
+        Self {
+            backfills: 0,
+            percent: 100,
+            is_starting: false,
+            lacks_room: false,
+        }
+    }
+}
+
+impl IndexStatus {
+    /// The status of two replicas together. They have the same indexes, each for its own slots.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            backfills: self.backfills.max(other.backfills),
+            percent: self.percent.min(other.percent),
+            is_starting: self.is_starting || other.is_starting,
+            lacks_room: self.lacks_room || other.lacks_room,
+        }
+    }
 }
 
 impl Indexing {
@@ -75,7 +102,12 @@ pub(super) async fn serve(region: Arc<Region>) {
     loop {
         if !has_work {
             sleep(PAUSE).await;
-            region.machine.until_indexes_lag().await;
+            let lag = region.machine.until_indexes_lag();
+            // Room also comes without an entry here: from a higher `maxmemory`, or from another Region.
+            match region.indexing.lacks_room.load(Ordering::Relaxed) {
+                true => drop(timeout(ROOM_INTERVAL, lag).await),
+                false => lag.await,
+            }
         }
         let region = Arc::clone(&region);
         // An error means that the runtime is about to stop.
@@ -112,8 +144,8 @@ fn round(region: &Region) -> bool {
         .backfills
         .store(building().count() as u64, Ordering::Relaxed);
     state
-        .percent
-        .store(building().min().unwrap_or(100), Ordering::Relaxed);
+        .percent_left
+        .store(100 - building().min().unwrap_or(100), Ordering::Relaxed);
     state.was_complete.fetch_or(
         open.iter().all(|it| it.3 == 100 || it.2 == Lag::NoRoom),
         Ordering::Relaxed,
@@ -187,8 +219,9 @@ impl Region {
         let state = &self.indexing;
         IndexStatus {
             backfills: state.backfills.load(Ordering::Relaxed),
-            percent: state.percent.load(Ordering::Relaxed),
+            percent: 100 - state.percent_left.load(Ordering::Relaxed),
             is_starting: !state.was_complete.load(Ordering::Relaxed),
+            lacks_room: state.lacks_room.load(Ordering::Relaxed),
         }
     }
 

@@ -159,6 +159,11 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
         memory_bytes: dataset.memory_used(),
         writer: shared.store.birth,
     };
+    if dataset.has_indexes() {
+        tracing::warn!(
+            "the RDB file will have the keys, but not the definitions of search indexes. Backups have both"
+        );
+    }
     let dataset = dataset.durable()?;
     // RAFT.SHARD ON may have come meanwhile. So check the checkpoint itself.
     refuse_if_sharded(dataset.shard().is_sharded())?;

@@ -134,6 +134,11 @@ impl Pipeline {
                     args.integer(0..=MAX_ROWS)?,
                     args.integer(0..=usize::MAX)?.min(MAX_ROWS),
                 );
+                if count == 0 && offset > 0 {
+                    return Err(Error::argument(
+                        "The `offset` of the LIMIT must be 0 when `num` is 0",
+                    ));
+                }
                 let arrangement = self.arrangement(|_| true);
                 (arrangement.offset, arrangement.count) = (offset, Some(count));
             }

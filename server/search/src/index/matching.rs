@@ -240,7 +240,7 @@ impl<'m, 's> Matcher<'m, 's> {
         Ok((number as FieldId, field))
     }
 
-    /// The field of this name, which must be searchable and of this type.
+    /// The field of this name, which must be of this type.
     fn field(&self, name: &Name, kind: &str) -> Result<(FieldId, &'m Field)> {
         let (number, field) = self.any_field(name)?;
         let reason = match field.kind.name() {
@@ -248,10 +248,7 @@ impl<'m, 's> Matcher<'m, 's> {
                 "this needs a {kind} field, but `{}` is a {own} field",
                 shown(&name.text)
             ),
-            _ if field.has("NOINDEX") => format!(
-                "`{}` has NOINDEX, so it cannot be searched",
-                shown(&name.text)
-            ),
+
             _ => return Ok((number, field)),
         };
         Err(Error::syntax(self.text, name.offset, reason))
@@ -275,7 +272,7 @@ impl<'m, 's> Matcher<'m, 's> {
         match field.has(flag) {
             true => Ok(()),
             false => Err(Error::Reply(format!(
-                "SEARCH_SYNTAX Use `{flag}` in the creation of the field `{}` in order to query for {what}",
+                "SEARCH_SYNTAX Use `{flag}` in field creation in order to query for {what}: `{}` lacks it",
                 shown(&field.name)
             ))),
         }
@@ -465,8 +462,8 @@ impl<'m, 's> Matcher<'m, 's> {
         range: (Bound<f64>, Bound<f64>),
         scope: Scope<'_>,
     ) -> Result<RoaringBitmap> {
-        let (number, _) = self.field(name, "NUMERIC")?;
-        if scope.candidates.len() > TESTED_ONE_BY_ONE {
+        let (number, field) = self.field(name, "NUMERIC")?;
+        if scope.candidates.len() > TESTED_ONE_BY_ONE || field.has("NOINDEX") {
             return self.in_order(number, range, |_| true);
         }
         self.meter.spend(scope.candidates.len() as usize, 50)?;
@@ -509,6 +506,9 @@ impl<'m, 's> Matcher<'m, 's> {
         let Column::Ordered(set) = &self.index.columns[usize::from(field)] else {
             unreachable!("it has numbers or points")
         };
+        if self.index.schema.fields[usize::from(field)].has("NOINDEX") {
+            return Ok(RoaringBitmap::new());
+        }
         let end_of = |bound: Bound<f64>, unbounded: f64, step: i64| match bound {
             Bound::Included(number) => ordered(number),
             Bound::Excluded(number) => ordered(number).wrapping_add_signed(step),

@@ -280,13 +280,18 @@ impl Index {
         let mut before = std::mem::take(&mut self.docs[id].fields)
             .into_iter()
             .peekable();
-        let mut fields = Vec::with_capacity(before.len());
+        let (mut fields, mut size) = (Vec::with_capacity(before.len()), 0);
         let outcome = (0..).zip(&schema.fields).try_for_each(|(number, field)| {
             let malformed =
                 |reason| format!("The field `{}` is malformed: {reason}", shown(&field.name));
             let contents = document
                 .contents(&field.path)
                 .map_err(|it| malformed(it.to_string()))?;
+            let was_safe = size <= values::SAFE_SIZE;
+            size += values::size(&contents);
+            if was_safe && size > values::SAFE_SIZE {
+                values::check_size(&schema, document)?;
+            }
             let is_present = contents.iter().any(|it| *it != Content::Null);
             let digest = is_present.then(|| values::digest(&contents));
             match (before.next_if(|it| it.field == number), digest) {

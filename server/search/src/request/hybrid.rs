@@ -86,10 +86,30 @@ impl<'a> Similarity<'a> {
             }
         }
         if args.flag("FILTER") {
-            it.filter = args.bytes()?;
+            it.parse_filter(args)?;
         }
         yields(args, &mut it.yields)?;
         Ok(it)
+    }
+
+    /// Takes a query, or a list of a query and options that only tune Redis.
+    fn parse_filter(&mut self, args: &mut Args<'a, 'a>) -> Result {
+        if !args
+            .peek()
+            .is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+        {
+            self.filter = args.bytes()?;
+            return Ok(());
+        }
+        let mut list = args.list()?;
+        self.filter = list.bytes()?;
+        while list.any_flag(&["POLICY", "BATCH_SIZE"]).is_some() {
+            list.bytes()?;
+        }
+        match list.is_empty() {
+            true => Ok(()),
+            false => Err(list.unknown()),
+        }
     }
 }
 
@@ -116,9 +136,10 @@ impl<'a> Hybrid<'a> {
         aggregation.pipeline.bind(&options.parameters)?;
         aggregation.pipeline.limit_by_default();
         if aggregation.loads.is_empty() && !aggregation.loads_all {
+            let names = [KEY].into_iter().chain(combined.is_none().then_some(SCORE));
             aggregation
                 .loads
-                .extend([KEY, SCORE].map(Bytes::from_static).map(|it| Load {
+                .extend(names.map(Bytes::from_static).map(|it| Load {
                     path: it.clone(),
                     name: it,
                 }));

@@ -217,6 +217,11 @@ impl Probe {
         }
     }
 
+    /// Whether the error of a code is large beside its distance, as if all vectors share a large offset.
+    pub(super) fn is_blurred(&self, code: &Code<i8>) -> bool {
+        4.0 * f64::from(code.error) > self.estimate(code, Metric::L2).max(0.0).sqrt()
+    }
+
     /// The least and the greatest value of [`VectorSpec::distance`], given the [estimate](Self::estimate).
     #[inline]
     pub(super) fn bounds(&self, code: &Code<i8>, metric: Metric, estimate: f64) -> (f64, f64) {

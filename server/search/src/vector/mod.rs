@@ -177,7 +177,8 @@ impl Vectors {
         Ok(found)
     }
 
-    /// What the graph finds. `None` if a scan is faster, or the graph finds fewer than `count` vectors.
+    /// What the graph finds. `None` if a scan is faster, if the graph finds fewer than `count` vectors, or if their codes are too
+    /// coarse to have shown it the way.
     fn walk(
         &self,
         probe: &Probe,
@@ -199,7 +200,9 @@ impl Vectors {
         let found = graph.search(&self.nodes, probe, ef, is_match, matches, |visits| {
             meter.spend(visits, 2 * self.comparison_ns())
         })?;
-        Ok(found.filter(|it| it.len() >= count).map(|it| (graph, it)))
+        let is_sharp = |it: &Scored| !probe.is_blurred(&self.nodes[it.1].code);
+        let found = found.filter(|it| it.len() >= count && it.iter().any(is_sharp));
+        Ok(found.map(|it| (graph, it)))
     }
 
     fn scan_all(

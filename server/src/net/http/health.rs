@@ -43,6 +43,13 @@ async fn ready(shared: &Shared) -> ProbeResult {
     if shared.regions.was_removed() {
         return Err("this node was removed from the cluster".to_owned());
     }
+    let indexes = shared.regions.index_status();
+    if indexes.is_starting {
+        return Err(format!(
+            "search indexes are being built: {} % are done",
+            indexes.percent
+        ));
+    }
     let root = shared.regions.root();
     let (shard, owners) = (root.shard(), shared.regions.owners());
     let votes = |id: &RegionId| {

@@ -110,6 +110,12 @@ function drawCrossing({ crossing: { hotMs, total, keys } }) {
   fill("crossing", rows.length ? [table(["a hash tag would speed up", "per second"], rows)] : [], element("p", "faint", "No key stands out."));
 }
 
+function drawBuilding({ building }) {
+  document.getElementById("building").parentElement.hidden = !building.length;
+  const rows = building.map(({ node, indexes, percent }) => [`node ${node}`, asCount(indexes), `${percent} %`]);
+  fill("building", [table(["", "indexes", "done of the slowest"], rows)]);
+}
+
 function slowCommand(slow, stages) {
   const words = slow.args.join(" ");
   const command = words.length > MAX_COMMAND_CHARS ? `${words.slice(0, MAX_COMMAND_CHARS)}…` : words;
@@ -265,6 +271,7 @@ function draw(figures) {
   drawHeaviest("clients", figures);
   drawHeaviest("keys", figures);
   drawCrossing(figures);
+  drawBuilding(figures);
   document.querySelectorAll(".window").forEach((label) => label.replaceChildren(`sampled, last ${Math.round(figures.hotMs / 1000)} s`));
   fill("slow", figures.slow.map((slow) => slowCommand(slow, figures.stages)), element("p", "faint", "No command was slow."));
 }

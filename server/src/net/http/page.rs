@@ -63,6 +63,8 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         .into_iter()
         .take(SLOW_ROWS)
         .map(slow_command);
+    let building = reports.answered.iter().filter(|it| it.building_indexes > 0);
+    let building = building.map(|it| json!({"node": it.store_id, "indexes": it.building_indexes, "percent": it.indexed_percent}));
     json!({
         "node": shared.store.id.get(),
         "stages": STAGES.map(|stage| stage.name),
@@ -76,6 +78,7 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         "keys": heaviest(&hot.keys, &total),
         "clients": heaviest(&hot.clients, &total),
         "crossing": {"hotMs": crossing.duration_ms, "total": load(&crossed), "keys": heaviest(&crossing.keys, &crossed)},
+        "building": Value::from_iter(building),
         "slow": Value::from_iter(slow),
     })
 }

@@ -9,6 +9,7 @@ mod cold;
 mod json;
 mod others;
 mod payloads;
+mod search;
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -254,7 +255,7 @@ fn every_data_command_has_a_case_or_a_reason() {
     let registry = registry();
     let steps = cases::ALL
         .iter()
-        .chain([&json::CASES])
+        .chain([&json::CASES, &search::CASES])
         .copied()
         .flatten()
         .copied()
@@ -267,7 +268,10 @@ fn every_data_command_has_a_case_or_a_reason() {
             covered.insert(entry.spec.name);
         }
     }
-    let reasons = others::REASONS.iter().chain(json::REASONS);
+    let reasons = others::REASONS
+        .iter()
+        .chain(json::REASONS)
+        .chain(search::REASONS);
     let listed: BTreeSet<_> = reasons
         .flat_map(|(_, names)| names.split_whitespace())
         .collect();

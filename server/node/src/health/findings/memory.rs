@@ -26,6 +26,12 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
             ),
         });
     }
+    if shared.regions.index_status().lacks_room {
+        found.push(finding(
+            "Search indexes take too much of maxmemory, so writes to their keys are refused.",
+            "Raise maxmemory, delete keys, or drop an index. FT.INFO tells the size of each.",
+        ));
+    }
     if shared.eviction_is_held_back.load(Ordering::Relaxed) {
         let (problem, advice) = cache::why_held_back(&shared.store.config.load());
         found.push(finding(problem, &advice));

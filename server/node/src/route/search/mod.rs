@@ -25,6 +25,7 @@ use super::broadcast::whole;
 use super::sender::SlotRetry;
 use super::share::regions_with_slots;
 use super::{Regions, RouteResult, replies};
+use crate::region::IndexStatus;
 use crate::region::batch::{CommandBatch, first_command, response_of};
 use crate::region::failure::Failure;
 
@@ -73,11 +74,19 @@ impl Source for Merging {
 }
 
 impl Regions {
+    /// The state of the search indexes in all replicas of this node.
+    pub fn index_status(&self) -> IndexStatus {
+        let each = self.each().into_iter().map(|it| it.index_status());
+        each.fold(IndexStatus::default(), IndexStatus::and)
+    }
+
     /// Runs a search command that is the only one of its batch.
     pub(super) async fn search(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let args = first_command(&batch.request.commands);
         let outcome = match Command::verb_of(args[0]) {
-            None => self.cursors.run(&batch.request, &args),
+            None => self
+                .check_user(&batch.request, &args)
+                .and_then(|()| self.cursors.run(&batch.request, &args)),
             Some(Verb::Keys) => self.drop_with_keys(batch, &args).await,
             Some(_) => self.search_all(batch, &args, reads).await,
         };
@@ -121,9 +130,15 @@ impl Regions {
         };
         let background = self.store.background.clone();
         let merge = move || {
-            merge(&request, parts, limits, |found, cursor, max_bytes, out| {
-                cursors.open(&request, found, cursor, max_bytes, &background, out)
-            })
+            merge(
+                &request,
+                parts,
+                began,
+                limits,
+                |found, cursor, max_bytes, out| {
+                    cursors.open(&request, found, cursor, max_bytes, &background, out)
+                },
+            )
         };
         // Even a few rows may have expensive steps.
         match bytes > QUICK_BYTES || !matches!(command.verb, Verb::Search | Verb::Info) {
@@ -186,17 +201,20 @@ impl Regions {
         }
     }
 
+    /// Checks the user's right to the keys of an index, for a command that no Region sees as it is.
+    fn check_user(&self, request: &Request, args: &[&[u8]]) -> CommandResult {
+        let users = &self.store.users;
+        if users.version() == 0 {
+            return Ok(());
+        }
+        let caller = Caller::new(users, &users.newest().of_request(&request.user));
+        caller.check_index(&self.root.memory(), DbIndex(request.db as u8), args)
+    }
+
     /// FT.DROPINDEX DD. If it fails halfway, the index is still there, so the command can be sent again.
     async fn drop_with_keys(&self, batch: &CommandBatch, args: &[&[u8]]) -> CommandResult<Bytes> {
-        let (request, users) = (&batch.request, &self.store.users);
         self.catch_up_in(&self.root).await?;
-        if users.version() > 0 {
-            Caller::new(users, &users.newest().of_request(&request.user)).check_index(
-                &self.root.memory(),
-                DbIndex(request.db as u8),
-                args,
-            )?;
-        }
+        self.check_user(&batch.request, args)?;
         loop {
             let (parts, _) = self
                 .parts(batch, &args[..2], Stage::Part(None), Reads::Leader)
@@ -264,12 +282,16 @@ fn check(reply: &[u8]) -> CommandResult<&[u8]> {
 fn merge(
     request: &Request,
     parts: Vec<Part>,
+    began: Instant,
     mut limits: Merging,
     open: impl FnOnce(search::Found, search::Cursor, usize, &mut Writer<'_>) -> CommandResult,
 ) -> CommandResult<Bytes> {
     let (args, mut reply) = (first_command(&request.commands), BytesMut::new());
     let (command, out) = (
-        Command::parse(&args)?,
+        Command {
+            began,
+            ..Command::parse(&args)?
+        },
         &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
     );
     let of_error = |error| match error {

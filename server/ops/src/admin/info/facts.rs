@@ -8,6 +8,7 @@ use base::insight::process::{CpuTimes, ProcessMemory};
 use base::notify::tracking::Figures;
 use commands::script::Kept;
 use machine::backlog::BacklogFacts;
+use node::region::IndexStatus;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use node::services::saves::SavesFacts;
@@ -51,6 +52,12 @@ pub struct InfoFacts {
     pub is_counting_disk: bool,
     /// Keys that are in memory.
     pub resident_keys: u64,
+    /// Search indexes.
+    pub indexes: u64,
+    /// The memory of their contents on this node.
+    pub index_bytes: u64,
+    /// Those that this node is building.
+    pub index_status: IndexStatus,
     /// The cluster's id.
     pub cluster_id: [u8; 16],
     /// Scripts and functions.

@@ -123,6 +123,9 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
         resident: sum(&|it| it.resident),
         memory_bytes: sum(&|it| it.memory_bytes),
         waiting_bytes: sum(&|it| it.waiting_bytes),
+        // Every Region has all definitions.
+        indexes: all.iter().map(|it| it.indexes).max().unwrap_or(0),
+        index_bytes: sum(&|it| it.index_bytes),
         used_disk_bytes: sum(&|it| it.used_disk_bytes),
         is_counting_disk: all.iter().any(|it| it.is_counting_disk),
     }

@@ -51,6 +51,7 @@ pub const SECTIONS: &[InfoSection] = &[
     section("Replication", replication::write),
     section("CPU", cpu),
     section("Modules", modules),
+    section("Search", search),
     section("Commandstats", commandstats).on_request(),
     section("Errorstats", errorstats),
     section("Latencystats", latencystats).on_request(),
@@ -389,6 +390,16 @@ fn modules(facts: &InfoFacts, text: &mut Text) {
             format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
         text.field("module", value);
     }
+}
+
+fn search(facts: &InfoFacts, text: &mut Text) {
+    text.field("search_number_of_indexes", facts.indexes);
+    text.field("search_used_memory_indexes", facts.index_bytes);
+    text.field(
+        "search_number_of_active_indexes_indexing",
+        facts.index_status.backfills,
+    );
+    text.field("search_percent_indexed", facts.index_status.percent);
 }
 
 fn commandstats(facts: &InfoFacts, text: &mut Text) {

@@ -32,6 +32,9 @@ fn facts() -> InfoFacts {
         replicas: Replicas::of(&raft),
         lease_ns: 300_000_000,
         waiting_clients: 2,
+        indexes: 2,
+        index_bytes: 4096,
+        index_status: Default::default(),
         is_cache: false,
         differing: Vec::new(),
         links: vec![LinkStatus {

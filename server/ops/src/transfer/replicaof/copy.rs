@@ -37,10 +37,12 @@ struct Extras {
 }
 
 /// Receives the RDB file for `position`, which is `None` after SYNC. Returns the position at which the stream begins.
+/// `ask_indexes` returns the commands that create the primary's search indexes.
 pub(super) fn run(
     server: &mut Outbound<'_>,
     entries: &mut EntryProposer<'_>,
     position: Option<StreamPosition>,
+    ask_indexes: impl FnOnce() -> anyhow::Result<BytesMut>,
 ) -> anyhow::Result<StreamPosition> {
     let settings = entries.shared.store.config.snapshot();
     entries.propose(PrimaryAction::Copy, Primary::default(), 0, BytesMut::new())?;
@@ -50,6 +52,11 @@ pub(super) fn run(
             "PSYNC is refused, and so is SYNC ({error}). Allow one of them. From a hosted service, export a file and import it"
         ),
     })?;
+    // The file's moment has passed, so the stream has any change that the answer lacks.
+    let indexes = ask_indexes().context("asking for the search indexes")?;
+    if !indexes.is_empty() {
+        entries.propose(PrimaryAction::Copy, Primary::default(), 0, indexes)?;
+    }
     // In a diskless sync the primary does not know the length, and ends the file with a mark.
     let (len, mark) = match header.strip_prefix("EOF:") {
         Some(mark) => (None, mark),

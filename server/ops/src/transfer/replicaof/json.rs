@@ -16,17 +16,18 @@ use storage::types::json::ALTERED;
 /// A longer reply to `INFO modules` is an error.
 const MAX_INFO_BYTES: usize = 1 << 20;
 
-/// `None` if the primary has no JSON module, or does not report it.
-pub(super) fn ask_module(server: &mut Outbound<'_>) -> anyhow::Result<Option<JsonModule>> {
+/// The values of the lines of `INFO modules`. There are none if the primary refuses the command.
+pub(super) fn ask_modules(server: &mut Outbound<'_>) -> anyhow::Result<Vec<String>> {
     let header = server.call(&["INFO", "modules"])?.ok();
     let Some(len) = header.and_then(|len| len.parse().ok()) else {
-        return Ok(None);
+        return Ok(Vec::new());
     };
     ensure!(len <= MAX_INFO_BYTES, "the reply to INFO is too long");
     let mut info = vec![0; len];
     server.input().read_exact(&mut info)?;
-    let module = |line: &str| JsonModule::of_info(line.strip_prefix("module:")?);
-    Ok(String::from_utf8_lossy(&info).lines().find_map(module))
+    let info = String::from_utf8_lossy(&info);
+    let modules = info.lines().filter_map(|line| line.strip_prefix("module:"));
+    Ok(modules.map(str::to_owned).collect())
 }
 
 /// The position for an entry at `level`. Older members would drop the module.

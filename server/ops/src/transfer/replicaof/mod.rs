@@ -14,7 +14,7 @@
 //! | `stream` | follows the writes after the file |
 //! | `precheck` | detects a failing command before it reaches the log |
 //! | `json` | detects the primary's JSON module |
-//! | `functions` | copies the source's function libraries |
+//! | `functions`, `indexes` | copy the source's function libraries and search indexes |
 //! | `switch`, `fence`, `fences` | RAFT.SWITCH; how it stops the source's writers |
 //! | `source` | sends commands to one server, on a second connection |
 //! | `cluster`, `nodes` | the nodes of a Redis Cluster; one reply to CLUSTER NODES |
@@ -26,6 +26,7 @@ pub(crate) mod entries;
 mod fence;
 mod fences;
 mod functions;
+pub(crate) mod indexes;
 mod json;
 mod locator;
 pub(crate) mod login;
@@ -45,6 +46,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use base::os::beat;
 use base::os::outbound::Outbound;
+use bytes::BytesMut;
 use node::region::Region;
 use node::route::Target;
 use node::services::{Shared, link};
@@ -53,7 +55,7 @@ use raftstore::region_span;
 use storage::ids::RegionId;
 use storage::level::REDIS_8;
 use storage::proto::shard::Master;
-use storage::proto::store::{Primary, StreamPosition};
+use storage::proto::store::{JsonModule, Primary, StreamPosition};
 
 use crate::cluster::identity::hex;
 use entries::EntryProposer;
@@ -254,12 +256,22 @@ fn run_link(
     let timeout = Duration::from_secs(shared.store.config.snapshot().replication.timeout_seconds);
     let mut server = login::connect(shared, (host, port), timeout, is_wanted)?;
     let keep_alive = introduce(shared, &mut server)?;
-    let json_module = json::ask_module(&mut server)?;
+    let modules = json::ask_modules(&mut server)?;
+    let json_module = modules.iter().find_map(|it| JsonModule::of_info(it));
+    let has_search = modules.iter().any(|it| it.starts_with("name=search,"));
+    let level = entries.level();
+    let ask_indexes = || match has_search && !primary.is_of_cluster() {
+        true => indexes::ask(
+            &mut login::connect(shared, (host, port), timeout, is_wanted)?,
+            level,
+        ),
+        false => Ok(BytesMut::new()),
+    };
     let mut position = match ask_for_stream(&mut server, entries.connect()?)? {
         SyncStart::Resume(position) => position,
         SyncStart::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");
-            copy::run(&mut server, entries, position).context(copy::CopyError)?
+            copy::run(&mut server, entries, position, ask_indexes).context(copy::CopyError)?
         }
     };
     position.json_module = json_module.or(position.json_module);

@@ -13,10 +13,11 @@ use crate::transfer::import::scratch::Scratch;
 /// The data set is replaced after this number of commands, because it remembers each deleted key.
 const MAX_TRIES: usize = 4096;
 
-/// Prefixes of errors that mean only that a key, a group or a path is missing.
-const OF_MISSING_DATA: [&[u8]; 7] = [
+/// Prefixes of errors that mean only that a key, a group, an index or a path is missing.
+const OF_MISSING_DATA: [&[u8]; 8] = [
     b"ERR no such key",
     b"NOGROUP",
+    b"SEARCH_INDEX_NOT_FOUND",
     b"ERR The XGROUP subcommand requires the key",
     // Errors of Bloom filters and JSON documents.
     b"ERR not found",
@@ -60,12 +61,13 @@ impl Precheck {
             .map(str::to_owned))
     }
 
-    /// Executes `call`, and deletes the keys or functions that it has created. The reply to `call` comes first.
+    /// Executes `call`, and deletes the keys, index or functions that it has created. The reply to `call` comes first.
     fn execute(&mut self, call: &Call<'_>, db: u32) -> anyhow::Result<Bytes> {
         let mut commands = BytesMut::new();
         framing::push(&mut commands, call.args);
         let delete: Vec<&[u8]> = std::iter::once(&b"DEL"[..]).chain(call.keys()).collect();
         match delete.len() {
+            1 if call.is_search() => framing::push(&mut commands, &[b"FLUSHDB"]),
             1 => framing::push(&mut commands, &[b"FUNCTION", b"FLUSH"]),
             _ => framing::push(&mut commands, &delete),
         }

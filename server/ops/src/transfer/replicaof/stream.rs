@@ -156,6 +156,10 @@ impl Splitter {
     fn add_request(&mut self) -> anyhow::Result<()> {
         let mut args = self.request.args(&self.input);
         drop_propagated_limit(&mut args);
+        // Redis may send its commands for search with the underscore of an internal command.
+        if let Some(name) = args.first_mut().filter(|it| it.starts_with(b"_FT.")) {
+            *name = &name[1..];
+        }
         let Some(name) = args.first() else {
             return Ok(());
         };
@@ -259,6 +263,24 @@ mod tests {
         let error = feed(splitter, &["TS.ADD a"]).expect_err("unknown");
         assert!(error.to_string().contains("TS.ADD"));
         assert_eq!(splitter.whole.offset, 106);
+    }
+
+    #[test]
+    fn changes_of_indexes_are_followed_unless_their_schema_is_refused() {
+        let splitter = &mut Splitter::new(StreamPosition::default());
+        splitter.level = level::SEARCH;
+        let changes = [
+            "MULTI",
+            "_FT._CREATEIFNX i SCHEMA a TAG",
+            "FT._ALTERIFNX i SCHEMA ADD b TEXT",
+            "FT._ALIASADDIFNX j i",
+            "FT._DROPINDEXIFX i _FORCEKEEPDOCS",
+            "EXEC",
+        ];
+        assert_eq!(feed(splitter, &changes).expect("followed").0, 6);
+        let error =
+            feed(splitter, &["MULTI", "FT._CREATEIFNX i SCHEMA a GEOSHAPE"]).expect_err("refused");
+        assert!(error.to_string().contains("GEOSHAPE"), "{error}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub(crate) mod locks;
 pub(crate) mod messages;
 mod pauses;
 pub(crate) mod queues;
+mod search;
 mod tracking;
 mod watch;
 
@@ -54,6 +55,7 @@ pub(crate) const GROUPS: &[&[Row]] = &[
     &[row("backups", backups::OPTIONS, backups::start)],
     &[row("pauses", "", pauses::start)],
     &[row("cache", cache::OPTIONS, cache::start)],
+    &[row("search", "", search::start)],
     &[row("link", "", link::start)],
 ];
 

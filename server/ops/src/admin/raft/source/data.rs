@@ -1,4 +1,4 @@
-//! Checks that this cluster can hold the source's data: its databases, key types and functions.
+//! Checks that this cluster can hold the source's data: its databases, key types, search indexes and functions.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,6 +15,7 @@ use super::connection::{Info, SourceConnection, SourceError, SourceResult, count
 use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
+use crate::transfer::replicaof::indexes;
 
 /// The most keys whose type is sampled, over all databases. SCAN returns keys in hash order, so the sample is fair.
 const MAX_KEYS: u64 = 10_000;
@@ -31,11 +32,14 @@ const LUA_MODULE: &str = "lua";
 /// The JSON modules of Redis and Valkey.
 const JSON_MODULES: [&str; 2] = ["ReJSON", "json"];
 
+/// The search module of Redis and Valkey.
+const SEARCH_MODULE: &str = "search";
+
 /// The Bloom filter module of Redis and Valkey.
 const BLOOM_MODULE: &str = "bf";
 
 /// Types and modules, each with its features that TinyKV lacks.
-const MISSING: [(&str, &str); 10] = [
+const MISSING: [(&str, &str); 9] = [
     ("vectorset", "vector sets"),
     ("array", "arrays"),
     ("TSDB-TYPE", "time series"),
@@ -44,7 +48,6 @@ const MISSING: [(&str, &str); 10] = [
     ("TopK-TYPE", "Top-K"),
     ("TDIS-TYPE", "t-digests"),
     ("timeseries", "TS.*"),
-    ("search", "FT.*"),
     (BLOOM_MODULE, "CF.*, CMS.*, TOPK.*, TDIGEST.*"),
 ];
 
@@ -210,11 +213,15 @@ pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
     {
         json_rules(check);
     }
-    let is_whole = |name: &str| JSON_MODULES.contains(&name) && check.level() >= level::MODULES;
+    // Search has a step of its own.
+    let is_whole = |name: &str| {
+        name == SEARCH_MODULE || (JSON_MODULES.contains(&name) && check.level() >= level::MODULES)
+    };
     let lacking = names.iter().filter(|name| !is_whole(name));
     match listed(lacking.map(|name| missing(name).unwrap_or(name).to_owned())).as_str() {
         "" if names.is_empty() => check.report.fine("none"),
-        "" => check.report.otherwise_fine("only JSON, which exists here"),
+        "" if names.iter().any(|name| name == SEARCH_MODULE) => check.report.otherwise_fine("only those that exist here"),
+"" => check.report.otherwise_fine("only JSON, which exists here"),
         lacking if check.saw_all_keys => check.report.otherwise_fine(format!(
             "modules offer what is missing here: {lacking}. That matters only if such types or commands are listed here"
         )),
@@ -280,6 +287,42 @@ fn bloom_defaults(check: &mut Check<'_>) {
             "Create filters with BF.RESERVE, or with BF.INSERT and all its options.",
         );
     }
+}
+
+pub(super) fn indexes(check: &mut Check<'_>) -> SourceResult<()> {
+    let names = match check.source.list(&["FT._LIST"]) {
+        Err(SourceError::Unknown(_)) => Vec::new(),
+        // An ACL may refuse a command before the server looks it up.
+        Err(_)
+            if module_names(check).is_ok_and(|it| !it.iter().any(|name| name == SEARCH_MODULE)) =>
+        {
+            Vec::new()
+        }
+        names => names?,
+    };
+    if names.is_empty() {
+        check.report.fine("none");
+        return Ok(());
+    }
+    let mut refused = Vec::new();
+    for name in names.iter().filter_map(Frame::as_bytes) {
+        let info = check.source.ask_all(&[vec![b"FT.INFO", name]])?.remove(0);
+        if let Err(why) = indexes::creation(name, &info, check.level()) {
+            refused.push(format!("{} ({why})", shown(&String::from_utf8_lossy(name))));
+        }
+    }
+    match (check.masters, refused.is_empty()) {
+        (0, true) => check.report.fine(format!("indexes that are copied, without their aliases: {}", names.len())),
+        (0, false) => check.report.obstacle(
+            format!("indexes that are not copied: {}", listed(refused)),
+            "Change their schemas on the source, or create similar indexes here after the switch. docs/search.md lists what is missing.",
+        ),
+        _ => check.report.warning(
+            format!("indexes of a Redis Cluster are not copied: {}", names.len()),
+            "Do not change them during the copy, and create them here after the switch.",
+        ),
+    }
+    Ok(())
 }
 
 pub(super) fn functions(check: &mut Check<'_>) -> SourceResult<()> {

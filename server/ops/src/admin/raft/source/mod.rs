@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `connection` | queries the source, within limits |
 //! | `server` | the source's version, mode and permissions |
-//! | `data` | its databases, keys and functions |
+//! | `data` | its databases, keys, search indexes and functions |
 //! | `usage`, `sample`, `support` | its clients' commands, from its statistics and from a sample that is executed here |
 //! | `settings` | compares its memory and settings with this cluster's |
 
@@ -94,7 +94,12 @@ const STEPS: &[(&str, CheckFn, &str)] = &[
     (
         "modules",
         data::modules,
-        "Make sure that no program uses a module but for JSON and Bloom filters.",
+        "Make sure that no program uses a module but for JSON, Bloom filters and search.",
+    ),
+    (
+        "indexes",
+        data::indexes,
+        "After the copy, compare FT._LIST on both sides.",
     ),
     (
         "functions",

@@ -70,6 +70,8 @@ impl SupportCheck {
         let is_refused = match self.error_of(db, &with_keys)? {
             Some(error) if error == CommandError::SYNTAX.to_string() => true,
             Some(error) if error == CommandError::NO_SUCH_KEY.to_string() => false,
+            // The scratch data has no index. What is missing of search is refused by name.
+            Some(error) if group == Group::Search => error.contains("is not supported"),
             // Many errors of modules have no code.
             Some(error) if error.starts_with("ERR") || group.module().is_some() => {
                 self.error_of(db, &[command])? == Some(error)

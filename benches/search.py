@@ -1,0 +1,220 @@
+#!/usr/bin/env python3
+"""Searches for vectors per CPU second at equal recall, beside the vector sets of Redis 8.8 and the library hnswlib.
+
+It needs `pip install numpy hnswlib`. The vectors are clustered, or come from a file. The servers' times include the protocol and the log.
+"""
+
+import math
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeAlias
+
+import hnswlib
+import numpy
+from comparison import conda
+from comparison.servers import Server, until
+from comparison.session import arguments, positive, start
+from comparison.tables import divide, print_head, print_row, print_title, say
+from comparison.wire import Reply, Word, encode
+
+NEAREST = 10
+LINKS = 16
+EF_CONSTRUCTION = 200
+EFS = (10, 15, 20, 30, 45, 70, 100, 150, 250, 400, 800, 1600)
+QUERIES = 300
+# Filters ask for a part of these classes.
+CLASSES = 100
+HOUR_SECONDS = 3600
+
+Vectors: TypeAlias = numpy.ndarray
+# Given `ef` and the percentage that a filter passes: the numbers of each query's neighbours, and the CPU seconds for all.
+Search = Callable[[int, int], tuple[list[list[int]], float]]
+
+
+@dataclass(frozen=True)
+class Data:
+    """Vectors of length 1. Vector `n` is in class `n % CLASSES`."""
+
+    vectors: Vectors
+    queries: Vectors
+
+    def recall(self, found: list[list[int]], percent: int) -> float:
+        """The share of the true neighbours that were found."""
+        passing = numpy.flatnonzero(numpy.arange(len(self.vectors)) % CLASSES < percent)
+        nearest = passing[numpy.argpartition(-self.queries @ self.vectors[passing].T, NEAREST)[:, :NEAREST]]
+        hits = sum(len(set(numbers) & set(true.tolist())) for numbers, true in zip(found, nearest, strict=True))
+        return hits / (NEAREST * len(found))
+
+
+def make_data(count: int, file: Path | None) -> Data:
+    """The rows of the file in random order, or else a cloud around each of `count / 250` centres."""
+    random = numpy.random.default_rng(1)
+    if file:
+        rows = random.permutation(numpy.load(file))[: count + QUERIES]
+    else:
+        centres = random.normal(size=(max(count // 250, 1), 384))
+        rows = centres[random.integers(len(centres), size=count + QUERIES)] + 2 * random.normal(size=(count + QUERIES, 384))
+    rows = (rows / numpy.linalg.norm(rows, axis=1, keepdims=True)).astype("<f4")
+    return Data(rows[QUERIES:], rows[:QUERIES])
+
+
+def rate_at(recall: float, percent: int, search: Search, data: Data) -> float:
+    """Queries per CPU second, between the two `ef` around this recall. NaN if none reaches it."""
+    before = None
+    for ef in EFS:
+        found, seconds = search(ef, percent)
+        reached, rate = data.recall(found, percent), QUERIES / seconds
+        if reached >= recall:
+            return float(numpy.interp(recall, [before[0], reached], [before[1], rate])) if before else rate
+        before = (reached, rate)
+    return math.nan
+
+
+def items(reply: Reply) -> list[Reply]:
+    """The elements of an array."""
+    if not isinstance(reply, list):
+        raise TypeError(f"{reply!r} is no array")
+    return reply
+
+
+def ask(server: Server, commands: Sequence[bytes]) -> tuple[list[list[int]], float]:
+    """Sends searches one by one. The names in their replies are numbers."""
+    with server.connect() as client:
+        before = server.cpu_seconds()
+        replies = [client.pipeline([command])[0] for command in commands]
+        seconds = server.cpu_seconds() - before
+    return [[int(name) for name in items(reply) if isinstance(name, bytes)] for reply in replies], seconds
+
+
+class TinyKv:
+    """Hashes with one index."""
+
+    def __init__(self, server: Server, data: Data) -> None:
+        self.server, self.data = server, data
+        options = f"TYPE FLOAT32 DIM {data.vectors.shape[1]} DISTANCE_METRIC COSINE M {LINKS} EF_CONSTRUCTION {EF_CONSTRUCTION}"
+        until("there is an index", lambda: server.call(*f"FT.CREATE i SCHEMA class NUMERIC v VECTOR HNSW 10 {options}".split()))
+        before = server.cpu_seconds()
+        self.load_seconds = self.load(server, data.vectors)
+        self.wait_for_graph()
+        self.insert_seconds = server.cpu_seconds() - before
+
+    @staticmethod
+    def load(server: Server, vectors: Vectors) -> float:
+        """Writes all hashes, and returns the seconds until the last one is acknowledged."""
+        began = time.monotonic()
+        server.load(encode("HSET", n, "class", n % CLASSES, "v", vector.tobytes()) for n, vector in enumerate(vectors))
+        return time.monotonic() - began
+
+    def figure(self, name: str) -> float:
+        """A number in FT.INFO."""
+        with self.server.connect() as client:
+            info = items(client.call("FT.INFO", "i"))
+        value = info[info.index(name.encode()) + 1]
+        return float(value) if isinstance(value, bytes | int) else math.nan
+
+    def wait_for_graph(self) -> None:
+        """Waits until all vectors are linked."""
+        until("the graph is built", lambda: self.figure("unlinked_vectors") == 0, 0.5, HOUR_SECONDS)
+
+    def search(self, ef: int, percent: int, more: str = "") -> tuple[list[list[int]], float]:
+        """See `Search`."""
+        classes = "*" if percent == CLASSES else f"@class:[0 ({percent}]"
+        query = f"{classes}=>[KNN {NEAREST} @v $v EF_RUNTIME {ef}{more}]"
+        commands = [encode("FT.SEARCH", "i", query, "PARAMS", 2, "v", it.tobytes(), "NOCONTENT", "DIALECT", 2) for it in self.data.queries]
+        return ask(self.server, commands)
+
+    def restart_seconds(self) -> float:
+        """The time from a start after a kill until a search is answered."""
+        self.server.stop()
+        self.server.start()
+        until("a search is answered", lambda: self.server.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0), patience_seconds=HOUR_SECONDS)
+        return time.monotonic() - self.server.started
+
+
+class VectorSet:
+    """One vector set, with Redis's default of 8 bits for each number."""
+
+    def __init__(self, server: Server, data: Data) -> None:
+        self.server, self.data = server, data
+        before, options = server.cpu_seconds(), ("M", LINKS, "EF", EF_CONSTRUCTION, "SETATTR")
+        server.load(encode("VADD", "s", "FP32", it.tobytes(), n, *options, f'{{"c":{n % CLASSES}}}') for n, it in enumerate(data.vectors))
+        self.insert_seconds = server.cpu_seconds() - before
+
+    def search(self, ef: int, percent: int) -> tuple[list[list[int]], float]:
+        """See `Search`."""
+        classes: Sequence[Word] = () if percent == CLASSES else ("FILTER", f".c < {percent}", "FILTER-EF", ef * CLASSES)
+        commands = [encode("VSIM", "s", "FP32", it.tobytes(), "COUNT", NEAREST, "EF", ef, *classes) for it in self.data.queries]
+        return ask(self.server, commands)
+
+
+class Library:
+    """hnswlib in this process, on one thread."""
+
+    def __init__(self, data: Data) -> None:
+        self.data, (count, dimensions) = data, data.vectors.shape
+        self.graph, self.flat = hnswlib.Index("cosine", dimensions), hnswlib.BFIndex("cosine", dimensions)
+        self.graph.init_index(count, M=LINKS, ef_construction=EF_CONSTRUCTION)
+        self.flat.init_index(count)
+        self.flat.add_items(data.vectors)
+        before = time.thread_time()
+        self.graph.add_items(data.vectors, num_threads=1)
+        self.insert_seconds = time.thread_time() - before
+
+    def search(self, ef: int, _percent: int) -> tuple[list[list[int]], float]:
+        """See `Search`. It has no filter."""
+        self.graph.set_ef(ef)
+        before = time.thread_time()
+        found, _ = self.graph.knn_query(self.data.queries, NEAREST, num_threads=1)
+        return found.tolist(), time.thread_time() - before
+
+    def exact_seconds(self) -> float:
+        """CPU time of all queries without the graph."""
+        before = time.process_time()
+        self.flat.knn_query(self.data.queries, NEAREST)
+        return time.process_time() - before
+
+
+def print_rates(name: str, ours: float, *theirs: float) -> None:
+    """A row of rates and ratios. NaN is a figure that was not measured, or a recall that was not reached."""
+    cells = [f"{rate:,.0f}" for rate in (ours, *theirs)] + [f"{divide(ours, rate):.2f}" for rate in theirs]
+    print_row(name, *(cell.replace("nan", "") for cell in cells))
+
+
+def compare(ours: TinyKv, sets: VectorSet, library: Library, data: Data) -> None:
+    """Prints the table of rates."""
+    print_head("per CPU second", "TinyKV", "vector sets", "hnswlib", "to vector sets", "to hnswlib")
+    for recall in (0.95, 0.99):
+        print_rates(f"queries at a recall of {recall}", *(rate_at(recall, CLASSES, it.search, data) for it in (ours, sets, library)))
+    for percent in (1, 50):
+        print_rates(f"at 0.95, a filter passes {percent} %", *(rate_at(0.95, percent, it.search, data) for it in (ours, sets)), math.nan)
+    print_rates("inserts, with the graph", *(len(data.vectors) / it.insert_seconds for it in (ours, sets, library)))
+    found, seconds = ours.search(NEAREST, CLASSES, " HYBRID_POLICY ADHOC_BF")
+    print_rates(f"exact queries, at {data.recall(found, CLASSES):.3f}", QUERIES / seconds, math.nan, QUERIES / library.exact_seconds())
+
+
+def main() -> None:
+    """Prints both tables."""
+    parser = arguments(__doc__, against=False)
+    parser.add_argument("--count", type=positive, default=50_000, help="vectors (%(default)s)")
+    parser.add_argument("--file", type=Path, help="a .npy file with a vector in each row, such as embeddings")
+    given = parser.parse_args()
+    data, redis = make_data(given.count, given.file), conda.find_or_install(conda.REDIS)
+    count, dimensions = data.vectors.shape
+    with start(given) as session:
+        with session.launcher.single(session.tinykv) as group:
+            plain_seconds = TinyKv.load(group.leader, data.vectors)
+        with session.launcher.single(session.tinykv) as group, session.launcher.single(redis) as rival:
+            say("building three graphs")
+            ours, sets, library = TinyKv(group.leader, data), VectorSet(rival.leader, data), Library(data)
+            print_title("Vectors", f"{count:,} of {dimensions} dimensions, the {NEAREST} nearest, M {LINKS}. {redis.version_line}.")
+            compare(ours, sets, library, data)
+            print_head("the index", "TinyKV")
+            print_row("HSETs a second, to those without an index", f"{plain_seconds / ours.load_seconds:.2f}")
+            print_row("bytes for each vector", f"{ours.figure('total_index_memory_sz_mb') * (1 << 20) / count:.0f}")
+            print_row("seconds from a restart to a search", f"{ours.restart_seconds():.1f}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,217 @@
+//! Search in servers. The crate `search` has the tests of queries.
+
+mod model;
+mod operators;
+
+use resp::Frame;
+use tempfile::TempDir;
+use tests::process::{Client, Server, until};
+
+/// Sends a command. A space ends an argument, and `~` is a space within one.
+fn call(client: &mut Client, line: &str) -> Frame {
+    let words = Vec::from_iter(line.split(' ').map(|it| it.replace('~', " ")));
+    client
+        .call(&Vec::from_iter(words.iter().map(String::as_str)))
+        .unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+/// A reply as text, with brackets around arrays.
+fn say(client: &mut Client, line: &str) -> String {
+    fn text(reply: &Frame) -> String {
+        match (reply.as_slice(), reply.as_integer()) {
+            (Some(items), _) => format!("[{}]", Vec::from_iter(items.iter().map(text)).join(" ")),
+            (_, Some(number)) => number.to_string(),
+            _ => reply.as_str().unwrap_or("nil").to_owned(),
+        }
+    }
+    text(&call(client, line))
+}
+
+/// Checks that the reply to each command begins with its text.
+fn expect(client: &mut Client, steps: &[(&str, &str)]) {
+    for (line, start) in steps {
+        let reply = say(client, line);
+        assert!(reply.starts_with(start), "{line}: {reply}");
+    }
+}
+
+/// Creates an index, as soon as the cluster has the level.
+fn create(client: &mut Client, definition: &str) {
+    until("the index", || {
+        (say(client, &format!("FT._CREATEIFNX {definition}")) == "OK").then_some(())
+    });
+}
+
+/// A node with the index `i` of the numbers `n` in `d:0`, `d:1` and so on.
+fn start(keys: usize, options: &[&str]) -> (TempDir, Server, Client) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), options);
+    let mut client = server.client();
+    create(&mut client, "i PREFIX 1 d: SCHEMA n NUMERIC");
+    fill(&mut client, keys);
+    (dir, server, client)
+}
+
+fn fill(client: &mut Client, keys: usize) {
+    let script = "for~n=0,ARGV[1]-1~do~redis.call('HSET','d:'..n,'n',n)~end";
+    expect(client, &[(&format!("EVAL {script} 0 {keys}"), "nil")]);
+}
+
+#[test]
+fn transactions_and_scripts_see_their_own_writes() {
+    let (_dir, _server, mut client) = start(2, &[]);
+    let search = "redis.call('FT.SEARCH','i','@n:[5~+inf]','NOCONTENT')";
+    expect(
+        &mut client,
+        &[
+            ("MULTI", "OK"),
+            ("HINCRBY d:1 n 5", "QUEUED"),
+            ("FT.SEARCH i @n:[5~+inf] NOCONTENT", "QUEUED"),
+            ("DEL d:1", "QUEUED"),
+            ("FT.SEARCH i * NOCONTENT", "QUEUED"),
+            ("FT.DROPINDEX i DD", "QUEUED"),
+            (
+                "EXEC",
+                "[6 [1 d:1] 1 [1 d:0] ERR FT.DROPINDEX with DD is not allowed",
+            ),
+            (
+                &format!("EVAL redis.call('HSET','d:7','n',7)~return~{search} 0"),
+                "[1 d:7]",
+            ),
+            (
+                &format!("EVAL {search}~redis.call('DEL','d:7') 0"),
+                "ERR Write commands not allowed after a search",
+            ),
+            ("EXISTS d:7", "1"),
+        ],
+    );
+}
+
+#[test]
+fn a_cursor_keeps_its_rows_and_ends_with_its_node() {
+    let (_dir, mut server, mut client) = start(5, &[]);
+    let open = |client: &mut Client| {
+        let reply = call(
+            client,
+            "FT.AGGREGATE i * SORTBY 2 @n ASC WITHCURSOR COUNT 3",
+        );
+        reply
+            .as_slice()
+            .and_then(|it| it[1].as_integer())
+            .expect("a cursor")
+    };
+    let (first, second) = (open(&mut client), open(&mut client));
+    expect(
+        &mut server.client(),
+        &[
+            ("DEL d:3 d:4", "2"),
+            (&format!("FT.CURSOR READ i {first}"), "[[5 [n 3] [n 4]] 0]"),
+        ],
+    );
+    assert!(say(&mut client, &format!("FT.CURSOR READ i {first}")).contains("Cursor not found"));
+    server.kill();
+    server.start_again();
+    server.wait_until_it_answers();
+    assert!(
+        say(&mut server.client(), &format!("FT.CURSOR READ i {second}"))
+            .contains("Cursor not found")
+    );
+}
+
+#[test]
+fn dropping_an_index_with_its_keys_spares_all_others() {
+    let (_dir, _server, mut client) = start(2500, &[]);
+    expect(
+        &mut client,
+        &[
+            ("HSET other n 1", "1"),
+            ("SET d:text 1", "OK"),
+            ("FT.DROPINDEX i DD", "OK"),
+            ("DBSIZE", "2"),
+            ("FT._LIST", "[]"),
+        ],
+    );
+}
+
+#[test]
+fn a_user_needs_all_keys_of_an_index() {
+    let (_dir, server, mut admin) = start(1, &[]);
+    for (name, keys, search, drop) in [
+        ("some", "~d:0", "NOPERM", "NOPERM"),
+        ("reader", "%R~d:*", "[1 d:0]", "NOPERM"),
+        ("writer", "~d*", "[1 d:0]", "OK"),
+    ] {
+        assert_eq!(
+            admin.text(&["ACL", "SETUSER", name, "on", ">secret", "+@search", keys]),
+            "OK"
+        );
+        expect(
+            &mut server.client(),
+            &[
+                (&format!("AUTH {name} secret"), "OK"),
+                ("FT.CREATE all SCHEMA n NUMERIC", "NOPERM"),
+                ("FT.SEARCH i * NOCONTENT", search),
+                ("FT.DROPINDEX i DD", drop),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_cache_finds_exactly_the_keys_that_it_has_kept() {
+    let (_dir, _server, mut client) = start(
+        0,
+        &["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"],
+    );
+    let filler = "x".repeat(20_000);
+    for key in 0..400 {
+        expect(
+            &mut client,
+            &[(&format!("HSET d:{key} n {key} filler {filler}"), "2")],
+        );
+    }
+    assert_ne!(client.info("stats", "evicted_keys"), "0");
+    expect(
+        &mut client,
+        &[
+            ("MULTI", "OK"),
+            ("DBSIZE", "QUEUED"),
+            ("FT.SEARCH i * LIMIT 0 0", "QUEUED"),
+        ],
+    );
+    let both = say(&mut client, "EXEC");
+    let kept = both[1..].split(' ').next().expect("a number");
+    assert_eq!(both, format!("[{kept} [{kept}]]"));
+}
+
+#[test]
+fn a_store_refuses_writes_to_indexes_that_take_half_of_its_memory() {
+    let (_dir, _server, mut client) = start(0, &["--maxmemory", "4mb"]);
+    create(&mut client, "words PREFIX 1 w: SCHEMA text TEXT");
+    let mut written = 0;
+    let refusal = until("a refusal", || {
+        let text = String::from_iter((0..500).map(|word| format!("w{written}x{word}~")));
+        let reply = say(&mut client, &format!("HSET w:{written} text {text}"));
+        written += usize::from(reply == "1");
+        // A search waits for the index, so that it does not overshoot.
+        expect(
+            &mut client,
+            &[("FT.SEARCH words * LIMIT 0 0", &format!("[{written}]"))],
+        );
+        (reply != "1").then_some(reply)
+    });
+    assert!(
+        refusal.starts_with("OOM") && refusal.contains("search indexes"),
+        "{refusal}"
+    );
+    assert!(say(&mut client, "MEMORY DOCTOR").contains("Search indexes"));
+    expect(
+        &mut client,
+        &[
+            ("SET other 1", "OK"),
+            ("DEL w:0", "1"),
+            ("FT.DROPINDEX words", "OK"),
+            ("HSET d:1 n 1", "1"),
+        ],
+    );
+}

@@ -1,0 +1,92 @@
+//! What operators see of indexes, and how indexes get into another server.
+
+use tests::process::{Server, free_port, until};
+
+use super::super::backups;
+use super::super::metrics::{ask, exchange};
+use super::{create, expect, fill, say, start};
+
+#[test]
+fn a_node_is_ready_when_its_indexes_are() {
+    let port = free_port();
+    let (_dir, mut server, _) = start(20_000, &["--metrics-port", &port.to_string()]);
+    server.kill();
+    server.start_again();
+    server.wait_until_it_answers();
+    until("the node is ready", || ask(port, "/readyz").0.then_some(()));
+    let client = &mut server.client();
+    assert_eq!(
+        client.info("search", "search_number_of_active_indexes_indexing"),
+        "0"
+    );
+    expect(client, &[("FT.SEARCH i * LIMIT 0 0", "[20000]")]);
+    assert!(
+        client
+            .info("search", "search_used_memory_indexes")
+            .parse::<u64>()
+            .expect("a number")
+            > 1 << 20
+    );
+    assert!(
+        exchange(port, "GET /metrics HTTP/1.0\r\n\r\n").contains("\ntinykv_search_indexes 1\n")
+    );
+}
+
+#[test]
+fn a_backup_has_the_definitions() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut server = backups::start(&dir.path().join("old"), &url);
+    backups::wait_for(&server, "ok");
+    create(&mut server.client(), "i SCHEMA n NUMERIC");
+    fill(&mut server.client(), 3);
+    expect(&mut server.client(), &[("FT.ALIASADD other i", "OK")]);
+    backups::stop(&mut server);
+    let restored = Server::start(&dir.path().join("new"), &["--restore", &url]);
+    expect(
+        &mut restored.client(),
+        &[("FT.SEARCH other @n:[1~2] NOCONTENT", "[2 d:1 d:2]")],
+    );
+}
+
+#[test]
+fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
+    let (_source_dir, source, mut there) = start(3, &[]);
+    let fields = "$.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 NOSTEM $.v AS v VECTOR HNSW 8 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 5";
+    create(
+        &mut there,
+        &format!("rich ON JSON PREFIX 2 a: b: LANGUAGE german STOPWORDS 1 der SCHEMA {fields}"),
+    );
+    let (_dir, _copy, mut here) = start(9, &[]);
+    create(&mut here, "own SCHEMA n TAG");
+    let report = say(
+        &mut here,
+        &format!(
+            "RAFT.SOURCE CHECK 127.0.0.1 {} SAMPLE 0 TEXT",
+            source.port()
+        ),
+    );
+    assert!(
+        report.contains("indexes that are copied, without their aliases: 2"),
+        "{report}"
+    );
+    expect(
+        &mut here,
+        &[(&format!("REPLICAOF 127.0.0.1 {}", source.port()), "OK")],
+    );
+    expect(&mut there, &[("HSET d:new n 1", "1")]);
+    until("the copy", || {
+        (say(&mut here, "EXISTS d:new") == "1").then_some(())
+    });
+    expect(
+        &mut here,
+        &[
+            ("FT._LIST", "[i rich]"),
+            ("FT.SEARCH i @n:[1~9] NOCONTENT", "[3 d:1 d:2 d:new]"),
+        ],
+    );
+    assert_eq!(
+        say(&mut here, "FT.INFO rich"),
+        say(&mut there, "FT.INFO rich")
+    );
+}
