@@ -272,7 +272,7 @@ fn data_without_a_place_here_is_an_obstacle() {
         ("TYPE", line("+TSDB-TYPE")),
         (
             "MODULE LIST",
-            array(["name ReJSON", "name search", "name lua"].map(words)),
+            array(["name ReJSON", "name search", "name timeseries", "name lua"].map(words)),
         ),
         ("FUNCTION DUMP", bulk(libraries)),
         ("PUBSUB NUMSUB", array([bulk("channel"), line(":3")])),
@@ -288,7 +288,7 @@ fn data_without_a_place_here_is_an_obstacle() {
             "OBSTACLE databases: has keys in 20",
             "OBSTACLE types: TSDB-TYPE (time series, ",
             "OBSTACLE functions: do not load here: foreign",
-            "warning modules: missing here: FT.*. ",
+            "warning modules: missing here: TS.*.  ",
             "warning sentinels: 3",
             "warning eviction: evicts by allkeys-lru",
             "warning size: the copy deletes: 1",

@@ -17,6 +17,8 @@ const LIMIT: Argument = Argument::block(
 .after("LIMIT")
 .optional();
 const PARAMS: Argument = list("params", "PARAMS");
+/// A node sends it to ask one Region. It is listed where nothing else explains a variable number of arguments.
+const PART: Argument = Argument::string("stage").after("_PART").optional();
 const DIRECTION: Argument = Argument::oneof(
     "order",
     &[
@@ -326,7 +328,7 @@ pub(super) const INFO: &Doc = &Doc::new(
     "Returns the schema and the state of an index.",
 )
 .complexity(CONSTANT)
-.arguments(&[INDEX]);
+.arguments(&[INDEX, PART]);
 
 pub(super) const SEARCH: &Doc = &Doc::new(
     "ft.search",
@@ -359,4 +361,4 @@ pub(super) const SEARCH: &Doc = &Doc::new(
 pub(super) const TAGVALS: &Doc =
     &Doc::new("ft.tagvals", "1.0.0", "Lists the distinct tags of a field.")
         .complexity("O(N) for N tags")
-        .arguments(&[INDEX, Argument::string("field")]);
+        .arguments(&[INDEX, PART, Argument::string("field")]);

@@ -54,10 +54,10 @@ const fn read(doc: &'static Doc, arity: i32, handler: ReadFn) -> DataCommand {
 
 /// The search commands. Those with `IFX` and `IFNX` come in the stream of a Redis primary.
 pub static COMMANDS: &[DataCommand] = &[
-    define(docs::CREATE, -3, define::create::<false>).deny_oom(),
-    define(docs::CREATEIFNX, -3, define::create::<true>).deny_oom(),
-    define(docs::ALTER, -5, define::alter::<false>).deny_oom(),
-    define(docs::ALTERIFNX, -5, define::alter::<true>).deny_oom(),
+    define(docs::CREATE, -5, define::create::<false>).deny_oom(),
+    define(docs::CREATEIFNX, -5, define::create::<true>).deny_oom(),
+    define(docs::ALTER, -6, define::alter::<false>).deny_oom(),
+    define(docs::ALTERIFNX, -6, define::alter::<true>).deny_oom(),
     define(docs::DROPINDEX, -2, define::drop_index::<false>)
         .or_read(|args| args.len() < 4, run::read),
     define(docs::DROPINDEXIFX, -2, define::drop_index::<true>),
@@ -69,7 +69,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::LIST, 1, Group::Search, &[], list).time(Time::Quick),
     read(docs::SEARCH, -3, run::read),
     read(docs::AGGREGATE, -3, run::read),
-    read(docs::HYBRID, -4, run::read),
+    read(docs::HYBRID, -7, run::read),
     read(docs::INFO, -2, run::read),
     read(docs::TAGVALS, -3, run::read),
     read(docs::CURSOR, -4, cursor),

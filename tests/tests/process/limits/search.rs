@@ -4,6 +4,7 @@ use super::Step::{Fails, Works};
 use super::{Case, MEMORY, run};
 
 const LIMIT: &str = "SEARCH_LIMIT_OVER";
+const DEEP: &str = "nested";
 const TIME: &str = "SEARCH_TIMEOUT";
 
 pub(super) const CASES: &[Case] = &[
@@ -13,13 +14,13 @@ pub(super) const CASES: &[Case] = &[
         Fails("FT.CREATE i PREFIX 100000 <100000|p% > SCHEMA a TAG", LIMIT),
         Works("FT.CREATE i SCHEMA t TEXT; HSET k t <10000|w%~>"),
         Fails("FT.ALTER i SCHEMA ADD <2000|f% TAG >", LIMIT),
-        Fails("FT.SEARCH i <100000|(>a<100000|)>", LIMIT),
-        Fails("FT.SEARCH i <100000|w%~>", LIMIT),
+        Fails("FT.SEARCH i <100000|(>a<100000|)>", DEEP),
+        Fails("FT.SEARCH i <100000|w%~>", "clauses"),
         Fails("FT.SEARCH i <60000|*w*~> TIMEOUT 100", TIME),
         Works("HSET long t <1000000|x~><1000000|y>"),
         Fails("FT.SEARCH i \"<2000|x~>\"", LIMIT),
         Fails("FT.SEARCH i *<100000|y>z*", LIMIT),
-        Fails("FT.AGGREGATE i * APPLY <100000|(>1<100000|)> AS x", LIMIT),
+        Fails("FT.AGGREGATE i * APPLY <100000|(>1<100000|)> AS x", DEEP),
     ],
     // Fields times the tags of a key.
     &[Works(

@@ -220,7 +220,7 @@ fn sections_by_name() {
     assert_eq!(titles(&["SERVER", "cpu", "nosuch"]), ["CPU", "Server"]);
     assert_eq!(titles(&["nosuch"]), Vec::<String>::new());
     assert_eq!(titles(&["default"]), titles(&[]));
-    assert_eq!(titles(&["everything"]).len(), 14);
+    assert_eq!(titles(&["everything"]).len(), 15);
     assert!(titles(&["all"]).contains(&"Commandstats".to_owned()));
     let text = render(&facts(), &["commandstats"]);
     assert_eq!(
