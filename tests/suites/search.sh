@@ -12,7 +12,7 @@ STORE=$CACHE/search
 declare -A REQUIREMENTS=([vl]=langgraph [langgraph]=langgraph [langchain]=langchain [llamaindex]=llamaindex [litellm]=litellm [om]=om)
 declare -A PACKAGES=([redis-py-search]=redis [redisvl]=redisvl [redis-om]=redis-om)
 NAMES=(vl langgraph langchain llamaindex litellm om redis-py-search redisvl redis-om)
-if short_form "LangChain, LlamaIndex, LiteLLM, Redis OM, and the libraries' own tests"; then
+if short_form "LangChain, LlamaIndex, LiteLLM, Redis OM, the placed cluster, and the libraries' own tests"; then
     NAMES=(vl langgraph)
 fi
 [ $# -eq 0 ] || NAMES=("$@")
@@ -136,18 +136,19 @@ on_three_nodes() {
     end_programs
 }
 
-count_moves() {
-    cat "$WORK"/nodes/*.log | grep -c ' went from Region ' || true
+# count_logged WORDS: in the logs of all restless nodes.
+count_logged() {
+    cat "$WORK"/nodes/*.log | grep -cF -e "$1" || true
 }
 
-# has_moves COUNT
-has_moves() {
-    [ "$(count_moves)" -ge "$1" ]
+# has_logged WORDS COUNT
+has_logged() {
+    [ "$(count_logged "$1")" -ge "$2" ]
 }
 
 # on_restless_nodes COUNT
 on_restless_nodes() {
-    local ports=()
+    local ports=() moved=' went from Region ' started=' starts, process ' moves starts
     echo "$1 sharded nodes, whose slots move and which are killed in turn ($SECONDS s so far)"
     for _ in $(seq "$1"); do
         free_port
@@ -159,7 +160,9 @@ on_restless_nodes() {
     PIDS+=("$!")
     await_step "the cluster is ready" grep -qs '^ready' "$WORK/restless.out"
     start_programs "${ports[@]:0:2}"
-    await_step "slots have moved" has_moves $(($(count_moves) + MOVES))
+    moves=$(count_logged "$moved") starts=$(count_logged "$started")
+    await_step "slots have moved" has_logged "$moved" $((moves + MOVES))
+    await_step "a killed node is back" has_logged "$started" $((starts + 1))
     end_programs
 }
 
@@ -167,7 +170,7 @@ if [ "${#PROGRAMS[@]}" -gt 0 ]; then
     on_one_node
     on_three_nodes
     on_restless_nodes 3
-    on_restless_nodes 7
+    is_short || on_restless_nodes 7
 fi
 
 # ---- The libraries' own tests ----
