@@ -13,6 +13,7 @@ from typing import TypeAlias
 
 import hnswlib
 import numpy
+
 from comparison import conda
 from comparison.servers import Server, until
 from comparison.session import arguments, positive, start

@@ -288,7 +288,7 @@ fn data_without_a_place_here_is_an_obstacle() {
             "OBSTACLE databases: has keys in 20",
             "OBSTACLE types: TSDB-TYPE (time series, ",
             "OBSTACLE functions: do not load here: foreign",
-            "warning modules: missing here: TS.*.  ",
+            "warning modules: missing here: TS.*. ",
             "warning sentinels: 3",
             "warning eviction: evicts by allkeys-lru",
             "warning size: the copy deletes: 1",

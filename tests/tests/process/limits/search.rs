@@ -41,7 +41,7 @@ pub(super) const CASES: &[Case] = &[
             MEMORY,
         ),
         Fails(
-            "<200|FT.AGGREGATE i * LOAD 1 big WITHCURSOR COUNT 1;>",
+            "<6|FT.AGGREGATE i * LOAD 1 big WITHCURSOR COUNT 1;>",
             LIMIT,
         ),
         Works("FT.TAGVALS i t; FT.INFO i; FT.DROPINDEX i DD"),
