@@ -125,10 +125,9 @@ impl Slots {
     /// The slots of this set that are not in `others`.
     pub fn without(&self, others: &Self) -> Self {
         let mut rest = self.clone();
-        others
-            .ranges()
-            .into_iter()
-            .for_each(|range| rest.remove(range));
+        for (word, other) in rest.0.iter_mut().zip(others.0.iter()) {
+            *word &= !other;
+        }
         rest
     }
 
