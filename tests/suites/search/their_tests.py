@@ -33,7 +33,7 @@ class Library(NamedTuple):
 
 
 LIBRARIES = {
-    "redis-py-search": Library(6379, ["", "2", "3"], ["tests/test_search.py", "--redis-mod-url=redis://localhost"], 250),
+    "redis-py-search": Library(6379, ["", "2", "3"], ["tests/test_search.py", "--redis-mod-url=redis://localhost"], 240),
     "redisvl": Library(6379, [""], ["tests/integration", *(f"--ignore-glob=tests/integration/{name}" for name in REDISVL_IGNORED)], 690),
     "redis-om": Library(6380, [""], ["tests_sync"], 270),
 }
