@@ -40,10 +40,7 @@ pub(super) const CASES: &[Case] = &[
             "FT.HYBRID i SEARCH * VSIM @v a LOAD 3000 <1000|big AS a% >",
             MEMORY,
         ),
-        Fails(
-            "<6|FT.AGGREGATE i * LOAD 1 big WITHCURSOR COUNT 1;>",
-            LIMIT,
-        ),
+        Fails("<6|FT.AGGREGATE i * LOAD 1 big WITHCURSOR COUNT 1;>", LIMIT),
         Works("FT.TAGVALS i t; FT.INFO i; FT.DROPINDEX i DD"),
     ],
 ];
