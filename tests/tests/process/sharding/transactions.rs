@@ -136,7 +136,8 @@ fn blocked_clients_get_each_element_once_and_in_the_order_of_their_keys() {
     );
     expect(&mut pusher, &[("BLPOP b c a 0", "[c 6]"), ("LLEN a", "1")]);
 
-    let mut reader = block(&cluster.nodes[1], "XREAD BLOCK 0 STREAMS b c $ $");
+    // A client counts as blocked before its `$` is looked up, so the stream that is written has an id.
+    let mut reader = block(&cluster.nodes[1], "XREAD BLOCK 0 STREAMS b c $ 0");
     expect(&mut pusher, &[("XADD c 1-1 f v", "1-1")]);
     assert_eq!(
         show(&reader.reply().expect("an entry")),
