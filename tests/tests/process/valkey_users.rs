@@ -148,7 +148,10 @@ fn rules_that_forbid_what_does_not_exist_are_kept() {
         "no permissions",
     );
     let log = std::fs::read_to_string(log).expect("a log");
-    for names in ["vadd, @timeseries, ft.config|set.", "ft.config|set, flushal."] {
+    for names in [
+        "vadd, @timeseries, ft.config|set.",
+        "ft.config|set, flushal.",
+    ] {
         assert!(log.contains(names), "{log}");
     }
 }
