@@ -217,13 +217,17 @@ fn a_lost_head_makes_no_gap_and_a_lost_part_of_the_log_shows() {
     server.client().text(&["SET", "k", "v"]);
     stop(&mut server);
     let series = files(&url).remove(0);
-    let segment = files(series.join("log")).pop().expect("an object");
-    fs::remove_file(series.join("head")).expect("removed");
+    let (segments, head) = (files(series.join("log")), series.join("head"));
+    fs::remove_file(&head).expect("removed");
     let server = start(&data, &url);
+    until("a new head", || head.exists().then_some(()));
     assert_eq!(files(&url), [series]);
     assert!(!list(&url).contains("GAP"));
 
-    fs::remove_file(segment).expect("removed");
+    // Two objects may have the same entry.
+    for segment in segments {
+        fs::remove_file(segment).expect("removed");
+    }
     assert!(list(&url).contains("of the log is missing"));
     back_up(&server);
     assert!(warning(&server).contains("of the saved log is missing"));
