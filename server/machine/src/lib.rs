@@ -116,6 +116,7 @@ pub struct Machine {
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
     primary_changed: Arc<Notify>,
+    has_indexes: Arc<AtomicBool>,
     indexes_changed: Arc<Notify>,
     backlog: Arc<Backlog>,
 }
@@ -127,6 +128,7 @@ impl Machine {
     /// A machine over the Region's memory.
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
+        let has_indexes = dataset.read().has_indexes();
         let large_slots = Arc::clone(dataset.read().large_slots());
         let events = Arc::new(EventQueue::of(&dataset.read()));
         let settings = Arc::new(dataset.read().settings().clone());
@@ -141,6 +143,7 @@ impl Machine {
             commits,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
+            has_indexes: Arc::new(has_indexes.into()),
             indexes_changed: Arc::default(),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
@@ -368,9 +371,18 @@ impl Machine {
         self.indexes_changed.notified().await;
     }
 
+    /// Whether any database has a search index. Takes no lock.
+    #[inline]
+    pub fn has_indexes(&self) -> bool {
+        self.has_indexes.load(Ordering::Relaxed)
+    }
+
     #[inline]
     fn note_indexes(&self, dataset: &Dataset) {
-        if dataset.has_indexes() {
+        // Also the last index leaves something to clear away.
+        if dataset.has_indexes() || self.has_indexes() {
+            self.has_indexes
+                .store(dataset.has_indexes(), Ordering::Relaxed);
             self.indexes_changed.notify_one();
         }
     }

@@ -14,6 +14,7 @@
 //! takes the two the other way round.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -59,6 +60,14 @@ pub struct Derived {
     pub(super) digest: Bytes,
     /// The index.
     pub contents: RwLock<Contents>,
+    percent_indexed: AtomicU64,
+}
+
+impl Derived {
+    /// The progress of the backfill, from 0 to 100. Takes no lock.
+    pub fn percent_indexed(&self) -> u64 {
+        self.percent_indexed.load(Ordering::Relaxed)
+    }
 }
 
 /// An index, and how far it has got.
@@ -86,6 +95,7 @@ pub fn of(stored: &SearchIndex) -> &Derived {
             contents: Contents::new(&schema).into(),
             schema,
             digest: hasher.digest().to_le_bytes().to_vec().into(),
+            percent_indexed: AtomicU64::new(0),
         }
     })
 }
@@ -153,6 +163,10 @@ impl Contents {
             stored.set_bytes(self.index.bytes() as u64);
         }
         view.dataset().report_memory();
+        let percent_left = (100 * self.unscanned.len()).div_ceil(self.owned.len().max(1));
+        of(stored)
+            .percent_indexed
+            .store(100 - percent_left as u64, Ordering::Relaxed);
         Ok(self.lag(stored, view))
     }
 

@@ -7,14 +7,14 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use commands::search::contents::{self, Lag};
 use commands::spec::Flags;
 use machine::Call;
 use machine::transaction;
-use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
 use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, SearchIndex};
 use storage::ids::DbIndex;
@@ -41,11 +41,8 @@ pub(super) const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 pub(super) struct Indexing {
     lags: AtomicBool,
     lacks_room: AtomicBool,
-    /// All indexes were complete at some time since the start.
-    was_complete: AtomicBool,
-    /// How many indexes are being built, and the most work that one of them has left.
-    backfills: AtomicU64,
-    percent_left: AtomicU64,
+    /// Stands in while the Region's lock is busy.
+    last_status: Mutex<IndexStatus>,
 }
 
 /// The indexes of a replica or a node, for operators.
@@ -55,8 +52,6 @@ pub struct IndexStatus {
     pub backfills: u64,
     /// The progress of the one that has done least, from 0 to 100.
     pub percent: u64,
-    /// Those that it has started with are still being built.
-    pub is_starting: bool,
     /// They take so much memory that writes to them are refused.
     pub lacks_room: bool,
 }
@@ -66,19 +61,32 @@ impl Default for IndexStatus {
         Self {
             backfills: 0,
             percent: 100,
-            is_starting: false,
+
             lacks_room: false,
         }
     }
 }
 
 impl IndexStatus {
+    fn of(dataset: &Dataset) -> Self {
+        let percents = || {
+            dataset
+                .all_indexes()
+                .map(|(_, it)| contents::of(it).percent_indexed())
+        };
+        Self {
+            backfills: percents().filter(|it| *it < 100).count() as u64,
+            percent: percents().min().unwrap_or(100),
+            lacks_room: dataset.index_room() != IndexRoom::Free,
+        }
+    }
+
     /// The status of two replicas together. They have the same indexes, each for its own slots.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             backfills: self.backfills.max(other.backfills),
             percent: self.percent.min(other.percent),
-            is_starting: self.is_starting || other.is_starting,
+
             lacks_room: self.lacks_room || other.lacks_room,
         }
     }
@@ -93,12 +101,7 @@ impl Indexing {
 }
 
 pub(super) async fn serve(region: Arc<Region>) {
-    let has_indexes = region.memory().has_indexes();
-    region
-        .indexing
-        .was_complete
-        .store(!has_indexes, Ordering::Relaxed);
-    let mut has_work = has_indexes;
+    let mut has_work = region.machine.has_indexes();
     loop {
         if !has_work {
             sleep(PAUSE).await;
@@ -123,69 +126,51 @@ fn round(region: &Region) -> bool {
     let mut open: Vec<_> = region
         .memory()
         .all_indexes()
-        .map(|(db, index)| (db, Arc::clone(index), Lag::Backfill, 0))
-        .collect();
-    let all: Vec<_> = open
-        .iter()
-        .map(|(_, index, ..)| Arc::clone(index))
+        .map(|(db, index)| (db, Arc::clone(index), Lag::Backfill))
         .collect();
     let has_work = |lag: &Lag| matches!(lag, Lag::Changes(_) | Lag::Backfill);
     // Each index gets a slice in turn, and at least one.
     loop {
-        for (db, index, lag, percent) in open.iter_mut().filter(|it| has_work(&it.2)) {
-            (*lag, *percent) = advance(region, *db, index).unwrap_or((*lag, *percent));
+        for (db, index, lag) in open.iter_mut().filter(|it| has_work(&it.2)) {
+            *lag = advance(region, *db, index).unwrap_or(*lag);
         }
         if began.elapsed() > ROUND || !open.iter().any(|it| has_work(&it.2)) {
             break;
         }
     }
-    let building = || open.iter().filter(|it| it.3 < 100).map(|it| it.3);
-    state
-        .backfills
-        .store(building().count() as u64, Ordering::Relaxed);
-    state
-        .percent_left
-        .store(100 - building().min().unwrap_or(100), Ordering::Relaxed);
-    state.was_complete.fetch_or(
-        open.iter().all(|it| it.3 == 100 || it.2 == Lag::NoRoom),
-        Ordering::Relaxed,
-    );
     state.lags.store(
         open.iter().any(|it| matches!(it.2, Lag::Changes(_))),
         Ordering::Relaxed,
     );
-    state.lacks_room.store(
-        region.memory().index_room() != IndexRoom::Free,
-        Ordering::Relaxed,
-    );
+    let status = IndexStatus::of(&region.memory());
+    state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
+    *state.last_status.lock() = status;
     // `count` gives each graph its turn.
-    open.iter().any(|it| has_work(&it.2)) || all.iter().filter(|it| link(it)).count() > 0
+    open.iter().any(|it| has_work(&it.2)) || open.iter().filter(|it| link(&it.1)).count() > 0
 }
 
-/// Does a slice of an index's work. Returns what is left, and the progress of its backfill. `None` if the Region's lock was busy.
-fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<(Lag, u64)> {
+/// Does a slice of an index's work. Returns what is left. `None` if the Region's lock was busy.
+fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<Lag> {
     let lock = &contents::of(index).contents;
     // Searches need not make way if there is nothing to do. The log's time is never ahead of a search's.
     if let Some((contents, dataset)) = lock.try_read().zip(region.try_memory(Duration::ZERO))
         && contents.lag(index, &dataset.view(db, dataset.now_ms())) == Lag::None
     {
-        return Some((Lag::None, 100));
+        return Some(Lag::None);
     }
     let mut contents = lock.write();
     let dataset = region.try_memory(LOCK_PATIENCE)?;
     if !is_in(&dataset, db, index) {
-        return Some((Lag::None, 100));
+        return Some(Lag::None);
     }
     let view = dataset.view(db, dataset.now_ms());
     let lag = contents
         .advance(index, &view, SLICE.as_micros() as usize)
         .unwrap_or_else(unreadable);
-    let percent = 100
-        - (100 * contents.unscanned_slots(&view)).div_ceil(dataset.shard().slots().len().max(1));
     drop(view);
     RwLockReadGuard::unlock_fair(dataset);
     RwLockWriteGuard::unlock_fair(contents);
-    Some((lag, percent as u64))
+    Some(lag)
 }
 
 /// Works on the graphs of an index for a few slices. Returns whether work is left.
@@ -216,13 +201,17 @@ pub(super) fn is_in(
 impl Region {
     /// The state of its search indexes.
     pub fn index_status(&self) -> IndexStatus {
-        let state = &self.indexing;
-        IndexStatus {
-            backfills: state.backfills.load(Ordering::Relaxed),
-            percent: 100 - state.percent_left.load(Ordering::Relaxed),
-            is_starting: !state.was_complete.load(Ordering::Relaxed),
-            lacks_room: state.lacks_room.load(Ordering::Relaxed),
+        match self.try_memory(Duration::ZERO) {
+            Some(dataset) => IndexStatus::of(&dataset),
+            None => *self.indexing.last_status.lock(),
         }
+    }
+
+    /// Whether a backfill may be under way. One that lacks room does not count, because no waiting ends it.
+    pub(crate) fn may_backfill(&self) -> bool {
+        let goes_on =
+            |it: &Dataset| IndexStatus::of(it).backfills > 0 && it.index_room() != IndexRoom::None;
+        self.machine.has_indexes() && self.try_memory(LOCK_PATIENCE).is_none_or(|it| goes_on(&it))
     }
 
     /// Delays or refuses a write that makes an index grow.

@@ -40,6 +40,7 @@ pub mod watch;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use base::session::Reads;
@@ -83,6 +84,8 @@ pub struct Regions {
     coordinator: Arc<Coordinator>,
     verdicts: Arc<script_reach::Verdicts>,
     cursors: Arc<search::Cursors>,
+    /// The search indexes were complete at some time since the start.
+    had_indexes_built: Arc<AtomicBool>,
 }
 
 impl Regions {
@@ -100,6 +103,7 @@ impl Regions {
             coordinator: Arc::default(),
             verdicts: Arc::default(),
             cursors: Arc::default(),
+            had_indexes_built: Arc::default(),
         };
         regions.add(root);
         regions

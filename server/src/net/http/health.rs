@@ -43,13 +43,18 @@ async fn ready(shared: &Shared) -> ProbeResult {
     if shared.regions.was_removed() {
         return Err("this node was removed from the cluster".to_owned());
     }
-    let indexes = shared.regions.index_status();
-    if indexes.is_starting {
-        return Err(format!(
+    let how = ready_in_all(shared).await?;
+    match shared.regions.has_built_first_indexes() {
+        true => Ok(how),
+        false => Err(format!(
             "search indexes are being built: {} % are done",
-            indexes.percent
-        ));
+            shared.regions.index_status().percent
+        )),
     }
+}
+
+/// Checks this node's readiness in all Regions in which it votes.
+async fn ready_in_all(shared: &Shared) -> ProbeResult {
     let root = shared.regions.root();
     let (shard, owners) = (root.shard(), shared.regions.owners());
     let votes = |id: &RegionId| {

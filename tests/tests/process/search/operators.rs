@@ -10,6 +10,7 @@ use super::{create, expect, fill, say, start};
 fn a_node_is_ready_when_its_indexes_are() {
     let port = free_port();
     let (_dir, mut server, _) = start(20_000, &["--metrics-port", &port.to_string()]);
+    // The index is only in the log, so the node does not know of it when it begins to answer probes.
     server.kill();
     server.start_again();
     server.wait_until_it_answers();
@@ -19,6 +20,7 @@ fn a_node_is_ready_when_its_indexes_are() {
         client.info("search", "search_number_of_active_indexes_indexing"),
         "0"
     );
+    assert_eq!(client.info("search", "search_percent_indexed"), "100");
     expect(client, &[("FT.SEARCH i * LIMIT 0 0", "[20000]")]);
     assert!(
         client
@@ -29,6 +31,50 @@ fn a_node_is_ready_when_its_indexes_are() {
     );
     assert!(
         exchange(port, "GET /metrics HTTP/1.0\r\n\r\n").contains("\ntinykv_search_indexes 1\n")
+    );
+}
+
+#[test]
+fn a_backfill_without_room_shows_its_progress_and_leaves_the_node_ready() {
+    let port = free_port();
+    let (_dir, _server, mut client) = start(20_000, &["--metrics-port", &port.to_string()]);
+
+    expect(
+        &mut client,
+        &[("FT.DROPINDEX i", "OK"), ("CONFIG SET maxmemory 4mb", "OK")],
+    );
+    create(
+        &mut client,
+        "i SCHEMA n TAG n AS word TEXT n AS number NUMERIC",
+    );
+    expect(&mut client, &[("FT.SEARCH i * TIMEOUT 60000", "OOM")]);
+    let percent = client.info("search", "search_percent_indexed");
+    assert!((1..100).contains(&percent.parse().expect("a number")));
+    assert_eq!(
+        client.info("search", "search_number_of_active_indexes_indexing"),
+        "1"
+    );
+    until("the node is ready", || ask(port, "/readyz").0.then_some(()));
+    assert_eq!(
+        client.text(&["ACL", "SETUSER", "watcher", "on", ">pw", "+@all"]),
+        "OK"
+    );
+    let page = exchange(
+        port,
+        "GET /page.json HTTP/1.0\r\nAuthorization: Basic d2F0Y2hlcjpwdw==\r\n\r\n",
+    );
+    assert!(
+        page.contains(&format!(
+            r#""building":[{{"indexes":1,"node":1,"percent":{percent}}}]"#
+        )),
+        "{page}"
+    );
+    expect(
+        &mut client,
+        &[
+            ("CONFIG SET maxmemory 1gb", "OK"),
+            ("FT.SEARCH i * LIMIT 0 0 TIMEOUT 60000", "[20000]"),
+        ],
     );
 }
 

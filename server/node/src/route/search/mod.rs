@@ -6,6 +6,7 @@
 mod cursors;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::session::Reads;
@@ -78,6 +79,17 @@ impl Regions {
     pub fn index_status(&self) -> IndexStatus {
         let each = self.each().into_iter().map(|it| it.index_status());
         each.fold(IndexStatus::default(), IndexStatus::and)
+    }
+
+    /// Whether the indexes that this node has started with are built. Ask once it has caught up: its log or a snapshot may bring them.
+    ///
+    /// The answer then stays true. Later backfills run on all nodes at once, and must not take them all out of service.
+    pub fn has_built_first_indexes(&self) -> bool {
+        let are_built =
+            self.had_indexes_built.load(Ordering::Relaxed) || !self.any(|it| it.may_backfill());
+        self.had_indexes_built
+            .fetch_or(are_built, Ordering::Relaxed);
+        are_built
     }
 
     /// Runs a search command that is the only one of its batch.
