@@ -126,12 +126,14 @@ class TinyKv:
         commands = [encode("FT.SEARCH", "i", query, "PARAMS", 2, "v", it.tobytes(), "NOCONTENT", "DIALECT", 2) for it in self.data.queries]
         return ask(self.server, commands)
 
-    def restart_seconds(self) -> float:
-        """The time from a start after a kill until a search is answered."""
+    def restart_seconds(self) -> tuple[float, float]:
+        """The times from a start after a kill until a search is answered, and until all vectors are linked."""
         self.server.stop()
         self.server.start()
         until("a search is answered", lambda: self.server.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0), patience_seconds=HOUR_SECONDS)
-        return time.monotonic() - self.server.started
+        answered = time.monotonic()
+        self.wait_for_graph()
+        return answered - self.server.started, time.monotonic() - self.server.started
 
 
 class VectorSet:
@@ -214,7 +216,8 @@ def main() -> None:
             print_head("the index", "TinyKV")
             print_row("HSETs a second, to those without an index", f"{plain_seconds / ours.load_seconds:.2f}")
             print_row("bytes for each vector", f"{ours.figure('total_index_memory_sz_mb') * (1 << 20) / count:.0f}")
-            print_row("seconds from a restart to a search", f"{ours.restart_seconds():.1f}")
+            for name, seconds in zip(("a search", "the whole graph"), ours.restart_seconds(), strict=True):
+                print_row(f"seconds from a restart to {name}", f"{seconds:.1f}")
 
 
 if __name__ == "__main__":

@@ -371,6 +371,11 @@ impl Machine {
         self.indexes_changed.notified().await;
     }
 
+    /// Wakes [`Self::until_indexes_lag`].
+    pub fn rouse_indexes(&self) {
+        self.indexes_changed.notify_one();
+    }
+
     /// Whether any database has a search index. Takes no lock.
     #[inline]
     pub fn has_indexes(&self) -> bool {

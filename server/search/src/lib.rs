@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `schema`, `request`, `query` | the parsers: of FT.CREATE, of the commands that search, and of their queries |
 //! | `index` | documents, words, tags and numbers; matching, scoring and loading |
-//! | `vector` | 8-bit codes of vectors, their scan, and the graph |
+//! | `vector` | 8-bit codes of vectors, their scan, the graph and its saved form |
 //! | `aggregate` | the steps of FT.AGGREGATE, and their expressions |
 //! | `text`, `geo` | words and stems; points |
 //! | `source`, `value`, `part` | what goes in, and what comes out |
@@ -36,7 +36,7 @@ mod value;
 mod vector;
 
 pub use error::{Error, Result};
-pub use index::Index;
+pub use index::{Index, SavedGraphs};
 pub use part::{Found, Part, Row, Statistics, Summary};
 pub use request::{Cursor, Request, Stage, Verb};
 pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};

@@ -59,6 +59,9 @@ pub trait Source {
         visit: &mut dyn FnMut(&dyn Document) -> Result,
     ) -> Result;
 
+    /// A hint that this path of these documents is about to be read.
+    fn expect(&mut self, _keys: &[&[u8]], _path: &[u8]) {}
+
     /// Allows work that takes about `ns` nanoseconds, or ends the search.
     fn spend(&mut self, ns: u64) -> Result;
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use search::SavedGraphs;
+
 use crate::allocator::bytes_of;
 use crate::random::Random;
 use crate::store::{Doc, Store, blob, keys, numbers};
@@ -11,6 +13,12 @@ use crate::vectors::distance;
 const COUNT: usize = 2500;
 const DIMENSIONS: usize = 32;
 const QUERIES: usize = 100;
+
+fn definition(metric: &str) -> String {
+    format!(
+        "SCHEMA n NUMERIC v VECTOR HNSW 12 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC {metric} M 12 EF_CONSTRUCTION 60 EF_RUNTIME 30"
+    )
+}
 
 /// Clustered vectors. The key and the field `n` of each are its number.
 struct Clusters {
@@ -32,9 +40,7 @@ impl Clusters {
             random,
             metric,
             vectors: BTreeMap::new(),
-            store: Store::new(&format!(
-                "SCHEMA n NUMERIC v VECTOR HNSW 12 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC {metric} M 12 EF_CONSTRUCTION 60 EF_RUNTIME 30"
-            )),
+            store: Store::new(&definition(metric)),
         };
         (0..COUNT).for_each(|nth| clusters.put(nth));
         clusters
@@ -66,6 +72,23 @@ impl Clusters {
     fn remove(&mut self, nth: usize) {
         self.store.remove(&nth.to_string());
         self.vectors.remove(&nth);
+    }
+
+    /// Replaces the index by one that gets its keys in another order, and adopts `saved`. Returns the number of adopted vectors.
+    fn restart(&mut self, saved: &[u8]) -> u64 {
+        self.store = Store::new(&definition(self.metric));
+        for (nth, vector) in self.vectors.iter().rev() {
+            self.store
+                .put(&nth.to_string(), Doc::of_vector(vector, *nth));
+        }
+        assert!(self.store.index.lacks_graphs());
+        self.store
+            .index
+            .adopt_graphs(&SavedGraphs::from_bytes(saved).unwrap())
+    }
+
+    fn saved(&self) -> Vec<u8> {
+        self.store.index.save_graphs().into_bytes()
     }
 
     /// The share of the ten nearest that is found among these numbers. Each result must be full, and have only matches.
@@ -250,4 +273,52 @@ fn vectors_that_their_codes_cannot_tell_apart_are_found() {
     clusters.store.settle();
     let recall = clusters.recall(0..COUNT, 10);
     assert!(recall > 0.98, "{recall}");
+}
+
+#[test]
+fn saved_graphs_spare_all_linking() {
+    let mut clusters = Clusters::linked("COSINE");
+    assert!(clusters.store.index.has_unsaved_graphs(false));
+    let saved = clusters.saved();
+    assert!(!clusters.store.index.has_unsaved_graphs(true));
+    assert_eq!(clusters.restart(&saved), COUNT as u64);
+    let index = &clusters.store.index;
+    assert!(!index.needs_upkeep() && !index.lacks_graphs() && !index.has_unsaved_graphs(true));
+    assert!(clusters.recall(0..COUNT, QUERIES) >= 0.95);
+    clusters.assert_walks();
+}
+
+#[test]
+fn old_graphs_serve_for_the_vectors_that_are_left() {
+    for (removed, replaced) in [(50, 50), (600, 500)] {
+        let mut clusters = Clusters::linked("L2");
+        // Some nodes are dead when it is saved.
+        (0..20).for_each(|nth| clusters.remove(nth));
+        let saved = clusters.saved();
+        (0..removed).for_each(|nth| clusters.remove(nth));
+        (removed..removed + replaced).for_each(|nth| clusters.put(nth));
+        assert_eq!(
+            clusters.restart(&saved) as usize,
+            COUNT - removed - replaced
+        );
+        let before = clusters.recall(0..COUNT, QUERIES);
+        clusters.store.settle();
+        let after = clusters.recall(0..COUNT, QUERIES);
+        assert!(before.min(after) >= 0.95, "{removed}: {before} {after}");
+        clusters.assert_walks();
+    }
+}
+
+#[test]
+fn graphs_of_other_vectors_or_options_are_ignored_and_damaged_ones_refused() {
+    let mut clusters = Clusters::linked("L2");
+    let mut saved = clusters.saved();
+    clusters.metric = "IP";
+    assert_eq!(clusters.restart(&saved), 0);
+    clusters.metric = "L2";
+    (0..COUNT * 2 / 3).for_each(|nth| clusters.put(nth));
+    assert_eq!(clusters.restart(&saved), 0);
+    assert!(SavedGraphs::from_bytes(&saved[..saved.len() - 1]).is_none());
+    saved[1000] ^= 1;
+    assert!(SavedGraphs::from_bytes(&saved).is_none() && SavedGraphs::from_bytes(&[]).is_none());
 }

@@ -367,11 +367,12 @@ async fn hand_over(shared: &Shared, region: &Region) {
 }
 
 /// Makes the next start short. Whatever it misses is in the log.
-async fn last_checkpoint(region: &Region) {
+async fn last_checkpoint(region: &Arc<Region>) {
     match tokio::time::timeout(LAST_CHECKPOINT, region.checkpoint()).await {
         Ok(Ok(index)) => {
             tracing::info!("everything up to log index {index} is in the last checkpoint")
         }
         _ => tracing::warn!("no last checkpoint: the next start replays more of the log"),
     }
+    let _ = tokio::time::timeout(LAST_CHECKPOINT, region.save_graphs(true)).await;
 }

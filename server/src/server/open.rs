@@ -9,10 +9,11 @@ use anyhow::Context;
 use base::config::{AppendFsync, Settings};
 use base::insight::{Insight, LatencyEvent};
 use base::os::allocator;
+use base::os::folders;
 use base::os::{open_files, privacy};
 use machine::Machine;
 use node::services::cache;
-use ops::cluster::{folders, identity};
+use ops::cluster::identity;
 use raftstore::{
     LogHold, OpenDataset, PeerConfig, RegionThreads, SharedLimits, SharedPriority, StoreOptions,
     StoreThread, boot,

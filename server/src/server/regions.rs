@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use base::os::allocator;
+use base::os::folders;
 use base::os::logging::Recurring;
 use machine::PendingRequests;
 use node::region::Region;
 use node::services::Shared;
-use ops::cluster::{folders, identity};
+use ops::cluster::identity;
 use ops::transfer::recovered_region;
 use parking_lot::Mutex;
 use raftstore::{RegionThreads, region_span};

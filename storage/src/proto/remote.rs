@@ -137,6 +137,7 @@ pub struct ReplicaState {
 }
 /// A follower's cache is too full, as of the entry `executed`. The leader should evict this many bytes.
 /// With `is_on_disk`, the limit is `maxdisk`. With `is_full` too, nothing may be evicted, so the leader should refuse writes.
+/// `index_bytes` is the memory that the leader should free in search indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Excess {
     #[prost(uint64, tag = "1")]
@@ -147,6 +148,8 @@ pub struct Excess {
     pub is_on_disk: bool,
     #[prost(bool, tag = "4")]
     pub is_full: bool,
+    #[prost(uint64, tag = "5")]
+    pub index_bytes: u64,
 }
 /// Asks for the outcome of a request that was sent after the entry `since` was executed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

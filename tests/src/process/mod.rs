@@ -16,7 +16,7 @@ pub use certificates::{Authority, Files};
 pub use client::Client;
 pub use digests::{have_equal_digests, wait_for_equal_digests};
 pub use load::{Load, Verdict};
-pub use node::{Cluster, Server, free_port};
+pub use node::{CLUSTER_SECRET, Cluster, Server, free_port};
 pub use program::{build_program, program};
 
 /// How long anything may take on a busy machine.

@@ -286,7 +286,7 @@ fn command(port: u16, dir: &Path, options: &[String]) -> Command {
 }
 
 /// The secret with which the nodes of a [`Cluster`] authenticate each other.
-const CLUSTER_SECRET: &str = "secret of the tests";
+pub const CLUSTER_SECRET: &str = "secret of the tests";
 
 /// Nodes 1, 2 and 3 of one cluster.
 pub struct Cluster {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use search::{Index, Schema};
 use storage::Result;
 use storage::dataset::{IndexRoom, SearchIndex, View, first_cursor, slot_of, slot_of_cursor};
@@ -60,6 +60,8 @@ pub struct Derived {
     pub(super) digest: Bytes,
     /// The index.
     pub contents: RwLock<Contents>,
+    /// Where the next [sample](Index::sample) for eviction begins.
+    pub eviction_hand: Mutex<u32>,
     percent_indexed: AtomicU64,
 }
 
@@ -95,6 +97,7 @@ pub fn of(stored: &SearchIndex) -> &Derived {
             contents: Contents::new(&schema).into(),
             schema,
             digest: hasher.digest().to_le_bytes().to_vec().into(),
+            eviction_hand: Mutex::new(0),
             percent_indexed: AtomicU64::new(0),
         }
     })

@@ -213,6 +213,13 @@ impl Source for UnderLock<'_, '_> {
         })
     }
 
+    fn expect(&mut self, keys: &[&[u8]], path: &[u8]) {
+        let args = &[path][..];
+        self.keys
+            .view
+            .warm_commands(keys.iter().map(|key| (*key, args)));
+    }
+
     fn spend(&mut self, ns: u64) -> search::Result {
         self.left_ns = self.left_ns.checked_sub(ns).ok_or(Error::Interrupted)?;
         Ok(())

@@ -4,6 +4,8 @@
 //! lags behind ([`Region::until_room`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
 //! ([`Region::is_full`]).
 //!
+//! A cache with `maxdisk` also evicts for the memory of its search indexes (`indexing::room`).
+//!
 //! In a placed Region, a follower's node may have more data than the leader's. It then reports its excess to the leader. The leader
 //! evicts for it, or refuses writes for as long as a follower above `maxdisk` keeps reporting that nothing may be evicted.
 
@@ -19,6 +21,7 @@ use storage::proto::command::{EvictedKey, Request};
 use storage::proto::remote::Excess;
 
 use super::Region;
+use super::indexing;
 use crate::store::stats::Stats;
 use crate::store::unreadable;
 
@@ -124,13 +127,29 @@ impl Region {
             _ => pressure.bytes_to_evict().min(maxdisk.div_ceil(ASKED_PARTS)),
         };
         let is_full = pressure.is_full_here() && maxdisk > 0;
-        let needs_help = is_full || (bytes > 0 && pressure.is_far_over());
+        let bytes = if is_full || pressure.is_far_over() {
+            bytes
+        } else {
+            0
+        };
+        let index_bytes = self.index_excess(Dataset::index_bytes_to_ask_for);
+        let needs_help = is_full || bytes > 0 || index_bytes > 0;
         (needs_help && self.is_placed()).then_some(Excess {
             bytes,
             executed,
             is_on_disk: maxdisk > 0,
             is_full,
+            index_bytes,
         })
+    }
+
+    /// What `excess` says of the search indexes. 0 while the lock is busy.
+    fn index_excess(&self, excess: impl Fn(&Dataset) -> u64) -> u64 {
+        let dataset = self
+            .machine
+            .has_indexes()
+            .then(|| self.try_memory(LOCK_TIMEOUT));
+        dataset.flatten().map_or(0, |it| excess(&it))
     }
 
     /// Handles the [`Self::excess`] that a follower has reported.
@@ -142,8 +161,12 @@ impl Region {
         }
         // A follower that lacks `maxdisk` must not have the cache cut down to its memory. It drops objects instead.
         let has_same_limit = excess.is_on_disk == (self.store.config.load().maxdisk_bytes > 0);
-        if has_same_limit && excess.bytes > 0 && LogIndex(excess.executed) >= asked.evicted_at {
+        if has_same_limit
+            && (excess.bytes > 0 || excess.index_bytes > 0)
+            && LogIndex(excess.executed) >= asked.evicted_at
+        {
             asked.bytes = asked.bytes.max(excess.bytes);
+            asked.index_bytes = excess.index_bytes;
             self.rouse_eviction();
         }
     }
@@ -221,7 +244,8 @@ impl Evictor {
     /// Stops evicting because this node does not lead, and releases the writes that wait.
     pub fn give_up(&mut self, region: &Region) {
         region.machine.pressure().give_up();
-        region.machine.pressure().asked().bytes = 0;
+        let mut asked = region.machine.pressure().asked();
+        (asked.bytes, asked.index_bytes) = (0, 0);
         (self.is_over, self.disk_chooser) = Default::default();
     }
 
@@ -232,6 +256,39 @@ impl Evictor {
             region.machine.pressure().give_up();
             return false;
         }
+        let has_evicted = self.make_room_for_indexes(region).await;
+        self.make_room_for_data(region).await || has_evicted
+    }
+
+    async fn make_room_for_indexes(&mut self, region: &Arc<Region>) -> bool {
+        let asked = std::mem::take(&mut region.machine.pressure().asked().index_bytes);
+        let over = region
+            .index_excess(Dataset::index_bytes_to_evict)
+            .max(asked);
+        if over == 0 {
+            return false;
+        }
+        let victims = self.choose_on_disk(region, move |region, chooser| {
+            indexing::room::victims(region, chooser, over)
+        });
+        let victims = victims.await.unwrap_or_default();
+        let keys = Vec::from_iter(
+            victims
+                .iter()
+                .map(|it| (it.db, Bytes::copy_from_slice(&it.key))),
+        );
+        if keys.is_empty() || !evict(region, victims, true).await {
+            return false;
+        }
+        region.until_unindexed(&keys).await;
+        if asked > 0 {
+            let mut asked = region.machine.pressure().asked();
+            (asked.index_bytes, asked.evicted_at) = (0, region.events().begun());
+        }
+        true
+    }
+
+    async fn make_room_for_data(&mut self, region: &Arc<Region>) -> bool {
         let asked = || region.machine.pressure().asked();
         let Some((over, is_on_disk)) = bytes_to_evict(region) else {
             return false;
@@ -250,19 +307,7 @@ impl Evictor {
             return false;
         }
         let freed = bytes_of(&victims);
-        let evicted = |victim: Victim| EvictedKey {
-            db: victim.db.get().into(),
-            key: Bytes::from(victim.key),
-            record_bytes: if is_on_disk { victim.bytes } else { 0 },
-            element_bytes: victim.element_bytes,
-        };
-        let request = Request {
-            protocol: 2,
-            evicted: victims.into_iter().map(evicted).collect(),
-            ..Request::default()
-        };
-        // After a refusal the keys stay, and may be chosen again.
-        let is_done = region.propose(request).await.is_ok();
+        let is_done = evict(region, victims, is_on_disk).await;
         let mut asked = asked();
         if is_done && asked.bytes > 0 {
             (asked.bytes, asked.evicted_at) =
@@ -299,8 +344,7 @@ impl Evictor {
 
     /// Keys on disk that take about `over` bytes there. `None` if the node stops.
     async fn victims_on_disk(&mut self, region: &Arc<Region>, over: u64) -> Option<Vec<Victim>> {
-        let (region, mut chooser) = (Arc::clone(region), std::mem::take(&mut self.disk_chooser));
-        let choose = move || {
+        let choose = move |region: &Region, chooser: &mut DiskChooser| {
             let mut victims = Vec::new();
             for _ in 0..SAMPLES_PER_ENTRY {
                 let left = over.saturating_sub(bytes_of(&victims));
@@ -310,12 +354,39 @@ impl Evictor {
                 let sample = chooser.victims(|| region.memory(), left, region.store.random());
                 victims.extend(sample.unwrap_or_else(unreadable));
             }
-            (chooser, victims)
+            victims
         };
-        let (chooser, victims) = tokio::task::spawn_blocking(choose).await.ok()?;
+        self.choose_on_disk(region, choose).await
+    }
+
+    /// Runs `choose` on a thread that may wait for the disk. `None` if the node stops.
+    async fn choose_on_disk(
+        &mut self,
+        region: &Arc<Region>,
+        choose: impl FnOnce(&Region, &mut DiskChooser) -> Vec<Victim> + Send + 'static,
+    ) -> Option<Vec<Victim>> {
+        let (region, mut chooser) = (Arc::clone(region), std::mem::take(&mut self.disk_chooser));
+        let chosen = tokio::task::spawn_blocking(move || (choose(&region, &mut chooser), chooser));
+        let (victims, chooser) = chosen.await.ok()?;
         self.disk_chooser = chooser;
         Some(victims)
     }
+}
+
+/// Proposes the deletion of keys. After a refusal they stay, and may be chosen again.
+async fn evict(region: &Region, victims: Vec<Victim>, is_on_disk: bool) -> bool {
+    let evicted = |victim: Victim| EvictedKey {
+        db: victim.db.get().into(),
+        key: Bytes::from(victim.key),
+        record_bytes: if is_on_disk { victim.bytes } else { 0 },
+        element_bytes: victim.element_bytes,
+    };
+    let request = Request {
+        protocol: 2,
+        evicted: victims.into_iter().map(evicted).collect(),
+        ..Request::default()
+    };
+    region.propose(request).await.is_ok()
 }
 
 /// The bytes to evict, and whether they are bytes on disk. `None` if that is not known now.

@@ -186,7 +186,8 @@ impl<'s> Search<'s> {
             let may_answer = lag == Lag::None
                 || (self.command.accepts(lag)
                     && (lag == Lag::NoRoom || self.began.elapsed() > INFO_PATIENCE));
-            if !may_answer && (lag == Lag::NoRoom || self.check_time().is_err()) {
+            let is_hopeless = lag == Lag::NoRoom && !dataset.evicts_for_indexes();
+            if !may_answer && (is_hopeless || self.check_time().is_err()) {
                 return Err(Command::not_ready(
                     "TRYAGAIN",
                     lag,
@@ -205,6 +206,9 @@ impl<'s> Search<'s> {
             }
             RwLockReadGuard::unlock_fair(dataset);
             RwLockWriteGuard::unlock_fair(contents);
+            if lag == Lag::NoRoom {
+                std::thread::sleep(SLICE);
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use base::config::{Secret, Settings};
+use base::os::folders;
 use base::os::logging::list;
 use base::os::tls::Tls;
 use raftstore::boot;
@@ -18,7 +19,6 @@ use storage::peer_storage::vacant;
 use storage::peer_storage::{self, PeerStorage, PeerStorageOptions};
 use storage::proto::store::{Peer, Region, RegionEpoch, StoreIdent};
 
-use super::folders;
 use super::join::{self, Joined};
 
 /// The identity of this node.

@@ -1,7 +1,7 @@
 //! This node's place in its cluster: the identity of its data directory, joining, and its address.
 
 pub mod announce;
-pub mod folders;
+
 pub mod follow_root;
 pub mod identity;
 pub(crate) mod join;

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use base::config::Settings;
+use base::os::folders;
 use prost::Message;
 use storage::engine::Engines;
 use storage::proto::store::{StoreAddress, StoreIdent};
 
+use super::identity;
 use super::join::Joined;
-use super::{folders, identity};
 
 const FILE: &str = "next-start";
 const RECOVER: &[u8] = b"recover";

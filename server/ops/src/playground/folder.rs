@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::Context;
+use base::os::folders::remove_if_there;
 
-use crate::cluster::folders::remove_if_there;
 use crate::cluster::identity::random_hex;
 
 const CLEANER: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$0""#;

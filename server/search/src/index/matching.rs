@@ -9,15 +9,14 @@ use roaring::RoaringBitmap;
 
 use super::scoring::ScoredWord;
 use super::terms::TermId;
-use super::{Column, DocId, FieldId, GAP, Index, ordered, values};
+use super::{Column, DocId, FieldId, GAP, Index, ordered};
 use crate::error::{Error, Result, shown};
 use crate::geo::Point;
-use crate::query::{Clause, Name, Nearest, Pattern, PatternKind, Proximity};
+use crate::query::{Clause, Name, Pattern, PatternKind, Proximity};
 use crate::request::Matching;
-use crate::schema::{Field, Metric, VectorSpec};
+use crate::schema::Field;
 use crate::source::Meter;
 use crate::text;
-use crate::vector::{Filter, Vectors};
 
 /// The documents that match a clause. `None` if the clause says nothing, as a stop word does.
 type Matches = Option<RoaringBitmap>;
@@ -185,7 +184,7 @@ impl<'m, 's> Matcher<'m, 's> {
                 radius,
                 vector,
                 yields,
-            } => self.vector_range(field, *radius, vector, yields.as_deref(), scope)?,
+            } => self.vector_range(field, *radius, vector, yields.as_deref(), scope.candidates)?,
             Clause::Missing(name) => {
                 let (number, field) = self.any_field(name)?;
                 self.require(field, "INDEXMISSING", "ismissing()")?;
@@ -241,7 +240,7 @@ impl<'m, 's> Matcher<'m, 's> {
     }
 
     /// The field of this name, which must be of this type.
-    fn field(&self, name: &Name, kind: &str) -> Result<(FieldId, &'m Field)> {
+    pub(super) fn field(&self, name: &Name, kind: &str) -> Result<(FieldId, &'m Field)> {
         let (number, field) = self.any_field(name)?;
         let reason = match field.kind.name() {
             own if own != kind => format!(
@@ -464,7 +463,7 @@ impl<'m, 's> Matcher<'m, 's> {
     ) -> Result<RoaringBitmap> {
         let (number, field) = self.field(name, "NUMERIC")?;
         if scope.candidates.len() > TESTED_ONE_BY_ONE || field.has("NOINDEX") {
-            return self.in_order(number, range, |_| true);
+            return self.in_order(number, range, (|_| true, 2));
         }
         self.meter.spend(scope.candidates.len() as usize, 50)?;
         Ok(scope
@@ -492,16 +491,16 @@ impl<'m, 's> Matcher<'m, 's> {
         self.in_order(
             number,
             (Bound::Included(south), Bound::Included(north)),
-            is_inside,
+            (is_inside, 60),
         )
     }
 
-    /// The documents in a range of an ordered column that pass `test`.
+    /// The documents in a range of an ordered column that pass `test`, which takes `test_ns`.
     fn in_order(
         &mut self,
         field: FieldId,
         (least, most): (Bound<f64>, Bound<f64>),
-        test: impl Fn(DocId) -> bool,
+        (test, test_ns): (impl Fn(DocId) -> bool, u64),
     ) -> Result<RoaringBitmap> {
         let Column::Ordered(set) = &self.index.columns[usize::from(field)] else {
             unreachable!("it has numbers or points")
@@ -520,144 +519,14 @@ impl<'m, 's> Matcher<'m, 's> {
         );
         // Plain bits first: the documents come in no order, which would make a bitmap move its elements.
         let mut bits = vec![0_u8; self.index.live.max().map_or(0, |it| it as usize / 8 + 1)];
-        for &(_, id) in set.range((first, 0)..).take_while(|(it, _)| *it <= last) {
-            self.meter.spend(1, 10)?;
-            bits[id as usize / 8] |= u8::from(test(id)) << (id % 8);
+        for documents in set.range(first, last) {
+            self.meter.spend(documents.len(), test_ns)?;
+            for &id in documents {
+                bits[id as usize / 8] |= u8::from(test(id)) << (id % 8);
+            }
         }
         self.meter.spend(bits.len() / 4, 1)?;
         Ok(RoaringBitmap::from_lsb0_bytes(0, &bits))
-    }
-
-    /// A vector field, and a query's vector for it.
-    fn vectors(&self, name: &Name, blob: &[u8]) -> Result<(FieldId, &'m Vectors, Vec<f64>)> {
-        let (number, _) = self.field(name, "VECTOR")?;
-        let Column::Vectors(vectors) = &self.index.columns[usize::from(number)] else {
-            unreachable!("it is a VECTOR field")
-        };
-        let wrong = |reason| {
-            Error::Reply(format!(
-                "SEARCH_QUERY_BAD Error parsing vector similarity query: query {reason}."
-            ))
-        };
-        Ok((number, vectors, vectors.spec.decode(blob).map_err(wrong)?))
-    }
-
-    /// The exact distance of a document: that of its nearest vector.
-    fn distance(
-        &mut self,
-        id: DocId,
-        field: FieldId,
-        spec: &VectorSpec,
-        query: &[f64],
-    ) -> Result<f64> {
-        let (doc, path) = (
-            &self.index.docs[id],
-            &self.index.schema.fields[usize::from(field)].path,
-        );
-        self.meter
-            .spend(doc.items(field).len() * spec.dimensions, 2)?;
-        let vectors = self.meter.read(&doc.key, false, |it| {
-            Ok(values::vectors(spec, &it.contents(path)?).unwrap_or_default())
-        })?;
-        Ok(vectors
-            .iter()
-            .map(|it| spec.distance(query, it))
-            .fold(f64::INFINITY, f64::min))
-    }
-
-    fn vector_range(
-        &mut self,
-        name: &Name,
-        radius: f64,
-        blob: &[u8],
-        yields: Option<&'m [u8]>,
-        scope: Scope<'_>,
-    ) -> Result<RoaringBitmap> {
-        let ((number, vectors, query), docs) = (self.vectors(name, blob)?, &self.index.docs);
-        let filter = Filter {
-            documents: scope.candidates,
-            nodes_of: &|id| docs[id].items(number),
-        };
-        let (mut found, mut distances) = (RoaringBitmap::new(), HashMap::new());
-        for candidate in vectors.within(&query, radius, filter, self.meter)? {
-            let id = candidate.document;
-            if yields.is_none() && candidate.most <= radius {
-                found.insert(id);
-            } else if !found.contains(id)
-                && let distance = self.distance(id, number, &vectors.spec, &query)?
-                && distance <= radius
-            {
-                self.meter.hold(32)?;
-                found.insert(id);
-                distances.insert(id, distance);
-            }
-        }
-        self.distances.extend(yields.map(|name| (name, distances)));
-        Ok(found)
-    }
-
-    /// The `count` documents among `matches` that are nearest to a vector, in order, with their distances.
-    pub(super) fn nearest(
-        &mut self,
-        nearest: &'m Nearest<'m>,
-        count: usize,
-        matches: &RoaringBitmap,
-    ) -> Result<Vec<(DocId, f64)>> {
-        let ((number, vectors, query), docs) = (
-            self.vectors(&nearest.field, nearest.vector)?,
-            &self.index.docs,
-        );
-        let graph = vectors.spec.graph.filter(|_| !nearest.is_exact);
-        let ef = graph.map(|it| {
-            nearest
-                .ef_runtime
-                .unwrap_or(it.ef_runtime)
-                .max(nearest.count)
-        });
-        let filter = Filter {
-            documents: matches,
-            nodes_of: &|id| docs[id].items(number),
-        };
-        let (mut best, mut seen, mut limit) = (BTreeSet::new(), RoaringBitmap::new(), u64::MAX);
-        for candidate in vectors.nearest(&query, count, ef, filter, self.meter)? {
-            if count == 0 || ordered(candidate.least) > limit {
-                break;
-            }
-            let id = candidate.document;
-            if seen.insert(id) {
-                let distance = self.distance(id, number, &vectors.spec, &query)?;
-                best.insert((ordered(distance), &docs[id].key, id, distance.to_bits()));
-                if best.len() > count {
-                    best.pop_last();
-                }
-                limit = best
-                    .last()
-                    .filter(|_| best.len() == count)
-                    .map_or(u64::MAX, |it| it.0);
-            }
-        }
-        self.meter.hold(100 * best.len())?;
-        let found: Vec<_> = best
-            .into_iter()
-            .map(|(_, _, id, distance)| (id, f64::from_bits(distance)))
-            .collect();
-        self.distances
-            .push((&nearest.yields, found.iter().copied().collect()));
-        Ok(found)
-    }
-
-    pub(super) fn metric(&self, nearest: &Nearest<'_>) -> Result<Metric> {
-        Ok(self.vectors(&nearest.field, nearest.vector)?.1.spec.metric)
-    }
-
-    /// How many of `matches` have a vector for KNN.
-    pub(super) fn count_with_vector(
-        &self,
-        nearest: &Nearest<'_>,
-        matches: &RoaringBitmap,
-    ) -> Result<u64> {
-        let (number, _) = self.field(&nearest.field, "VECTOR")?;
-        Ok(matches.intersection_len(&self.index.present[usize::from(number)]))
     }
 }
 

@@ -3,8 +3,11 @@
 //! Each document has a small number, so sets of documents are bitmaps. A document keeps the numbers of its words in order. They serve its
 //! removal, phrases and scores, so a word needs no list of positions.
 
+mod graphs;
 mod load;
 mod matching;
+mod neighbours;
+mod ordered;
 mod run;
 mod scoring;
 pub(crate) mod slab;
@@ -20,6 +23,8 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
+pub use self::graphs::SavedGraphs;
+use self::ordered::Ordered;
 use self::slab::Slab;
 use self::terms::{TermId, Terms};
 use self::values::{Parsed, Values};
@@ -39,8 +44,11 @@ type FieldId = u16;
 /// Stands between the words of two values of one field. No phrase goes across it.
 const GAP: TermId = TermId::MAX;
 
-/// The memory of an entry in an ordered set.
-const ORDERED_BYTES: usize = 26;
+/// The memory of an entry in [`Index::expiring`].
+const EXPIRY_BYTES: usize = 26;
+
+/// A sample looks at this many documents at most.
+const MOST_SAMPLED: usize = 1 << 16;
 
 /// A document of the index.
 #[derive(Default)]
@@ -94,7 +102,7 @@ impl Doc {
                 }
         };
         let expiry = if self.changes_at_ms > 0 {
-            ORDERED_BYTES
+            EXPIRY_BYTES
         } else {
             0
         };
@@ -132,7 +140,7 @@ enum Column {
     Text,
     Tags(Terms),
     /// Numbers, or the latitudes of points.
-    Ordered(BTreeSet<(u64, DocId)>),
+    Ordered(Ordered),
     Vectors(Box<Vectors>),
 }
 
@@ -163,7 +171,7 @@ impl Index {
         let column = |field: &Field| match field.kind {
             FieldKind::Text { .. } => Column::Text,
             FieldKind::Tag { .. } => Column::Tags(Terms::default()),
-            FieldKind::Numeric | FieldKind::Geo => Column::Ordered(BTreeSet::new()),
+            FieldKind::Numeric | FieldKind::Geo => Column::Ordered(Ordered::default()),
             FieldKind::Vector(spec) => Column::Vectors(Vectors::new(spec).into()),
         };
         Self {
@@ -352,11 +360,13 @@ impl Index {
                 self.word_count += count as u64;
             }
             (Values::Numbers(numbers), Column::Ordered(set)) => {
-                set.extend(numbers.iter().map(|it| (ordered(*it), id)));
+                numbers.iter().for_each(|it| set.insert((ordered(*it), id)));
                 items.extend(numbers.into_iter().flat_map(halves));
             }
             (Values::Points(points), Column::Ordered(set)) => {
-                set.extend(points.iter().map(|it| (ordered(it.latitude), id)));
+                points
+                    .iter()
+                    .for_each(|it| set.insert((ordered(it.latitude), id)));
                 items.extend(
                     points
                         .iter()
@@ -392,7 +402,7 @@ impl Index {
             // The longitudes of points are not in the set.
             Column::Ordered(set) => {
                 for number in floats(items) {
-                    set.remove(&(ordered(number), id));
+                    set.remove((ordered(number), id));
                 }
             }
             Column::Vectors(vectors) => items.iter().for_each(|node| vectors.remove(*node)),
@@ -404,6 +414,19 @@ impl Index {
         self.by_key.iter().map(|id| &*self.docs[*id].key)
     }
 
+    /// The next `count` keys after the `hand`, which goes round and round. With `expiring`, only those that are ever [due](Self::due).
+    /// New documents take the place of removed ones, so the hand comes to them last.
+    pub fn sample(&self, hand: &mut u32, count: usize, expiring: bool) -> Vec<Box<[u8]>> {
+        let ids = (*hand..self.docs.end()).chain(0..self.docs.end().min(*hand));
+        let ids = ids.take(MOST_SAMPLED).inspect(|id| *hand = id + 1);
+        let found =
+            ids.filter(|id| self.docs.has(*id) && (!expiring || self.docs[*id].changes_at_ms > 0));
+        found
+            .take(count)
+            .map(|id| self.docs[id].key.clone())
+            .collect()
+    }
+
     /// The keys that have changed by themselves before `now_ms`, and must be put or removed again.
     pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
         self.expiring
@@ -411,33 +434,12 @@ impl Index {
             .map(|(_, id)| &*self.docs[*id].key)
     }
 
-    fn vectors(&self) -> impl Iterator<Item = &Vectors> {
-        self.columns.iter().filter_map(|column| match column {
-            Column::Vectors(vectors) => Some(&**vectors),
-            _ => None,
-        })
-    }
-
-    /// Whether [`Self::upkeep`] has work.
-    pub fn needs_upkeep(&self) -> bool {
-        self.vectors().any(Vectors::needs_upkeep)
-    }
-
-    /// Links a new vector into its graph, or mends the graph after removals. That takes about a millisecond. It makes searches faster,
-    /// and none has to wait for it. False if there was nothing to do.
-    pub fn upkeep(&mut self) -> bool {
-        self.columns.iter_mut().any(|column| match column {
-            Column::Vectors(vectors) => vectors.upkeep(),
-            _ => false,
-        })
-    }
-
     /// About the memory that it takes.
     pub fn bytes(&self) -> usize {
         let of_column = |column: &Column| match column {
             Column::Text => 0,
             Column::Tags(tags) => tags.bytes(),
-            Column::Ordered(set) => set.len() * ORDERED_BYTES,
+            Column::Ordered(set) => set.bytes(),
             Column::Vectors(vectors) => vectors.bytes(),
         };
         self.doc_bytes
@@ -452,8 +454,8 @@ impl Index {
             documents: self.live.len(),
             words: self.words.len() as u64,
             bytes: self.bytes() as u64,
-            vector_bytes: self.vectors().map(|it| it.bytes() as u64).sum(),
-            unlinked_vectors: self.vectors().map(Vectors::unlinked).sum(),
+            vector_bytes: self.vectors().map(|(_, it)| it.bytes() as u64).sum(),
+            unlinked_vectors: self.vectors().map(|(_, it)| it.unlinked()).sum(),
             failures: self.docs.len() as u64 - self.live.len(),
             failed_key: self.failure.0.clone(),
             failure: self.failure.1.clone(),

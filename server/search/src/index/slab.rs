@@ -38,6 +38,15 @@ impl<T: Default> Slab<T> {
         item
     }
 
+    /// No item has this number, or a higher one.
+    pub(crate) fn end(&self) -> u32 {
+        self.items.len() as u32
+    }
+
+    pub(crate) fn has(&self, number: u32) -> bool {
+        number < self.end() && !self.free.contains(number)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.items.len() - self.free.len() as usize
     }

@@ -4,17 +4,23 @@
 //! exact, with a quarter of the memory. HNSW adds a [graph](graph), which chooses the vectors to look at.
 
 mod code;
+mod exact;
 mod graph;
+mod nodes;
+mod processor;
 
 use std::collections::BinaryHeap;
 
 use roaring::RoaringBitmap;
 
 use self::code::{Code, Probe};
+pub(crate) use self::graph::SavedGraph;
 use self::graph::{Hnsw, Scored};
+use self::nodes::{Node, Nodes};
+pub(crate) use self::processor::prefetch;
 use crate::error::Result;
 use crate::index::DocId;
-use crate::index::slab::Slab;
+
 use crate::schema::VectorSpec;
 use crate::source::Meter;
 
@@ -23,14 +29,8 @@ pub(crate) type NodeId = u32;
 
 /// A scan reports its work after this many vectors.
 const SCAN_STEP: usize = 64;
-/// It loads a vector into the cache this many steps ahead.
-const SCAN_AHEAD: usize = 4;
-
-#[derive(Default)]
-struct Node {
-    code: Code<i8>,
-    document: DocId,
-}
+/// The errors of a code's numbers are independent, so their sum rarely exceeds this many standard deviations.
+const DEVIATIONS: f64 = 4.0;
 
 /// A document that may be near a query.
 #[derive(Clone, Copy, Debug)]
@@ -41,18 +41,39 @@ pub(crate) struct Candidate {
     pub(crate) most: f64,
 }
 
+impl Candidate {
+    /// The same, with bounds that are only this part as far apart.
+    fn narrowed(self, part: f64) -> Self {
+        let cut = (self.most - self.least) * (1.0 - part) / 2.0;
+        Self {
+            least: self.least + cut,
+            most: self.most - cut,
+            ..self
+        }
+    }
+}
+
 /// Which vectors a search may find.
 #[derive(Clone, Copy)]
 pub(crate) struct Filter<'f> {
     pub(crate) documents: &'f RoaringBitmap,
+    /// These are all documents of the index.
+    pub(crate) is_all: bool,
     /// The vectors of a document.
     pub(crate) nodes_of: &'f dyn Fn(DocId) -> &'f [NodeId],
+}
+
+impl Filter<'_> {
+    #[inline]
+    fn passes(&self, node: Node<'_>) -> bool {
+        self.is_all || self.documents.contains(node.document)
+    }
 }
 
 pub(crate) struct Vectors {
     pub(crate) spec: VectorSpec,
     /// A removed vector stays here until the graph has no link to it.
-    nodes: Slab<Node>,
+    nodes: Nodes,
     live: RoaringBitmap,
     graph: Option<Hnsw>,
     /// The most vectors that one document has had.
@@ -63,7 +84,7 @@ impl Vectors {
     pub(crate) fn new(spec: VectorSpec) -> Self {
         Self {
             spec,
-            nodes: Slab::default(),
+            nodes: Nodes::new(spec.dimensions),
             live: RoaringBitmap::new(),
             graph: spec.graph.map(|it| Hnsw::new(it, spec.metric)),
             most_of_document: 1,
@@ -79,7 +100,7 @@ impl Vectors {
         self.most_of_document = self.most_of_document.max(vectors.len());
         vectors.iter().map(move |vector| {
             let node = self.nodes.insert(Node {
-                code: Code::of(vector, self.spec.metric),
+                code: Code::of(vector, self.spec.metric, &mut Vec::new()),
                 document,
             });
             self.live.insert(node);
@@ -111,11 +132,26 @@ impl Vectors {
         self.graph.as_ref().map_or(0, |it| it.tail.len())
     }
 
+    /// The vectors that are in the graph, and those that have come or gone since it was [saved](Self::save).
+    pub(crate) fn linked_and_unsaved(&self) -> (u64, u64) {
+        self.graph.as_ref().map_or((0, 0), Hnsw::linked_and_unsaved)
+    }
+
+    pub(crate) fn save(&self) -> Option<SavedGraph> {
+        self.graph.as_ref().map(|it| it.save(&self.nodes))
+    }
+
+    /// Takes over the links of a saved graph, if its own has none and most of the vectors are the same.
+    pub(crate) fn adopt(&mut self, saved: &SavedGraph) {
+        self.graph
+            .iter_mut()
+            .for_each(|it| it.adopt(saved, &mut self.nodes));
+    }
+
     /// Its memory. Removed vectors count as freed, or a cache would evict further keys for them.
     pub(crate) fn bytes(&self) -> usize {
         let links = self.graph.as_ref().map_or(0, Hnsw::bytes_of_node);
-        self.live.len() as usize
-            * (size_of::<Node>() + self.spec.dimensions.next_multiple_of(16) + links)
+        self.live.len() as usize * (self.nodes.record_bytes + links)
     }
 
     /// The time to compare two codes.
@@ -143,13 +179,18 @@ impl Vectors {
         };
         match self.walk(&probe, count, ef, filter, meter)? {
             Some((graph, found)) => {
-                found
-                    .into_iter()
-                    .for_each(|it| best.offer(self.candidate(&probe, it)));
+                // The graph's choice is approximate anyway. So narrower bounds may spare the reading of keys that are hardly among the best.
+                let narrowing = (DEVIATIONS / (self.spec.dimensions as f64).sqrt()).min(1.0);
+                for Scored(estimate, node) in found {
+                    best.offer(
+                        self.candidate(&probe, self.nodes.get(node), estimate)
+                            .narrowed(narrowing),
+                    );
+                }
                 let tail = graph
                     .tail
                     .iter()
-                    .filter(|it| filter.documents.contains(self.nodes[*it].document));
+                    .filter(|it| filter.passes(self.nodes.get(*it)));
                 meter.spend(graph.tail.len() as usize, 10)?;
                 self.scan(&probe, tail, meter, |it| best.offer(it))?;
             }
@@ -196,11 +237,11 @@ impl Vectors {
         if expected > matches / 2 {
             return Ok(None);
         }
-        let is_match = |node: &Node| filter.documents.contains(node.document);
+        let is_match = |node: Node<'_>| filter.passes(node);
         let found = graph.search(&self.nodes, probe, ef, is_match, matches, |visits| {
             meter.spend(visits, 2 * self.comparison_ns())
         })?;
-        let is_sharp = |it: &Scored| !probe.is_blurred(&self.nodes[it.1].code);
+        let is_sharp = |it: &Scored| !probe.is_blurred(self.nodes.get(it.1).code);
         let found = found.filter(|it| it.len() >= count && it.iter().any(is_sharp));
         Ok(found.map(|it| (graph, it)))
     }
@@ -218,6 +259,9 @@ impl Vectors {
             matches.min(self.live.len()) as usize,
             self.comparison_ns() / 2,
         )?;
+        if filter.is_all {
+            return self.scan(probe, self.live.iter(), meter, visit);
+        }
         if matches < self.live.len() / 4 {
             return self.scan(
                 probe,
@@ -230,7 +274,7 @@ impl Vectors {
             probe,
             self.live
                 .iter()
-                .filter(|it| filter.documents.contains(self.nodes[*it].document)),
+                .filter(|it| filter.passes(self.nodes.get(*it))),
             meter,
             visit,
         )
@@ -246,24 +290,11 @@ impl Vectors {
         let mut step = Vec::with_capacity(SCAN_STEP);
         loop {
             step.clear();
-            step.extend(
-                nodes
-                    .by_ref()
-                    .take(SCAN_STEP)
-                    .inspect(|it| code::prefetch(&self.nodes[*it])),
-            );
-            for (nth, &node) in step.iter().enumerate() {
-                if let Some(ahead) = step.get(nth + SCAN_AHEAD) {
-                    self.nodes[*ahead].code.prefetch();
-                }
-                visit(self.candidate(
-                    probe,
-                    Scored(
-                        probe.estimate(&self.nodes[node].code, self.spec.metric),
-                        node,
-                    ),
-                ));
-            }
+            step.extend(nodes.by_ref().take(SCAN_STEP));
+            self.nodes
+                .compare(probe, self.spec.metric, &step, |_, node, estimate| {
+                    visit(self.candidate(probe, node, estimate))
+                });
             meter.spend(step.len(), self.comparison_ns() / 2)?;
             if step.len() < SCAN_STEP {
                 return Ok(());
@@ -272,11 +303,10 @@ impl Vectors {
     }
 
     #[inline]
-    fn candidate(&self, probe: &Probe, Scored(estimate, node): Scored) -> Candidate {
-        let Node { code, document } = &self.nodes[node];
-        let (least, most) = probe.bounds(code, self.spec.metric, estimate);
+    fn candidate(&self, probe: &Probe, node: Node<'_>, estimate: f64) -> Candidate {
+        let (least, most) = probe.bounds(node.code, self.spec.metric, estimate);
         Candidate {
-            document: *document,
+            document: node.document,
             least,
             most,
         }

@@ -14,6 +14,11 @@ use crate::dataset::memory::database::Garbage;
 use crate::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex};
 use crate::proto::shard::IndexDefinition;
 
+/// A cache with `maxdisk` evicts the keys of indexes that take more than this many 32nds of `maxmemory`.
+const EVICTED_ABOVE: u64 = 14;
+/// Above this many, the excess is more than the usual lag of the leaders explains.
+const FAR_ABOVE: u64 = 15;
+
 /// Whether the indexes of a node may grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IndexRoom {
@@ -38,6 +43,11 @@ impl Dataset {
             .flat_map(|db| self.indexes(db).all().iter().map(move |index| (db, index)))
     }
 
+    /// A number of a database that SWAPDB takes along with its keys and indexes.
+    pub fn lasting_number(&self, db: DbIndex) -> u8 {
+        self.physical(db).0
+    }
+
     /// Whether any database has a search index.
     #[inline]
     pub fn has_indexes(&self) -> bool {
@@ -56,7 +66,7 @@ impl Dataset {
         }
     }
 
-    /// Indexes cannot be dropped from memory as keys can. In a cache in memory, eviction keeps them small.
+    /// Indexes cannot be dropped from memory as keys can. In a cache, eviction keeps them small.
     pub fn index_room(&self) -> IndexRoom {
         let (bytes, limit) = (
             self.index_bytes() + self.memory.indexes.others(),
@@ -69,6 +79,35 @@ impl Dataset {
             false if bytes > limit / 2 => IndexRoom::Scarce,
             _ => IndexRoom::Free,
         }
+    }
+
+    /// Whether keys are evicted to free their share of the indexes. In a cache in memory, that share simply counts as data.
+    pub fn evicts_for_indexes(&self) -> bool {
+        self.has_indexes
+            && self.maxdisk() > 0
+            && self.maxmemory_bytes > 0
+            && self.has_evictable_keys()
+    }
+
+    /// This Region's part of the memory that eviction has to free in the node's indexes.
+    pub fn index_bytes_to_evict(&self) -> u64 {
+        self.part_of_indexes_above(EVICTED_ABOVE)
+    }
+
+    /// What a follower asks its leader to free. Their nodes may have different Regions.
+    pub fn index_bytes_to_ask_for(&self) -> u64 {
+        self.part_of_indexes_above(FAR_ABOVE)
+            .min(self.maxmemory_bytes / 64)
+    }
+
+    fn part_of_indexes_above(&self, parts_of_32: u64) -> u64 {
+        if !self.evicts_for_indexes() {
+            return 0;
+        }
+        let own = self.index_bytes();
+        let all = own + self.memory.indexes.others();
+        let over = all.saturating_sub(self.maxmemory_bytes / 32 * parts_of_32);
+        (u128::from(over) * u128::from(own)).div_ceil(all.max(1).into()) as u64
     }
 
     /// Changes the indexes of a database, and frees the old ones on another thread.

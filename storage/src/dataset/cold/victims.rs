@@ -3,6 +3,8 @@
 //! Like the hand of a clock, the chooser goes through the records on disk in order, a sample at a time. A key that was used recently
 //! gets a second chance (`memory::recent_uses`). Of the unused keys, the half that was written first is evicted. The disk is read without
 //! the lock.
+//!
+//! When search indexes take too much memory, the sample is of their keys instead.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -55,6 +57,42 @@ struct Candidate {
     elements: Option<ElementPlace>,
 }
 
+impl Candidate {
+    /// `rest` is the key, or as much of it as its engine key has.
+    fn of_record(
+        (db, at, rest): (PhysicalDb, Position, &[u8]),
+        key: &[u8],
+        value: &Bytes,
+    ) -> Result<Self> {
+        let stored = Stored::decode(value)?;
+        let elements = (!stored.encoding.is_flat())
+            .then(|| stored.elements(db, at.slot))
+            .transpose()?;
+        Ok(Self {
+            db,
+            at,
+            key: stored.long_key.as_deref().unwrap_or(rest).into(),
+            written: stored.index,
+            expire_at_ms: stored.expire_at_ms,
+            record_bytes: size_of_record(key, value),
+            elements: elements.map(|(place, _)| place),
+        })
+    }
+
+    /// Counts its elements up to `enough_bytes`.
+    fn into_victim(self, db: DbIndex, engine: &dyn Reader, enough_bytes: u64) -> Result<Victim> {
+        let element_bytes = self
+            .elements
+            .map_or(Ok(0), |it| size_of_elements(engine, it, enough_bytes))?;
+        Ok(Victim {
+            db,
+            key: self.key,
+            bytes: self.record_bytes,
+            element_bytes,
+        })
+    }
+}
+
 #[derive(Default)]
 struct Sample {
     candidates: Vec<Candidate>,
@@ -72,36 +110,80 @@ impl DiskChooser {
     ) -> Result<Vec<Victim>> {
         let engine = Arc::clone(&lock().engine);
         let sample = self.next_sample(&*engine, &mut random)?;
-        let (worst, uses, used_bytes) = {
-            let dataset = lock();
-            let worst = dataset.worst_of(sample.candidates, &mut random);
-            (worst, dataset.recent_uses().cloned(), dataset.used_disk())
-        };
+        let worst = lock().worst_of(sample.candidates, &mut random);
         let (mut victims, mut freed) = (Vec::new(), 0);
         for (db, candidate) in worst {
             if freed >= bytes {
                 break;
             }
-            let element_bytes = match candidate.elements {
-                Some(place) => size_of_elements(&*engine, place, bytes - freed)?,
-                None => 0,
-            };
-            freed += candidate.record_bytes + element_bytes;
-            victims.push(Victim {
-                db,
-                key: candidate.key,
-                bytes: candidate.record_bytes,
-                element_bytes,
-            });
+            let victim = candidate.into_victim(db, &*engine, bytes - freed)?;
+            freed += victim.bytes + victim.element_bytes;
+            victims.push(victim);
         }
-        if bytes <= used_bytes / CUT_PARTS {
-            self.chosen_bytes += freed;
-        }
-        if let Some(uses) = uses.filter(|_| self.chosen_bytes >= used_bytes / AGING_PARTS) {
+        let is_cut = bytes > lock().used_disk() / CUT_PARTS;
+        self.count_replaced(lock, if is_cut { 0 } else { freed });
+        Ok(victims)
+    }
+
+    /// The worst of these keys, and at most `most`.
+    pub fn victims_among<D: Deref<Target = Dataset>>(
+        &mut self,
+        lock: impl Fn() -> D,
+        (db, keys): (DbIndex, Vec<Box<[u8]>>),
+        most: usize,
+        mut random: u64,
+    ) -> Result<Vec<Victim>> {
+        let (engine, hasher, db) = {
+            let dataset = lock();
+            (
+                Arc::clone(&dataset.engine),
+                dataset.hasher.clone(),
+                dataset.physical(db),
+            )
+        };
+        let candidate = |key: Box<[u8]>| {
+            let at = hasher.position(&key);
+            let record_key = RecordKey::new(&hasher, db, at, &key).to_vec();
+            match engine.get(&record_key)? {
+                Some(value) => Candidate::of_record((db, at, &key), &record_key, &value),
+                // It is newer than the checkpoint.
+                None => Ok(Candidate {
+                    db,
+                    at,
+                    key,
+                    written: LogIndex(u64::MAX),
+                    expire_at_ms: None,
+                    record_bytes: 0,
+                    elements: None,
+                }),
+            }
+        };
+        let sample = keys.into_iter().map(candidate).collect::<Result<_>>()?;
+        let worst = lock().worst_of(sample, &mut random).into_iter().take(most);
+        let victims: Vec<_> = worst
+            .map(|(db, it)| it.into_victim(db, &*engine, SAMPLE_BYTES))
+            .collect::<Result<_>>()?;
+        self.count_replaced(
+            lock,
+            victims.iter().map(|it| it.bytes + it.element_bytes).sum(),
+        );
+        Ok(victims)
+    }
+
+    /// Lets uses age when enough data has been replaced.
+    fn count_replaced<D: Deref<Target = Dataset>>(&mut self, lock: impl Fn() -> D, bytes: u64) {
+        self.chosen_bytes += bytes;
+        let uses = {
+            let dataset = lock();
+            dataset
+                .recent_uses()
+                .filter(|_| self.chosen_bytes >= dataset.used_disk() / AGING_PARTS)
+                .cloned()
+        };
+        if let Some(uses) = uses {
             self.chosen_bytes = 0;
             uses.age();
         }
-        Ok(victims)
     }
 
     /// Reads the next keys. After the last record it goes on with the first, so that no sample is needlessly small.
@@ -138,20 +220,9 @@ impl Sample {
             }
             match record::parse_key(&key)? {
                 ParsedKey::Meta { db, position, rest } => {
-                    let stored = Stored::decode(&value)?;
-                    let elements = (!stored.encoding.is_flat())
-                        .then(|| stored.elements(db, position.slot))
-                        .transpose()?;
                     self.bytes += size_of_record(&key, &value);
-                    self.candidates.push(Candidate {
-                        db,
-                        at: position,
-                        key: stored.long_key.as_deref().unwrap_or(rest).into(),
-                        written: stored.index,
-                        expire_at_ms: stored.expire_at_ms,
-                        record_bytes: size_of_record(&key, &value),
-                        elements: elements.map(|(place, _)| place),
-                    });
+                    self.candidates
+                        .push(Candidate::of_record((db, position, rest), &key, &value)?);
                 }
                 // Elements come after all keys of their slot and database.
                 ParsedKey::Element { db, .. } => {

@@ -105,7 +105,7 @@ impl EvictionPolicy {
     }
 
     /// Whether only keys with an expiry are evicted.
-    pub(crate) fn is_volatile(self) -> bool {
+    pub fn is_volatile(self) -> bool {
         matches!(
             self,
             Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl

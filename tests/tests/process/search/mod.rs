@@ -1,5 +1,7 @@
 //! Search in servers. The crate `search` has the tests of queries.
 
+mod graphs;
+pub(super) mod memory;
 mod model;
 mod operators;
 
@@ -155,63 +157,4 @@ fn a_user_needs_all_keys_of_an_index() {
             ],
         );
     }
-}
-
-#[test]
-fn a_cache_finds_exactly_the_keys_that_it_has_kept() {
-    let (_dir, _server, mut client) = start(
-        0,
-        &["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"],
-    );
-    let filler = "x".repeat(20_000);
-    for key in 0..400 {
-        expect(
-            &mut client,
-            &[(&format!("HSET d:{key} n {key} filler {filler}"), "2")],
-        );
-    }
-    assert_ne!(client.info("stats", "evicted_keys"), "0");
-    expect(
-        &mut client,
-        &[
-            ("MULTI", "OK"),
-            ("DBSIZE", "QUEUED"),
-            ("FT.SEARCH i * LIMIT 0 0", "QUEUED"),
-        ],
-    );
-    let both = say(&mut client, "EXEC");
-    let kept = both[1..].split(' ').next().expect("a number");
-    assert_eq!(both, format!("[{kept} [{kept}]]"));
-}
-
-#[test]
-fn a_store_refuses_writes_to_indexes_that_take_half_of_its_memory() {
-    let (_dir, _server, mut client) = start(0, &["--maxmemory", "4mb"]);
-    create(&mut client, "words PREFIX 1 w: SCHEMA text TEXT");
-    let mut written = 0;
-    let refusal = until("a refusal", || {
-        let text = String::from_iter((0..500).map(|word| format!("w{written}x{word}~")));
-        let reply = say(&mut client, &format!("HSET w:{written} text {text}"));
-        written += usize::from(reply == "1");
-        // A search waits for the index, so that it does not overshoot.
-        expect(
-            &mut client,
-            &[("FT.SEARCH words * LIMIT 0 0", &format!("[{written}]"))],
-        );
-        (reply != "1").then_some(reply)
-    });
-    assert!(
-        refusal.starts_with("OOM") && refusal.contains("search indexes"),
-        "{refusal}"
-    );
-    assert!(say(&mut client, "MEMORY DOCTOR").contains("Search indexes"));
-    expect(
-        &mut client,
-        &[
-            ("SET other 1", "OK"),
-            ("DEL w:0", "1"),
-            ("FT.DROPINDEX words", "OK"),
-            ("HSET d:1 n 1", "1"),
-        ],
-    );
 }

@@ -3,7 +3,7 @@
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use tests::process::{Client, Cluster, Server, until};
+use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, until};
 
 use super::{call, create, expect, say};
 
@@ -188,12 +188,25 @@ fn three_nodes_agree_through_a_failover_and_a_snapshot() {
     cluster.nodes[leader].start_again();
     cluster.wait_until_all_have_everything();
     let dir = tempfile::tempdir().expect("a directory");
-    let joined = cluster.join(dir.path());
+    let (log, through) = (
+        dir.path().join("log"),
+        format!("127.0.0.1:{}", cluster.nodes[0].port()),
+    );
+    let options = [
+        "--cluster-secret",
+        CLUSTER_SECRET,
+        "--join",
+        &through,
+        "--logfile",
+        &log.to_string_lossy(),
+    ];
+    let joined = Server::start(&dir.path().join("data"), &options);
     until("the new node leads", || {
         let mut client = Client::connect(joined.port()).ok()?;
         let id = client.info("raft", "raft_node_id");
         (say(&mut client, &format!("RAFT.TRANSFER_LEADER {id}")) == "OK").then_some(())
     });
+    assert!(std::fs::read_to_string(&log).is_ok_and(|it| it.contains("received the snapshot")));
     model.run(20, &cluster.nodes[leader], &joined);
 }
 

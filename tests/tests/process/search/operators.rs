@@ -136,3 +136,37 @@ fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
         say(&mut there, "FT.INFO rich")
     );
 }
+
+#[test]
+fn a_copy_goes_on_without_indexes_if_its_source_takes_no_second_connection() {
+    let (_source_dir, source, mut there) = start(3, &[]);
+    let (_dir, _copy, mut here) = start(0, &[]);
+    until("the source has one client", || {
+        (there.info("clients", "connected_clients") == "1").then_some(())
+    });
+    expect(&mut there, &[("CONFIG SET maxclients 2", "OK")]);
+    expect(
+        &mut here,
+        &[(&format!("REPLICAOF 127.0.0.1 {}", source.port()), "OK")],
+    );
+    until("the copy", || {
+        (say(&mut here, "DBSIZE") == "3").then_some(())
+    });
+    assert_eq!(say(&mut here, "FT._LIST"), "[]");
+}
+
+#[test]
+fn imported_keys_are_found_and_the_search_is_in_the_slow_log() {
+    let (_source_dir, source, mut there) = start(30, &[]);
+    expect(&mut there, &[("SAVE", "OK")]);
+    let (dir, _server, mut here) = start(0, &["--slowlog-log-slower-than", "0"]);
+    std::fs::copy(source.dir().join("dump.rdb"), dir.path().join("in.rdb")).expect("copied");
+    expect(
+        &mut here,
+        &[
+            ("RAFT.IMPORT in.rdb", "OK"),
+            ("FT.SEARCH i @n:[10~+inf] LIMIT 0 0", "[20]"),
+        ],
+    );
+    assert!(say(&mut here, "SLOWLOG GET").contains("[FT.SEARCH i @n:[10 +inf] LIMIT 0 0]"));
+}

@@ -49,6 +49,8 @@ struct Gauge {
 pub struct Asked {
     /// Bytes still to be evicted.
     pub bytes: u64,
+    /// The same for the memory of search indexes.
+    pub index_bytes: u64,
     /// The last entry that has evicted some of them. A follower that has not executed it would ask for the same bytes twice.
     pub evicted_at: LogIndex,
     /// When a follower last reported that it is full.

@@ -57,7 +57,9 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
             send_excess(shared, region).await;
         }
         if !leads || !is_known || !evictor.make_room(region).await {
-            let asks_to_evict = region.excess().is_some_and(|excess| excess.bytes > 0);
+            let asks_to_evict = region
+                .excess()
+                .is_some_and(|it| it.bytes > 0 || it.index_bytes > 0);
             let has_maxdisk = shared.store.config.load().maxdisk_bytes > 0;
             let interval = match keeper.is_settled && !evictor.is_over() && !asks_to_evict {
                 true if keeper.is_plain_store && !has_maxdisk => beat::SLOW,

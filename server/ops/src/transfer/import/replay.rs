@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
 use base::os::allocator;
+use base::os::folders::remove_if_there;
 use machine::{Call, framing};
 use node::services::imports::ImportTotals;
 use resp::{Frame, FrameDecoder};
@@ -23,7 +24,6 @@ use super::feed::{ExistingKeys, ImportReader};
 use super::scratch::Scratch;
 use super::unreadable::Unreadable;
 use super::{BATCHES_AHEAD, BUFFER_BYTES};
-use crate::cluster::folders::remove_if_there;
 use crate::transfer::offline::Offline;
 
 /// Where the data set lies meanwhile, in the data directory.

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use base::config::Settings;
+use base::os::folders::write_durably;
 
-use crate::cluster::folders::write_durably;
 use crate::cluster::identity::hex;
 
 /// The mark: the trigger, the file's fingerprint, and its name.

@@ -53,7 +53,13 @@ pub(super) fn run(
         ),
     })?;
     // The file's moment has passed, so the stream has any change that the answer lacks.
-    let indexes = ask_indexes().context("asking for the search indexes")?;
+    let indexes = ask_indexes().unwrap_or_else(|error| {
+        // The source may have no room for a second connection, and the keys matter more.
+        tracing::warn!(
+            "REPLICAOF: search indexes are not copied: {error:#}. Create them here after the switch"
+        );
+        BytesMut::new()
+    });
     if !indexes.is_empty() {
         entries.propose(PrimaryAction::Copy, Primary::default(), 0, indexes)?;
     }

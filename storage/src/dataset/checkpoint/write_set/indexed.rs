@@ -83,6 +83,11 @@ impl SearchIndex {
         self.bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// The memory of its contents.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
     /// Notes all changes from now on. Call it under the data set's lock, before reading any key.
     pub fn follow(&self) {
         *self.dirty.lock() = Some(Dirty::default());
@@ -157,10 +162,7 @@ impl Indexes {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.all
-            .iter()
-            .map(|it| it.bytes.load(Ordering::Relaxed))
-            .sum()
+        self.all.iter().map(|it| it.bytes()).sum()
     }
 
     /// The same definitions, without contents.

@@ -4,6 +4,7 @@ use tests::process::until;
 
 use super::{Placed, say};
 use crate::process::maxdisk::{CACHE, KEYS, count, is_within_limit, write, write_until_full};
+use crate::process::search::memory::{WORDS, index_bytes, write_words};
 use crate::process::settings::{PATIENT, ok, shows};
 
 #[test]
@@ -42,4 +43,25 @@ fn a_store_refuses_writes_for_a_follower_that_is_full() {
     until("all Regions accept", || {
         (write_all(&mut client) == 30).then_some(())
     });
+}
+
+#[test]
+fn a_cache_evicts_for_the_search_indexes_of_a_follower() {
+    let cluster = Placed::start(3, &PATIENT);
+    ok(&cluster.nodes[&1], &format!("RAFT.CLUSTER SET {CACHE}"));
+    shows(&cluster.nodes[&1], "INFO raft", "raft_is_cache:1");
+    ok(&cluster.nodes[&3], "CONFIG SET maxmemory 4mb");
+    ok(&cluster.nodes[&1], &format!("FT.CREATE {WORDS}"));
+    let (mut client, mut small) = (cluster.client(1), cluster.client(3));
+    for key in 0..300 {
+        until("room", || {
+            (write_words(&mut client, key) == "1").then_some(())
+        });
+    }
+    until("the follower's index is whole and fits", || {
+        let is_whole = small.info("search", "search_percent_indexed") == "100";
+        (is_whole && index_bytes(&mut small) <= 2 << 20).then_some(())
+    });
+    let keys: u64 = say(&mut client, "DBSIZE").parse().expect("a number");
+    assert!((20..200).contains(&keys), "{keys}");
 }

@@ -24,13 +24,13 @@ use std::fs::{self, File};
 use std::io;
 
 use anyhow::{Context, bail, ensure};
+use base::os::folders::REGIONS;
 use storage::dirs;
 use tokio::sync::watch;
 
 pub(super) use self::progress::Progress;
 use self::rebuild::KV;
 pub(super) use self::whole::rebuild;
-use crate::cluster::folders::REGIONS;
 use base::config::Settings;
 use base::os::logging::list;
 use base::os::supervisor;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use base::config::Settings;
+use base::os::folders;
 use bytes::Bytes;
 use node::services::registry::Registry;
 use prost::Message;
@@ -20,7 +21,6 @@ use storage::proto::store::{RaftApplyState, RegionLocalState};
 use super::bookmark;
 use super::goal::Goal;
 use super::progress::Progress;
-use crate::cluster::folders;
 use crate::transfer::backup::layers::LayerRecords;
 use crate::transfer::backup::repository::Damaged;
 use crate::transfer::backup::series::{self, BackupId, Series};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use base::config::Settings;
+use base::os::folders;
 use node::services::registry::Registry;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
@@ -18,7 +19,6 @@ use super::progress::Progress;
 use super::rebuild::Job;
 use super::share::RestoreShare;
 use super::{bookmark, choice};
-use crate::cluster::folders;
 use crate::transfer::backup::layout::RegionLayout;
 use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::time;

@@ -5,17 +5,22 @@
 //! **Removing** only marks a node as dead: searches still walk through it. When a tenth of the nodes are dead, a *pass* gives their
 //! neighbours other links, and then frees them. If most are dead, there is too little to mend, and the graph is built anew.
 
+mod saved;
+
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
+use std::sync::atomic::{self, AtomicU64};
 
 use hashbrown::{HashMap, HashSet};
 use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::code::{self, Probe};
-use super::{Node, NodeId};
+pub(crate) use self::saved::SavedGraph;
+use super::NodeId;
+use super::code::Probe;
+use super::nodes::{Node, Nodes};
+use super::processor::prefetch_all;
 use crate::error::Result;
-use crate::index::slab::Slab;
 use crate::schema::{Graph, Metric};
 
 /// A pass begins when one node in this many is dead.
@@ -65,6 +70,8 @@ pub(super) struct Hnsw {
     pass: Option<Pass>,
     /// Seeds the height of the next node.
     insertions: u64,
+    /// The nodes that were linked or freed since it was last saved.
+    unsaved: AtomicU64,
 }
 
 impl Hnsw {
@@ -80,6 +87,7 @@ impl Hnsw {
             tail: RoaringBitmap::new(),
             pass: None,
             insertions: 0,
+            unsaved: AtomicU64::new(0),
         }
     }
 
@@ -90,6 +98,13 @@ impl Hnsw {
     /// Returns whether the graph still needs the node's code.
     pub(super) fn remove(&mut self, node: NodeId) -> bool {
         !self.tail.remove(node) && self.dead.insert(node)
+    }
+
+    pub(super) fn linked_and_unsaved(&self) -> (u64, u64) {
+        (
+            self.linked.len(),
+            self.unsaved.load(atomic::Ordering::Relaxed),
+        )
     }
 
     /// The mean memory of a node's links.
@@ -138,10 +153,10 @@ impl Hnsw {
     /// The `ef` nearest live nodes that match. `None` if that takes more than `most_visits`. `spend` is told of the visits.
     pub(super) fn search(
         &self,
-        nodes: &Slab<Node>,
+        nodes: &Nodes,
         probe: &Probe,
         ef: usize,
-        is_match: impl Fn(&Node) -> bool,
+        is_match: impl Fn(Node<'_>) -> bool,
         most_visits: usize,
         mut spend: impl FnMut(usize) -> Result,
     ) -> Result<Option<Vec<Scored>>> {
@@ -158,18 +173,18 @@ impl Hnsw {
     }
 
     /// Goes greedily through the layers above `layer`, and returns the nearest node found.
-    fn descend(&self, nodes: &Slab<Node>, probe: &Probe, layer: usize) -> Option<Scored> {
-        let score = |node: &NodeId| Scored(probe.estimate(&nodes[*node].code, self.metric), *node);
-        let mut nearest = score(&self.entry?);
-        for layer in (layer + 1..=self.height(nearest.1)).rev() {
-            while let Some(nearer) = self
-                .links(nearest.1, layer)
-                .iter()
-                .map(score)
-                .min()
-                .filter(|it| *it < nearest)
-            {
-                nearest = nearer;
+    fn descend(&self, nodes: &Nodes, probe: &Probe, layer: usize) -> Option<Scored> {
+        let entry = self.entry?;
+        let mut nearest = Scored(probe.estimate(nodes.get(entry).code, self.metric), entry);
+        for layer in (layer + 1..=self.height(entry)).rev() {
+            let mut from = None;
+            while from.replace(nearest.1) != Some(nearest.1) {
+                nodes.compare(
+                    probe,
+                    self.metric,
+                    self.links(nearest.1, layer),
+                    |id, _, estimate| nearest = nearest.min(Scored(estimate, id)),
+                );
             }
         }
         Some(nearest)
@@ -178,19 +193,19 @@ impl Hnsw {
     /// The `ef` nearest live nodes of one layer that match, the nearest first.
     fn search_layer(
         &self,
-        nodes: &Slab<Node>,
+        nodes: &Nodes,
         probe: &Probe,
         (start, layer): (Scored, usize),
         ef: usize,
-        is_match: impl Fn(&Node) -> bool,
+        is_match: impl Fn(Node<'_>) -> bool,
         mut goes_on: impl FnMut(usize) -> bool,
     ) -> Vec<Scored> {
-        let is_kept = |node| is_match(&nodes[node]) && !self.dead.contains(node);
+        let is_kept = |id, node: Node<'_>| is_match(node) && !self.dead.contains(id);
         let mut visited = Visited::for_search(self.base.len() / self.stride(), self.visits(ef));
         visited.insert(start.1);
         let (mut open, mut best) = (
             BinaryHeap::from([Reverse(start)]),
-            BinaryHeap::from_iter(is_kept(start.1).then_some(start)),
+            BinaryHeap::from_iter(is_kept(start.1, nodes.get(start.1)).then_some(start)),
         );
         let is_beyond = |best: &BinaryHeap<Scored>, it: Scored| {
             best.len() >= ef && best.peek().is_some_and(|worst| it.0 > worst.0)
@@ -206,22 +221,17 @@ impl Hnsw {
                     .iter()
                     .filter(|it| visited.insert(**it)),
             );
-            // All loads begin before the first comparison, so that their waits overlap.
-            new.iter()
-                .for_each(|it: &NodeId| code::prefetch(&nodes[*it]));
-            new.iter().for_each(|it| nodes[*it].code.prefetch());
-            for &node in &new {
-                let scored = Scored(probe.estimate(&nodes[node].code, self.metric), node);
+            nodes.compare(probe, self.metric, &new, |id, node, estimate| {
                 // Equal vectors must not keep the walk going.
-                if best.len() < ef || best.peek().is_some_and(|worst| scored.0 < worst.0) {
-                    code::prefetch(&self.base[node as usize * self.stride()]);
-                    open.push(Reverse(scored));
-                    best.extend(is_kept(node).then_some(scored));
+                if best.len() < ef || best.peek().is_some_and(|worst| estimate < worst.0) {
+                    prefetch_all(&self.base[id as usize * self.stride()..][..self.stride()]);
+                    open.push(Reverse(Scored(estimate, id)));
+                    best.extend(is_kept(id, node).then_some(Scored(estimate, id)));
                     if best.len() > ef {
                         best.pop();
                     }
                 }
-            }
+            });
         }
         best.into_sorted_vec()
     }
@@ -235,12 +245,13 @@ impl Hnsw {
     }
 
     /// Links one node, or mends a few. False if there is nothing to do.
-    pub(super) fn upkeep(&mut self, nodes: &mut Slab<Node>) -> bool {
+    pub(super) fn upkeep(&mut self, nodes: &mut Nodes) -> bool {
         if self.dead.len() > self.linked.len() * 3 / 4 {
-            self.dead.iter().for_each(|it| drop(nodes.remove(it)));
+            self.dead.iter().for_each(|it| nodes.remove(it));
             let tail = (&self.linked - &self.dead) | &self.tail;
             *self = Self {
                 tail,
+                unsaved: self.linked.len().into(),
                 ..Self::new(self.options, self.metric)
             };
         } else if let Some(pass) = self.pass.take() {
@@ -259,7 +270,8 @@ impl Hnsw {
         true
     }
 
-    fn link(&mut self, node: NodeId, nodes: &Slab<Node>) {
+    /// Makes room for the links of a node, which has none yet.
+    fn make_room(&mut self, node: NodeId, height: usize) {
         let end = (node as usize + 1) * self.stride();
         if end > self.base.capacity() {
             // Doubling would waste up to half of the links' memory.
@@ -267,12 +279,16 @@ impl Hnsw {
         }
         self.base.resize(self.base.len().max(end), 0);
         self.set_links(node, 0, &[]);
-        let height = self.draw_height();
         if height > 0 {
             self.upper.insert(node, vec![Vec::new(); height]);
         }
+    }
+
+    fn link(&mut self, node: NodeId, nodes: &Nodes) {
+        let height = self.draw_height();
+        self.make_room(node, height);
         let (probe, top) = (
-            nodes[node].code.to_probe(),
+            nodes.get(node).code.to_probe(),
             self.entry.map(|it| self.height(it)),
         );
         if let Some((mut start, top)) = self.descend(nodes, &probe, height).zip(top) {
@@ -291,6 +307,7 @@ impl Hnsw {
             self.entry = Some(node);
         }
         self.linked.insert(node);
+        *self.unsaved.get_mut() += 1;
     }
 
     /// One node in `M` reaches the next layer.
@@ -308,18 +325,21 @@ impl Hnsw {
     /// Adds `candidates` to `chosen`, the nearest first, up to `most`. One is left out if a chosen node is nearer to it: that node leads there.
     fn choose(
         &self,
-        nodes: &Slab<Node>,
+        nodes: &Nodes,
         mut chosen: Vec<NodeId>,
         candidates: &[Scored],
         most: usize,
     ) -> Vec<NodeId> {
-        let mut probes: Vec<_> = chosen.iter().map(|it| nodes[*it].code.to_probe()).collect();
+        let mut probes: Vec<_> = chosen
+            .iter()
+            .map(|it| nodes.get(*it).code.to_probe())
+            .collect();
         let mut last_distance = None;
         for &Scored(distance, node) in candidates {
             if chosen.len() >= most {
                 break;
             }
-            let code = &nodes[node].code;
+            let code = nodes.get(node).code;
             // Equal vectors get only a few links, and they hide no other node. Otherwise no link would lead away from them.
             let is_repeat = last_distance == Some(distance) && chosen.len() >= most / 4;
             let leads_there = |it: &Probe| match it.estimate(code, self.metric) {
@@ -338,19 +358,22 @@ impl Hnsw {
     /// These nodes by their distance from `from`.
     fn ranked(
         &self,
-        nodes: &Slab<Node>,
+        nodes: &Nodes,
         from: NodeId,
         others: impl Iterator<Item = NodeId>,
     ) -> Vec<Scored> {
-        let probe = nodes[from].code.to_probe();
-        let mut ranked: Vec<_> = others
-            .map(|it| Scored(probe.estimate(&nodes[it].code, self.metric), it))
-            .collect();
+        let (probe, mut ranked) = (nodes.get(from).code.to_probe(), Vec::new());
+        nodes.compare(
+            &probe,
+            self.metric,
+            &Vec::from_iter(others),
+            |id, _, estimate| ranked.push(Scored(estimate, id)),
+        );
         ranked.sort_unstable();
         ranked
     }
 
-    fn add_link(&mut self, nodes: &Slab<Node>, from: NodeId, layer: usize, to: NodeId) {
+    fn add_link(&mut self, nodes: &Nodes, from: NodeId, layer: usize, to: NodeId) {
         let mut links = self.links(from, layer).to_vec();
         if links.contains(&to) {
             return;
@@ -368,7 +391,7 @@ impl Hnsw {
     }
 
     /// Does a step of a pass.
-    fn go_on(&mut self, mut pass: Pass, nodes: &mut Slab<Node>) {
+    fn go_on(&mut self, mut pass: Pass, nodes: &mut Nodes) {
         let step: Vec<_> = self.linked.range(pass.next..).take(PASS_STEP).collect();
         if step.is_empty() {
             return self.free(&pass.condemned, nodes);
@@ -394,7 +417,7 @@ impl Hnsw {
     }
 
     /// Replaces a node's links to dead nodes by links to their neighbours.
-    fn mend(&mut self, nodes: &Slab<Node>, node: NodeId, layer: usize) {
+    fn mend(&mut self, nodes: &Nodes, node: NodeId, layer: usize) {
         let (dead, kept): (Vec<NodeId>, Vec<NodeId>) = self
             .links(node, layer)
             .iter()
@@ -420,21 +443,26 @@ impl Hnsw {
     }
 
     /// Ends a pass: no other node has a link to these any more.
-    fn free(&mut self, condemned: &RoaringBitmap, nodes: &mut Slab<Node>) {
+    fn free(&mut self, condemned: &RoaringBitmap, nodes: &mut Nodes) {
         for node in condemned {
             self.upper.remove(&node);
             nodes.remove(node);
         }
         self.linked -= condemned;
         self.dead -= condemned;
+        *self.unsaved.get_mut() += condemned.len();
         if self.entry.is_some_and(|it| condemned.contains(it)) {
-            let highest = self
-                .upper
-                .iter()
-                .map(|(node, layers)| (layers.len(), *node))
-                .max();
-            self.entry = highest.map(|(_, node)| node).or(self.linked.min());
+            self.choose_entry();
         }
+    }
+
+    fn choose_entry(&mut self) {
+        let highest = self
+            .upper
+            .iter()
+            .map(|(node, layers)| (layers.len(), *node))
+            .max();
+        self.entry = highest.map(|(_, node)| node).or(self.linked.min());
     }
 }
 

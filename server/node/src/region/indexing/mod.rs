@@ -3,7 +3,10 @@
 //! A search never depends on this task, because it catches up by itself. The task only keeps that short. It first indexes keys, and then
 //! links vectors into their graphs. Without an index it sleeps, and takes no thread.
 //!
-//! Admission slows the writers of an index that lags, and refuses them when the indexes take too much memory.
+//! [`room`] keeps the indexes within their memory, and [`graph_files`] keeps their graphs across a restart.
+
+mod graph_files;
+pub(super) mod room;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,18 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use commands::search::contents::{self, Lag};
-use commands::spec::Flags;
-use machine::Call;
-use machine::transaction;
 use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
-use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, SearchIndex};
 use storage::ids::DbIndex;
-use storage::proto::command::Request;
 use tokio::time::{sleep, timeout};
 
 use super::Region;
-use super::failure::INDEXES_ARE_FULL;
 use crate::store::unreadable;
 
 /// The work under one hold of the locks.
@@ -43,6 +40,7 @@ pub(super) struct Indexing {
     lacks_room: AtomicBool,
     /// Stands in while the Region's lock is busy.
     last_status: Mutex<IndexStatus>,
+    files: graph_files::GraphFiles,
 }
 
 /// The indexes of a replica or a node, for operators.
@@ -101,6 +99,7 @@ impl Indexing {
 }
 
 pub(super) async fn serve(region: Arc<Region>) {
+    region.spawn(graph_files::serve(Arc::clone(&region)));
     let mut has_work = region.machine.has_indexes();
     loop {
         if !has_work {
@@ -142,11 +141,19 @@ fn round(region: &Region) -> bool {
         open.iter().any(|it| matches!(it.2, Lag::Changes(_))),
         Ordering::Relaxed,
     );
-    let status = IndexStatus::of(&region.memory());
+    let (status, bytes_to_evict) = {
+        let dataset = region.memory();
+        (IndexStatus::of(&dataset), dataset.index_bytes_to_evict())
+    };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
     *state.last_status.lock() = status;
+    if bytes_to_evict > 0 {
+        region.rouse_eviction();
+    }
+    state.files.note_change();
     // `count` gives each graph its turn.
-    open.iter().any(|it| has_work(&it.2)) || open.iter().filter(|it| link(&it.1)).count() > 0
+    open.iter().any(|it| has_work(&it.2))
+        || open.iter().filter(|it| link(region, it.0, &it.1)).count() > 0
 }
 
 /// Does a slice of an index's work. Returns what is left. `None` if the Region's lock was busy.
@@ -174,12 +181,15 @@ fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<Lag
 }
 
 /// Works on the graphs of an index for a few slices. Returns whether work is left.
-fn link(index: &SearchIndex) -> bool {
-    let (lock, began) = (&contents::of(index).contents, Instant::now());
-    if !lock.read().index.needs_upkeep() {
+fn link(region: &Region, db: DbIndex, index: &SearchIndex) -> bool {
+    let lock = &contents::of(index).contents;
+    if !region.indexing.files.allow_links() || !lock.read().index.needs_upkeep() {
         return false;
     }
-    let mut contents = lock.write();
+    if lock.read().index.lacks_graphs() {
+        graph_files::adopt(region, db, index);
+    }
+    let (mut contents, began) = (lock.write(), Instant::now());
     while contents.index.upkeep() && began.elapsed() < PAUSE {
         RwLockWriteGuard::bump(&mut contents);
     }
@@ -213,43 +223,4 @@ impl Region {
             |it: &Dataset| IndexStatus::of(it).backfills > 0 && it.index_room() != IndexRoom::None;
         self.machine.has_indexes() && self.try_memory(LOCK_PATIENCE).is_none_or(|it| goes_on(&it))
     }
-
-    /// Delays or refuses a write that makes an index grow.
-    pub(super) async fn admit_to_indexes(&self, request: &Request) -> Result<()> {
-        let state = &self.indexing;
-        let (room, grows) = {
-            let dataset = self.memory();
-            (dataset.index_room(), grows_index(&dataset, request))
-        };
-        state
-            .lacks_room
-            .store(room != IndexRoom::Free, Ordering::Relaxed);
-        if grows && room != IndexRoom::Free {
-            return Err(Error::Refused {
-                reason: INDEXES_ARE_FULL.to_owned(),
-            });
-        }
-        let began = Instant::now();
-        while grows && state.lags.load(Ordering::Relaxed) && began.elapsed() < 2 * ROUND {
-            sleep(PAUSE).await;
-        }
-        Ok(())
-    }
-}
-
-/// Whether a request may add data to a key of an index, or adds to the definitions.
-fn grows_index(dataset: &Dataset, request: &Request) -> bool {
-    let none = Box::default();
-    transaction::commands(request, request.transaction.as_ref().unwrap_or(&none))
-        .flatten()
-        .any(|(db, args)| {
-            let indexes = machine::database(db).map_or(&[][..], |db| dataset.indexes(db).all());
-            let grows = Call::find(&args).filter(|it| it.command.spec.flags.has(Flags::DENYOOM));
-            grows.is_some_and(|call| {
-                call.is_search()
-                    || call
-                        .keys()
-                        .any(|key| indexes.iter().any(|it| it.covers(key)))
-            })
-        })
 }

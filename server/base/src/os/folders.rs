@@ -49,7 +49,7 @@ pub fn remove(dir: &Path, region: RegionId) -> io::Result<()> {
 }
 
 /// Deletes a folder with all that it holds. A missing one is no error.
-pub(crate) fn remove_if_there(folder: &Path) -> io::Result<()> {
+pub fn remove_if_there(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
@@ -57,7 +57,7 @@ pub(crate) fn remove_if_there(folder: &Path) -> io::Result<()> {
 }
 
 /// Writes the file `name` in `dir`. After a power cut it has its old content, or the whole new one.
-pub(crate) fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = dir.join(format!("{name}.tmp"));
     let mut file = File::create(&unfinished)?;
     file.write_all(bytes)?;

@@ -1,0 +1,165 @@
+//! Indexes within `maxmemory`: in a cache, in a cache with `maxdisk`, and in a store.
+
+use tests::process::{Client, until};
+
+use super::{create, expect, say, start};
+
+pub(crate) const WORDS: &str = "words PREFIX 1 w: SCHEMA text TEXT";
+
+/// Writes the hash `w:{key}` with words of its own, which take about 20 KB in an index. Returns the reply.
+pub(crate) fn write_words(client: &mut Client, key: usize) -> String {
+    let text = String::from_iter((0..100).map(|word| format!("w{key}x{word}~")));
+    say(client, &format!("HSET w:{key} text {text}"))
+}
+
+/// Writes keys from `w:0` on, until the indexes have no room. Returns their number.
+fn fill_until_refused(client: &mut Client) -> usize {
+    let mut written = 0;
+    let refusal = until("a refusal", || {
+        let reply = write_words(client, written);
+        written += usize::from(reply == "1");
+        // A search waits for the index, so that it does not overshoot.
+        expect(
+            client,
+            &[(
+                &format!("FT.SEARCH words w{}x0 LIMIT 0 0", written - 1),
+                "[1]",
+            )],
+        );
+        (reply != "1").then_some(reply)
+    });
+    assert!(
+        refusal.starts_with("OOM") && refusal.contains("search indexes"),
+        "{refusal}"
+    );
+    written
+}
+
+pub(crate) fn index_bytes(client: &mut Client) -> u64 {
+    client
+        .info("search", "search_used_memory_indexes")
+        .parse()
+        .expect("a number")
+}
+
+fn cache_on_disk(policy: &str) -> [&str; 6] {
+    [
+        "--maxmemory",
+        "4mb",
+        "--maxdisk",
+        "1gb",
+        "--maxmemory-policy",
+        policy,
+    ]
+}
+
+#[test]
+fn a_cache_finds_exactly_the_keys_that_it_has_kept() {
+    let (_dir, _server, mut client) = start(
+        0,
+        &["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"],
+    );
+    let filler = "x".repeat(20_000);
+    for key in 0..400 {
+        expect(
+            &mut client,
+            &[(&format!("HSET d:{key} n {key} filler {filler}"), "2")],
+        );
+    }
+    assert_ne!(client.info("stats", "evicted_keys"), "0");
+    expect(
+        &mut client,
+        &[
+            ("MULTI", "OK"),
+            ("DBSIZE", "QUEUED"),
+            ("FT.SEARCH i * LIMIT 0 0", "QUEUED"),
+        ],
+    );
+    let both = say(&mut client, "EXEC");
+    let kept = both[1..].split(' ').next().expect("a number");
+    assert_eq!(both, format!("[{kept} [{kept}]]"));
+}
+
+#[test]
+fn a_store_refuses_writes_to_indexes_that_take_half_of_its_memory() {
+    let (_dir, _server, mut client) = start(0, &["--maxmemory", "4mb"]);
+    create(&mut client, WORDS);
+    fill_until_refused(&mut client);
+    assert!(say(&mut client, "MEMORY DOCTOR").contains("Search indexes"));
+    expect(
+        &mut client,
+        &[
+            ("HSET other text word", "1"),
+            ("RENAME other w:other", "OOM"),
+            (
+                "EVAL redis.call('HSET',KEYS[1],'text','word') 1 w:other",
+                "OOM",
+            ),
+            (
+                "EVAL return~redis.call('HSET',KEYS[1],'more','words') 1 other",
+                "1",
+            ),
+            ("EVAL return~redis.call('DEL',KEYS[1]) 1 w:1", "1"),
+            ("RENAME w:2 w:other", "OK"),
+            ("DEL w:0", "1"),
+            ("FT.DROPINDEX words", "OK"),
+            ("HSET d:1 n 1", "1"),
+        ],
+    );
+}
+
+#[test]
+fn a_cache_on_disk_evicts_only_indexed_keys_for_its_indexes_and_spares_those_in_use() {
+    let (_dir, _server, mut client) = start(0, &cache_on_disk("allkeys-lru"));
+    create(&mut client, WORDS);
+    expect(
+        &mut client,
+        &[("SET other 1", "OK"), ("SET w:string 1", "OK")],
+    );
+    for key in 0..400 {
+        assert_eq!(write_words(&mut client, key), "1", "{key}");
+        if key % 10 == 0 {
+            // Keys that no checkpoint has yet all count as used.
+            expect(
+                &mut client,
+                &[("FT.SEARCH words w0x0", "[1 w:0"), ("HSET w:0 hits 1", "")],
+            );
+            say(&mut client, "RAFT.SNAPSHOT");
+        }
+    }
+    until("the index fits", || {
+        (index_bytes(&mut client) <= 2 << 20).then_some(())
+    });
+    expect(
+        &mut client,
+        &[
+            ("EXISTS other w:string w:0 w:399", "4"),
+            ("MULTI", "OK"),
+            ("DBSIZE", "QUEUED"),
+            ("FT.SEARCH words * LIMIT 0 0", "QUEUED"),
+        ],
+    );
+    let both = say(&mut client, "EXEC");
+    let keys: usize = both[1..]
+        .split(' ')
+        .next()
+        .and_then(|it| it.parse().ok())
+        .expect("a number");
+    assert_eq!(both, format!("[{keys} [{}]]", keys - 2));
+    assert!((40..200).contains(&keys), "{keys}");
+}
+
+#[test]
+fn a_cache_on_disk_keeps_keys_without_an_expiry_and_then_refuses_writes() {
+    let (_dir, _server, mut client) = start(0, &cache_on_disk("volatile-lru"));
+    create(&mut client, WORDS);
+    for key in 1000..1040 {
+        assert_eq!(write_words(&mut client, key), "1");
+        expect(&mut client, &[(&format!("EXPIRE w:{key} 9999"), "1")]);
+    }
+    let kept = fill_until_refused(&mut client);
+    until("only the keys without an expiry are left", || {
+        (say(&mut client, "DBSIZE") == kept.to_string()).then_some(())
+    });
+    assert_eq!(client.info("stats", "evicted_keys"), "40");
+}
