@@ -5,6 +5,7 @@ It needs `pip install numpy hnswlib`. The vectors are clustered, or come from a 
 """
 
 import math
+import statistics
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ import numpy
 
 from comparison import conda
 from comparison.servers import Server, until
-from comparison.session import arguments, positive, start
+from comparison.session import Session, arguments, positive, start
 from comparison.tables import divide, print_head, print_row, print_title, say
 from comparison.wire import Reply, Word, encode
 
@@ -25,6 +26,7 @@ LINKS = 16
 EF_CONSTRUCTION = 200
 EFS = (10, 15, 20, 30, 45, 70, 100, 150, 250, 400, 800, 1600)
 QUERIES = 300
+WRITE_ROUNDS = 7
 # Filters ask for a part of these classes.
 CLASSES = 100
 HOUR_SECONDS = 3600
@@ -94,19 +96,22 @@ class TinyKv:
 
     def __init__(self, server: Server, data: Data) -> None:
         self.server, self.data = server, data
-        options = f"TYPE FLOAT32 DIM {data.vectors.shape[1]} DISTANCE_METRIC COSINE M {LINKS} EF_CONSTRUCTION {EF_CONSTRUCTION}"
-        until("there is an index", lambda: server.call(*f"FT.CREATE i SCHEMA class NUMERIC v VECTOR HNSW 10 {options}".split()))
+        self.create(server, data)
         before = server.cpu_seconds()
-        self.load_seconds = self.load(server, data.vectors)
+        server.load(self.writes(data))
         self.wait_for_graph()
         self.insert_seconds = server.cpu_seconds() - before
 
     @staticmethod
-    def load(server: Server, vectors: Vectors) -> float:
-        """Writes all hashes, and returns the seconds until the last one is acknowledged."""
-        began = time.monotonic()
-        server.load(encode("HSET", n, "class", n % CLASSES, "v", vector.tobytes()) for n, vector in enumerate(vectors))
-        return time.monotonic() - began
+    def create(server: Server, data: Data) -> None:
+        """Creates the index."""
+        options = f"TYPE FLOAT32 DIM {data.vectors.shape[1]} DISTANCE_METRIC COSINE M {LINKS} EF_CONSTRUCTION {EF_CONSTRUCTION}"
+        until("there is an index", lambda: server.call(*f"FT.CREATE i SCHEMA class NUMERIC v VECTOR HNSW 10 {options}".split()))
+
+    @staticmethod
+    def writes(data: Data) -> list[bytes]:
+        """The commands that write all hashes."""
+        return [encode("HSET", n, "class", n % CLASSES, "v", vector.tobytes()) for n, vector in enumerate(data.vectors)]
 
     def figure(self, name: str) -> float:
         """A number in FT.INFO."""
@@ -197,6 +202,22 @@ def compare(ours: TinyKv, sets: VectorSet, library: Library, data: Data) -> None
     print_rates(f"exact queries, at {data.recall(found, CLASSES):.3f}", QUERIES / seconds, math.nan, QUERIES / library.exact_seconds())
 
 
+def write_ratios(session: Session, data: Data) -> list[float]:
+    """For each round, the rate of acknowledged HSETs with an index, to that without one."""
+    writes = TinyKv.writes(data)
+
+    def seconds(has_index: bool) -> float:
+        with session.launcher.single(session.tinykv) as group:
+            until("writes are served", lambda: group.leader.call("SET", "k", "v"))
+            if has_index:
+                TinyKv.create(group.leader, data)
+            began = time.monotonic()
+            group.leader.load(writes)
+            return time.monotonic() - began
+
+    return [seconds(has_index=False) / seconds(has_index=True) for _ in range(WRITE_ROUNDS)]
+
+
 def main() -> None:
     """Prints both tables."""
     parser = arguments(__doc__, against=False)
@@ -206,15 +227,14 @@ def main() -> None:
     data, redis = make_data(given.count, given.file), conda.find_or_install(conda.REDIS)
     count, dimensions = data.vectors.shape
     with start(given) as session:
-        with session.launcher.single(session.tinykv) as group:
-            plain_seconds = TinyKv.load(group.leader, data.vectors)
+        ratios = write_ratios(session, data)
         with session.launcher.single(session.tinykv) as group, session.launcher.single(redis) as rival:
             say("building three graphs")
             ours, sets, library = TinyKv(group.leader, data), VectorSet(rival.leader, data), Library(data)
             print_title("Vectors", f"{count:,} of {dimensions} dimensions, the {NEAREST} nearest, M {LINKS}. {redis.version_line}.")
             compare(ours, sets, library, data)
             print_head("the index", "TinyKV")
-            print_row("HSETs a second, to those without an index", f"{plain_seconds / ours.load_seconds:.2f}")
+            print_row("HSETs a second, to those without an index", f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
             print_row("bytes for each vector", f"{ours.figure('total_index_memory_sz_mb') * (1 << 20) / count:.0f}")
             for name, seconds in zip(("a search", "the whole graph"), ours.restart_seconds(), strict=True):
                 print_row(f"seconds from a restart to {name}", f"{seconds:.1f}")

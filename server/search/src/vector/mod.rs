@@ -28,7 +28,7 @@ use crate::source::Meter;
 pub(crate) type NodeId = u32;
 
 /// A scan reports its work after this many vectors.
-const SCAN_STEP: usize = 64;
+const SCAN_STEP: usize = 128;
 /// The errors of a code's numbers are independent, so their sum rarely exceeds this many standard deviations.
 const DEVIATIONS: f64 = 4.0;
 
@@ -260,7 +260,7 @@ impl Vectors {
             self.comparison_ns() / 2,
         )?;
         if filter.is_all {
-            return self.scan(probe, self.live.iter(), meter, visit);
+            return self.scan(probe, self.all(), meter, visit);
         }
         if matches < self.live.len() / 4 {
             return self.scan(
@@ -272,12 +272,16 @@ impl Vectors {
         }
         self.scan(
             probe,
-            self.live
-                .iter()
-                .filter(|it| filter.passes(self.nodes.get(*it))),
+            self.all().filter(|it| filter.passes(self.nodes.get(*it))),
             meter,
             visit,
         )
+    }
+
+    /// The live nodes. They come in long runs, which are faster to go through than bits.
+    fn all(&self) -> impl Iterator<Item = NodeId> {
+        let mut live = self.live.iter();
+        std::iter::from_fn(move || live.next_range()).flatten()
     }
 
     fn scan(
@@ -287,14 +291,19 @@ impl Vectors {
         meter: &mut Meter<'_>,
         mut visit: impl FnMut(Candidate),
     ) -> Result {
-        let mut step = Vec::with_capacity(SCAN_STEP);
+        let (mut step, mut estimates) =
+            (Vec::with_capacity(SCAN_STEP), Vec::with_capacity(SCAN_STEP));
         loop {
             step.clear();
             step.extend(nodes.by_ref().take(SCAN_STEP));
             self.nodes
                 .compare(probe, self.spec.metric, &step, |_, node, estimate| {
-                    visit(self.candidate(probe, node, estimate))
+                    estimates.push((node, estimate))
                 });
+            // In a loop of their own, the slow square roots overlap.
+            for (node, estimate) in estimates.drain(..) {
+                visit(self.candidate(probe, node, estimate));
+            }
             meter.spend(step.len(), self.comparison_ns() / 2)?;
             if step.len() < SCAN_STEP {
                 return Ok(());

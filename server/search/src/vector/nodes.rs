@@ -113,14 +113,21 @@ impl Nodes {
 
     /// Calls `visit` with each of these nodes and its [estimate](Probe::estimate). Their waits for memory overlap.
     #[inline]
-    pub(super) fn compare(
-        &self,
+    pub(super) fn compare<'n>(
+        &'n self,
         probe: &Probe,
         metric: Metric,
         ids: &[NodeId],
-        mut visit: impl FnMut(NodeId, Node<'_>, f64),
+        mut visit: impl FnMut(NodeId, Node<'n>, f64),
     ) {
-        ids.iter().for_each(|it| prefetch(self.record(*it)));
+        // Scattered records also wait for the translation of their addresses, so that begins at once.
+        if ids
+            .first()
+            .zip(ids.last())
+            .is_some_and(|(a, b)| a.abs_diff(*b) as usize > 4 * ids.len())
+        {
+            ids.iter().for_each(|it| prefetch(self.record(*it)));
+        }
         ids.iter()
             .take(AHEAD)
             .for_each(|it| prefetch_all(self.record(*it)));
