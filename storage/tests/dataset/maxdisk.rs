@@ -112,6 +112,22 @@ fn keys_in_use_outlive_a_much_lower_limit() {
 }
 
 #[test]
+fn of_keys_that_were_all_used_those_in_memory_go_last() {
+    for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu] {
+        let mut bench = filled(policy);
+        (0..KEYS).for_each(|n| drop(bench.get(0, &key(n))));
+        let oldest = 0..KEYS / 20;
+        for n in oldest.clone() {
+            bench.entry(0, |txn| txn.lookup(&key(n)).map(drop)).unwrap();
+        }
+        let half = bench.dataset.used_disk() / 2;
+        limit(&mut bench, half, policy);
+        evict(&mut bench, &mut DiskChooser::default());
+        assert_eq!(count(&bench, oldest), KEYS / 20);
+    }
+}
+
+#[test]
 fn there_are_victims_even_if_all_keys_are_in_use_or_changing() {
     let mut bench = filled(EvictionPolicy::AllKeysLru);
     for n in 0..KEYS {

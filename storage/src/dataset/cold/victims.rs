@@ -291,12 +291,18 @@ impl Dataset {
         if is_expired(candidate.expire_at_ms, self.now_ms()) {
             return Some((LastUse::Unknown, 0));
         }
-        let order = match policy {
-            EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom => random::next(random),
-            EvictionPolicy::VolatileTtl => candidate.expire_at_ms?,
+        let last_use = self.recent_uses()?.last_use(*db, *at);
+        let order = match (policy, database.find(*at, key)) {
+            (EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom, _) => {
+                random::next(random)
+            }
+            (EvictionPolicy::VolatileTtl, _) => candidate.expire_at_ms?,
+            // All keys may count as used, as when each gets an EXPIRE after its write. The memory then knows better which still are.
+            (_, Some(entry)) if last_use != LastUse::Unknown => {
+                u64::MAX - 1 - policy.badness(entry, self.now_ms(), random)
+            }
             _ => candidate.written.get(),
         };
-        let last_use = self.recent_uses()?.last_use(*db, *at);
         may_go(candidate.expire_at_ms).then_some((last_use, order))
     }
 }

@@ -113,7 +113,7 @@ impl EvictionPolicy {
     }
 
     /// The higher the result, the sooner the key is evicted.
-    fn badness(self, entry: &Entry, now_ms: u64, random: &mut u64) -> u64 {
+    pub(crate) fn badness(self, entry: &Entry, now_ms: u64, random: &mut u64) -> u64 {
         let access = entry.access();
         match self {
             Self::NoEviction => 0,
