@@ -234,7 +234,8 @@ def main() -> None:
             print_title("Vectors", f"{count:,} of {dimensions} dimensions, the {NEAREST} nearest, M {LINKS}. {redis.version_line}.")
             compare(ours, sets, library, data)
             print_head("the index", "TinyKV")
-            print_row("HSETs a second, to those without an index", f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
+            spread = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+            print_row("HSETs a second, to those without an index", spread)
             print_row("bytes for each vector", f"{ours.figure('total_index_memory_sz_mb') * (1 << 20) / count:.0f}")
             for name, seconds in zip(("a search", "the whole graph"), ours.restart_seconds(), strict=True):
                 print_row(f"seconds from a restart to {name}", f"{seconds:.1f}")

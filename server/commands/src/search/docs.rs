@@ -133,6 +133,7 @@ const STEP: Argument = Argument::oneof(
 .optional()
 .multiple();
 
+const DANGEROUS: &[&str] = &["@search", "@dangerous"];
 const IN_BACKGROUND: &str = "O(1), and O(N) for N keys in the background";
 const CONSTANT: &str = "O(1)";
 const MATCHES: &str = "O(N) for N matches";
@@ -178,6 +179,7 @@ pub(super) const DROPINDEXIFX: &Doc = &Doc::new(
     "2.0.0",
     "Drops an index if it exists. A Redis primary sends this.",
 )
+.categories(DANGEROUS)
 .complexity(CONSTANT)
 .system()
 .arguments(&[
@@ -190,6 +192,7 @@ pub(super) const LIST: &Doc = &Doc::new(
     "2.0.0",
     "Lists the search indexes of the database.",
 )
+.categories(&["@search", "@admin"])
 .complexity("O(N) for N indexes")
 .arguments(&[]);
 
@@ -279,6 +282,7 @@ pub(super) const DROPINDEX: &Doc = &Doc::new(
     "2.0.0",
     "Drops an index, and with DD its keys too.",
 )
+.categories(DANGEROUS)
 .complexity("O(1), or O(N) for N keys with DD")
 .arguments(OF_DROP);
 
@@ -360,5 +364,6 @@ pub(super) const SEARCH: &Doc = &Doc::new(
 
 pub(super) const TAGVALS: &Doc =
     &Doc::new("ft.tagvals", "1.0.0", "Lists the distinct tags of a field.")
+        .categories(DANGEROUS)
         .complexity("O(N) for N tags")
         .arguments(&[INDEX, PART, Argument::string("field")]);

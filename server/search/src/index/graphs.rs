@@ -80,6 +80,14 @@ impl Index {
         unsaved >= LEAST_UNSAVED && (is_last_chance || unsaved > linked / UNSAVED_PARTS)
     }
 
+    /// Whether saving pays if no saved graphs are left.
+    pub fn has_large_graphs(&self) -> bool {
+        self.vectors()
+            .map(|(_, it)| it.linked_and_unsaved().0)
+            .sum::<u64>()
+            >= LEAST_UNSAVED
+    }
+
     /// Copies the links of its graphs.
     pub fn save_graphs(&self) -> SavedGraphs {
         let field = |(name, vectors): (&Bytes, &Vectors)| {

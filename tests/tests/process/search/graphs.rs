@@ -92,7 +92,7 @@ fn a_graph_outlives_a_kill_and_goes_with_its_index() {
 }
 
 #[test]
-fn a_damaged_file_is_reported_and_replaced() {
+fn a_damaged_or_deleted_file_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = start(dir.path());
     stop(&mut server);
@@ -103,4 +103,7 @@ fn a_damaged_file_is_reported_and_replaced() {
     assert!(start_again(&mut server).contains("it is damaged"));
     stop(&mut server);
     assert!(start_again(&mut server).contains("from its file"));
+    fs::remove_file(&path).expect("removed");
+    stop(&mut server);
+    assert!(path.exists());
 }

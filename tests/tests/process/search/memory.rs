@@ -100,6 +100,7 @@ fn a_store_refuses_writes_to_indexes_that_take_half_of_its_memory() {
                 "1",
             ),
             ("EVAL return~redis.call('DEL',KEYS[1]) 1 w:1", "1"),
+            ("COPY w:2 outside", "1"),
             ("RENAME w:2 w:other", "OK"),
             ("DEL w:0", "1"),
             ("FT.DROPINDEX words", "OK"),

@@ -48,27 +48,24 @@ fn a_backfill_without_room_shows_its_progress_and_leaves_the_node_ready() {
         "i SCHEMA n TAG n AS word TEXT n AS number NUMERIC",
     );
     expect(&mut client, &[("FT.SEARCH i * TIMEOUT 60000", "OOM")]);
-    let percent = client.info("search", "search_percent_indexed");
-    assert!((1..100).contains(&percent.parse().expect("a number")));
-    assert_eq!(
-        client.info("search", "search_number_of_active_indexes_indexing"),
-        "1"
-    );
+
     until("the node is ready", || ask(port, "/readyz").0.then_some(()));
     assert_eq!(
         client.text(&["ACL", "SETUSER", "watcher", "on", ">pw", "+@all"]),
         "OK"
     );
-    let page = exchange(
-        port,
-        "GET /page.json HTTP/1.0\r\nAuthorization: Basic d2F0Y2hlcjpwdw==\r\n\r\n",
-    );
-    assert!(
-        page.contains(&format!(
-            r#""building":[{{"indexes":1,"node":1,"percent":{percent}}}]"#
-        )),
-        "{page}"
-    );
+    until("INFO and the page tell one progress", || {
+        let percent: u64 = client
+            .info("search", "search_percent_indexed")
+            .parse()
+            .ok()?;
+        let page = exchange(
+            port,
+            "GET /page.json HTTP/1.0\r\nAuthorization: Basic d2F0Y2hlcjpwdw==\r\n\r\n",
+        );
+        let expected = format!(r#""building":[{{"indexes":1,"node":1,"percent":{percent}}}]"#);
+        (percent > 0 && page.contains(&expected)).then_some(())
+    });
     expect(
         &mut client,
         &[

@@ -14,7 +14,7 @@ use base::os::folders;
 use base::os::logging::Recurring;
 use commands::search::contents;
 use parking_lot::Mutex;
-use search::SavedGraphs;
+use search::{Index, SavedGraphs};
 use storage::dataset::{Dataset, SearchIndex};
 use storage::dirs;
 use storage::ids::DbIndex;
@@ -139,7 +139,10 @@ fn delete_others(region: &Region, wanted: &[String]) {
 
 fn save(region: &Region, name: &str, index: &SearchIndex, stops: bool) -> io::Result<()> {
     let lock = &contents::of(index).contents;
-    if !lock.read().index.has_unsaved_graphs(stops) {
+    // An operator may have deleted it, or the disk had no room.
+    let is_missing = stops && !folder(region).join(name).exists();
+    let is_due = |it: &Index| it.has_unsaved_graphs(stops) || (is_missing && it.has_large_graphs());
+    if !is_due(&lock.read().index) {
         return Ok(());
     }
     let mut headroom = region.memory().headroom();

@@ -91,6 +91,12 @@ impl IndexStatus {
 }
 
 impl Indexing {
+    fn status(&self, dataset: &Dataset) -> IndexStatus {
+        let mut last = self.last_status.lock();
+        *last = IndexStatus::of(dataset);
+        *last
+    }
+
     /// Whether [`Region::admit_to_indexes`] may have something to do.
     #[inline]
     pub(super) fn may_delay(&self) -> bool {
@@ -122,6 +128,8 @@ pub(super) async fn serve(region: Arc<Region>) {
 /// Returns whether work is left.
 fn round(region: &Region) -> bool {
     let (began, state) = (Instant::now(), &region.indexing);
+    // Asked first, so that the indexes have all that the replica had then.
+    let may_link = state.files.allow_links();
     let mut open: Vec<_> = region
         .memory()
         .all_indexes()
@@ -143,17 +151,17 @@ fn round(region: &Region) -> bool {
     );
     let (status, bytes_to_evict) = {
         let dataset = region.memory();
-        (IndexStatus::of(&dataset), dataset.index_bytes_to_evict())
+        (state.status(&dataset), dataset.index_bytes_to_evict())
     };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
-    *state.last_status.lock() = status;
+
     if bytes_to_evict > 0 {
         region.rouse_eviction();
     }
     state.files.note_change();
     // `count` gives each graph its turn.
     open.iter().any(|it| has_work(&it.2))
-        || open.iter().filter(|it| link(region, it.0, &it.1)).count() > 0
+        || (may_link && open.iter().filter(|it| link(region, it.0, &it.1)).count() > 0)
 }
 
 /// Does a slice of an index's work. Returns what is left. `None` if the Region's lock was busy.
@@ -183,7 +191,7 @@ fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<Lag
 /// Works on the graphs of an index for a few slices. Returns whether work is left.
 fn link(region: &Region, db: DbIndex, index: &SearchIndex) -> bool {
     let lock = &contents::of(index).contents;
-    if !region.indexing.files.allow_links() || !lock.read().index.needs_upkeep() {
+    if !lock.read().index.needs_upkeep() {
         return false;
     }
     if lock.read().index.lacks_graphs() {
@@ -212,15 +220,16 @@ impl Region {
     /// The state of its search indexes.
     pub fn index_status(&self) -> IndexStatus {
         match self.try_memory(Duration::ZERO) {
-            Some(dataset) => IndexStatus::of(&dataset),
+            Some(dataset) => self.indexing.status(&dataset),
             None => *self.indexing.last_status.lock(),
         }
     }
 
     /// Whether a backfill may be under way. One that lacks room does not count, because no waiting ends it.
     pub(crate) fn may_backfill(&self) -> bool {
-        let goes_on =
-            |it: &Dataset| IndexStatus::of(it).backfills > 0 && it.index_room() != IndexRoom::None;
+        let goes_on = |it: &Dataset| {
+            self.indexing.status(it).backfills > 0 && it.index_room() != IndexRoom::None
+        };
         self.machine.has_indexes() && self.try_memory(LOCK_PATIENCE).is_none_or(|it| goes_on(&it))
     }
 }

@@ -58,20 +58,18 @@ impl Growth {
             call.keys()
                 .any(|key| indexes.iter().any(|it| it.covers(key)))
         };
-        match args {
-            _ if call.runs_script() && is_covered() => Self::ByScript,
-            _ if call.command.spec.flags.has(Flags::DENYOOM)
-                && (call.is_search() || is_covered()) =>
-            {
-                Self::ByCommand
+        let is_among = |names: &[&str]| is_one_of(args[0], names);
+        let grows = match args {
+            _ if call.runs_script() && is_covered() => return Self::ByScript,
+            [_, from, to] if is_among(&["RENAME", "RENAMENX"]) => {
+                indexes.iter().any(|it| it.covers(to) && !it.covers(from))
             }
-            [name, from, to]
-                if is_one_of(name, &["RENAME", "RENAMENX"])
-                    && indexes.iter().any(|it| it.covers(to) && !it.covers(from)) =>
-            {
-                Self::ByCommand
-            }
-            _ => Self::None,
+            [_, _, to] if is_among(&["COPY"]) => indexes.iter().any(|it| it.covers(to)),
+            _ => call.command.spec.flags.has(Flags::DENYOOM) && (call.is_search() || is_covered()),
+        };
+        match grows {
+            true => Self::ByCommand,
+            false => Self::None,
         }
     }
 }
