@@ -417,10 +417,10 @@ impl<'a> Txn<'a> {
     pub fn lookup(&mut self, key: &[u8]) -> Result<Option<Object<'_>>> {
         if let Some(part) = self.focused_part(key)? {
             let at = self.position(key);
-            self.note_use(at);
+            self.note_use(at, key);
             return Ok(Some(self.part_object(key, part)));
         }
-        let found = self.peek_at(key)?.inspect(|at| self.note_use(*at));
+        let found = self.peek_at(key)?.inspect(|at| self.note_use(*at, key));
         let random = self.now_ms.wrapping_mul(self.index.get()).wrapping_add(1);
         let object = found.and_then(|at| self.object(at, key));
         let touches = self.touches && self.expiry_ms == self.now_ms;
@@ -430,9 +430,11 @@ impl<'a> Txn<'a> {
         Ok(object)
     }
 
+    /// A key that was just written is among the last to be evicted anyway. If its EXPIRE counted, all keys would seem to be in use.
     #[inline]
-    fn note_use(&self, at: Position) {
-        if self.touches {
+    fn note_use(&self, at: Position, key: &[u8]) {
+        let is_fresh = || self.dataset.recent_uses().is_some() && self.is_unsaved(at, key);
+        if self.touches && !is_fresh() {
             self.dataset.note_use(self.physical, at);
         }
     }

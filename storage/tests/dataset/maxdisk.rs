@@ -128,6 +128,23 @@ fn of_keys_that_were_all_used_those_in_memory_go_last() {
 }
 
 #[test]
+fn a_second_command_right_after_a_write_is_no_use() {
+    let (mut bench, mut chooser) = (filled(EvictionPolicy::AllKeysLru), DiskChooser::default());
+    let used = 0..KEYS / 20;
+    used.clone().for_each(|n| drop(bench.get(0, &key(n))));
+    for n in used.end..KEYS {
+        bench.set(&key(n), &[b'w'; VALUE_BYTES]);
+        bench.entry(0, |txn| txn.lookup(&key(n)).map(drop)).unwrap();
+    }
+    bench.checkpoint();
+    bench.dataset.drop_all_clean();
+    let half = bench.dataset.used_disk() / 2;
+    limit(&mut bench, half, EvictionPolicy::AllKeysLru);
+    evict(&mut bench, &mut chooser);
+    assert_eq!(count(&bench, used), KEYS / 20);
+}
+
+#[test]
 fn there_are_victims_even_if_all_keys_are_in_use_or_changing() {
     let mut bench = filled(EvictionPolicy::AllKeysLru);
     for n in 0..KEYS {

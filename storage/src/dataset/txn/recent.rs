@@ -83,8 +83,7 @@ impl Txn<'_> {
         key: &[u8],
         is_new: bool,
     ) {
-        let is_same = |unwritten: &Unwritten| unwritten.db == db && *unwritten.key == *key;
-        if self.unwritten.as_ref().is_some_and(is_same) {
+        if self.is_unwritten(db, key) {
             return;
         }
         self.write_back_now();
@@ -94,6 +93,20 @@ impl Txn<'_> {
             key: SmallVec::from_slice(key),
             is_new,
         });
+    }
+
+    #[inline]
+    fn is_unwritten(&self, db: PhysicalDb, key: &[u8]) -> bool {
+        self.unwritten
+            .as_ref()
+            .is_some_and(|it| it.db == db && *it.key == *key)
+    }
+
+    /// Whether a key of the selected database has changed since the last checkpoint.
+    #[inline(never)]
+    pub(super) fn is_unsaved(&self, at: Position, key: &[u8]) -> bool {
+        let db = self.physical;
+        self.is_unwritten(db, key) || self.dataset.is_pending(db, &self.record_key(db, at, key))
     }
 
     /// Writes the record that [`Self::write_back_later`] deferred, and the collection's own deferred records, if the key still exists.
