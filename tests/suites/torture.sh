@@ -20,15 +20,18 @@ fi
 TORTURE=(torture --seed "${2:-1}" --seconds 3600)
 trials "${TORTURE[@]}" --cycles "$CYCLES" || fail "with proxies, see above"
 
-# is_noticed SABOTAGE PATTERN: a run with that option must fail with such a message.
+# Any of the checkers may be the first to notice a sabotage.
+VIOLATION='a watched balance|balances of accounts|is not linearizable|a watched key has changed|not serializable'
+
+# is_noticed SABOTAGE: a run with that option must fail with a violation.
 is_noticed() {
-    if TMPDIR=$WORK trials "${TORTURE[@]}" --cycles 5 "$1" >"$WORK/sabotaged"; then
+    if TMPDIR=$WORK trials "${TORTURE[@]}" --cycles 5 "$1" >"$WORK/sabotaged" 2>&1; then
         fail "$1 is not noticed"
     fi
-    grep -q "$2" "$WORK/sabotaged" || { cat "$WORK/sabotaged"; fail "the run with $1 failed for another reason"; }
+    grep -Eq "$VIOLATION" "$WORK/sabotaged" || { cat "$WORK/sabotaged"; fail "the run with $1 failed for another reason"; }
     echo "$1 is noticed"
 }
 
-is_noticed --ignore-watch "a watched balance\|balances of accounts\|is not linearizable"
-is_noticed --stale-reads "a watched balance\|balances of accounts\|is not linearizable"
+is_noticed --ignore-watch
+is_noticed --stale-reads
 unshare --net --mount "$TINYKV_TRIALS" "${TORTURE[@]}" --cycles $((CYCLES / 2)) --namespaces || fail "in namespaces, see above"
