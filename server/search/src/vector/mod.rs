@@ -20,7 +20,6 @@ use self::nodes::{Node, Nodes};
 pub(crate) use self::processor::prefetch;
 use crate::error::Result;
 use crate::index::DocId;
-
 use crate::schema::VectorSpec;
 use crate::source::Meter;
 

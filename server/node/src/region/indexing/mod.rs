@@ -59,7 +59,6 @@ impl Default for IndexStatus {
         Self {
             backfills: 0,
             percent: 100,
-
             lacks_room: false,
         }
     }
@@ -84,7 +83,6 @@ impl IndexStatus {
         Self {
             backfills: self.backfills.max(other.backfills),
             percent: self.percent.min(other.percent),
-
             lacks_room: self.lacks_room || other.lacks_room,
         }
     }
@@ -154,7 +152,6 @@ fn round(region: &Region) -> bool {
         (state.status(&dataset), dataset.index_bytes_to_evict())
     };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
-
     if bytes_to_evict > 0 {
         region.rouse_eviction();
     }
