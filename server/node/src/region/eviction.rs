@@ -120,6 +120,9 @@ impl Region {
 
     /// What the leader should do for this follower: evict some bytes, or refuse writes.
     pub fn excess(&self) -> Option<Excess> {
+        if !self.is_placed() {
+            return None;
+        }
         let (executed, pressure) = (self.events().executed().get(), self.machine.pressure());
         let maxdisk = self.store.config.load().maxdisk_bytes;
         let bytes = match maxdisk {
@@ -134,7 +137,7 @@ impl Region {
         };
         let index_bytes = self.index_excess(Dataset::index_bytes_to_ask_for);
         let needs_help = is_full || bytes > 0 || index_bytes > 0;
-        (needs_help && self.is_placed()).then_some(Excess {
+        needs_help.then_some(Excess {
             bytes,
             executed,
             is_on_disk: maxdisk > 0,
