@@ -23,7 +23,8 @@
 //! | 12 | Regions that only some nodes have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
-//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions |
+//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
+//! | 16 | reads without leases |
 
 use std::fmt;
 
@@ -35,7 +36,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(15);
+pub const NEWEST: Level = Level(16);
 
 /// From here on entries hold transactions, and checkpoints hold the state that decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -176,6 +177,9 @@ pub const CROSS_REGION: Level = Level(15);
 
 /// From here on a database may have search indexes.
 pub const SEARCH: Level = Level(15);
+
+/// From here on `read-leases` may be a setting of the cluster.
+pub const READS_WITHOUT_LEASES: Level = Level(16);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
