@@ -314,6 +314,7 @@ impl Node {
             log_retention_bytes: 0,
             limits: SharedLimits::default(),
             priority: SharedPriority::default(),
+            read_leases: Default::default(),
         };
         let peer = Peer::new(config, storage, Arc::new(Lease::default()), Now::read());
         let mut node = Self {

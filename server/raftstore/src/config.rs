@@ -10,7 +10,7 @@ use storage::types::Limits;
 
 use crate::election::MAX_GROWTH;
 use crate::election::priority::SharedPriority;
-use crate::peer::lease::LEASE_MARGIN_PERCENT;
+use crate::peer::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
 use crate::peer::mix;
 
 /// The size limit of a coalesced entry. Further requests go into the next entry. This keeps the exclusive lock short during apply.
@@ -58,6 +58,8 @@ pub struct PeerConfig {
     pub log_retention_bytes: u64,
     /// This node's priority as a leader.
     pub priority: SharedPriority,
+    /// Whether this node reads under leases.
+    pub read_leases: ReadLeases,
     /// Stamped into entries while this Peer leads.
     pub limits: SharedLimits,
     /// The newest level that this version can execute.

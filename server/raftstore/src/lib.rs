@@ -79,7 +79,7 @@ pub use membership::bootstrap::first_descriptor;
 pub use membership::{Configuration, Member, Members};
 pub use peer::compact::LogHold;
 pub use peer::cut;
-pub use peer::lease::Lease;
+pub use peer::lease::{Lease, ReadLeases};
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
 pub use peer::propose::{Proposal, Upkeep};
 pub use peer::ready::{Outbox, handle_raft_readies};

@@ -87,11 +87,13 @@ where
 fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let from = StoreId(request.origin.unwrap_or_default().store_id);
     let region = RegionId(request.region);
-    match RegionCall::decode(request.commands) {
-        Some(RegionCall::ReadIndex(_, method)) => {
-            let answer = shared.regions.read_index(region).ok_or(ASK_AGAIN);
-            reply(answer.map(|it| method.respond(it)));
-        }
+    let call = RegionCall::decode(request.commands);
+    if let Some(RegionCall::ReadIndex(_, method)) = &call
+        && let Some(answer) = shared.regions.read_index(region)
+    {
+        return reply(Ok(method.respond(answer)));
+    }
+    match call {
         Some(call) => spawn(shared, reply, |shared| answer(shared, from, region, call)),
         None => {
             let reason = "this node does not know the question: update it".to_owned();

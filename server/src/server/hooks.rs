@@ -28,6 +28,9 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
             transport.set_snapshot_rate(new.snapshot_max_bytes_per_second);
         }
     });
+    follow(shared, &["read-leases"], |shared, new| {
+        shared.store.read_leases.set(new.read_leases)
+    });
     follow(shared, &["acllog-max-len"], |shared, new| {
         shared.store.users.log.set_max_len(new.acllog_max_len)
     });

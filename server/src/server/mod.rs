@@ -132,6 +132,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
         stats: Stats::new(registry.entries().len()),
         pause: Default::default(),
         active_expire: Arc::clone(&opener.active_expire),
+        read_leases: opener.read_leases.clone(),
         stop: watch::Sender::new(StopMode::No),
         background: runtime.handle().clone(),
         transport: OnceLock::new(),

@@ -15,8 +15,8 @@ use machine::Machine;
 use node::services::cache;
 use ops::cluster::identity;
 use raftstore::{
-    LogHold, OpenDataset, PeerConfig, RegionThreads, SharedLimits, SharedPriority, StoreOptions,
-    StoreThread, boot,
+    LogHold, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedLimits, SharedPriority,
+    StoreOptions, StoreThread, boot,
 };
 use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
@@ -198,6 +198,7 @@ pub(super) struct Opener {
     pub(super) active_expire: Arc<AtomicBool>,
     pub(super) limits: SharedLimits,
     pub(super) priority: SharedPriority,
+    pub(super) read_leases: ReadLeases,
     pub(super) reserve: Arc<Reserve>,
 }
 
@@ -245,6 +246,7 @@ impl Opener {
             active_expire: Arc::new(AtomicBool::new(true)),
             limits: SharedLimits::new(settings.entry_limits()),
             priority: SharedPriority::new(settings.priority()),
+            read_leases: ReadLeases::default(),
             reserve,
         })
     }
@@ -274,6 +276,7 @@ impl Opener {
             limits: self.limits.clone(),
             executes: level::NEWEST,
             priority: self.priority.clone(),
+            read_leases: self.read_leases.clone(),
         };
         let options = StoreOptions {
             reserve: Arc::clone(&self.reserve),

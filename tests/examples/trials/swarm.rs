@@ -25,6 +25,9 @@ pub(crate) struct Options {
     /// Runs placed clusters of 3 to 9 nodes, which come and go.
     #[arg(long)]
     placed: bool,
+    /// Runs with `read-leases no`, on machines whose clocks stop during a pause.
+    #[arg(long, conflicts_with_all = ["sharded", "placed"])]
+    stopping_clocks: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -34,6 +37,7 @@ pub(crate) fn run(options: Options) {
         trace,
         sharded,
         placed,
+        stopping_clocks,
     } = options;
     if placed {
         return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
@@ -41,16 +45,20 @@ pub(crate) fn run(options: Options) {
     if sharded {
         return run_sharded(sharded::swarm::run, first..first + count, trace);
     }
+    let run = |seed| match stopping_clocks {
+        true => swarm::run_with_stopping_clocks(seed, false),
+        false => swarm::run(seed, Sabotage::None),
+    };
     if let Some(seed) = trace {
         trace::print();
-        let summary = swarm::run(seed, Sabotage::None);
+        let summary = run(seed);
         println!("{summary:?}");
         return;
     }
     let started = Instant::now();
     let (mut acknowledged, mut member_changes, mut simulated_ms) = (0, 0, 0);
     for (done, seed) in (first..first + count).enumerate() {
-        let summary = swarm::run(seed, Sabotage::None);
+        let summary = run(seed);
         acknowledged += summary.acknowledged;
         member_changes += summary.member_changes;
         simulated_ms += summary.simulated_ms;

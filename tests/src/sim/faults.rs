@@ -73,6 +73,9 @@ impl World {
     pub fn restart(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} starts again");
         let (time_ns, sabotage) = (self.time_ns, self.options.sabotage);
+        self.nodes[&StoreId(store)]
+            .read_leases
+            .set(self.options.read_leases);
         let path = self.snapshots.path().to_path_buf();
         if self.node(store).start(time_ns, &path, sabotage).is_err() {
             self.crash(store);
@@ -130,11 +133,15 @@ impl World {
         self.nodes[&StoreId(store)].running.is_some()
     }
 
-    /// SIGSTOP for `ms` milliseconds: the node does nothing, but its clocks keep running.
+    /// SIGSTOP for `ms` milliseconds: the node does nothing, but its clocks keep running, unless the options say otherwise.
     pub fn pause(&mut self, store: u64, ms: u64) {
         tracing::info!(target: "sim", "{store} stands still for {ms} ms");
         let until = self.time_ns + ms * 1_000_000;
         self.node(store).paused_until_ns = until;
+        if self.options.pauses_stop_clocks {
+            let time_ns = self.time_ns;
+            self.node(store).clock.stop(time_ns, until);
+        }
     }
 
     /// Shifts this node's wall clock by a further `ms`.

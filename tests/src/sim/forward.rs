@@ -120,7 +120,7 @@ pub(super) struct Answer {
     attempt: u64,
     by: StoreId,
     asker: StoreId,
-    result: Result<Outcome, Error>,
+    wake: Wake,
 }
 
 /// Answers that callbacks have given and the world has not yet sent.
@@ -282,8 +282,26 @@ impl World {
     ) {
         let node = &self.nodes[&store];
         let (now_ns, sabotage) = (node.now(self.time_ns).monotonic_ns, self.options.sabotage);
-        let answer = node.running.as_ref();
-        let answer = answer.and_then(|it| it.read_index(now_ns, sabotage));
+        let answers = Arc::clone(&self.answers);
+        let running = self
+            .node(store.get())
+            .running
+            .as_mut()
+            .expect("it got the question");
+        let answer = running.read_index(now_ns, sabotage);
+        if answer.is_none() && running.peer.is_leader() {
+            let machine = running.machine.clone();
+            return running.peer.read_index(Box::new(move |result| {
+                let wake = result.map_or(Wake::Ready, |()| Wake::ReadIndex(machine.last_begun()));
+                answers.lock().push(Answer {
+                    id,
+                    attempt,
+                    by: store,
+                    asker,
+                    wake,
+                });
+            }));
+        }
         if let Some(after_ns) = self.first_delay_ns(store, asker) {
             let wake = answer.map_or(Wake::Ready, Wake::ReadIndex);
             self.schedule_own(asker, after_ns, SimEvent::Wake(id, attempt, wake));
@@ -354,12 +372,16 @@ impl World {
     fn respond(&self, id: u64, attempt: u64, by: StoreId, asker: StoreId) -> Respond {
         let answers = Arc::clone(&self.answers);
         Box::new(move |result| {
+            let wake = Wake::Answer(result.map_err(|error| match by == asker {
+                true => Failure::from(error),
+                false => failure::to_forward_error(error).into(),
+            }));
             answers.lock().push(Answer {
                 id,
                 attempt,
                 by,
                 asker,
-                result,
+                wake,
             });
         })
     }
@@ -415,18 +437,13 @@ impl World {
             attempt,
             by,
             asker,
-            result,
+            wake,
         } in answers
         {
             if by == asker {
-                self.wake(id, attempt, Wake::Answer(result.map_err(Failure::from)));
+                self.wake(id, attempt, wake);
             } else if let Some(after_ns) = self.first_delay_ns(by, asker) {
-                let result = result.map_err(|error| failure::to_forward_error(error).into());
-                self.schedule_own(
-                    asker,
-                    after_ns,
-                    SimEvent::Wake(id, attempt, Wake::Answer(result)),
-                );
+                self.schedule_own(asker, after_ns, SimEvent::Wake(id, attempt, wake));
             }
         }
     }

@@ -10,7 +10,9 @@ use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use raft::eraftpb::EntryType;
 use raftstore::clock::Now;
-use raftstore::{ApplyTask, Lease, Outbox, Peer, PeerConfig, SharedLimits, SharedPriority};
+use raftstore::{
+    ApplyTask, Lease, Outbox, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
+};
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 use storage::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions};
@@ -48,6 +50,9 @@ pub(super) struct Clock {
     offset_ns: u64,
     drift_ppm: i64,
     pub(super) wall_offset_ms: i64,
+    /// The length of all its stops, and the end of the last one.
+    stopped_ns: u64,
+    stopped_until_ns: u64,
 }
 
 impl Clock {
@@ -56,11 +61,20 @@ impl Clock {
             offset_ns: rng.random_range(1_000_000_000..1_000_000_000_000),
             drift_ppm: rng.random_range(-500..500),
             wall_offset_ms: rng.random_range(-5_000..5_000),
+            stopped_ns: 0,
+            stopped_until_ns: 0,
         }
+    }
+
+    /// Stops both clocks from the world's `time_ns` until `until_ns`.
+    pub(super) fn stop(&mut self, time_ns: u64, until_ns: u64) {
+        self.stopped_ns += until_ns.saturating_sub(time_ns.max(self.stopped_until_ns));
+        self.stopped_until_ns = until_ns.max(self.stopped_until_ns);
     }
 
     /// What this node's clocks show at the world's `time_ns`.
     pub(super) fn now(&self, time_ns: u64) -> Now {
+        let time_ns = time_ns.max(self.stopped_until_ns) - self.stopped_ns;
         let drift = (time_ns as i64) / 1_000_000 * self.drift_ppm;
         Now {
             monotonic_ns: (self.offset_ns + time_ns).saturating_add_signed(drift),
@@ -179,6 +193,7 @@ pub(super) struct Node {
     /// How long its store thread stalls in the next tick.
     pub(super) next_stall_ns: u64,
     pub(super) priority: SharedPriority,
+    pub(super) read_leases: ReadLeases,
     /// The level that the installed version supports.
     pub(super) executes: Level,
     /// The duration of a disk operation.
@@ -224,6 +239,7 @@ impl Node {
             applies_from_ns: 0,
             next_stall_ns: 0,
             priority: SharedPriority::default(),
+            read_leases: ReadLeases::default(),
             executes: level::NEWEST,
             disk_ns: 100_000,
             is_wrong: false,
@@ -343,7 +359,7 @@ impl Node {
                 .machine
                 .beside(dataset, pending_requests, replica_id > 0)?,
         };
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(self.read_leases.clone()));
         let config = PeerConfig {
             replica_id,
             region,
@@ -362,6 +378,7 @@ impl Node {
             limits: SharedLimits::new(limits()),
             executes: self.executes,
             priority: self.priority.clone(),
+            read_leases: self.read_leases.clone(),
         };
         let mut now = self.now(time_ns);
         if sabotage == Sabotage::ForgetLoyalty {

@@ -25,16 +25,33 @@ const ROUNDS: u32 = 120;
 
 /// One run. Every entry is synced before it is acknowledged.
 pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
-    run_with(seed, Durability::Synced, sabotage)
+    run_with(Options {
+        sabotage,
+        ..Options::new(seed)
+    })
 }
 
 /// One run with logs that are synced once a second. Machines lose power, singly and together. The nodes that have lost their log's tail
 /// are always fewer than a majority, so no acknowledged write may be lost.
 pub fn run_unsynced(seed: u64, sabotage: Sabotage) -> Summary {
-    run_with(seed, Durability::Buffered, sabotage)
+    run_with(Options {
+        sabotage,
+        durability: Durability::Buffered,
+        ..Options::new(seed)
+    })
 }
 
-fn run_with(seed: u64, durability: Durability, sabotage: Sabotage) -> Summary {
+/// One run on virtual machines, whose clocks stop while they are paused.
+pub fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
+    run_with(Options {
+        read_leases,
+        pauses_stop_clocks: true,
+        ..Options::new(seed)
+    })
+}
+
+fn run_with(options: Options) -> Summary {
+    let seed = options.seed;
     let stores = if seed.is_multiple_of(4) { 5 } else { 3 };
     let log_retention_bytes = if seed.is_multiple_of(2) {
         2_000
@@ -42,18 +59,16 @@ fn run_with(seed: u64, durability: Durability, sabotage: Sabotage) -> Summary {
         1 << 20
     };
     let options = Options {
-        seed,
         stores,
         faults: NetworkFaults::LOSSY,
         log_retention_bytes,
-        durability,
-        sabotage,
         // Some worlds begin with the first release, and each node that starts again is upgraded.
         executes: if seed % 3 == 2 {
             level::FIRST
         } else {
             level::NEWEST
         },
+        ..options
     };
     let mut world = World::new(options);
     world.elect();
@@ -141,7 +156,29 @@ fn trouble(world: &mut World) {
         }
         // A firewall refuses a connection although the process runs.
         40..43 => world.refuse(store, other),
+        50..54 if world.options.pauses_stop_clocks => {
+            if let Some(leader) = world.leader() {
+                pause_beyond_election(world, leader);
+            }
+        }
         _ => {}
+    }
+}
+
+/// Pauses the leader while clients write elsewhere. Its own clients' reads are the first messages that it sees when it wakes.
+fn pause_beyond_election(world: &mut World, leader: u64) {
+    const STEP_MS: u64 = 250;
+    let steps = world.rng.random_range(2..8);
+    world.pause(leader, steps * STEP_MS + 1);
+    for _ in 0..steps {
+        if let Some(successor) = world.leader().filter(|it| *it != leader) {
+            let key = world.rng.random_range(0..KEYS);
+            world.invoke(successor, key, Client::Increment);
+        }
+        world.run_ms(STEP_MS);
+    }
+    for key in 0..KEYS {
+        world.invoke(leader, key, Client::Read);
     }
 }
 

@@ -46,6 +46,10 @@ pub struct Options {
     pub log_retention_bytes: u64,
     /// How logs are written.
     pub durability: Durability,
+    /// The directive `read-leases`.
+    pub read_leases: bool,
+    /// A pause stops the node's clocks too, as when a host pauses a virtual machine.
+    pub pauses_stop_clocks: bool,
     /// The broken rule.
     pub sabotage: Sabotage,
 }
@@ -60,6 +64,8 @@ impl Options {
             faults: NetworkFaults::RELIABLE,
             log_retention_bytes: 1 << 20,
             durability: Durability::Synced,
+            read_leases: true,
+            pauses_stop_clocks: false,
             sabotage: Sabotage::None,
         }
     }
@@ -788,10 +794,10 @@ impl World {
         }
     }
 
-    /// A read under a lease must see all that this node has applied. Sabotages that break leases are left for the history check to find.
+    /// A read under a lease must see all that this node has applied. Faults that break leases are left for the history check to find.
     fn assert_not_ahead_of_lease(&self, store: StoreId) {
         let (applied, seed) = (self.applied(store.get()), self.options.seed);
-        let is_honest = self.options.sabotage == Sabotage::None;
+        let is_honest = self.options.sabotage == Sabotage::None && !self.options.pauses_stop_clocks;
         for other in self.nodes.keys().map(|it| it.get()).filter(|_| is_honest) {
             assert!(
                 self.applied(other) >= applied || !self.has_lease(other),

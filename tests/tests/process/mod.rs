@@ -39,6 +39,7 @@ mod playground;
 mod pubsub;
 mod random_scripts;
 mod rdb;
+mod read_leases;
 mod reclaim;
 mod recover;
 mod restarted;

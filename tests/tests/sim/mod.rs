@@ -10,6 +10,7 @@ mod heartbeats;
 mod levels;
 mod live_members;
 mod members;
+mod paused_machines;
 mod placement;
 mod power;
 mod sabotage;

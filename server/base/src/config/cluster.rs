@@ -237,4 +237,14 @@ pub(super) const ROWS: &[Directive] = &[
     )
     .run_time()
     .own(),
+    Directive::new(
+        "read-leases",
+        "yes",
+        bool_of!(read_leases),
+        "Lets a node answer reads and check users without a message, for a fraction of a second after the others have confirmed it. That \
+         needs clocks that never stop. Set `no` if a host may pause a node's virtual machine, for a snapshot or a migration. Every \
+         request then waits for a round of messages. See docs/durability.md#paused-virtual-machines.",
+    )
+    .cluster_wide()
+    .own(),
 ];

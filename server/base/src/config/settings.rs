@@ -166,6 +166,7 @@ pub struct Settings {
     pub heartbeat_interval_min_ms: u64,
     pub election_hold_ms: u64,
     pub follower_reads: bool,
+    pub read_leases: bool,
 }
 
 /// When the raft log is made durable.
@@ -440,6 +441,7 @@ impl Settings {
             heartbeat_interval_min_ms: 0,
             election_hold_ms: 0,
             follower_reads: false,
+            read_leases: false,
         }
     }
 

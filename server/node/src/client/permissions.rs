@@ -68,7 +68,7 @@ impl PipelineRunner<'_> {
     /// Checks the commands of a transaction again, with the users that count at EXEC.
     pub(crate) async fn check_queue(&mut self, queue: &mut MultiQueue) -> CommandResult {
         let entries = self.shared.registry.entries();
-        if !users::are_current(self.shared)
+        if !users::are_current(self.shared, &self.arrival)
             && queue
                 .iter()
                 .any(|queued| self.needs_leader(&entries[queued.id], &queued.args))

@@ -1,4 +1,4 @@
-//! The leading reads of a pipeline. They run under the leader's lease, and their replies go straight into the connection's buffer.
+//! The leading reads of a pipeline. They run on the leader, and their replies go straight into the connection's buffer.
 
 use base::insight::BatchKind;
 use base::notify::tracking::TrackingClient;
@@ -11,7 +11,7 @@ use storage::dataset::{ColdKeys, UnreadKey, WARM_KEYS};
 
 use super::dispatch::{Passed, Row};
 use super::runner::{FLUSH_BYTES, PipelineRunner};
-use crate::region::{CommandReader, OnDisk, Region};
+use crate::region::{CommandReader, OnDisk, ReadProof, Region};
 use crate::store::unreadable;
 
 /// Commands that run under one acquisition of the shared lock.
@@ -21,7 +21,7 @@ const READS_PER_LOCK: usize = 32;
 pub(super) struct ReadProgress<'r, 'p> {
     /// The number of reads that were answered.
     pub(super) reads: usize,
-    /// Left for `run_batch`: all of them if the lease has failed, or else those from the first real write on.
+    /// Left for `run_batch`: all of them if the proof has failed, or else those from the first real write on.
     pub(super) rest: Row<'r, 'p>,
     /// The next command needs all of this large collection, which is only on disk.
     pub(super) cold: Option<Box<UnreadKey>>,
@@ -44,21 +44,41 @@ struct RanReads {
 }
 
 impl<'c> PipelineRunner<'c> {
+    /// The proof for [`Self::run_reads`] with `read-leases no`. [`ReadProof::Lease`] then fails, unless this node is the only voter.
+    pub(super) async fn proof_without_lease(
+        &self,
+        region: &Region,
+        first: &Passed<'_, '_>,
+    ) -> ReadProof {
+        if region.has_lease() || !region.has_leader_duties() {
+            return ReadProof::Lease;
+        }
+        // The check of users has usually passed a barrier. In a sharded cluster, a pipeline's earlier commands may have run elsewhere since.
+        let has_passed =
+            !self.shared.regions.is_sharded() && region.has_passed_barrier_since(self.arrival.ns());
+        // Other commands pass their barriers side by side, in a batch. But a script in a batch enters the log.
+        match has_passed || (first.call().runs_script() && region.barrier().await.is_ok()) {
+            true => ReadProof::Given,
+            false => ReadProof::Lease,
+        }
+    }
+
     /// Runs `first`, which is at `from`, and the reads behind it.
     pub(super) fn run_reads(
         &mut self,
         region: &Region,
+        proof: ReadProof,
         first: Passed<'c, 'c>,
         from: usize,
         on_disk: OnDisk<'_>,
     ) -> ReadProgress<'c, 'c> {
         let (mark, mut reads) = (self.out.len(), smallvec![first]);
-        let leased = region.under_lease(|| {
+        let proven = region.with_proof(proof, || {
             self.add_reads(&mut reads, from);
             let mut reader = self.reader(region, self.session.no_touch(), on_disk);
             (self.read_memory(region, &mut reader, &reads), reader)
         });
-        let Some((ran, reader)) = leased else {
+        let Some((ran, reader)) = proven else {
             self.out.truncate(mark);
             self.batch_stats.clear();
             return ReadProgress {

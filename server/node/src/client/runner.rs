@@ -28,7 +28,7 @@ use super::reads::ReadProgress;
 use super::{browser, upload};
 use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, Failure};
-use crate::region::{ReadLoads, Region};
+use crate::region::{ReadLoads, ReadProof, Region};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
 use crate::services::registry::RegistryEntry;
@@ -57,6 +57,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) stream: &'c mut dyn ClientStream,
     /// One of its commands may have changed data.
     pub(crate) has_written: Cell<bool>,
+    /// All its requests had arrived by then.
+    pub(crate) arrival: users::Arrival,
 }
 
 impl<'c> PipelineRunner<'c> {
@@ -78,6 +80,7 @@ impl<'c> PipelineRunner<'c> {
             batch_stats,
             stream,
             has_written: false.into(),
+            arrival: users::Arrival::default(),
         }
     }
 }
@@ -98,7 +101,7 @@ impl<'c> PipelineRunner<'c> {
         self.batch_stats.restart();
         while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
             let are_current = std::mem::take(&mut is_confirmed)
-                || users::are_current(shared)
+                || users::are_current(shared, &self.arrival)
                 || Box::pin(users::try_confirm(shared)).await;
             users::follow(shared, self.session, are_current);
             if self.session.closing {
@@ -160,7 +163,11 @@ impl<'c> PipelineRunner<'c> {
                     if first.counts_keys() {
                         region.until_counts_are_exact().await;
                     }
-                    if region.needs_prefetch() && region.has_lease() {
+                    let proof = match shared.store.read_leases.are_on() {
+                        true => ReadProof::Lease,
+                        false => Box::pin(self.proof_without_lease(&region, &first)).await,
+                    };
+                    if region.needs_prefetch() && region.is_proven(proof) {
                         Box::pin(region.prefetch(self.cold_keys(&region, &first, at))).await;
                     }
                     let is_long_probe = self.begins_long_probe(&first, at);
@@ -169,7 +176,7 @@ impl<'c> PipelineRunner<'c> {
                         rest,
                         cold,
                         takes_long,
-                    } = self.run_reads(&region, first, at, loads.on_disk(true));
+                    } = self.run_reads(&region, proof, first, at, loads.on_disk(true));
                     at += reads;
                     if reads > 0 || cold.is_none() {
                         loads.next_read();
@@ -493,7 +500,7 @@ impl<'c> PipelineRunner<'c> {
         // After a stale read, the users may not be current.
         ends |= matches!(session.reads(), Reads::Stale(_))
             && call.writes()
-            && !users::are_current(self.shared);
+            && !users::are_current(self.shared, &self.arrival);
         // A blocking command runs alone.
         ends || next.timeout_ms().is_some()
     }

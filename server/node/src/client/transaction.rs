@@ -320,7 +320,11 @@ impl PipelineRunner<'_> {
             || self.shared.regions.any(Region::is_low_on_disk);
         // CLIENT CACHING applies only to the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
-        if is_short || is_alone || !is(at, Verb::Multi) || !users::are_current(self.shared) {
+        if is_short
+            || is_alone
+            || !is(at, Verb::Multi)
+            || !users::are_current(self.shared, &self.arrival)
+        {
             return None;
         }
         let mut commands = Vec::new();

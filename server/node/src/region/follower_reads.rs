@@ -2,7 +2,8 @@
 //!
 //! The follower asks the leader for a [`ReadIndex`]: its newest entry, and its time. One question serves all reads that an I/O thread has
 //! gathered, and is sent after the last of them has arrived. The leader answers under its lease, with no lock on the data and without its
-//! store thread. The follower executes its log up to that entry, and runs the reads at the leader's time.
+//! store thread. Without a lease it first passes a barrier. The follower executes its log up to that entry, and runs the reads at the
+//! leader's time.
 //!
 //! This is only an attempt. The caller sends the reads to the leader in these cases:
 //!
@@ -97,15 +98,22 @@ impl Backoff {
 impl Region {
     /// The leader's answer to a follower that is about to read. `None` without the lease.
     pub fn read_index(&self) -> Option<ReadIndex> {
-        self.under_lease(|| {
-            let (index, term) = self.machine.last_begun();
-            ReadIndex {
-                index: index.get(),
-                term: term.get(),
-                now_ms: self.store.time.now_ms(),
-                ahead_ms: self.store.time.skew_ms(),
-            }
-        })
+        self.under_lease(|| self.newest_entry())
+    }
+
+    /// Like [`Self::read_index`], after a barrier. `None` unless this node leads.
+    pub async fn confirmed_read_index(&self) -> Option<ReadIndex> {
+        (self.leads() && self.barrier().await.is_ok()).then(|| self.newest_entry())
+    }
+
+    fn newest_entry(&self) -> ReadIndex {
+        let (index, term) = self.machine.last_begun();
+        ReadIndex {
+            index: index.get(),
+            term: term.get(),
+            now_ms: self.store.time.now_ms(),
+            ahead_ms: self.store.time.skew_ms(),
+        }
     }
 
     /// Whether [`Self::read_as_follower`] may succeed. Never blocks.

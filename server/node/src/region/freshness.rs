@@ -1,8 +1,8 @@
-//! Tracks how stale this node's memory may be, to bound stale reads.
+//! Tracks how stale this node's memory may be, to bound stale reads and to share barriers.
 //!
 //! A completed ReadIndex round proves that memory has every write that any node acknowledged before the round began. So memory is never
 //! older than the start of the last successful round. A read with a staleness bound starts a round when half of the bound has passed. It
-//! waits only when the whole bound has passed.
+//! waits only when the whole bound has passed. With `read-leases no` the clock proves no age, so each such read waits for a round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -32,9 +32,19 @@ impl Freshness {
         }
     }
 
+    /// Whether a round that began after `since_ns` has succeeded. Only the order of two readings counts, so the clock may have stopped.
+    pub(super) fn is_proven_since(&self, since_ns: u64) -> bool {
+        self.proven_ns.load(Ordering::Acquire) > since_ns
+    }
+
+    /// Records a round that has succeeded.
+    pub(super) fn prove(&self, began_ns: u64) {
+        self.proven_ns.fetch_max(began_ns, Ordering::Release);
+    }
+
     fn end(&self, began_ns: u64, proves: bool) {
         if proves {
-            self.proven_ns.fetch_max(began_ns, Ordering::Release);
+            self.prove(began_ns);
         }
         self.asking.store(false, Ordering::Release);
         self.ended.notify_waiters();
@@ -44,23 +54,29 @@ impl Freshness {
 /// Ready when memory is within the bound; false if that could not be shown within the bound.
 pub(super) async fn within(region: &Region, bound: Duration) -> bool {
     let freshness = &region.freshness;
+    let since_ns = match region.store.read_leases.are_on() {
+        true => 0,
+        false => monotonic_ns(),
+    };
+    let is_shown = || freshness.is_within(bound) && freshness.is_proven_since(since_ns);
     if !freshness.is_within(bound / 2) {
         ask(region);
     }
-    if freshness.is_within(bound) {
+    if is_shown() {
         return true;
     }
     let shown = async {
         loop {
             // It hears `notify_waiters` from now on, so an end during the check is not missed.
             let ended = freshness.ended.notified();
-            if freshness.is_within(bound) {
+            if is_shown() {
                 return;
             }
+            let proven_ns = freshness.proven_ns.load(Ordering::Acquire);
             ask(region);
             ended.await;
             // A round fails at once if there is no leader, so pause before the next one.
-            if !freshness.is_within(bound) {
+            if !freshness.is_proven_since(proven_ns) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }

@@ -65,6 +65,7 @@ use crate::store::{Store, pause};
 pub use indexing::IndexStatus;
 pub use loading::ReadLoads;
 pub use pending::ResponseFuture;
+pub(crate) use read::ReadProof;
 pub use reader::{CommandReader, OnDisk};
 pub use root::Root;
 pub use shard::MoveProgress;

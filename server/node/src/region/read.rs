@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
 use machine::{Call, Ran, framing, transaction};
 use prost::Message;
+use raftstore::clock::monotonic_ns;
 use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
 use resp::Writer;
 use smallvec::SmallVec;
@@ -33,7 +34,7 @@ const STALE_TRIES: usize = 3;
 
 /// The proof that the memory is new enough for a read.
 #[derive(Clone, Copy)]
-pub(super) enum ReadProof {
+pub(crate) enum ReadProof {
     /// The lease, if it holds.
     Lease,
     /// The caller has already ensured it.
@@ -44,17 +45,22 @@ impl Region {
     /// Runs `read` under the lease, so no other node can have acknowledged a write. `None` if the lease fails: the read is then void.
     #[inline(always)]
     pub fn under_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
-        if !self.has_lease() {
-            return None;
-        }
-        let result = read();
-        // Check again: this thread may have been suspended for any length of time.
-        self.has_lease().then_some(result)
+        self.with_proof(ReadProof::Lease, read)
     }
 
     /// Ready when the memory reflects everything that was acknowledged anywhere before this call. It takes a round of heartbeats.
     pub fn barrier(&self) -> ResponseFuture<()> {
-        ResponseFuture::of(Error::Stopped, |done| self.router.read_index(done))
+        let (freshness, began_ns) = (Arc::clone(&self.freshness), monotonic_ns());
+        ResponseFuture::of(Error::Stopped, |done| {
+            self.router.read_index(Box::new(move |result| {
+                done(result.inspect(|()| freshness.prove(began_ns)))
+            }));
+        })
+    }
+
+    /// Whether a [`Self::barrier`] that began after this reading of the monotonic clock is over.
+    pub(crate) fn has_passed_barrier_since(&self, since_ns: u64) -> bool {
+        self.freshness.is_proven_since(since_ns)
     }
 
     /// Runs `read` under the lease, or else after a barrier. It may run twice.
@@ -165,7 +171,7 @@ impl Region {
         {
             return Some(Err(error));
         }
-        if self.needs_prefetch() && (matches!(proof, ReadProof::Given) || self.has_lease()) {
+        if self.needs_prefetch() && self.is_proven(proof) {
             Box::pin(self.prefetch_request(request)).await;
         }
         let (mut loads, mut may_defer) = (ReadLoads::default(), true);
@@ -193,11 +199,21 @@ impl Region {
         }
     }
 
-    pub(super) fn with_proof<T>(&self, proof: ReadProof, read: impl FnOnce() -> T) -> Option<T> {
-        match proof {
-            ReadProof::Lease => self.under_lease(read),
-            ReadProof::Given => Some(read()),
+    /// Runs `read`. `None` if the proof fails.
+    #[inline(always)]
+    pub(crate) fn with_proof<T>(&self, proof: ReadProof, read: impl FnOnce() -> T) -> Option<T> {
+        if !self.is_proven(proof) {
+            return None;
         }
+        let result = read();
+        // Check again: this thread may have been suspended for any length of time.
+        self.is_proven(proof).then_some(result)
+    }
+
+    /// Whether the proof holds now.
+    #[inline(always)]
+    pub(crate) fn is_proven(&self, proof: ReadProof) -> bool {
+        matches!(proof, ReadProof::Given) || self.has_lease()
     }
 
     /// A reader that leaves long reads unanswered, if it `may_defer`.

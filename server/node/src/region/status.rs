@@ -48,6 +48,11 @@ impl Region {
         self.router.lease().is_valid()
     }
 
+    /// Whether it leads, has lately heard from a majority, and has begun no transfer. This is no proof for a read.
+    pub fn is_settled_leader(&self) -> bool {
+        self.router.lease().is_settled()
+    }
+
     /// Whether it has the duties of a leader, such as eviction. Unlike the lease, that outlasts a transfer that fails.
     pub fn has_leader_duties(&self) -> bool {
         self.router.lease().has_leader_duties()

@@ -96,7 +96,7 @@ impl Regions {
             reply(Err(region.refusal_when_full().into()));
         } else if region.is_low_on_disk() && properties.needs_memory {
             reply(Err(ForwardError::Full));
-        } else if may_only_read && region.has_lease() {
+        } else if may_only_read && region.has_leader_duties() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
                 match region.read_script(&batch.request, Some(&room)).await {

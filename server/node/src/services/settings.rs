@@ -19,7 +19,7 @@ use bytes::Buf;
 use machine::framing;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
-use storage::level::{MAXDISK, REDIS_8, SETTINGS};
+use storage::level::{MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SETTINGS};
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -101,8 +101,10 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
             .require(REDIS_8, "these keyspace events")
             .await?;
     }
-    if changes.iter().any(|it| it.name == "maxdisk") {
-        shared.regions.require(MAXDISK, "maxdisk").await?;
+    for (name, level) in [("maxdisk", MAXDISK), ("read-leases", READS_WITHOUT_LEASES)] {
+        if changes.iter().any(|it| it.name == name) {
+            shared.regions.require(level, name).await?;
+        }
     }
     let mut reply = shared.regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;

@@ -15,7 +15,7 @@ use base::insight::Insight;
 use base::notify::tracking::Tracking;
 use base::os::tls::Tls;
 use machine::AllCalled;
-use raftstore::LogicalTime;
+use raftstore::{LogicalTime, ReadLeases};
 use smallvec::SmallVec;
 use storage::engine::reserve::Reserve;
 use storage::ids::StoreId;
@@ -74,6 +74,8 @@ pub struct Store {
     pub pause: pause::ClientPause,
     /// Whether a leader removes expired keys on its own.
     pub active_expire: Arc<AtomicBool>,
+    /// Whether an answer may rest on a lease.
+    pub read_leases: ReadLeases,
     /// Tells the process to stop.
     pub stop: watch::Sender<StopMode>,
     /// The main thread's runtime, for work that must not delay the I/O threads or the links' thread.

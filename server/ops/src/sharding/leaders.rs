@@ -51,8 +51,9 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         }
         let leaders = all_leaders(&regions).filter(|_| !root.map().is_placed());
         let may_retry = last_transfer.elapsed() >= RETRY_PAUSE;
-        let is_settled =
-            |region: &Region| region.has_lease() || (may_retry && region.has_leader_duties());
+        let is_settled = |region: &Region| {
+            region.is_settled_leader() || (may_retry && region.has_leader_duties())
+        };
         // Another leader would need the whole copy again.
         let copies = |region: &Region| {
             shared

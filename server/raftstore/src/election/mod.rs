@@ -311,6 +311,7 @@ mod tests {
             log_retention_bytes: 0,
             limits: SharedLimits::default(),
             priority: SharedPriority::default(),
+            read_leases: Default::default(),
             executes: storage::level::NEWEST,
         }
     }

@@ -11,9 +11,13 @@
 //! `Peer::may_vote`).
 //!
 //! The lease is also suspended while followers may have executed more than the leader ([`crate::peer::commit_notices`]).
+//!
+//! A virtual machine's clocks stop while its host pauses it, so a lease can outlast an election there. With `read-leases no`, only the lease
+//! of a single voter is valid, which needs no clock.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use storage::ids::PeerId;
 
@@ -22,18 +26,55 @@ use crate::time::clock::monotonic_ns;
 /// The length of a lease, in percent of [`crate::PeerConfig::loyalty_ns`]. The rest is a margin for clock drift.
 pub(crate) const LEASE_MARGIN_PERCENT: u64 = 85;
 
+/// The directive `read-leases`: whether an answer may rest on the time that has passed. It is on at first. Clones share the value.
+#[derive(Clone, Debug, Default)]
+pub struct ReadLeases {
+    is_off: Arc<AtomicBool>,
+}
+
+impl ReadLeases {
+    /// Turns leases on or off, at once.
+    pub fn set(&self, are_on: bool) {
+        self.is_off.store(!are_on, Ordering::Release);
+    }
+
+    /// Whether leases count.
+    #[inline]
+    pub fn are_on(&self) -> bool {
+        !self.is_off.load(Ordering::Acquire)
+    }
+}
+
 /// Until when this node may answer reads of the Region on its own. Shared with every connection.
 #[derive(Debug, Default)]
 pub struct Lease {
     valid_until_ns: AtomicU64,
     /// The end of the lease, even while it is suspended.
     in_office_until_ns: AtomicU64,
+    read_leases: ReadLeases,
 }
 
 impl Lease {
+    /// A lease that has not begun.
+    pub fn new(read_leases: ReadLeases) -> Self {
+        Self {
+            read_leases,
+            ..Self::default()
+        }
+    }
+
+    /// The end of the lease for reads; 0 without one.
+    #[inline]
+    fn end_ns(&self) -> u64 {
+        match self.valid_until_ns.load(Ordering::Acquire) {
+            until if until == u64::MAX || self.read_leases.are_on() => until,
+            _ => 0,
+        }
+    }
+
     /// True while the lease holds now. A read is linearizable if this is true *after* the state was read.
     pub fn is_valid(&self) -> bool {
-        match self.valid_until_ns.load(Ordering::Acquire) {
+        match self.end_ns() {
             0 => false,
             u64::MAX => true,
             until => monotonic_ns() < until,
@@ -46,14 +87,19 @@ impl Lease {
         monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
     }
 
+    /// Whether the lease holds now, or would with [`ReadLeases`]. So no transfer has begun in this term.
+    pub fn is_settled(&self) -> bool {
+        monotonic_ns() < self.valid_until_ns.load(Ordering::Acquire)
+    }
+
     /// [`Self::is_valid`] at a given reading of the monotonic clock.
     pub fn is_valid_at(&self, now_ns: u64) -> bool {
-        now_ns < self.valid_until_ns.load(Ordering::Acquire)
+        now_ns < self.end_ns()
     }
 
     /// For how long the lease holds from now on, in nanoseconds: 0 without one, `u64::MAX` for a node that is alone.
     pub fn left_ns(&self) -> u64 {
-        match self.valid_until_ns.load(Ordering::Acquire) {
+        match self.end_ns() {
             u64::MAX => u64::MAX,
             until => until.saturating_sub(monotonic_ns()),
         }

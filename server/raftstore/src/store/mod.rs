@@ -157,7 +157,7 @@ impl StoreThread {
         let _named = region_span(config.region).entered();
         let engines = storage.engines().clone();
         storage.share_limits(self.budget.logs.share());
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(config.read_leases.clone()));
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(&machine);
         peer.share_time(Arc::clone(&self.time));

@@ -8,7 +8,7 @@ const READ_WITHIN_NS: u64 = 500_000;
 /// The most attempts to read both clocks that close together. If all fail, the wall clock seems behind, which expires no key.
 const READ_TRIES: usize = 4;
 
-/// Nanoseconds of a monotonic clock that goes on while the machine is suspended, so that a lease cannot outlive a pause.
+/// Nanoseconds of a monotonic clock that goes on while the machine is suspended. It may stop while a host pauses its virtual machine.
 pub fn monotonic_ns() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     (now.tv_sec as u64) * 1_000_000_000 + now.tv_nsec as u64

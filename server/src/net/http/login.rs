@@ -31,7 +31,7 @@ pub(super) async fn check(
         .filter(|name| !name.is_empty())
         .unwrap_or(DEFAULT_USER);
     let password = PasswordHash::of(parts.next().ok_or(LOG_IN)?);
-    if !users::are_current(shared) {
+    if !users::are_current(shared, &users::Arrival::default()) {
         // Without a leader the last known users count, as for INFO.
         users::try_confirm(shared).await;
     }

@@ -129,8 +129,9 @@ impl SentinelConnection {
 
     async fn run_request(&mut self, args: &[Vec<u8>]) {
         let (shared, mark) = (Arc::clone(&self.sentinel.shared), self.out.len());
-        let are_current =
-            self.has_own_login || users::are_current(&shared) || users::try_confirm(&shared).await;
+        let are_current = self.has_own_login
+            || users::are_current(&shared, &users::Arrival::default())
+            || users::try_confirm(&shared).await;
         self.follow_users(are_current);
         let result = commands::run(self, args).await;
         // It may have been AUTH.

@@ -86,14 +86,18 @@ impl Regions {
                 });
                 method.respond(read.await.map_err(|_| AGAIN)?)
             }
+            Call::ReadIndex(_, method) => {
+                self.check_busy().map_err(|_| AGAIN)?;
+                method.respond(region()?.confirmed_read_index().await.ok_or(AGAIN)?)
+            }
             // `net::forwarded` hands these to others.
-            Call::ReadIndex(..) | Call::Poll(..) | Call::RemoteSnapshotQuery(_) => {
+            Call::Poll(..) | Call::RemoteSnapshotQuery(_) => {
                 return Err(AGAIN);
             }
         })
     }
 
-    /// The answer to a follower that is about to read. Does not block. `None` during a long script, so that the reads get `BUSY`.
+    /// The answer to a follower that is about to read. Does not block. `None` without the lease, and during a long script.
     pub fn read_index(&self, id: RegionId) -> Option<pb::ReadIndex> {
         self.check_busy().ok()?;
         self.get(id)?.read_index()

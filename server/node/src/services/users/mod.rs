@@ -7,12 +7,15 @@
 //! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! node that is far behind in the log still serves its clients. The response also carries the pause ([`crate::store::pause`]).
 //!
+//! **With `read-leases no`** an answer counts only for the requests that had arrived before the question left.
+//!
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
 //! **Without any leader**, commands that need no leader use the last known users. An operator can always reach a node that is cut off.
 
 mod start;
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -57,7 +60,10 @@ const MAX_TRIES: usize = 64;
 /// This node's lease on its users. Times are readings of the monotonic clock.
 #[derive(Debug, Default)]
 pub struct UsersLease {
-    until_ns: AtomicU64,
+    /// When the newest question that was answered has left; 0 before the first.
+    asked_ns: AtomicU64,
+    /// Lets one question at a time serve all requests that wait.
+    asking: tokio::sync::Mutex<()>,
     /// From this time on, the next command renews the lease in the background.
     renew_ns: AtomicU64,
     /// The leader did not answer. Until this time, commands that need no leader do not wait for it again.
@@ -66,15 +72,32 @@ pub struct UsersLease {
     changing: tokio::sync::Mutex<()>,
 }
 
-/// Whether this node knows every acknowledged change.
-#[inline]
-pub fn are_current(shared: &Arc<Shared>) -> bool {
-    shared.regions.root().has_lease() || has_lease(shared)
+/// A time by which a request had arrived. The clock is read at the first use, because most requests need none.
+#[derive(Default)]
+pub struct Arrival(OnceCell<u64>);
+
+impl Arrival {
+    /// A reading of the monotonic clock.
+    pub fn ns(&self) -> u64 {
+        *self.0.get_or_init(monotonic_ns)
+    }
 }
 
-fn has_lease(shared: &Arc<Shared>) -> bool {
+/// Whether this node knows every change that was acknowledged before a request's arrival.
+#[inline]
+pub fn are_current(shared: &Arc<Shared>, arrival: &Arrival) -> bool {
+    shared.regions.root().has_lease() || has_answer(shared, arrival)
+}
+
+/// Whether the leader's last answer still counts.
+fn has_answer(shared: &Arc<Shared>, arrival: &Arrival) -> bool {
     let (lease, now_ns) = (&shared.users_lease, monotonic_ns());
-    if now_ns >= lease.until_ns.load(Ordering::Acquire) {
+    let asked_ns = lease.asked_ns.load(Ordering::Acquire);
+    let is_recent = asked_ns > 0 && now_ns < asked_ns + LEASE_NS;
+    if !shared.store.read_leases.are_on() {
+        return asked_ns > arrival.ns() && is_recent;
+    }
+    if !is_recent {
         return false;
     }
     let claim = |due_ns| (now_ns >= due_ns).then_some(u64::MAX);
@@ -101,11 +124,21 @@ pub async fn confirm(shared: &Shared) -> CommandResult {
 
 /// Makes the users current if the leader answers at once.
 pub async fn try_confirm(shared: &Shared) -> bool {
-    let given_up_until_ns = &shared.users_lease.given_up_until_ns;
-    if monotonic_ns() < given_up_until_ns.load(Ordering::Relaxed) {
+    let (lease, begun_ns) = (&shared.users_lease, monotonic_ns());
+    let given_up_until_ns = &lease.given_up_until_ns;
+    if begun_ns < given_up_until_ns.load(Ordering::Relaxed) {
         return false;
     }
-    let fetched = timeout(TIMEOUT, fetch(shared, shared.regions.root().leader())).await;
+    let shared_fetch = async {
+        let _turn = lease.asking.lock().await;
+        if lease.asked_ns.load(Ordering::Acquire) > begun_ns {
+            return Ok(());
+        }
+        // Lets the other requests that have arrived join this question.
+        tokio::task::yield_now().await;
+        fetch(shared, shared.regions.root().leader()).await
+    };
+    let fetched = timeout(TIMEOUT, shared_fetch).await;
     if fetched.is_err() {
         given_up_until_ns.store(monotonic_ns() + GIVEN_UP_NS, Ordering::Relaxed);
     }
@@ -190,9 +223,7 @@ async fn fetch_from(
     lease
         .renew_ns
         .store(begun_ns + LEASE_NS / 2, Ordering::Relaxed);
-    lease
-        .until_ns
-        .fetch_max(begun_ns + LEASE_NS, Ordering::Release);
+    lease.asked_ns.fetch_max(begun_ns, Ordering::Release);
     Ok(())
 }
 

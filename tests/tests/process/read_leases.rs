@@ -1,0 +1,117 @@
+//! With `read-leases no`, no answer rests on a lease, and all else works as before.
+
+use tests::process::{Client, Cluster, Server, until};
+
+use super::settings::{PATIENT, ok, say, shows};
+
+const NO_LEASES: [&str; 2] = ["--read-leases", "no"];
+
+fn send(client: &mut Client, command: &str) {
+    client
+        .send(format!("{command}\r\n").as_bytes())
+        .expect("sent");
+}
+
+/// A lease would let the leader answer each of these commands for a moment after its followers have stopped.
+#[test]
+fn a_leader_answers_nothing_that_no_majority_confirms() {
+    let cluster = Cluster::start(&["--election-hold-ms", "500"]);
+    shows(&cluster.nodes[0], "RAFT.CLUSTER SET read-leases no", "OK");
+    shows(&cluster.nodes[0], "SET key old", "OK");
+    let at = cluster.leader(None);
+    let leader = &cluster.nodes[at];
+    let cases = [
+        (&["PING"][..], "GET key"),
+        (&["PING"], "SET key new NX"),
+        (
+            &["PING"],
+            "EVAL \"return redis.call('GET', KEYS[1])\" 1 key",
+        ),
+        (&["READONLY"], "GET key"),
+        (&["CLIENT", "STALENESS", "2000"], "GET key"),
+    ];
+    let mut clients = cases.map(|(mode, command)| {
+        let mut client = leader.client();
+        client.text(mode);
+        until("it reads", || {
+            (client.text(&["GET", "key"]) == "old").then_some(())
+        });
+        (client, command)
+    });
+    (1..3).for_each(|nth| cluster.nodes[(at + nth) % 3].pause());
+    clients
+        .iter_mut()
+        .for_each(|(client, command)| send(client, command));
+    for (mut client, command) in clients {
+        let reply = format!("{:?}", client.reply().expect("a reply"));
+        assert!(reply.contains("DOWN"), "{command}: {reply}");
+    }
+}
+
+/// With a lease, the follower would forward this command, and its outcome would be unknown.
+#[test]
+fn a_follower_forwards_no_write_before_the_users_are_confirmed() {
+    let cluster = Cluster::start(&NO_LEASES);
+    let at = cluster.leader(None);
+    let follower = &cluster.nodes[(at + 1) % 3];
+    shows(follower, "SET key old", "OK");
+    [at, (at + 2) % 3]
+        .iter()
+        .for_each(|it| cluster.nodes[*it].pause());
+    let reply = say(follower, "SET key new");
+    assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
+}
+
+fn reads_follow_writes(cluster: &Cluster) {
+    let mut clients = Vec::from_iter(cluster.nodes.iter().map(Server::client));
+    for round in 0..27 {
+        let key = (round / 9).to_string();
+        let count = clients[round % 3].text(&["INCR", &key]);
+        let reader = &mut clients[round / 3 % 3];
+        assert_eq!(reader.text(&["GET", &key]), count);
+        // In an entry, this script would exceed its limit of work.
+        let script = "for n = 1, tonumber(ARGV[1]) do end return redis.call('GET', KEYS[1])";
+        let loops = if [0, 3, 6].contains(&round) {
+            "30000000"
+        } else {
+            "1"
+        };
+        assert_eq!(reader.text(&["EVAL", script, "1", &key, loops]), count);
+    }
+}
+
+#[test]
+fn all_nodes_read_and_try_scripts_as_reads() {
+    for sharding in ["no", "yes"] {
+        let others = [
+            "--sharding",
+            sharding,
+            "--script-max-work-ms",
+            "50",
+            "--busy-reply-threshold",
+            "60000",
+        ];
+        let cluster = Cluster::start(&[&NO_LEASES[..], &PATIENT, &others].concat());
+        if sharding == "yes" {
+            cluster
+                .nodes
+                .iter()
+                .for_each(|it| shows(it, "INFO raft", "raft_sharding:balanced"));
+        }
+        reads_follow_writes(&cluster);
+        until("a follower answers a read", || {
+            cluster.nodes.iter().find(|node| {
+                say(node, "GET 0");
+                node.client().info("stats", "follower_reads") != "0"
+            })
+        });
+        let leader = || &cluster.nodes[cluster.leader(None)];
+        assert_eq!(leader().client().info("raft", "raft_lease_left_ms"), "0");
+        ok(leader(), "RAFT.CLUSTER SET read-leases yes");
+        until("a lease", || {
+            say(leader(), "INFO raft")
+                .contains("raft_lease:valid")
+                .then_some(())
+        });
+    }
+}

@@ -1,0 +1,53 @@
+//! Virtual machines whose clocks stop while their host pauses them. Leases then allow stale reads, and `read-leases no` does not.
+
+use tests::sim::{Options, World, swarm};
+
+use super::sabotage::{NOT_LINEARIZABLE, assert_noticed_in};
+
+const SEEDS: u64 = 30;
+
+/// Longer than any election.
+const PAUSE_MS: u64 = 3_000;
+
+/// What the old leader reads when it wakes, after its successor has replaced 1 by 2. `None` if it refuses.
+fn read_after_pause(read_leases: bool) -> Option<Option<u64>> {
+    let mut world = World::new(Options {
+        read_leases,
+        pauses_stop_clocks: true,
+        ..Options::new(1)
+    });
+    let old = world.elect();
+    world.write(old, 0, 1);
+    assert_eq!(world.read(old, 0), Some(Some(1)));
+    let wakes_ms = world.true_ms() + PAUSE_MS;
+    world.pause(old, PAUSE_MS);
+    world.isolate(old);
+    world.run_until(PAUSE_MS, "a successor", |world| world.leader() != Some(old));
+    let new = world.elect();
+    world.write(new, 0, 2);
+    world.run_ms(wakes_ms + 1 - world.true_ms());
+    world.read(old, 0)
+}
+
+#[test]
+fn a_leader_that_wakes_reads_an_old_value_only_with_leases() {
+    assert_eq!(read_after_pause(true), Some(Some(1)));
+    assert_eq!(read_after_pause(false), None);
+}
+
+#[test]
+fn the_swarm_finds_a_stale_read_with_leases() {
+    assert_noticed_in(0..SEEDS, NOT_LINEARIZABLE, |seed| {
+        swarm::run_with_stopping_clocks(seed, true);
+    });
+}
+
+#[test]
+fn the_swarm_finds_no_stale_read_without_leases() {
+    let runs = (0..SEEDS).map(|seed| swarm::run_with_stopping_clocks(seed, false));
+    let acknowledged: u64 = runs.map(|summary| summary.acknowledged).sum();
+    assert!(
+        acknowledged > SEEDS * 50,
+        "only {acknowledged} operations got through"
+    );
+}
