@@ -24,7 +24,7 @@
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
-//! | 16 | reads without leases |
+//! | 16 | reads without leases; scripts that leave their slot are undone; packed elements in change sets |
 
 use std::fmt;
 
@@ -180,6 +180,12 @@ pub const SEARCH: Level = Level(15);
 
 /// From here on `read-leases` may be a setting of the cluster.
 pub const READS_WITHOUT_LEASES: Level = Level(16);
+
+/// From here on a script that leaves its slot in a sharded cluster is undone.
+pub const UNDONE_SCRIPTS: Level = Level(16);
+
+/// From here on a change set may have [`crate::proto::shard::MovedKey::packed_elements`].
+pub const PACKED_ELEMENTS: Level = Level(16);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

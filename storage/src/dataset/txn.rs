@@ -12,6 +12,7 @@ mod pause;
 mod primary;
 mod recent;
 mod reserved;
+mod savepoint;
 mod settings;
 mod shard;
 mod strings;
@@ -126,6 +127,7 @@ pub struct Txn<'a> {
     cached_part: Option<parts::CachedPart>,
     /// The upload that supplies the next string value: see [`Self::use_upload`].
     upload: Option<PendingUpload>,
+    savepoint: Option<savepoint::Savepoint>,
 }
 
 impl Drop for Txn<'_> {
@@ -165,6 +167,7 @@ impl<'a> Txn<'a> {
             focus: Vec::new(),
             cached_part: None,
             upload: None,
+            savepoint: None,
         };
         txn.set_limits(Limits::default());
         txn
@@ -174,6 +177,7 @@ impl<'a> Txn<'a> {
     pub fn select(&mut self, db: DbIndex) {
         self.db = db;
         self.physical = self.dataset.physical(db);
+        self.save_database();
     }
 
     /// Sets whether lookups count as uses of keys (CLIENT NO-TOUCH). They do at first.

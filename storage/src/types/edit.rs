@@ -1,5 +1,6 @@
 //! The context for changing a collection: it supplies limits, the hash and the time, and receives the changed records.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::hasher::KeyHasher;
@@ -23,6 +24,8 @@ pub(crate) trait Records {
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool);
     /// Prefetches records: see [`Edit::warm`].
     fn warm(&self, _hashes: &[u32]) {}
+    /// See [`Edit::overwrites`].
+    fn overwrites(&mut self, _string: &[u8], _range: Range<usize>) {}
     /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>);
     /// The element is gone.
@@ -89,6 +92,12 @@ impl<'e> Edit<'e> {
     /// Records that the flat representation or the result of [`super::Large::meta`] has changed.
     pub(crate) fn changed(&mut self) {
         self.changed = true;
+    }
+
+    /// Announces that this range of a flat string is about to be overwritten or dropped. A savepoint keeps only those bytes.
+    #[inline]
+    pub(crate) fn overwrites(&mut self, string: &[u8], range: Range<usize>) {
+        self.records.overwrites(string, range);
     }
 
     /// The collection becomes large; call [`Self::put`] for every element next.

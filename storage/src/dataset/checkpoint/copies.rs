@@ -142,7 +142,7 @@ pub(crate) fn relocate(key: &[u8], from: ElementPlace, to: ElementPlace) -> Vec<
 }
 
 /// The pending copies of one database's write set.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct PendingCopies {
     by_place: BTreeMap<ElementPlace, PendingCopy>,
     memory_bytes: usize,

@@ -25,7 +25,7 @@ use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
 
 /// The changes up to one entry, immutable. Lookups read them until the checkpoint is durable.
 pub(super) struct Frozen {
-    index: LogIndex,
+    pub(super) index: LogIndex,
     /// RaftApplyState and the system records.
     system: Vec<(Bytes, Option<Bytes>)>,
     /// By physical database.

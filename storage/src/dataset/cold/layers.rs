@@ -95,6 +95,14 @@ impl<'d> Layers<'d> {
         Self { disk, ..self }
     }
 
+    /// The layers below the write set.
+    pub(crate) fn older(self) -> Self {
+        Self {
+            newest: None,
+            ..self
+        }
+    }
+
     /// Only the disk, for records that have not changed since the last checkpoint.
     pub(crate) fn settled(self) -> Self {
         Self::only(self.disk)

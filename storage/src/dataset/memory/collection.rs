@@ -1,5 +1,6 @@
 //! One type for all large collections, and the writer that puts their elements into the write set.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::dataset::checkpoint::write_set::WriteSet;
@@ -302,6 +303,10 @@ impl Records for ElementRecords<'_> {
             self.write_set
                 .warm(hashes.iter().map(|hash| key(hash).position.hash));
         }
+    }
+
+    fn overwrites(&mut self, string: &[u8], range: Range<usize>) {
+        self.write_set.undo.note_overwrite(string, range);
     }
 
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {

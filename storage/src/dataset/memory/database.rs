@@ -11,6 +11,7 @@ use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, W
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey};
 use crate::ids::{LogIndex, SLOT_COUNT};
+use crate::types::Kind;
 use crate::types::table::Table;
 
 /// The hash table of one slot's entries.
@@ -113,6 +114,7 @@ impl Database {
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
+        save_large(&mut self.write_set, &entry, false);
         Some(entry)
     }
 
@@ -201,6 +203,7 @@ impl Database {
             .find_mut(at.hash, has(key))?;
         let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
         let old_fields = entry.next_field_expiry_ms();
+        save_large(&mut self.write_set, entry, false);
         let result = change(entry);
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
@@ -224,7 +227,9 @@ impl Database {
             .find_mut(at.hash, has(key))?;
         let old_bytes = entry.allocated_bytes();
         let old_fields = entry.next_field_expiry_ms();
+        save_large(&mut self.write_set, entry, true);
         let result = change(entry, &mut self.write_set, &mut self.dead);
+        self.write_set.undo.edited = None;
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
         self.entry_bytes = self.entry_bytes + entry.allocated_bytes() - old_bytes;
@@ -355,6 +360,23 @@ impl Database {
 #[inline]
 fn has(key: &[u8]) -> impl Fn(&Entry) -> bool {
     move |entry| entry.key() == key
+}
+
+/// Behind a savepoint, saves a value that the write set only marks, before it changes.
+#[inline]
+fn save_large(write_set: &mut WriteSet, entry: &Entry, is_edit: bool) {
+    if write_set.undo.is_on
+        && entry.bytes().len() > LARGE_BYTES
+        && let Some(bytes) = entry.shared_bytes()
+    {
+        let value = SharedValue {
+            head: head(entry, LogIndex(0)).encode(),
+            bytes,
+        };
+        write_set
+            .undo
+            .note_large(entry.key(), value, is_edit && entry.kind() == Kind::String);
+    }
 }
 
 fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {

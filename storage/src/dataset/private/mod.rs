@@ -37,7 +37,7 @@ use crate::proto::remote::HeldQuery;
 use crate::proto::remote::held_query::Of;
 use crate::proto::shard::{ChangeEvent, ChangeSet, Empty, SlotRange};
 use crate::shard::{Shard, Slots};
-use crate::{Error, Result};
+use crate::{Error, Result, level};
 
 /// Further uses of keys in one run do not count for eviction.
 const MOST_USES: usize = 16_384;
@@ -194,6 +194,7 @@ impl PrivateDataset {
     ) -> Result<Option<PrivateChanges>> {
         let (dataset, source) = (self.dataset.read(), &self.held.source);
         let mut export = Export::of_changes(self.departures, self.held.known_keys());
+        export.packs = dataset.level() >= level::PACKED_ELEMENTS;
         let exported = export.next_chunk(|| &*dataset, most_bytes, usize::MAX)?;
         let Some(exported) = exported.filter(|it| it.is_complete) else {
             return Ok(None);

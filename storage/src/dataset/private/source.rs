@@ -67,6 +67,8 @@ pub struct Missing {
     pub slots: Vec<Slot>,
     /// It needs all slots.
     pub all: bool,
+    /// It has found a key in a slot that was held after the run's time, so it needs a later time.
+    pub later_time: bool,
     /// A script has used a key outside the slot of its declared keys, held or not.
     pub has_strayed: bool,
     /// A script has reached its limit of work or time.
@@ -76,7 +78,7 @@ pub struct Missing {
 impl Missing {
     /// Whether nothing is missing.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.slots.is_empty() && !self.all
+        self.keys.is_empty() && self.slots.is_empty() && !self.all && !self.later_time
     }
 }
 
@@ -114,6 +116,7 @@ impl MissingSlots {
 pub struct HeldSource {
     pub(super) owners: Arc<Owners>,
     pub(super) held: Slots,
+    held_later: Slots,
     pub(super) missing: Arc<MissingSlots>,
     participants: Box<dyn Participants>,
     cache: Arc<PageCache>,
@@ -138,12 +141,18 @@ impl HeldSource {
         Self {
             owners,
             held,
+            held_later: Slots::default(),
             missing: Arc::new(missing),
             participants,
             cache,
             guesses: Mutex::default(),
             silent: Mutex::default(),
         }
+    }
+
+    /// Names the slots that were held after the run's time. Their keys may have been written or seen expired since.
+    pub fn with_held_later(self, held_later: Slots) -> Self {
+        Self { held_later, ..self }
     }
 
     pub(super) fn has_all(&self) -> bool {
@@ -179,6 +188,14 @@ impl HeldSource {
         if !self.held.has(slot) {
             return Ok(self.guess(slot, query));
         }
+        let page = self.read_held(slot, query)?;
+        if self.held_later.has(slot) && page.keys.iter().any(|it| it.payload.is_some()) {
+            self.missing.noted.lock().later_time = true;
+        }
+        Ok(page)
+    }
+
+    fn read_held(&self, slot: Slot, query: &HeldQuery) -> Result<Arc<HeldPage>> {
         if let Some(page) = self.cache.get(query) {
             return Ok(page);
         }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::Message;
 
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::copies::CopySnapshot;
@@ -31,6 +32,8 @@ use crate::{Error, Result};
 
 /// The bytes that a record counts in a chunk besides its own, for the work that it causes.
 const RECORD_BYTES: usize = 160;
+/// The same for a packed element. It has no allocation of its own, and takes memory mainly in the target's write set.
+const PACKED_RECORD_BYTES: usize = 24;
 /// Keys that are read under one acquisition of the shared lock, for which a write may wait.
 const KEYS_PER_LOCK: usize = 128;
 
@@ -43,6 +46,8 @@ pub struct Exported {
     pub is_complete: bool,
     bytes_left: usize,
     records_left: usize,
+    /// The elements of the last key, while they are being packed.
+    packed: Option<Vec<u8>>,
 }
 
 impl Exported {
@@ -61,20 +66,33 @@ impl Exported {
     ) {
         let (prefix, key) = engine_key.split_at(ELEMENTS_PREFIX_BYTES);
         self.count(key, record.as_ref());
-        if let Some(last) = self.keys.last_mut() {
-            last.elements.push(MovedElement {
-                key: Bytes::copy_from_slice(key),
-                record,
-                is_expiry: prefix != place.prefix(),
-                is_change,
-            });
+        let element = MovedElement {
+            key: Bytes::copy_from_slice(key),
+            record,
+            is_expiry: prefix != place.prefix(),
+            is_change,
+        };
+        if let Some(packed) = &mut self.packed {
+            packed.extend(element.encode_length_delimited_to_vec());
+        } else if let Some(last) = self.keys.last_mut() {
+            last.elements.push(element);
+        }
+    }
+
+    fn end_packing(&mut self) {
+        if let Some((packed, last)) = self.packed.take().zip(self.keys.last_mut()) {
+            last.packed_elements = packed.into_boxed_slice().into();
         }
     }
 
     fn count(&mut self, key: &[u8], value: Option<&Bytes>) {
+        let overhead = match self.packed {
+            Some(_) => PACKED_RECORD_BYTES,
+            None => RECORD_BYTES,
+        };
         self.bytes_left = self
             .bytes_left
-            .saturating_sub(RECORD_BYTES + key.len() + value.map_or(0, Bytes::len));
+            .saturating_sub(overhead + key.len() + value.map_or(0, Bytes::len));
         self.records_left = self.records_left.saturating_sub(1);
     }
 
@@ -95,6 +113,8 @@ pub struct Export {
     last_change: Vec<u8>,
     copying: Option<Copying>,
     known: KnownKeys,
+    /// Whether whole collections go as [`MovedKey::packed_elements`]. That saves memory where all must be in one chunk.
+    pub(crate) packs: bool,
 }
 
 /// What an export must know of the keys that its target has.
@@ -148,6 +168,7 @@ impl Export {
             last_change: Vec::new(),
             copying: None,
             known,
+            packs: false,
         }
     }
 
@@ -182,6 +203,7 @@ impl Export {
         };
         loop {
             self.copy_elements(&mut chunk)?;
+            chunk.end_packing();
             let dataset = lock();
             let noted = dataset
                 .database(PhysicalDb(0))
@@ -336,6 +358,7 @@ impl Export {
         };
         chunk.push(copying.head.clone());
         copying.head.goes_on = true;
+        chunk.packed = self.packs.then(Vec::new);
         for (nth, element) in copying.elements.scan(&copying.next, &end).enumerate() {
             let (engine_key, record) = element?;
             if chunk.is_full() && nth > 0 {

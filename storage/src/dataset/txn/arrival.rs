@@ -4,6 +4,8 @@
 
 use std::ops::ControlFlow;
 
+use prost::Message;
+
 use super::Txn;
 use super::transfer::{Outline, TransferDestination};
 use crate::Result;
@@ -63,16 +65,21 @@ impl Txn<'_> {
                 encoding,
                 expire_at_ms,
             };
-            let record_key = self.record_key(db, to.at, key);
-            let database = self.dataset.database_mut(db);
-            database.create_flat(to.at, key, parts, self.now_ms);
-            database.write_flat(&record_key, key, parts, self.index, false);
+            self.write_new_flat(to, parts);
             return Ok(());
         }
         let place = self.place_of_arrival(to, moved)?;
         let outline = self.put_moved_elements(place, moved)?;
         self.write_cold(to, &outline);
         Ok(())
+    }
+
+    /// Creates a key with a flat value.
+    pub(super) fn write_new_flat(&mut self, to: TransferDestination<'_>, parts: Flat<'_>) {
+        let record_key = self.record_key(to.db, to.at, to.key);
+        let database = self.dataset.database_mut(to.db);
+        database.create_flat(to.at, to.key, parts, self.now_ms);
+        database.write_flat(&record_key, to.key, parts, self.index, false);
     }
 
     /// Writes the element records of a large collection. Returns the rest of it.
@@ -84,6 +91,12 @@ impl Txn<'_> {
         let (kind, encoding) = type_of(moved)?;
         for element in &moved.elements {
             self.put_element(place, kind, element)?;
+        }
+        let mut packed = moved.packed_elements.clone();
+        while !packed.is_empty() {
+            let element = MovedElement::decode_length_delimited(&mut packed)
+                .map_err(|_| malformed("a truncated element"))?;
+            self.put_element(place, kind, &element)?;
         }
         Ok(Outline {
             kind,
@@ -126,27 +139,42 @@ impl Txn<'_> {
         let engine_key = [&prefix[..], &element.key].concat();
         let key = RecordKey::of_element(&engine_key)
             .ok_or_else(|| malformed("an element without a hash"))?;
+        self.put_element_record(
+            place,
+            kind,
+            &key,
+            element.record.as_deref(),
+            element.is_change,
+        )
+    }
+
+    /// Writes or deletes the record of an element. Unless it `is_change`, the element has no record yet.
+    pub(super) fn put_element_record(
+        &mut self,
+        place: ElementPlace,
+        kind: Kind,
+        key: &RecordKey<'_>,
+        record: Option<&[u8]>,
+        is_change: bool,
+    ) -> Result<()> {
         let has_score = kind == Kind::ZSet;
-        let old = match has_score && element.is_change {
+        let old = match has_score && is_change {
             true => self
                 .dataset
                 .layers(place.db)
                 .of_collection(place)
-                .get(&key)?,
+                .get(key)?,
             false => None,
         };
         let write_set = &mut self.dataset.database_mut(place.db).write_set;
-        match (
-            element.record.as_deref(),
-            old.as_deref().map(split_score).transpose()?,
-        ) {
-            (Some(record), _) if !has_score => write_set.put(&key, &[record], false),
-            (None, _) if !has_score => write_set.delete(&key),
+        match (record, old.as_deref().map(split_score).transpose()?) {
+            (Some(record), _) if !has_score => write_set.put(key, &[record], false),
+            (None, _) if !has_score => write_set.delete(key),
             (Some(record), old) => {
                 let (head, score) = split_score(record)?;
-                write_set.put_score(&key, head, score, old.map(|(_, score)| score));
+                write_set.put_score(key, head, score, old.map(|(_, score)| score));
             }
-            (None, Some((head, score))) => write_set.delete_score(&key, head.len(), score),
+            (None, Some((head, score))) => write_set.delete_score(key, head.len(), score),
             (None, None) => {}
         }
         Ok(())
@@ -182,7 +210,7 @@ impl Txn<'_> {
         Ok(!keys.is_empty())
     }
 
-    fn erase_unseen(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<()> {
+    pub(super) fn erase_unseen(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<()> {
         if self.dataset.database(db).find(at, key).is_some() {
             self.erase(db, at, key);
         } else if let Some(stored) = self.unseen_record(db, at, key)? {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::Txn;
 use crate::Result;
+use crate::dataset::checkpoint::write_set::LARGE_BYTES;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, Stored};
 
@@ -41,6 +42,13 @@ impl Txn<'_> {
     ) -> Result<()> {
         let before = self.dataset.database(db).entry_bytes();
         self.dataset.admit(db, at, key, stored)?;
+        if self.has_savepoint() && stored.payload.len() > LARGE_BYTES {
+            self.dataset
+                .database_mut(db)
+                .write_set
+                .undo
+                .note_loaded(key);
+        }
         if self.dataset.process_limit_bytes() > 0 {
             self.loaded.keys.push((db, at.slot, at.hash));
             self.loaded.bytes += (self.dataset.database(db).entry_bytes() - before) as u64;

@@ -41,7 +41,7 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    fn of_record(stored: &Stored, db: PhysicalDb, slot: u16) -> Result<Self> {
+    pub(super) fn of_record(stored: &Stored, db: PhysicalDb, slot: u16) -> Result<Self> {
         let (place, meta) = stored.elements(db, slot)?;
         Ok(Self {
             kind: stored.kind,

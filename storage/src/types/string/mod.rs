@@ -56,6 +56,7 @@ impl StringValue {
         self.grow(end, edit);
         match self {
             Self::Flat(own) => {
+                edit.overwrites(own, at..end);
                 if let Some(room) = own.get_mut(at..end) {
                     room.copy_from_slice(bytes);
                 }
@@ -88,6 +89,7 @@ impl StringValue {
                 }
                 return;
             }
+            edit.overwrites(own, 0..own.len());
             edit.begin();
             *self = Self::Chunks(Box::new(ChunkedString::of(own, edit)));
         }
@@ -98,6 +100,9 @@ impl StringValue {
 
     /// Becomes another string.
     pub fn replace(&mut self, bytes: &[u8], edit: &mut Edit<'_>) {
+        if let Self::Flat(own) = self {
+            edit.overwrites(own, 0..own.len());
+        }
         if bytes.len() > edit.limits().string_max_flat_bytes {
             edit.begin();
             *self = Self::Chunks(Box::new(ChunkedString::of(bytes, edit)));

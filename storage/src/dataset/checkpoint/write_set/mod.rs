@@ -17,6 +17,7 @@ mod index;
 mod indexed;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -33,6 +34,7 @@ pub(crate) use self::followed::Followed;
 pub(crate) use self::frozen::{FrozenSet, rank_records};
 use self::index::{BUCKET_BYTES, Index};
 pub use self::indexed::{Indexes, SearchIndex};
+pub(crate) use self::undo::{Former, UndoLog};
 use super::copies::PendingCopies;
 use crate::dataset::format::record::order::ScoreChange;
 use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
@@ -248,6 +250,7 @@ pub(crate) struct WriteSet {
     /// The most bytes that the order records of sorted sets will take on disk.
     ranks_bytes: usize,
     pub(crate) copies: PendingCopies,
+    pub(crate) undo: UndoLog,
 }
 
 impl WriteSet {
@@ -514,6 +517,9 @@ impl WriteSet {
 
     #[inline]
     fn note_change(&mut self, key: &RecordKey<'_>) {
+        if self.undo.is_on {
+            self.undo.note(key, &self.records);
+        }
         for followed in &mut self.followed {
             followed.note(key);
         }
