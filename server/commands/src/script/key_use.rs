@@ -1,10 +1,9 @@
 //! Decides from its text whether a script uses only the keys that it declares.
 //!
-//! A script in an entry cannot be undone, and may use another key once in a thousand runs. So in a sharded cluster it gets an entry of its
-//! own only if each of its calls has a literal command, and takes its keys from `KEYS`. In doubt the answer is no, which costs only time.
+//! A script that leaves its slot in an entry is undone and runs again, which wastes that entry. So without a hash tag it gets an entry of
+//! its own only if each of its calls has a literal command, and takes its keys from `KEYS`. In doubt the answer is no.
 //!
-//! The check knows no scopes: a name counts as a key only if every assignment to that name gives it a key. A script that deceives the
-//! check gets the error for a key outside its slot.
+//! The check knows no scopes: a name counts as a key only if every assignment to that name gives it a key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,32 +74,49 @@ impl<'s> Script<'s> {
 
     /// Finds the names that are the table of keys wherever they appear: `KEYS`, or the first parameter of a library's callbacks.
     fn find_key_tables(&mut self, is_library: bool) {
-        let is_call = |at: usize| {
-            self.from(at + 1).starts_with(&[Sign(b"(")])
-                && !self.tokens[..at].ends_with(&[Name(b"function")])
-        };
-        let called: BTreeSet<_> = self
-            .variables()
-            .filter(|(at, _)| is_call(*at))
-            .map(|(_, name)| name)
-            .collect();
+        // A name of the script may hide a function of Lua. A function that is not only registered may get any table.
+        let (mut assigned, mut used) = (BTreeSet::new(), BTreeSet::new());
+        for (at, name) in self.variables() {
+            match self.assigned_at(at) {
+                Some(_) if self.from(at + 1).starts_with(&[Sign(b"="), Name(name)]) => {}
+                Some(_) => drop(assigned.insert(name)),
+                None if is_before_callback(&self.tokens[..at]) => {}
+                None => drop(used.insert(name)),
+            }
+        }
         let (mut candidates, mut spoiled) = (Vec::new(), BTreeSet::new());
         candidates.extend((!is_library).then_some(&b"KEYS"[..]));
         for (at, name) in self.variables() {
             match (&self.tokens[..at], self.from(at + 1)) {
-                ([.., Name(b"function"), Sign(b"(")], _) if is_library => candidates.push(name),
-                ([.., Name(b"function"), Name(of), Sign(b"(")], _)
-                    if is_library && !called.contains(of) =>
+                ([before @ .., Name(b"function"), Sign(b"(")], _)
+                    if is_library && is_before_callback(before) =>
                 {
                     candidates.push(name)
                 }
                 (
-                    [.., Sign(b"#") | Name(b"return")]
-                    | [.., Name(b"ipairs" | b"pairs" | b"unpack"), Sign(b"(")],
+                    [.., Name(b"function"), Name(of), Sign(b"(")]
+                    | [
+                        ..,
+                        Name(b"local"),
+                        Name(of),
+                        Sign(b"="),
+                        Name(b"function"),
+                        Sign(b"("),
+                    ],
                     _,
-                ) => {}
-                (_, index @ [Sign(b"["), ..])
-                    if behind_brackets(index).first() != Some(&Sign(b"=")) => {}
+                ) if is_library && !used.contains(of) => candidates.push(name),
+                ([.., Sign(b"#")], _) | ([.., Name(b"return")], []) => {}
+                (
+                    [
+                        ..,
+                        Name(b"in"),
+                        Name(of @ (b"ipairs" | b"pairs")),
+                        Sign(b"("),
+                    ]
+                    | [.., Name(of @ b"unpack"), Sign(b"(")],
+                    _,
+                ) if !assigned.contains(of) => {}
+                (_, index @ [Sign(b"["), ..]) if !is_assigned(index) => {}
                 _ => drop(spoiled.insert(name)),
             }
         }
@@ -137,7 +153,9 @@ impl<'s> Script<'s> {
         }
         match (before, behind) {
             ([.., Name(b"function")], _) => Some(Value::Other),
-            ([.., Sign(b"(")], [Sign(b")"), ..]) if is_definition(before) => Some(Value::Other),
+            ([.., Sign(b"(")], [Sign(b")" | b","), ..]) if is_definition(before) => {
+                Some(Value::Other)
+            }
             (
                 [.., Name(b"for")],
                 [
@@ -149,7 +167,7 @@ impl<'s> Script<'s> {
                     ..,
                 ],
             ) if nth == 1 && self.value(&[*table]) == Value::Keys => Some(Value::Key),
-            ([.., Name(b"for") | Sign(b"," | b"{")], [Name(b"in") | Sign(b"="), ..]) => {
+            ([.., Name(b"for") | Sign(b"," | b"{" | b".")], [Name(b"in") | Sign(b"="), ..]) => {
                 Some(Value::Other)
             }
             (_, [Sign(b"="), values @ ..]) => Some(
@@ -157,6 +175,9 @@ impl<'s> Script<'s> {
                     .nth(nth)
                     .map_or(Value::Other, |it| self.value(it)),
             ),
+            _ if self.from(at + 1).starts_with(&[Sign(b",")]) && is_assigned(behind) => {
+                Some(Value::Other)
+            }
             _ => None,
         }
     }
@@ -227,7 +248,12 @@ impl<'s> Script<'s> {
             Lookup::Unknown => return words.first().is_some_and(|name| *name != b"?"),
         };
         let (keys, traits) = (command.spec.keys, &command.traits);
-        let is_all_keys = |argument: &[Token<'_>]| matches!(argument, [Name(b"unpack"), Sign(b"("), table, Sign(b")" | b","), ..] if self.value(&[*table]) == Value::Keys);
+        let is_all_keys = |argument: &[Token<'_>]| match argument {
+            [Name(b"unpack"), Sign(b"("), table, Sign(b")" | b","), ..] => {
+                self.value(&[*table]) == Value::Keys && behind_brackets(&argument[1..]).is_empty()
+            }
+            _ => false,
+        };
         let is_key =
             |argument: &[Token<'_>]| self.value(argument) == Value::Key || is_all_keys(argument);
         let positions: Vec<_> = keys.positions(&words).collect();
@@ -266,6 +292,36 @@ fn is_definition(tokens: &[Token<'_>]) -> bool {
     let is_of_name = |token: &&Token<'_>| matches!(token, Name(_) | Sign(b"." | b":"));
     let mut head = tokens.iter().rev().skip(1).take_while(is_of_name);
     head.any(|token| *token == Name(b"function"))
+}
+
+/// Whether these tokens, which follow a name, are the rest of the left side of an assignment.
+fn is_assigned(mut behind: &[Token<'_>]) -> bool {
+    loop {
+        behind = match behind {
+            [Sign(b"," | b"." | b":"), Name(_), rest @ ..] | [Sign(b","), rest @ ..] => rest,
+            [Sign(b"[" | b"("), ..] => behind_brackets(behind),
+            _ => return behind.starts_with(&[Sign(b"=")]),
+        }
+    }
+}
+
+/// Whether the expression behind these tokens is the callback of `redis.register_function`.
+fn is_before_callback(tokens: &[Token<'_>]) -> bool {
+    const REGISTER: Token<'_> = Name(b"register_function");
+    let [fields @ .., Name(b"callback"), Sign(b"=")] = tokens else {
+        return matches!(tokens, [.., REGISTER, Sign(b"("), _, Sign(b",")]);
+    };
+    let (fields, mut depth) = (
+        &fields[fields.len().saturating_sub(MOST_EXPRESSION_TOKENS)..],
+        0,
+    );
+    let open = fields.iter().rposition(|token| {
+        depth += nesting(token);
+        depth > 0
+    });
+    matches!(fields, [.., Sign(b"{" | b",")])
+        && open
+            .is_some_and(|at| matches!(fields[..at], [.., REGISTER] | [.., REGISTER, Sign(b"(")]))
 }
 
 /// The tokens behind the bracket that closes the first one. Empty if it is not closed.
@@ -384,6 +440,9 @@ mod tests {
         assert!(keeps(
             "redis.register_function('f', function(k) return redis.call('get', k[1]) end)"
         ));
+        assert!(keeps(&format!(
+            "{function} redis.register_function{{function_name = 'f', flags = {{}}, callback = f}}"
+        )));
         assert!(!keeps(&format!(
             "{function} redis.register_function('g', function() return f({{'a'}}) end)"
         )));
