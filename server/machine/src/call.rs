@@ -1,6 +1,6 @@
 //! Runs a data command: on a view under the shared lock, or in the transaction of a log entry.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -77,6 +77,8 @@ pub struct ApplyContext<'r> {
     pub is_of_primary: bool,
     /// Collects the writes for Redis replicas, if there are any.
     pub effects: Option<&'r RefCell<Effects>>,
+    /// A script sets this error to have its atomic unit undone. It may do so only behind a savepoint.
+    pub abort: &'r Cell<Option<&'static str>>,
 }
 
 /// The options of reads under the shared lock, and the work that they leave until the lock is released.

@@ -1,6 +1,6 @@
 //! The start and the end of an entry's execution. [`Execution`] has its requests.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use base::acl::databases::DbCount;
 use bytes::{Bytes, BytesMut};
@@ -124,6 +124,7 @@ impl Machine {
                 has_other_members: header.has_other_members,
                 is_of_primary: false,
                 effects: effects.as_ref(),
+                abort: &Cell::new(None),
             },
             txn,
             replies: BytesMut::with_capacity(REPLIES_BYTES),
@@ -132,6 +133,7 @@ impl Machine {
             pause: None,
             elsewhere: None,
             has_stopped: false,
+            undoable_from: None,
             executed: 0,
             answers: EntryResponses {
                 waiting: Vec::with_capacity(

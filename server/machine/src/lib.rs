@@ -82,6 +82,7 @@ pub use script::called::{AllCalled, CommandFigures, error_code};
 pub use script::caller::Caller;
 pub use script::long_run::{LongRead, LongRun, RunningScript};
 pub use script::runnable::{declares_no_writes, shuns_cluster, source_of};
+pub use script::undo::is_undone;
 pub use script::{LongReadPolicy, most_fuel};
 pub use waits::Waits;
 
@@ -449,6 +450,8 @@ struct Execution<'d, 'a> {
     elsewhere: Option<Box<Elsewhere>>,
     /// The rest of the present request is left to a later entry.
     has_stopped: bool,
+    /// Where the reply of the present script or transaction begins, if that can be undone.
+    undoable_from: Option<usize>,
     /// Commands executed since responses last left.
     executed: usize,
     answers: EntryResponses<'a>,
@@ -679,6 +682,12 @@ impl Execution<'_, '_> {
             let detail = format!("{} at level {}", spec.name, self.txn.level());
             return Err(storage::Error::corrupt("Raft entry", detail));
         }
+        let is_undoable = call.runs_script()
+            && request.transaction.is_none()
+            && script::undo::applies_to(self.txn.dataset());
+        if is_undoable {
+            self.begin_undoable();
+        }
         let held_bytes = self.replies.len();
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
         let keeper = self.around.invalidations.keeper_of(request);
@@ -693,7 +702,11 @@ impl Execution<'_, '_> {
                 .kept_by(&keeper),
             ..self.around
         };
-        call.apply_bounded((request, held_bytes), &mut self.txn, &around, &mut out)
+        call.apply_bounded((request, held_bytes), &mut self.txn, &around, &mut out)?;
+        if is_undoable {
+            self.end_undoable()?;
+        }
+        Ok(())
     }
 }
 

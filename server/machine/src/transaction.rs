@@ -70,8 +70,13 @@ impl Execution<'_, '_> {
             Writer::new(&mut self.replies, protocol(request.protocol)).null_array();
             return Ok(());
         }
+        let is_undoable = script::undo::applies_to(self.txn.dataset())
+            && Call::any(request, |call| call.runs_script());
         let head = |execution: &mut Self, commands| {
             if !execution.leaves_out(request) {
+                if is_undoable {
+                    execution.begin_undoable();
+                }
                 Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
             }
         };
@@ -94,6 +99,7 @@ impl Execution<'_, '_> {
                 .flatten()
                 .map(|call| call.command.handler)
             {
+                _ if execution.around.abort.get().is_some() => {}
                 Some(DataHandler::Program(program)) => {
                     let mut out = Writer::new(&mut execution.replies, protocol(request.protocol));
                     script::write_killed(program, &mut out);
@@ -103,7 +109,10 @@ impl Execution<'_, '_> {
             execution.standby.note(args);
             executed.set(executed.get() + 1);
             match transaction.next.binary_search(&executed.get()) {
-                Ok(_) => execution.serve_blocked(request),
+                Ok(_) => {
+                    execution.end_undoable()?;
+                    execution.serve_blocked(request)
+                }
                 Err(_) => Ok(()),
             }
         })?;
@@ -111,6 +120,7 @@ impl Execution<'_, '_> {
         if !self.has_stopped {
             self.publish(left.get());
         }
+        self.end_undoable()?;
         self.serve_blocked(request)
     }
 

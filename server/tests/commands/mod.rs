@@ -19,3 +19,4 @@ mod redis;
 mod replica;
 mod script_work;
 mod show;
+mod undo;

@@ -313,3 +313,20 @@ fn a_change_set_has_the_effect_of_its_commands() {
         assert!(changed.contains(kind), "no {kind} among {changed:?}");
     }
 }
+
+#[test]
+fn a_run_keeps_its_time_only_while_the_keys_of_later_holds_are_absent() {
+    let (mut region, all) = (Replica::new(FIRST_REGION), Slots::of(&[SlotRange::ALL]));
+    let incr = |key: &str| request(0, &vec![b"INCR".into(), key.into()]);
+    let first = entry(1_700_000_000_000, vec![incr("old")]);
+    region.append(&first);
+    let participants = Box::new(OneRegion(Arc::clone(region.machine.dataset())));
+    let source = HeldSource::new(Arc::default(), all.clone(), participants, Arc::default())
+        .with_held_later(all);
+    let mut run = region
+        .machine
+        .private_run(source, first.header.unwrap())
+        .unwrap();
+    let counts = |key| run.execute(&incr(key)).unwrap().missing.is_empty();
+    assert_eq!(["new", "old"].map(counts), [true, false]);
+}

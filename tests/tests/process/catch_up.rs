@@ -11,7 +11,7 @@ use super::status_page::{add_watcher, until_headline};
 const RATE: &str = "snapshot-max-bytes-per-second";
 
 /// The whole answer.
-fn http(port: u16, method: &str, path: &str) -> String {
+pub(super) fn http(port: u16, method: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     let timeout = Some(Duration::from_secs(60));
     stream.set_read_timeout(timeout).expect("a time limit");
@@ -33,7 +33,7 @@ fn until_said(node: &Server, command: &[&str], text: &str) {
 }
 
 /// Starts a node again with a `metrics-port`, and returns that.
-fn restart_with_http(node: &mut Server) -> u16 {
+pub(super) fn restart_with_http(node: &mut Server) -> u16 {
     let port = free_port();
     node.kill();
     node.add_options(&["--metrics-port", &port.to_string()]);

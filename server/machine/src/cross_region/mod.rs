@@ -5,8 +5,10 @@ pub(crate) mod run;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use commands::script;
+use parking_lot::Mutex;
 use prost::Message;
 use storage::dataset::Dataset;
 use storage::ids::Term;
@@ -15,7 +17,7 @@ use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
     Commit, CommitStep, RaftCmdResponse, Request, RequestHeader, StepResult,
 };
-use storage::shard::commit::CommitState;
+use storage::shard::commit::{CommitState, HeldSlots};
 use tokio::sync::watch;
 
 use crate::{Execution, Machine};
@@ -23,6 +25,8 @@ use crate::{Execution, Machine};
 /// A copy of [`Dataset::commits`]. It is updated before responses leave.
 pub(crate) struct PublishedCommits {
     is_held: AtomicBool,
+    /// When this replica got its newest hold.
+    held_since: Mutex<Instant>,
     state: watch::Sender<Arc<CommitState>>,
 }
 
@@ -30,6 +34,7 @@ impl PublishedCommits {
     pub(crate) fn of(dataset: &Dataset) -> Self {
         Self {
             is_held: dataset.commits().held().is_some().into(),
+            held_since: Mutex::new(Instant::now()),
             state: watch::Sender::new(Arc::clone(dataset.commits())),
         }
     }
@@ -39,6 +44,13 @@ impl Machine {
     /// The Region's part in cross-Region transactions. Does not take the Region's lock.
     pub fn commits(&self) -> Arc<CommitState> {
         Arc::clone(&self.commits.state.borrow())
+    }
+
+    /// The present hold, if this replica has had it for longer than `least`, and that time.
+    pub fn long_hold(&self, least: Duration) -> Option<(Arc<HeldSlots>, Duration)> {
+        let held = Arc::clone(self.commits().held()?);
+        let time = self.commits.held_since.lock().elapsed();
+        (time > least).then_some((held, time))
     }
 
     /// Notifies of each change of [`Self::commits`]. Borrow from the receiver only briefly: a borrow blocks the next entry.
@@ -75,6 +87,9 @@ impl Machine {
     pub(crate) fn note_commits(&self, dataset: &Dataset) {
         let state = dataset.commits();
         self.commits.state.send_if_modified(|known| {
+            if known.held().map(|it| it.part) != state.held().map(|it| it.part) {
+                *self.commits.held_since.lock() = Instant::now();
+            }
             !Arc::ptr_eq(&std::mem::replace(known, Arc::clone(state)), state)
         });
         self.commits

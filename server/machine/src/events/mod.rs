@@ -28,6 +28,8 @@ use crate::events::history::{EventHistory, HistoryRecord, RetentionOptions};
 /// The most events that wait for delivery. Beyond it, a [`RegionEvent::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
 
+const TOO_FAST: &str = "they came faster than this node could deliver them";
+
 /// The memory of a waiting event with a short key.
 const EVENT_BYTES: usize = 128;
 
@@ -101,6 +103,8 @@ pub struct EventQueue {
     /// Each entry up to this one wakes [`Self::arrived`].
     awaited: AtomicU64,
     waiting: Mutex<Vec<(MessageOrigin, RegionEvent)>>,
+    /// The events of a script or transaction that may still be undone.
+    held_back: Mutex<Option<Vec<RegionEvent>>>,
     /// A lower limit than [`MOST_WAITING`].
     most_waiting: Option<usize>,
     arrived: Notify,
@@ -382,7 +386,35 @@ impl EventQueue {
         }
     }
 
+    /// Keeps the next events and messages of the present entry from subscribers.
+    pub(crate) fn hold_back(&self) {
+        *self.held_back.lock() = Some(Vec::new());
+    }
+
+    /// Queues the events and messages since [`Self::hold_back`] if they `count`, and drops them otherwise.
+    pub(crate) fn end_holding_back(&self, count: bool) {
+        let mut held = self.held_back.lock().take().unwrap_or_default();
+        // These markers are for the whole entry.
+        held.retain(|it| count || matches!(it, RegionEvent::Behind(_) | RegionEvent::Moved { .. }));
+        if !held.is_empty() {
+            self.add(self.present_entry(), held);
+        }
+    }
+
     fn add(&self, origin: MessageOrigin, events: impl IntoIterator<Item = RegionEvent>) {
+        if let (MessageOrigin::InEntry(..), Some(held)) = (origin, &mut *self.held_back.lock()) {
+            let most = self.most_waiting.unwrap_or(MOST_WAITING);
+            for event in events {
+                if held.len() == most {
+                    held.push(RegionEvent::Gap(TOO_FAST));
+                }
+                // Messages have reserved their memory.
+                if held.len() < most || !matches!(event, RegionEvent::Event(..)) {
+                    held.push(event);
+                }
+            }
+            return;
+        }
         match (&self.history, origin) {
             (Some(history), MessageOrigin::InEntry(..)) => {
                 history.add(events.into_iter().map(HistoryRecord::Event))
@@ -394,7 +426,7 @@ impl EventQueue {
     fn add_here(&self, origin: MessageOrigin, events: impl IntoIterator<Item = RegionEvent>) {
         let mut waiting = self.waiting.lock();
         if waiting.len() >= self.most_waiting.unwrap_or(MOST_WAITING) {
-            let gap = RegionEvent::Gap("they came faster than this node could deliver them");
+            let gap = RegionEvent::Gap(TOO_FAST);
             *waiting = vec![(MessageOrigin::Now, gap)];
         }
         waiting.extend(events.into_iter().map(|event| (origin, event)));

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use commands::error::{CommandError, CommandResult};
 use commands::sort;
 use commands::spread::{Cover, Join, Spread};
 use storage::dataset::{Dataset, MissingSlots, has_hash_tag, slot_of};
@@ -133,32 +132,35 @@ impl KeyScope {
         let across = dataset.missing_slots();
         (across.is_some() || dataset.shard().is_sharded()).then(|| Self {
             slot: declared.first().map(|key| slot_of(key)),
-            // With one hash tag, a script has the same limit as in an entry, whatever its neighbours in a pipeline are.
-            across: across
-                .filter(|_| !have_one_hash_tag(declared.iter().copied()))
-                .cloned(),
+            across: across.cloned(),
         })
     }
 
-    pub(crate) fn check(&self, call: Call<'_>) -> CommandResult {
+    pub(crate) fn check(&self, call: Call<'_>) -> Result<(), OutOfScope> {
         let reach = Reach::of(call);
         let text = match reach.atomic() {
-            Reach::Refused(text) => return Err(CommandError::reply(text)),
+            Reach::Refused(text) => return Err(OutOfScope::Refused(text)),
             Reach::Across(text) => text,
             Reach::Slot(slot) if self.slot != Some(slot) => UNDECLARED,
             _ => return Ok(()),
         };
-        let missing = self
-            .across
-            .as_ref()
-            .ok_or_else(|| CommandError::reply(text))?;
+        let missing = self.across.as_ref().ok_or(OutOfScope::Strays(text))?;
         missing.note_straying();
         // No client sees this error: the run is thrown away.
         match matches!(reach, Reach::Everywhere(_)) && !missing.needs_all() {
-            true => Err(CommandError::reply(text)),
+            true => Err(OutOfScope::Refused(text)),
             false => Ok(()),
         }
     }
+}
+
+/// Why a script may not call a command here, with the error.
+#[derive(Clone, Copy)]
+pub(crate) enum OutOfScope {
+    /// It could at the coordinator.
+    Strays(&'static str),
+    /// No other place would help.
+    Refused(&'static str),
 }
 
 /// Whether there are keys, and all have a hash tag of the same slot.

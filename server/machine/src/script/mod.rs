@@ -6,12 +6,14 @@
 //!
 //! In an entry, a script ends when it has used up its fuel (`script-max-work-ms`), at the same point on all replicas. Its commands use fuel
 //! too ([`commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
+//! Only the limits of a sharded cluster [undo] a script.
 
 pub(crate) mod called;
 pub(crate) mod caller;
 pub(crate) mod long_run;
 pub(crate) mod meter;
 pub(crate) mod runnable;
+pub(crate) mod undo;
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +41,7 @@ use storage::skew::ClockSkew;
 
 use crate::call::{ApplyContext, Call, Ran, ReadEffects, answer};
 use crate::events::RegionEvent;
-use crate::request::reach::KeyScope;
+use crate::request::reach::{KeyScope, OutOfScope};
 use crate::request::unix_time;
 use crate::script::called::{Called, write_log};
 use crate::script::caller::Caller;
@@ -160,6 +162,8 @@ struct RunContext {
     rights: Rights,
     /// The keys that it may use, in a sharded cluster.
     fence: Option<KeyScope>,
+    /// Set if the fence has refused its last command.
+    out_of_scope: Option<OutOfScope>,
     caller: Caller,
     db: DbIndex,
     databases: DbCount,
@@ -190,6 +194,7 @@ impl RunContext {
     ) -> storage::Result<Ran> {
         let started = Instant::now();
         let mut out = Writer::new(reply, protocol);
+        self.out_of_scope = None;
         let asked = self.ask(args);
         if self.level >= SCRIPT_WORK && !matches!(asked, Ok(ScriptCall::Data(_))) {
             let publishes = matches!(asked, Ok(ScriptCall::Own(ConnectionCommands::Publish(_))));
@@ -263,9 +268,10 @@ impl RunContext {
             ));
         }
         self.permit(args)?;
-        self.fence
-            .as_ref()
-            .map_or(Ok(()), |fence| fence.check(call))?;
+        self.out_of_scope = self.fence.as_ref().and_then(|it| it.check(call).err());
+        if let Some(OutOfScope::Strays(text) | OutOfScope::Refused(text)) = self.out_of_scope {
+            return Err(CommandError::reply(text));
+        }
         if self.rights.reads_only && spec.flags.has(Flags::WRITE) {
             return Err(CommandError::reply(WRITES));
         }
@@ -274,6 +280,11 @@ impl RunContext {
         }
         self.check_room(spec.flags)?;
         Ok(ScriptCall::Data(call))
+    }
+
+    /// Whether its last command needs another slot, on all replicas alike.
+    fn has_strayed(&self) -> bool {
+        matches!(self.out_of_scope, Some(OutOfScope::Strays(_))) && !self.has_diverged
     }
 
     fn permit(&mut self, args: &[&[u8]]) -> CommandResult {
@@ -425,6 +436,11 @@ impl Host for ReadOnlyRun<'_, '_> {
             Ok((ran, fuel))
         });
         match outcome {
+            // Its entry sends it on to the coordinator.
+            Ok(_) if self.running.has_strayed() && undo::applies_to(self.view.dataset()) => {
+                self.stopped = Some(Ok(Ran::MustWrite));
+                Err(Stop)
+            }
             Ok(Ran::Answered) => Ok(()),
             other => {
                 self.stopped = Some(other);
@@ -500,6 +516,7 @@ pub(crate) fn read(
         running: RunContext {
             rights,
             fence: KeyScope::around(given.keys, view.dataset()),
+            out_of_scope: None,
             caller: effects.caller.clone(),
             db: view.db(),
             databases: effects.databases,
@@ -613,6 +630,11 @@ impl Host for Applying<'_, '_> {
             Ok((Ran::Answered, self.meter.apply(call, txn, &around, out)?))
         });
         self.running.has_diverged = self.common_seed.is_some();
+        if self.running.has_strayed() && self.txn.has_savepoint() {
+            // An error could be caught.
+            self.around.abort.set(Some(undo::UNDONE));
+            return Err(Stop);
+        }
         outcome.map(|_| ()).map_err(|error| {
             self.failed = Some(error);
             Stop
@@ -695,6 +717,7 @@ pub(crate) fn apply(
         running: RunContext {
             rights: Rights::of(program, &found)?,
             fence: KeyScope::around(given.keys, txn.dataset()),
+            out_of_scope: None,
             caller: Caller::new(
                 around.users,
                 &around.applied_users.load().of_request(around.user),
@@ -725,11 +748,25 @@ pub(crate) fn apply(
     let start = out.mark();
     let outcome = found.run(&run, &mut host, out);
     let failed = host.failed.take();
+    let runs_again = around.abort.get().is_some();
+    if host.txn.has_savepoint() {
+        if let (Some(OutOfScope::Refused(text)), Ending::Failed { .. }) =
+            (host.running.out_of_scope, outcome.ending)
+            && host.running.has_written
+            && !host.running.has_diverged
+        {
+            around.abort.set(Some(text));
+        } else if undo::is_undone(out.since(start)) {
+            // The script's own error must not pass for that reply, or its writes would be repeated.
+            out.truncate(start);
+            out.error(&format!("{}.", undo::UNDONE));
+        }
+    }
     around
         .events
         .publish(host.running.published.take().unwrap_or_default());
     // Count the calls only once, on the node that builds the reply.
-    if around.makes_replies {
+    if around.makes_replies && !runs_again {
         let mut called = std::mem::take(&mut host.running.called);
         called.end(outcome.ending, out.since(start));
         around.called.add(called, &around.users.log);
@@ -744,6 +781,7 @@ pub(crate) fn apply(
     txn.select(db);
     match (outcome.ending, failed) {
         (_, Some(error)) => Err(CommandError::Storage(error)),
+        _ if runs_again => Ok(()),
         (Ending::UsedUp | Ending::Stopped, None) => {
             if let Some(missing) = txn.dataset().missing_slots() {
                 missing.note_used_up();

@@ -12,6 +12,7 @@ use machine::{Call, Reach};
 use parking_lot::Mutex;
 use storage::dataset::slot_of;
 
+use storage::level::UNDONE_SCRIPTS;
 use storage::proto::insight::affected::Effect;
 use storage::proto::insight::{Affected, Survey};
 
@@ -163,7 +164,11 @@ impl Observer for SurveyRecorder {
             CommandOrigin::Client(address) => {
                 seen.add_of_client(address, name, &args, reach, may_cross)
             }
-            CommandOrigin::Script(script) => seen.add_of_script(script, name, reach, may_cross),
+            CommandOrigin::Script(script) => {
+                let is_undone =
+                    may_cross && self.regions.root().machine().has_level(UNDONE_SCRIPTS);
+                seen.add_of_script(script, name, reach, may_cross, is_undone)
+            }
         }
     }
 }
@@ -215,7 +220,15 @@ impl SurveyCounts {
         }
     }
 
-    fn add_of_script(&mut self, script: &[&[u8]], name: &str, reach: Reach, may_cross: bool) {
+    /// With `is_undone`, a script that leaves its hash tag runs again at the coordinator.
+    fn add_of_script(
+        &mut self,
+        script: &[&[u8]],
+        name: &str,
+        reach: Reach,
+        may_cross: bool,
+        is_undone: bool,
+    ) {
         let Some(call) = Call::find(script) else {
             return;
         };
@@ -223,10 +236,14 @@ impl SurveyCounts {
         let crosses = may_cross && !machine::have_one_hash_tag(call.keys());
         let effect = match reach.atomic() {
             Reach::Slot(slot) if !crosses && call.keys().all(|key| slot_of(key) != slot) => {
-                Some(Effect::UndeclaredKey)
+                Some(if is_undone {
+                    Effect::CrossesRegions
+                } else {
+                    Effect::UndeclaredKey
+                })
             }
             Reach::Across(_) if crosses => None,
-            atomic => effect_of(reach, atomic, false),
+            atomic => effect_of(reach, atomic, is_undone),
         };
         let Some(effect) = effect else {
             return;

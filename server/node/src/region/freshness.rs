@@ -51,11 +51,11 @@ impl Freshness {
     }
 }
 
-/// Ready when memory is within the bound; false if that could not be shown within the bound.
-pub(super) async fn within(region: &Region, bound: Duration) -> bool {
+/// Ready when memory is within the bound, and not older than `since_ns`; false if that could not be shown within the bound.
+pub(super) async fn within(region: &Region, bound: Duration, since_ns: u64) -> bool {
     let freshness = &region.freshness;
     let since_ns = match region.store.read_leases.are_on() {
-        true => 0,
+        true => since_ns,
         false => monotonic_ns(),
     };
     let is_shown = || freshness.is_within(bound) && freshness.is_proven_since(since_ns);

@@ -130,14 +130,15 @@ impl Region {
         })
     }
 
-    /// Runs reads on memory that is at most `bound` old. `None` if that could not be proven.
+    /// Runs reads on memory that is at most `bound` old, and not older than `since_ns`. `None` if that could not be proven.
     pub async fn read_stale(
         self: &Arc<Self>,
         request: &Request,
         bound: Duration,
+        since_ns: u64,
     ) -> Option<Result<Bytes>> {
         for _ in 0..STALE_TRIES {
-            if !freshness::within(self, bound).await {
+            if !freshness::within(self, bound, since_ns).await {
                 break;
             }
             let replies = self

@@ -9,6 +9,9 @@
 //! Cross-Region transactions are a fan-out with one part, for the [coordinator](super::coordinator). One that exceeds its limits, and
 //! need not cross, runs again in the Regions of its declared keys.
 //!
+//! A script that leaves its slot in an entry is undone, and runs again as such a transaction. It keeps its error only if a later write has
+//! overtaken it. So a script that is in doubt ends its fan-out.
+//!
 //! A divided read never shows half of such a transaction. That needs a transaction that commits while the read is under way. So each part
 //! names the newest batch that was decided before, and its Region reports if a later one has changed its slots. The read is then repeated.
 //!
@@ -94,6 +97,10 @@ pub struct BatchSplit {
     is_one_by_one: bool,
     /// The command that has exceeded a limit of the coordinator. It is a fan-out of its own.
     exceeding: Option<usize>,
+    /// The current fan-out has scripts that can run again at the coordinator.
+    has_scripts: bool,
+    /// Its last command is a script in doubt.
+    ends_in_doubt: bool,
     /// A Region has refused the slots of a part since the last call of [`Self::next`].
     was_refused: bool,
     /// The `known_batch` of the current fan-out; 0 if it has no divided read.
@@ -130,6 +137,8 @@ impl BatchSplit {
             is_ordered,
             is_one_by_one: false,
             exceeding: None,
+            has_scripts: false,
+            ends_in_doubt: false,
             was_refused: false,
             known_batch: 0,
             newer_batch: 0,
@@ -157,6 +166,9 @@ impl BatchSplit {
             self.repeat_divided_reads(node);
         }
         while self.items.iter().all(|item| item.reply.is_some()) {
+            if self.has_scripts {
+                self.repeat_undone_scripts(node);
+            }
             self.end_fan_out();
             if self.fan_out.end == self.routed_commands.len() {
                 return self.done();
@@ -200,6 +212,52 @@ impl BatchSplit {
         self.known_batch = 0;
     }
 
+    /// Ends the fan-out before the undone scripts that no write has overtaken, and sends them to the coordinator.
+    fn repeat_undone_scripts(&mut self, node: &impl NodeView) {
+        let (mut first, mut is_overtaken) = (None, false);
+        for item in self.items.iter().rev() {
+            let reply = self.reply_of(item);
+            let is_undone = machine::is_undone(reply);
+            let is_in_doubt = self.ends_in_doubt && item.command + 1 == self.fan_out.end;
+            if is_undone || (is_in_doubt && !reply.starts_with(b"-NOSCRIPT")) {
+                routed_command::note_script_runs(self.commands(item.command), is_undone, node);
+            }
+            let command = &mut self.routed_commands[item.command];
+            is_overtaken |= command.properties.writes && !is_undone;
+            if is_undone && !is_overtaken {
+                (command.reach, first) = (Reach::STRAYING_SCRIPT, Some(item.command));
+            }
+        }
+        let Some(first) = first else {
+            return;
+        };
+        // Further calls of these scripts share their batch.
+        for later in self.fan_out.end..self.routed_commands.len() {
+            if self.is_in_doubt(later, node) {
+                self.routed_commands[later].reach = Reach::STRAYING_SCRIPT;
+            }
+        }
+        self.fan_out.end = first;
+        self.items.retain(|item| item.command < first);
+    }
+
+    /// Whether a command has a script that [may be undone](NodeView::may_be_undone).
+    fn is_in_doubt(&self, command: usize, node: &impl NodeView) -> bool {
+        let RoutedCommand {
+            properties, reach, ..
+        } = &self.routed_commands[command];
+        properties.runs_script
+            && matches!(reach, Reach::Slot(_) | Reach::Anywhere)
+            && routed_command::any_script(self.commands(command), |it| node.may_be_undone(it))
+    }
+
+    /// Empty while the item has no reply.
+    fn reply_of(&self, item: &FanOutItem) -> &[u8] {
+        item.reply
+            .clone()
+            .map_or(&[], |(answer, place)| &self.answers[answer][place])
+    }
+
     fn done(&mut self) -> SplitAction {
         SplitAction::Done(RaftCmdResponse {
             replies: std::mem::take(&mut self.replies).freeze(),
@@ -211,6 +269,13 @@ impl BatchSplit {
     fn early_end(&self) -> Option<usize> {
         let bytes = self.replies.len() + self.answers.iter().map(Bytes::len).sum::<usize>();
         if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
+            return None;
+        }
+        if self
+            .items
+            .iter()
+            .any(|it| machine::is_undone(self.reply_of(it)))
+        {
             return None;
         }
         let open = self.items.iter().find(|item| item.reply.is_none())?.command;
@@ -292,6 +357,17 @@ impl BatchSplit {
             ),
         };
         self.fan_out = start..start + len;
+        self.has_scripts = may_cross
+            && self.exceeding != Some(start)
+            && !matches!(self.reach(), Reach::Across(_))
+            && self.routed_commands[self.fan_out.clone()]
+                .iter()
+                .any(|it| it.properties.runs_script);
+        if self.has_scripts {
+            let in_doubt = self.fan_out.clone().find(|it| self.is_in_doubt(*it, node));
+            self.ends_in_doubt = in_doubt.is_some();
+            self.fan_out.end = in_doubt.map_or(self.fan_out.end, |it| it + 1);
+        }
         if self.known_batch > 0 {
             self.torn_tries = 0;
         }

@@ -12,7 +12,7 @@ use machine::{Call, framing};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::CROSS_REGION;
+use storage::level::{CROSS_REGION, UNDONE_SCRIPTS};
 use storage::proto::command::Request;
 use storage::proto::shard::Owner;
 use storage::proto::store::Pause;
@@ -26,7 +26,7 @@ use super::sender::{
 };
 use super::{Regions, RouteResult, Target};
 use crate::region::Region;
-use crate::region::batch::{self, CommandBatch, response_of};
+use crate::region::batch::{self, CommandBatch};
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::store::{StopMode, pause};
 
@@ -77,8 +77,16 @@ impl NodeView for Regions {
         self.may_cross_regions() && !self.keeps_to_its_slot(script)
     }
 
+    fn may_be_undone(&self, script: Call<'_>) -> bool {
+        self.root.level() >= UNDONE_SCRIPTS && self.is_in_doubt(script)
+    }
+
+    fn note_script_run(&self, script: Call<'_>, was_undone: bool) {
+        self.note_run(script, was_undone);
+    }
+
     fn learn_batch(&self, batch: u64) -> u64 {
-        self.coordinator.learn_batch(batch)
+        self.coordinator.learn_batch(batch, monotonic_ns)
     }
 
     fn status(&self, route: &Target) -> Option<Status> {
@@ -203,9 +211,16 @@ impl Regions {
             && !request.crosses_regions
             && !region.has_lease()
         {
-            let replies = region.read_stale(request, bound).await;
+            // A part of a divided read must not be older than the transactions that its other parts may show.
+            let since_ns = match request.known_batch {
+                0 => 0,
+                _ => self.coordinator.learned_ns(),
+            };
+            let replies = region.read_stale(request, bound, since_ns).await;
             let replies = replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??;
-            return Ok(Event::Answer(Ok(response_of(replies))));
+            return Ok(Event::Answer(
+                Ok(region.response_to_reads(request, replies)),
+            ));
         }
         if let Some(region) = follower_for(sender)
             && let Some(replies) = region.read_as_follower(batch).await

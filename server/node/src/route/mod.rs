@@ -82,7 +82,7 @@ pub struct Regions {
     remote_waiters: Arc<wait::RemoteWaiters>,
     shares: Arc<share::Shares>,
     coordinator: Arc<Coordinator>,
-    verdicts: Arc<script_reach::Verdicts>,
+    verdicts: Arc<script_reach::ScriptVerdicts>,
     cursors: Arc<search::Cursors>,
     /// The search indexes were complete at some time since the start.
     had_indexes_built: Arc<AtomicBool>,

@@ -136,6 +136,24 @@ pub(super) fn declared_reach(commands: &[u8], transaction: Option<&Transaction>)
         .unwrap_or(Reach::Anywhere)
 }
 
+/// Whether a script among these commands passes `test`.
+pub(super) fn any_script(commands: &[u8], test: impl Fn(Call<'_>) -> bool) -> bool {
+    framing::iter(commands).flatten().any(|args| {
+        Call::find(&args)
+            .filter(Call::runs_script)
+            .is_some_and(&test)
+    })
+}
+
+/// Tells a node how the scripts among these commands have ended.
+pub(super) fn note_script_runs(commands: &[u8], was_undone: bool, node: &impl NodeView) {
+    for args in framing::iter(commands).flatten() {
+        if let Some(script) = Call::find(&args).filter(Call::runs_script) {
+            node.note_script_run(script, was_undone);
+        }
+    }
+}
+
 /// The watches of a transaction, one for each Region.
 pub(super) fn watches(transaction: &Transaction) -> impl Iterator<Item = &Transaction> {
     std::iter::once(transaction).chain(&transaction.further_watches)

@@ -1,19 +1,36 @@
 //! Remembers which scripts keep to the slot of their declared keys: see [`commands::script::keeps_to_declared_keys`].
+//!
+//! The verdicts only save work: a script that leaves its slot in an entry is undone. So each node has its own, and may lose any.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use commands::script::{self, NamedBy, Program};
 use commands::spec::DataHandler;
 use machine::Call;
+use raftstore::clock::monotonic_ns;
 use siphasher::sip::SipHasher13;
+use storage::dataset::slot_of;
 
 use super::Regions;
 
 /// The size of the table, which is indexed by hash. A script that has lost its place is checked again.
 const PLACES: usize = 4096;
 
+/// A script that has left a slot goes straight to the coordinator for up to this time. It may have been its only such run.
+const STRAYS_FOR_NS: u64 = 60_000_000_000;
+
+/// What a node knows of scripts. A verdict is true if the script keeps to its slot.
+#[derive(Default)]
+pub(super) struct ScriptVerdicts {
+    of_texts: Verdicts,
+    of_runs: Verdicts,
+    /// By script, slot and time, because other programs may use the same script within their hash tags.
+    of_recent_runs: Verdicts,
+    has_undone_any: AtomicBool,
+}
+
 /// Each place has the hash of a script's name, with the verdict in its lowest bit.
-pub(super) struct Verdicts([AtomicU64; PLACES]);
+struct Verdicts([AtomicU64; PLACES]);
 
 impl Default for Verdicts {
     fn default() -> Self {
@@ -33,25 +50,74 @@ impl Verdicts {
 
     fn check(&self, hash: u64, source: &[u8], is_library: bool) -> bool {
         let keeps = script::keeps_to_declared_keys(source, is_library);
+        self.set(hash, keeps);
+        keeps
+    }
+
+    fn set(&self, hash: u64, keeps: bool) {
         self.place(hash)
             .store(hash & !1 | u64::from(keeps), Ordering::Relaxed);
-        keeps
     }
 }
 
+/// The hash of a call among [`ScriptVerdicts::of_recent_runs`].
+fn recent(hash: u64, call: Call<'_>) -> u64 {
+    let slot = call.keys().next().map(slot_of).unwrap_or_default();
+    SipHasher13::new_with_keys(hash, monotonic_ns() / STRAYS_FOR_NS).hash(&slot.0.to_le_bytes())
+}
+
 impl Regions {
-    /// Whether a script is known to use only keys of one slot, if it declares no others.
+    /// Whether a script is expected to use only keys of one slot, if it declares no others.
     pub(super) fn keeps_to_its_slot(&self, call: Call<'_>) -> bool {
-        let (DataHandler::Program(program), name) = (call.command.handler, call.args[1]) else {
-            return true;
-        };
-        if machine::have_one_hash_tag(call.keys()) {
+        let has_tag = machine::have_one_hash_tag(call.keys());
+        let has_undone_any = self.verdicts.has_undone_any.load(Ordering::Relaxed);
+        if has_tag && !has_undone_any {
             return true;
         }
-        let hash = self.hash_of(program.named_by, name);
-        self.verdicts
-            .get(hash)
-            .unwrap_or_else(|| self.check_script(program, name, hash))
+        self.identify(call).is_none_or(|(program, hash)| {
+            (!has_undone_any
+                || self
+                    .verdicts
+                    .of_recent_runs
+                    .get(recent(hash, call))
+                    .is_none())
+                && (has_tag || self.is_proven(program, call.args[1], hash))
+        })
+    }
+
+    /// Whether a script has ever left its slot, or else has neither a run nor its text in its favour.
+    pub(super) fn is_in_doubt(&self, call: Call<'_>) -> bool {
+        self.identify(call).is_some_and(|(program, hash)| {
+            let keeps = self.verdicts.of_runs.get(hash);
+            !keeps.unwrap_or_else(|| self.is_proven(program, call.args[1], hash))
+        })
+    }
+
+    /// Notes how a script has ended in an entry.
+    pub(super) fn note_run(&self, call: Call<'_>, was_undone: bool) {
+        let (Some((_, hash)), verdicts) = (self.identify(call), &self.verdicts) else {
+            return;
+        };
+        if was_undone || verdicts.of_runs.get(hash).is_none() {
+            verdicts.of_runs.set(hash, !was_undone);
+        }
+        if was_undone {
+            verdicts.of_recent_runs.set(recent(hash, call), false);
+            verdicts.has_undone_any.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The kind of a script, and the hash of its name. `None` for another command.
+    fn identify(&self, call: Call<'_>) -> Option<(Program, u64)> {
+        match call.command.handler {
+            DataHandler::Program(it) => Some((it, self.hash_of(it.named_by, call.args[1]))),
+            _ => None,
+        }
+    }
+
+    fn is_proven(&self, program: Program, name: &[u8], hash: u64) -> bool {
+        let known = self.verdicts.of_texts.get(hash);
+        known.unwrap_or_else(|| self.check_script(program, name, hash))
     }
 
     /// Checks a script that only a remote Region has.
@@ -59,7 +125,7 @@ impl Regions {
         let name = script::digest(source)
             .map(|byte| format!("{byte:02x}"))
             .concat();
-        self.verdicts.check(
+        self.verdicts.of_texts.check(
             self.hash_of(NamedBy::Digest, name.as_bytes()),
             source,
             false,
@@ -69,7 +135,7 @@ impl Regions {
     #[cold]
     fn check_script(&self, program: Program, name: &[u8], hash: u64) -> bool {
         if program.named_by == NamedBy::Source {
-            return self.verdicts.check(hash, name, false);
+            return self.verdicts.of_texts.check(hash, name, false);
         }
         let is_library = program.named_by == NamedBy::Function;
         let source = self
@@ -77,7 +143,7 @@ impl Regions {
             .iter()
             .find_map(|it| machine::source_of(&it.memory(), program, name));
         // Another node may know more, so a script that is missing here is in doubt.
-        source.is_some_and(|source| self.verdicts.check(hash, &source, is_library))
+        source.is_some_and(|source| self.verdicts.of_texts.check(hash, &source, is_library))
     }
 
     fn hash_of(&self, named_by: NamedBy, name: &[u8]) -> u64 {

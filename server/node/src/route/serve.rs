@@ -78,7 +78,13 @@ impl Regions {
         if batch.request.crosses_regions {
             return self.coordinator.submit(
                 batch,
-                Box::new(|answer| reply(answer.map_err(ForwardError::from))),
+                Box::new(move |answer| {
+                    reply(
+                        answer
+                            .map(|it| timed_from(arrived_ns, it))
+                            .map_err(ForwardError::from),
+                    )
+                }),
             );
         }
         if let Some(waiting) = batch.request.waiting {
@@ -149,13 +155,22 @@ fn is_refused_when_full(batch: &CommandBatch) -> bool {
     batch.properties.needs_memory || (batch.has_several() && batch.properties.runs_script)
 }
 
+/// Counts the time of a write from its arrival, because this clock means nothing to the other node.
+#[inline]
+fn timed_from(arrived_ns: u64, mut response: RaftCmdResponse) -> RaftCmdResponse {
+    if let Some(times) = &mut response.times {
+        times.proposed_ns = times.proposed_ns.saturating_sub(arrived_ns);
+    }
+    response
+}
+
 fn submit(region: &Arc<Region>, batch: CommandBatch, arrived_ns: u64, reply: ForwardReply) {
-    let callback = Box::new(move |mut result: raftstore::Result<RaftCmdResponse>| {
-        if let Some(times) = result.as_mut().ok().and_then(|it| it.times.as_mut()) {
-            // This clock means nothing to the other node.
-            times.proposed_ns = times.proposed_ns.saturating_sub(arrived_ns);
-        }
-        reply(result.map_err(to_forward_error));
+    let callback = Box::new(move |result: raftstore::Result<RaftCmdResponse>| {
+        reply(
+            result
+                .map(|it| timed_from(arrived_ns, it))
+                .map_err(to_forward_error),
+        );
     });
     let mut request = batch.request;
     let header = header_of(&mut request);

@@ -191,7 +191,12 @@ impl Regions {
         {
             return answer;
         }
-        Box::pin(self.send(batch, Destination::Slot(slot), reads)).await
+        let response = Box::pin(self.send(batch, Destination::Slot(slot), reads)).await?;
+        if machine::is_undone(&response.replies) && self.may_cross_regions() {
+            routed_command::note_script_runs(&batch.request.commands, true, self);
+            return Box::pin(self.run_divided(batch, reads)).await;
+        }
+        Ok(response)
     }
 
     /// Proposes a plain write, if this node leads the Region of its slot and [takes it at once](Region::can_write_at_once).

@@ -83,7 +83,7 @@ impl NodeView for Store {
     fn learn_batch(&self, batch: u64) -> u64 {
         match self.breaks(Sabotage::ReadInPart) {
             true => u64::MAX,
-            false => self.coordinator.learn_batch(batch),
+            false => self.coordinator.learn_batch(batch, || self.now_ns()),
         }
     }
 

@@ -104,10 +104,7 @@ const ATOMIC: &[(&str, &str)] = &[
     ("SWAPDB 0 1", "ERR SWAPDB is not allowed"),
     ("EVAL return(redis.call('get','{b}1')) 1 b", "x"),
     ("EVAL return(redis.call('get','w1')) 1 b", "y"),
-    (
-        "EVAL return(redis.call('get','w1')) 1 {b}1",
-        "CROSSSLOT Script",
-    ),
+    ("EVAL return(redis.call('get','w1')) 1 {b}1", "y"),
     ("EVAL return(redis.call('set','f',1)) 0", "OK"),
     ("EVAL return(redis.call('dbsize')) 0", "4"),
     ("WATCH b f", "OK"),

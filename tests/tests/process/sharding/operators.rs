@@ -260,6 +260,7 @@ fn a_dry_run_names_commands_and_programs_of_other_nodes() {
             "DBSIZE",
             "EXEC",
             "EVAL redis.call('TTL','b');redis.call('TYPE','{a}1') 1 {a}2",
+            "EVAL redis.call('FLUSHDB') 0",
         ] {
             call(program, line);
         }
@@ -275,7 +276,8 @@ fn a_dry_run_names_commands_and_programs_of_other_nodes() {
         ("across Regions", "SUNION"),
         ("across Regions", "name=shop"),
         ("across Regions", "STRLEN in MULTI"),
-        ("declared slot", "TTL"),
+        ("across Regions", "TTL"),
+        ("FLUSHDB", "by script"),
         ("not as one step", "MGET"),
         ("would be refused", "SWAPDB (1)"),
         ("in several slots", "SDIFF (1)"),

@@ -11,6 +11,7 @@ use super::clients::{expect, pipe, show, three_regions};
 use super::listeners::{hear, subscribe};
 use super::{say, shard};
 use crate::process::backups::wait_for;
+use crate::process::catch_up::{http, restart_with_http};
 
 /// Counts in `a`, stores a key that is named by the count, and lists that in `c`.
 const ADD_JOB: &str = "local id = redis.call('incr', KEYS[1])
@@ -363,4 +364,179 @@ fn jobs_are_whole_after_each_node_is_killed_and_in_every_restore() {
         );
         assert!(whole_jobs(&mut restored.client()) > 0);
     }
+}
+
+/// Counts in its declared key, publishes the count, and lists it in the key of its argument.
+const COUNT: &str = "local count = redis.call('incr', KEYS[1])
+    redis.call('publish', 'counts', count)
+    return redis.pcall('rpush', ARGV[1], count)";
+
+#[test]
+fn a_script_that_leaves_its_hash_tag_runs_once_and_in_order() {
+    let cluster = three_regions(&[]);
+    let mut messages = subscribe(&cluster.nodes[0], "counts");
+    let [mut alone, mut piped, mut multi] = [0, 1, 2].map(|at| cluster.nodes[at].client());
+    let digest = alone.text(&["SCRIPT", "LOAD", COUNT]);
+    let strays = format!("EVALSHA {digest} 1 /users/{{id}} c");
+    assert_eq!(say(&mut alone, &strays), "1");
+    assert_eq!(
+        pipe(
+            &mut piped,
+            &["SET b 1", &strays, "RPUSH c x", &strays, "INCR /users/{id}"]
+        ),
+        ["OK", "2", "3", "4", "4"]
+    );
+    let replies = pipe(
+        &mut multi,
+        &[
+            "MULTI",
+            "INCR /users/{id}",
+            "PUBLISH counts multi",
+            &strays,
+            "GET /users/{id}",
+            "EXEC",
+        ],
+    );
+    assert!(
+        replies[5].starts_with("[5 ") && replies[5].ends_with(" 5 6]"),
+        "{replies:?}"
+    );
+    expect(&mut alone, &[("LRANGE c 0 -1", "[1 2 x 3 6]")]);
+    assert_eq!(hear(&mut messages), ["1", "2", "3", "multi", "6"]);
+
+    let crossed = sum_of(&cluster, "cross_region_transactions");
+    let keeps = format!("EVALSHA {digest} 1 {{q}}id {{q}}jobs");
+    assert_eq!(pipe(&mut piped, &[&keeps; 3]), ["1", "2", "3"]);
+    assert_eq!(sum_of(&cluster, "cross_region_transactions"), crossed);
+}
+
+#[test]
+fn a_script_that_a_later_write_has_overtaken_is_absent() {
+    let cluster = three_regions(&[]);
+    let client = &mut cluster.nodes[1].client();
+    let digest = client.text(&["SCRIPT", "LOAD", COUNT]);
+    let [keeps, strays] = ["{a}2", "c"].map(|key| format!("EVALSHA {digest} 1 {{a}} {key}"));
+    expect(client, &[("SET b 1", "OK"), (&keeps, "1"), (&keeps, "2")]);
+    let talk = |script, count| {
+        [
+            ("SET b 1", "OK"),
+            (&strays[..], script),
+            ("INCR {a}", count),
+        ]
+    };
+    expect(client, &talk("CROSSSLOT", "3"));
+    expect(client, &talk("1", "5"));
+}
+
+#[test]
+fn a_key_that_is_named_after_the_time_needs_three_runs() {
+    let cluster = three_regions(&[]);
+    let client = &mut cluster.nodes[1].client();
+    for id in [
+        "redis.call('xadd', KEYS[1], '*', 'f', 1)",
+        "table.concat(redis.call('time'))",
+    ] {
+        // The loop outlasts a millisecond.
+        let script =
+            format!("local id = {id} for i = 1, 3e5 do end redis.call('set', id, 'v') return id");
+        // A batch whose hold is late begins anew.
+        until("a call needs no more", || {
+            let runs = sum_of(&cluster, "cross_region_runs");
+            let key = client.text(&["EVAL", &script, "1", "b"]);
+            assert_eq!(client.text(&["GET", &key]), "v");
+            (sum_of(&cluster, "cross_region_runs") <= runs + 3).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_stale_mget_shows_no_part_of_a_transaction() {
+    let cluster = three_regions(&[]);
+    thread::scope(|scope| {
+        let mut writer = cluster.nodes[0].client();
+        let mut readers = Vec::from_iter(cluster.nodes.iter().map(Server::client));
+        let writing = scope.spawn(move || {
+            for _ in 0..150 {
+                pipe(
+                    &mut writer,
+                    &["MULTI", "INCR a", "INCR b", "INCR c", "EXEC"],
+                );
+            }
+        });
+        for reader in &mut readers {
+            expect(reader, &[("CLIENT STALENESS 60000", "OK")]);
+        }
+        while !writing.is_finished() {
+            for reader in &mut readers {
+                let reply = reader.call(&["MGET", "a", "b", "c"]).expect("a reply");
+                let values =
+                    BTreeSet::from_iter(reply.as_slice().expect("values").iter().map(show));
+                assert_eq!(values.len(), 1, "{values:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_set_of_short_members_is_renamed_within_the_limit_of_size() {
+    let cluster = three_regions(&["--command-max-memory", "3mb"]);
+    let client = &mut cluster.nodes[1].client();
+    for first in (0..25_000).step_by(1000) {
+        let members = String::from_iter((first..first + 1000).map(|it| format!(" u{it}")));
+        assert_eq!(say(client, &format!("SADD a{members}")), "1000");
+    }
+    expect(
+        client,
+        &[
+            ("RENAME a c", "OK"),
+            ("SINTERCARD 1 c", "25000"),
+            ("EXISTS a", "0"),
+        ],
+    );
+}
+
+#[test]
+fn writes_across_regions_are_measured_on_the_node_of_their_client() {
+    let mut cluster = Cluster::start(&["--regions-per-node", "1"]);
+    let ports = Vec::from_iter(cluster.nodes.iter_mut().map(restart_with_http));
+    shard(&cluster.nodes, "ON");
+    for (node, port) in cluster.nodes.iter().zip(ports) {
+        let measured = || {
+            let metrics = http(port, "GET", "/metrics");
+            let count = metrics
+                .lines()
+                .find_map(|it| it.strip_prefix("tinykv_write_duration_seconds_count "));
+            count
+                .and_then(|it| it.parse::<u64>().ok())
+                .expect("a count")
+        };
+        let (client, before) = (&mut node.client(), measured());
+        assert!(add_job(client).is_some());
+        expect(client, &[("SUNION x y", "[]")]);
+        expect(client, &[("COPY a b REPLACE", "1")]);
+        assert_eq!(measured(), before + 2);
+    }
+}
+
+#[test]
+fn the_status_names_slots_that_are_held_for_long_and_for_whom() {
+    let cluster = three_regions(&[
+        "--script-max-work-ms",
+        "600000",
+        "--busy-reply-threshold",
+        "600000",
+    ]);
+    let [mut holder, mut operator] = [1, 2].map(|at| cluster.nodes[at].client());
+    let digest = holder.text(&["SCRIPT", "LOAD", "while true do end"]);
+    holder
+        .send(format!("EVALSHA {digest} 2 a c\r\n").as_bytes())
+        .expect("sent");
+    let whom = format!("script {digest} with key a, from user default on node 2");
+    until("the status names them", || {
+        let status = say(&mut operator, "RAFT.SHARD STATUS");
+        ["7365", "15495 have been held", &whom]
+            .iter()
+            .all(|it| status.contains(it))
+            .then_some(())
+    });
 }

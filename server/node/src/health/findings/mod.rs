@@ -4,6 +4,7 @@
 
 mod backups;
 pub mod encryption;
+mod holds;
 mod memory;
 mod node;
 mod primary;
@@ -15,6 +16,7 @@ mod slow;
 
 use storage::proto::insight::{Finding, SlowCommand};
 
+pub use self::holds::reported_holds;
 pub use self::memory::of_memory;
 pub use self::sharding::{missing_copies, of_moves, of_placement, of_size};
 use super::report::Reports;

@@ -6,7 +6,7 @@ use storage::level::PLACEMENT;
 use storage::proto::insight::Finding;
 use storage::proto::shard::Placement;
 
-use super::finding;
+use super::{finding, holds};
 use crate::health::report::Reports;
 use crate::services::Shared;
 
@@ -16,13 +16,13 @@ const MANY_FAILURES: u32 = 3;
 /// Five copies survive two failures, so five nodes with all data may be intended. More nodes are seldom added for that reason.
 const MOST_FULL_COPIES: usize = 5;
 
-/// All nodes know the same map, so only the Root's leader reports this.
 pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
+    let mut found = holds::of_holds(shared);
+    // All nodes know the same map, so only the Root's leader reports on moves.
     if shared.regions.root().leads() {
-        of_moves(shared, MANY_FAILURES)
-    } else {
-        Vec::new()
+        found.extend(of_moves(shared, MANY_FAILURES));
     }
+    found
 }
 
 /// Advice for a cluster that has grown without `shard-replicas`. Nothing is broken, so neither the status page nor an alert shows it.

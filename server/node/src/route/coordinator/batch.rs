@@ -25,7 +25,7 @@ use storage::shard::{Owners, Slots};
 
 use super::member::{Member, try_later};
 use super::node::{CoordinatorNode, result_of, step_request};
-use super::{Coordinator, PATIENCE};
+use super::{Coordinator, PATIENCE, Running};
 use crate::region::batch::response_of;
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::route::sender::NodeView;
@@ -33,6 +33,9 @@ use crate::route::{RouteResult, routed_command};
 
 /// After this many runs, a batch keeps only the transactions before the first that misses a slot, or else only that one.
 const RUNS_TOGETHER: usize = 4;
+
+/// After this many runs, further holds leave a batch its time. Otherwise a key that is named after the time would never be held.
+const RUNS_WITH_NEW_TIME: usize = 2;
 
 /// After this many runs, a transaction gets all slots.
 const MOST_RUNS: usize = 8;
@@ -99,15 +102,15 @@ pub(super) async fn run_all(coordinator: &Coordinator, node: &impl CoordinatorNo
             }
         };
         let mut batch = Batch::new(coordinator, node, (leadership, machine), id, members);
-        let began_ns = node.view().now_ns();
         let run = batch.hold_and_run().await;
         let is_committed = batch.commit(run).await;
+        *coordinator.running.lock() = None;
         last = match is_committed && batch.floor < id {
             true => Some(id),
             false => batch.end_generation().await,
         }
         .map(|id| (leadership, id));
-        let took = Duration::from_nanos(node.view().now_ns() - began_ns);
+        let took = Duration::from_nanos(node.view().now_ns() - batch.began_ns);
         coordinator.gather(node, batch.clients, took).await;
     }
 }
@@ -181,7 +184,11 @@ struct Batch<'c, N> {
     /// The Regions that were asked for a hold, with the resource that each is short of.
     participants: BTreeMap<RegionId, Lack>,
     /// The seed of the first hold, and the rest of the latest.
+    latest: Option<RequestHeader>,
+    /// The header of the runs: `latest` as it was before the holds of `held_later`.
     header: Option<RequestHeader>,
+    held_later: Slots,
+    began_ns: u64,
     /// The newest batch that a participant has released. It is above `id` only after RAFT.RECOVER.
     floor: u64,
     cache: Arc<PageCache>,
@@ -207,7 +214,10 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             owners: node.view().owners(),
             held: Slots::default(),
             participants: BTreeMap::new(),
+            latest: None,
             header: None,
+            held_later: Slots::default(),
+            began_ns: node.view().now_ns(),
             floor: 0,
             cache: Arc::default(),
             clients: 0,
@@ -220,8 +230,15 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
 
     /// Holds and runs until a run counts. `None` if no member is left.
     async fn hold_and_run(&mut self) -> Option<Run> {
+        let mut needs_later_time = false;
         for runs in 1.. {
             self.hold(runs == 1).await;
+            if runs <= RUNS_WITH_NEW_TIME
+                || needs_later_time
+                || self.members.iter().any(|it| it.needs_all)
+            {
+                (self.header, self.held_later) = (self.latest, Slots::default());
+            }
             let header = self.header.filter(|_| !self.members.is_empty());
             let (outcomes, effects) = match self.run(header?).await {
                 Ok(ran) => ran,
@@ -231,6 +248,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 }
             };
             self.keep_first(outcomes.len());
+            needs_later_time = outcomes.iter().any(|it| it.missing.later_time);
             let first_missing = outcomes.iter().position(|it| !it.missing.is_empty());
             let is_too_large = effects.is_none() && outcomes.len() == 1;
             // A program that needs only one slot at a time must not fail at a limit that an entry does not have.
@@ -288,10 +306,10 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             let Some(header) = result.header.filter(|_| result.took_effect) else {
                 continue;
             };
-            demand
-                .slots
-                .into_iter()
-                .for_each(|range| self.held.insert(range));
+            for range in demand.slots {
+                self.held.insert(range);
+                self.held_later.insert(range);
+            }
             changed.extend(
                 demand
                     .watchers
@@ -299,7 +317,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                     .zip(result.changed)
                     .filter_map(|(at, is)| is.then_some(at)),
             );
-            let known = self.header.get_or_insert(header);
+            let known = self.latest.get_or_insert(header);
             if header.now_ms > known.now_ms {
                 *known = RequestHeader {
                     seed: known.seed,
@@ -431,7 +449,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             true => self.held.has_all(&[SlotRange::ALL]),
             false => member.slots().all(|slot| self.held.has(slot)),
         };
-        if !is_held || self.header.is_none() {
+        if !is_held || self.latest.is_none() {
             return Some(try_later());
         }
         let lacks = member
@@ -466,16 +484,23 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             self.held.clone(),
             participants,
             Arc::clone(&self.cache),
-        );
+        )
+        .with_held_later(self.held_later.clone());
         let (machine, run_time) = (self.machine.clone(), N::RUN_TIME);
-        let requests: Vec<_> = self.members.iter().map(|it| it.request.clone()).collect();
+        let (running, began_ns) = (Arc::clone(&self.coordinator.running), self.began_ns);
+        let requests: Arc<[_]> = self.members.iter().map(|it| it.request.clone()).collect();
         let work = move || {
             let (began, mut run, mut outcomes) = (
                 Instant::now(),
                 machine.private_run(source, header)?,
                 Vec::new(),
             );
-            for request in &requests {
+            for (at, request) in requests.iter().enumerate() {
+                *running.lock() = Some(Running {
+                    began_ns,
+                    requests: Arc::clone(&requests),
+                    at,
+                });
                 outcomes.push(run.execute(request)?);
                 if run.is_full() || began.elapsed() > run_time {
                     break;
@@ -573,12 +598,16 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             }
             return false;
         };
+        // The stages of a write are those of the commit. The holds and runs before it count as its time in the queue.
+        let times = decided.ok().and_then(|it| it.times);
         self.machine.finish_private_run(local);
         self.coordinator.count(&self.members);
         self.clients = self.members.len() + self.coordinator.state.lock().waiting.len();
         for (member, outcome) in self.members.drain(..).zip(outcomes) {
+            let times = times.filter(|_| member.is_write || outcome.has_effect);
             member.answer(Ok(RaftCmdResponse {
                 events_index,
+                times,
                 index,
                 ..outcome.response
             }));

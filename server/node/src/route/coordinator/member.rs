@@ -18,6 +18,8 @@ pub type Callback = Box<dyn FnOnce(RouteResult) + Send>;
 pub(super) struct Member {
     pub(super) request: Request,
     pub(super) needs_memory: bool,
+    /// It counts as a write even if it changes nothing. A script does not.
+    pub(super) is_write: bool,
     /// The only term in which it may commit; 0 for any.
     pub(super) term: u64,
     /// The keys that it names, watches or has been seen to use, with their databases.
@@ -41,6 +43,7 @@ impl Member {
         let mut member = Self {
             term: header_of(&mut request).map_or(0, |header| header.term),
             needs_memory: properties.needs_memory,
+            is_write: properties.writes && !properties.runs_script,
             request,
             keys: Vec::new(),
             listed: Vec::new(),

@@ -40,6 +40,7 @@ use std::time::{Duration, Instant};
 use base::insight::hot::{CommandUsage, Hot};
 use parking_lot::Mutex;
 use storage::ids::RegionId;
+use storage::proto::command::Request;
 use storage::proto::insight::HotSpots;
 use storage::proto::shard::{BatchPart, ChangeSet};
 use tokio::sync::{Notify, oneshot};
@@ -73,9 +74,23 @@ pub struct Coordinator {
     has_releases: Notify,
     /// The newest batch that this node knows to be decided.
     known_batch: AtomicU64,
+    learned_ns: AtomicU64,
+    /// Shared with the thread of a run.
+    running: Arc<Mutex<Option<Running>>>,
     /// The work of this node as the coordinator's leader.
     pub counts: Counts,
     hot: Hot,
+}
+
+/// A batch under way, for operators.
+#[derive(Clone)]
+pub struct Running {
+    /// When it asked for its first holds, by the node's monotonic clock.
+    pub began_ns: u64,
+    /// Its requests.
+    pub requests: Arc<[Request]>,
+    /// The position of the request that runs, or has run last.
+    pub at: usize,
 }
 
 /// Counters for INFO.
@@ -137,14 +152,27 @@ impl Coordinator {
     }
 
     /// See [`super::sender::NodeView::learn_batch`].
-    pub fn learn_batch(&self, batch: u64) -> u64 {
+    pub fn learn_batch(&self, batch: u64, now_ns: impl Fn() -> u64) -> u64 {
         match self.known_batch.load(Ordering::Acquire) {
             known if known >= batch => known,
-            _ => self
-                .known_batch
-                .fetch_max(batch, Ordering::AcqRel)
-                .max(batch),
+            _ => {
+                // The time comes first, so that a reader of the batch finds it.
+                self.learned_ns.fetch_max(now_ns(), Ordering::AcqRel);
+                self.known_batch
+                    .fetch_max(batch, Ordering::AcqRel)
+                    .max(batch)
+            }
         }
+    }
+
+    /// A time by which the known batch was decided. A replica that was up to date then has its hold, or its changes.
+    pub fn learned_ns(&self) -> u64 {
+        self.learned_ns.load(Ordering::Acquire)
+    }
+
+    /// The batch that this node works on, once that has begun to run.
+    pub fn running(&self) -> Option<Running> {
+        self.running.lock().clone()
     }
 
     /// Waits for requests, and takes those of the next batch. All were sent to one Region.

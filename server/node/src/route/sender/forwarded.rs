@@ -16,6 +16,7 @@ use std::time::Duration;
 use machine::{Outcome, PendingRequest};
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::proto::command::{Origin, RaftCmdResponse, Request};
+use storage::proto::insight::WriteTimes;
 use storage::proto::remote::OutcomeQuery;
 
 use super::{NodeView, Route};
@@ -321,7 +322,14 @@ impl<R: Route> Forwarded<R> {
 
 fn answer_of(outcome: Outcome) -> RouteResult {
     match outcome {
-        Outcome::Executed(response) => Ok(response),
+        // The leader's times are lost, so all of this write's time counts as its wait in the queue.
+        Outcome::Executed(response) => Ok(RaftCmdResponse {
+            times: Some(WriteTimes {
+                proposed_ns: u64::MAX,
+                ..WriteTimes::default()
+            }),
+            ..response
+        }),
         Outcome::Lost => Err(AGAIN),
         Outcome::Unknown => Err(Failure::Unknown),
     }

@@ -56,6 +56,14 @@ pub trait NodeView {
         false
     }
 
+    /// Whether a script in an entry is likely enough to be undone that the rest of its pipeline should wait for its reply.
+    fn may_be_undone(&self, _script: Call<'_>) -> bool {
+        false
+    }
+
+    /// Notes how a script has ended in an entry.
+    fn note_script_run(&self, _script: Call<'_>, _was_undone: bool) {}
+
     /// Raises the newest batch of cross-Region transactions that it knows to be decided, and returns it.
     fn learn_batch(&self, batch: u64) -> u64 {
         batch

@@ -50,7 +50,7 @@ pub struct Overview {
     links: Vec<String>,
     /// The heaviest slots and the hot keys, each in a sentence.
     heavy: Vec<String>,
-    /// Why slots do not move.
+    /// Why slots do not move, or are not served.
     pub(super) hindrances: Vec<Finding>,
 }
 
@@ -141,6 +141,7 @@ impl Overview {
             advice: "If that lasts, start a majority of its voters, and check that they reach each other.".to_owned(),
         }));
         hindrances.extend(findings::of_placement(shared, reports));
+        hindrances.extend(findings::reported_holds(reports));
         let mut pins = BTreeMap::<_, Slots>::new();
         for pin in map.pins.iter().filter(|_| map.source.is_none()) {
             pins.entry(pin.region).or_default().insert(pin.range());

@@ -1,0 +1,59 @@
+//! Makes a script whole or absent in a sharded cluster.
+//!
+//! Only its run shows which keys a script uses. So it runs behind a savepoint, together with its MULTI if it has one. If it needs another
+//! slot, its writes, events and messages are undone, and its reply is [`UNDONE`]. The client's node then sends it to the coordinator.
+//! A script that has written is also undone if it fails at a command that a sharded cluster refuses.
+
+use resp::{Protocol, Writer};
+use storage::dataset::Dataset;
+use storage::level::UNDONE_SCRIPTS;
+
+use crate::Execution;
+
+/// The reply of a script or transaction that needs other slots, and has had no effect. Nodes compare it, so a change needs a level.
+pub(crate) const UNDONE: &str = "CROSSSLOT Script attempted to access a key outside the slot of its declared keys, and has had no \
+    effect. The cluster is sharded: give all keys of the script one hash tag. Without cluster-enabled, it works if you send it again";
+
+/// Whether an encoded reply says that its script or transaction was undone, because it needs other slots.
+#[inline]
+pub fn is_undone(reply: &[u8]) -> bool {
+    reply
+        .strip_prefix(b"-")
+        .and_then(|it| it.strip_suffix(b"\r\n"))
+        == Some(UNDONE.as_bytes())
+}
+
+/// Whether scripts run behind a savepoint. In the copy of a primary they only read.
+#[inline]
+pub(crate) fn applies_to(dataset: &Dataset) -> bool {
+    (dataset.shard().is_sharded() || dataset.missing_slots().is_some())
+        && dataset.level() >= UNDONE_SCRIPTS
+        && dataset.primary().is_none()
+}
+
+impl Execution<'_, '_> {
+    /// Begins a script, or a transaction that may have one.
+    pub(crate) fn begin_undoable(&mut self) {
+        self.around.events.gather_so_far(&mut self.txn);
+        self.around.events.hold_back();
+        self.txn.set_savepoint();
+        self.undoable_from = Some(self.replies.len());
+    }
+
+    /// Keeps or undoes all since [`Self::begin_undoable`], if that was called.
+    pub(crate) fn end_undoable(&mut self) -> storage::Result<()> {
+        let Some(start) = self.undoable_from.take() else {
+            return Ok(());
+        };
+        let error = self.around.abort.take();
+        self.around.events.gather_so_far(&mut self.txn);
+        self.around.events.end_holding_back(error.is_none());
+        let Some(error) = error else {
+            self.txn.release_savepoint();
+            return Ok(());
+        };
+        self.replies.truncate(start);
+        Writer::new(&mut self.replies, Protocol::Resp2).error(error);
+        self.txn.roll_back()
+    }
+}
