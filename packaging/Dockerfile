@@ -1,15 +1,18 @@
 # From the top of the repository: docker build -f packaging/Dockerfile -t tinykv .
-# With --build-context server=FOLDER, the image gets FOLDER/tinykv-server and nothing is compiled.
+# With --build-context server=FOLDER, nothing is compiled. FOLDER is the unpacked archive, or holds a tinykv-server.
 ARG RUST=rust:1-slim-bookworm
 ARG BASE=debian:bookworm-slim
 
 FROM ${RUST} AS compiler
+# hadolint ignore=DL3008
+RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /source
 COPY . .
-RUN CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=true cargo build --profile dist --locked --package tinykv-server
+RUN CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=true cargo build --profile dist --locked --package tinykv-server \
+    && python3 packaging/licences.py "$(rustc --print host-tuple)" >third-party.txt
 
 FROM scratch AS server
-COPY --from=compiler /source/target/dist/tinykv-server /
+COPY --from=compiler /source/target/dist/tinykv-server /source/third-party.txt /
 
 FROM ${BASE}
 # Debian drops a version when it has a fix, so none is pinned. User 999 owns the volumes of Redis's image, too.
@@ -22,7 +25,9 @@ RUN groupadd --system --gid 999 tinykv \
     && apt-get update \
     && apt-get install -y --no-install-recommends redis-tools ca-certificates curl \
     && rm -rf /var/lib/apt/lists/*
-COPY --from=server --chmod=755 /tinykv-server /usr/local/bin/
+RUN --mount=type=bind,from=server,target=/mnt \
+    install "$(find /mnt -maxdepth 2 -type f -name tinykv-server)" /usr/local/bin/ \
+    && find /mnt -name third-party.txt -exec install -Dm644 -t /usr/local/share/doc/tinykv {} +
 COPY --chmod=755 packaging/container/ /usr/local/bin/
 COPY LICENSE /usr/local/share/doc/tinykv/
 USER 999:999

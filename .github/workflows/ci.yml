@@ -2,6 +2,9 @@ name: ci
 
 on:
   push:
+    # For a tag, release.yml calls this workflow.
+    branches: ["**"]
+  workflow_call:
   pull_request:
   schedule:
     - cron: "17 3 * * 1"
@@ -24,15 +27,15 @@ jobs:
       # --init reaps orphans, which would otherwise look like running servers.
       options: --privileged --init --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       # Debian's Node.js 18 is older than the client libraries support.
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
-          node-version: 20
+          node-version: 24
       # The suites install Redis 8 and Valkey 9 from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
       - name: Prepare
@@ -48,12 +51,28 @@ jobs:
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: .ci/run --full
 
+  # The units, the golden scripts, the simulation and real processes, on the other processor of a release.
+  tests-aarch64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: cargo test --locked
+        env:
+          PROPTEST_RNG_SEED: 1
+
   # .cargo/audit.toml lists the accepted advisories, each with its reason.
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       - run: cargo install cargo-audit --locked

@@ -22,7 +22,7 @@ jobs:
       version: ${{ steps.names.outputs.version }}
       image: ${{ steps.names.outputs.image }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       - name: Compare the tag with Cargo.toml
@@ -35,6 +35,13 @@ jobs:
             exit 1
           fi
           printf 'version=%s\nimage=ghcr.io/%s\n' "$version" "${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
+
+  # Nothing is pushed or published before the tests of this commit have passed, on both processors.
+  tests:
+    needs: version
+    permissions:
+      contents: read
+    uses: ./.github/workflows/ci.yml
 
   # Each processor has its own runner, because packaging/build runs the server to optimise it.
   packages:
@@ -53,7 +60,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       - name: Prepare
@@ -64,7 +71,7 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends python3-venv
       - run: packaging/build
-      - uses: actions/upload-artifact@v7
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: packages-${{ matrix.arch }}
           path: target/packages/tinykv*
@@ -72,7 +79,7 @@ jobs:
 
   # The image has the server of the archive.
   images:
-    needs: [version, packages]
+    needs: [version, tests, packages]
     strategy:
       matrix:
         include:
@@ -86,10 +93,10 @@ jobs:
     env:
       IMAGE: ${{ needs.version.outputs.image }}:${{ needs.version.outputs.version }}-${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v8
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: packages-${{ matrix.arch }}
           path: target/packages
@@ -97,10 +104,11 @@ jobs:
         # The label links the image to this repository.
         run: |
           tar -xf target/packages/tinykv-*.tar.gz -C target/packages --strip-components=1
-          docker buildx build --load --file packaging/Dockerfile --build-context server=target/packages/bin --tag "$IMAGE" \
+          docker buildx build --load --file packaging/Dockerfile --build-context server=target/packages --tag "$IMAGE" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
-      - name: Check that it takes a write
+      - name: Check that it has the licences, and takes a write
         run: |
+          docker run --rm --entrypoint test "$IMAGE" -s /usr/local/share/doc/tinykv/third-party.txt
           docker run --detach --name tinykv "$IMAGE"
           for _ in $(seq 60); do
             [ "$(docker exec tinykv redis-cli SET key value)" != OK ] || exit 0
@@ -126,7 +134,7 @@ jobs:
       VERSION: ${{ needs.version.outputs.version }}
       IMAGE: ${{ needs.version.outputs.image }}
     steps:
-      - uses: actions/download-artifact@v8
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: packages-*
           merge-multiple: true

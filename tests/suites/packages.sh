@@ -101,11 +101,13 @@ system() {
 
 containers() {
     local buildah=(buildah --root "$WORK/images" --runroot "$WORK/images-run" --storage-driver vfs) container
+    # An archive gets this file only when packaging/build compiles.
+    python3 packaging/licences.py "$(rustc --print host-tuple)" >"$WORK/archive/share/doc/tinykv/third-party.txt"
     container=$("${buildah[@]}" from scratch)
     quietly "${buildah[@]}" add "$container" "$WORK/debian" /
     quietly "${buildah[@]}" commit --rm "$container" localhost/base
     quietly "${buildah[@]}" build --isolation chroot --pull-never --build-arg BASE=localhost/base \
-        --build-context "server=$WORK/archive/bin" -f packaging/Dockerfile -t localhost/tinykv .
+        --build-context "server=$WORK/archive" -f packaging/Dockerfile -t localhost/tinykv .
     "${buildah[@]}" inspect --type image localhost/tinykv >"$WORK/image.json"
     container=$("${buildah[@]}" from --pull-never localhost/tinykv)
     IMAGE_FILES=$("${buildah[@]}" mount "$container") IMAGE_JSON=$WORK/image.json \

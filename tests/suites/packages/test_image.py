@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from deployments import PASSWORD, ask
-from engine import Container, Engine
+from engine import FILES, Container, Engine
 
 
 def run(engine: Engine, arguments: str, **environment: str) -> Container:
@@ -14,6 +14,10 @@ def run(engine: Engine, arguments: str, **environment: str) -> Container:
     (files / "relative.conf").write_text("maxclients 77\ndir data\n")
     (files / "absolute.conf").write_text("maxclients 77\ndir /mnt/own\n")
     return engine.start(Container("single", shlex.split(arguments), environment, {"/data": engine.volume("data"), "/mnt": files}))
+
+
+def test_the_image_has_the_licences_of_the_crates() -> None:
+    assert "fjall v" in (FILES / "usr/local/share/doc/tinykv/third-party.txt").read_text()
 
 
 def test_without_a_password_only_the_container_itself_is_served(engine: Engine) -> None:
