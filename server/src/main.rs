@@ -6,9 +6,9 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-use base::config::Config;
 use base::config::document;
 use base::config::source::{self, Invocation};
+use base::config::{AppendFsync, Config};
 use base::os::allocator;
 use base::os::allocator::{Mimalloc, huge_pages};
 use base::os::bootstrap;
@@ -85,6 +85,10 @@ fn serve(config: Config) -> ExitCode {
     );
     for notice in config.notices() {
         tracing::warn!("{notice}");
+    }
+    match settings.appendfsync {
+        mode @ AppendFsync::Always => tracing::info!("{}", mode.promise()),
+        mode => tracing::warn!("{}", mode.promise()),
     }
     if settings.disable_thp
         && let Err(error) = huge_pages::refuse()

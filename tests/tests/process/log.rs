@@ -53,6 +53,29 @@ fn the_last_line_of_a_new_node_reports_where_it_is_ready() {
     );
 }
 
+#[test]
+fn the_start_says_what_ok_means_and_warns_of_less_than_the_default() {
+    for (mode, level) in [
+        ("always", " INFO "),
+        ("everysec", " WARN "),
+        ("no", " WARN "),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = dir.path().join("log");
+        let options = [
+            "--logfile",
+            log.to_str().expect("UTF-8"),
+            "--appendonly",
+            "no",
+            "--appendfsync",
+            mode,
+        ];
+        let _server = Server::start(&dir.path().join("data"), &options);
+        let said = lines(&log, &format!("appendfsync {mode}: OK "));
+        assert!(said.len() == 1 && said[0].contains(level), "{said:?}");
+    }
+}
+
 fn refused(client: &mut Client) -> u64 {
     let count = client.info("stats", "rejected_connections");
     count.parse().expect("a number")

@@ -181,6 +181,23 @@ pub enum AppendFsync {
     No,
 }
 
+impl AppendFsync {
+    /// What `OK` means in this mode, as a line of the log.
+    pub fn promise(self) -> String {
+        let lost = match self {
+            Self::Always => return "appendfsync always: OK means that a majority of the nodes has the write, and this node counts only once it is \
+                        synced to disk".to_owned(),
+            Self::EverySecond => "the last second of acknowledged writes",
+            Self::No => "the acknowledged writes that the system has not flushed",
+        };
+        format!(
+            "appendfsync {}: OK does not mean that a write is on this node's disk. A power cut of a single-node cluster, or of a majority, \
+             can lose {lost}. The default, appendfsync always, loses none",
+            self.name()
+        )
+    }
+}
+
 impl Choice for AppendFsync {
     const NAMES: &'static [(&'static str, Self)] = &[
         ("everysec", Self::EverySecond),
