@@ -176,3 +176,40 @@ fn only_the_end_of_a_join_lets_its_node_take_writes() {
     drop(joining);
     assert_eq!(writer.reply().expect("a reply").as_str(), Some("OK"));
 }
+
+#[test]
+fn a_join_is_refused_while_a_write_is_stalled() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = [
+        "--cluster-secret",
+        "only for this test",
+        "--busy-reply-threshold",
+        LONG_MS,
+    ];
+    let node = Server::start(dir.path(), &options);
+    let [mut script, mut writer, mut operator] = [(); 3].map(|()| node.client());
+    // The script keeps the write from being executed.
+    script
+        .send(b"EVAL \"while true do end\" 0\r\n")
+        .expect("sent");
+    until("the script runs", || {
+        operator
+            .text(&["FUNCTION", "KILL"])
+            .starts_with("BUSY")
+            .then_some(())
+    });
+    let id = writer.text(&["CLIENT", "ID"]);
+    writer.send(b"INCR counter\r\n").expect("sent");
+    until("the write has begun", || {
+        (!operator
+            .text(&["CLIENT", "LIST", "ID", &id])
+            .contains(" qbuf=0 "))
+        .then_some(())
+    });
+    let itself = format!("127.0.0.1:{}", node.port());
+    let reply = operator.text(&["RAFT.CLUSTER", "JOIN", &itself]);
+    assert!(reply.contains("writes are still under way"), "{reply}");
+    assert_eq!(operator.text(&["SCRIPT", "KILL"]), "OK");
+    assert_eq!(number(&mut writer), 1);
+    assert_eq!(writer.text(&["INCR", "counter"]), "2");
+}

@@ -33,7 +33,7 @@ use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
 use crate::store::pause::{self, ANY_VERSION, PauseMode};
 
-/// Longest wait of CLIENT PAUSE for writes that have begun: without a majority they may take long.
+/// Longest wait of a pause for writes that have begun: without a majority they may take long.
 pub(super) const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The time between two checks of such a write.
@@ -157,12 +157,22 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
 pub struct DataPause<'s>(&'s Shared);
 
 impl<'s> DataPause<'s> {
-    /// Begins the pause, and waits for the writes under way.
-    pub async fn begin(shared: &'s Shared) -> Self {
+    /// Begins the pause, and waits for the writes under way. If they do not end in time, there is no pause.
+    pub async fn begin(shared: &'s Shared) -> Option<Self> {
         pause::hold(&shared.store);
         let pause = Self(shared);
-        settled(shared).await;
-        pause
+        let written = async {
+            until_answered(shared).await;
+            // A transaction across Regions is answered before its keys are written.
+            while shared
+                .regions
+                .any(|region| region.machine().commits().held().is_some())
+            {
+                sleep(SETTLE_INTERVAL).await;
+            }
+        };
+        timeout(SETTLE_LIMIT, written).await.ok()?;
+        Some(pause)
     }
 
     /// Lets it last until the node stops.
@@ -177,8 +187,14 @@ impl Drop for DataPause<'_> {
     }
 }
 
-/// Waits for the writes that had begun before a pause.
+/// Waits for the writes that had begun before a pause, for [`SETTLE_LIMIT`] at most.
 pub(super) async fn settled(shared: &Shared) {
+    if timeout(SETTLE_LIMIT, until_answered(shared)).await.is_err() {
+        tracing::warn!("clients are paused while writes that began before still wait");
+    }
+}
+
+async fn until_answered(shared: &Shared) {
     fence(Ordering::SeqCst);
     let clients = shared.clients.all().into_iter();
     let writing: Vec<Arc<Client>> = clients.filter(|client| client.is_writing()).collect();
@@ -188,14 +204,9 @@ pub(super) async fn settled(shared: &Shared) {
             drop(region.propose(Request::default()));
         }
     }
-    let all = async {
-        for client in writing {
-            while client.is_writing() {
-                tokio::time::sleep(SETTLE_INTERVAL).await;
-            }
+    for client in writing {
+        while client.is_writing() {
+            sleep(SETTLE_INTERVAL).await;
         }
-    };
-    if tokio::time::timeout(SETTLE_LIMIT, all).await.is_err() {
-        tracing::warn!("clients are paused while writes that began before still wait");
     }
 }

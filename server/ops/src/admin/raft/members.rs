@@ -301,6 +301,11 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     }
     // A later write would be lost, and a later read would miss the cluster's data.
     let pause = DataPause::begin(&call.shared).await;
+    let Some(pause) = pause.filter(|_| call.shared.imports.facts().current.is_none()) else {
+        return Err(CommandError::reply(
+            "ERR writes are still under way on this node, and the cluster's data would replace them: try again when they have ended",
+        ));
+    };
     let keys: u64 = call
         .shared
         .regions
