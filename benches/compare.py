@@ -10,6 +10,7 @@ from pathlib import Path
 from comparison import cluster, memory, speed
 from comparison.follower_reads import follower_reads
 from comparison.plan import SMOKE, Plan
+from comparison.read_leases import read_leases
 from comparison.session import Session, arguments, positive, start
 
 # Each part prints its tables and returns its samples.
@@ -21,6 +22,7 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "six": cluster.six_nodes,
     "follower": cluster.follower,
     "follower_reads": follower_reads,
+    "read_leases": read_leases,
     "idle": cluster.idle,
     "minority": cluster.minority,
     "delay": cluster.delay,
@@ -42,6 +44,7 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--many", action="store_true", help="SET and GET with few keys and with many")
     parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")
     parts.add_argument("--follower-reads", action="store_true", help="what the reads of a follower's clients cost the leader")
+    parts.add_argument("--read-leases", action="store_true", help="three nodes with and without leases")
     parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")
