@@ -217,6 +217,15 @@ impl RequestParser {
         end.saturating_sub(buf_len).max(1)
     }
 
+    /// The arguments of the incomplete request whose length is not known yet.
+    pub fn unknown_args(&self) -> usize {
+        match self.expect {
+            Expect::Start => 0,
+            Expect::BulkHeader => self.args_left,
+            Expect::Bulk(_) => self.args_left.saturating_sub(1),
+        }
+    }
+
     #[inline]
     fn step(&mut self, buf: &[u8], request: &mut Request) -> Result<Option<usize>, Violation> {
         if self.expect == Expect::Start {

@@ -10,6 +10,7 @@
 //! | [`engine`] | the [`engine::Engine`] trait, the LSM behind it and an in-memory one that can lose unsynced writes |
 //! | [`keys`] | the layout of every key in the two engines |
 //! | [`level`] | what the members of a cluster can execute, while they are upgraded one by one |
+//! | [`overrides`] | the values of CONFIG SET that all nodes follow |
 //! | [`peer_storage`] | the Raft log and state of one Peer: `append`, `save_ready_state`, compaction, invariants |
 //! | [`shard`] | which Region serves which slots, and the shard commands that change it |
 //! | [`skew`] | the Region's time and Unix time |
@@ -34,6 +35,7 @@ pub mod error;
 pub mod ids;
 pub mod keys;
 pub mod level;
+pub mod overrides;
 pub mod paced;
 pub mod peer_storage;
 mod prefetch;

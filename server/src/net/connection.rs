@@ -11,6 +11,7 @@ use base::notify::pubsub::{Space, is_over};
 use base::os::allocator;
 use base::session::{Client, ReplyMode, Session};
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use node::client::batch_stats::BatchStats;
 use node::client::closing;
 use node::client::commands::pubsub::leave_moved_channels;
@@ -18,7 +19,7 @@ use node::client::permissions::until_outdated;
 use node::client::pipeline::Pipeline;
 use node::client::read_ahead::{ReadAhead, Socket};
 use node::client::runner::{PipelineRunner, note_received, note_sent};
-use node::services::{Shared, users};
+use node::services::{Shared, request_memory, users};
 use node::store::StopMode;
 use resp::{Limits, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -95,6 +96,11 @@ impl<S: Socket> ClientConnection<S> {
         let client = Arc::clone(&self.session.client);
         let mut masters = self.shared.regions.subscribe();
         loop {
+            if let Some(bytes) = self.pipeline.bytes_to_admit()
+                && self.session.authenticated
+            {
+                Box::pin(self.admit(bytes)).await?;
+            }
             let follows_masters = self.shared.store.cluster_enabled
                 && self.session.subscriptions.count(Space::ShardChannels) > 0;
             let received = tokio::select! {
@@ -168,6 +174,25 @@ impl<S: Socket> ClientConnection<S> {
                 return Ok(ClosedBy::Server);
             }
         }
+    }
+
+    /// Waits until the node has room for a large request. Meanwhile its rest stays in the socket.
+    async fn admit(&mut self, bytes: usize) -> io::Result<()> {
+        let mut permit = std::pin::pin!(request_memory::to_receive(&self.shared, bytes));
+        if let Some(permit) = permit.as_mut().now_or_never() {
+            self.pipeline.admit(permit);
+            return Ok(());
+        }
+        let client = &self.session.client;
+        self.pipeline.shrink();
+        client.note_busy(true);
+        tokio::select! {
+            permit = permit => self.pipeline.admit(permit),
+            () = client.until_killed() => return Err(killed()),
+        }
+        client.note_activity();
+        client.note_busy(false);
+        Ok(())
     }
 
     fn parse(&mut self) -> Result<(), resp::ProtocolError> {
@@ -287,6 +312,8 @@ impl<S: Socket> ClientConnection<S> {
 
     /// Sends bytes. Gives up if the client is killed, or exceeds its output buffer limit.
     async fn send(&mut self, out: &[u8]) -> io::Result<()> {
+        // The client may never read.
+        self.pipeline.release_permit();
         let limits = self.settings.load().client_output_buffer_limit;
         let (client, subscriptions) = (&self.session.client, &self.session.subscriptions);
         let limit = match subscriptions.is_empty() {

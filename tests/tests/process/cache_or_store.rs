@@ -6,22 +6,22 @@ use tests::process::{Cluster, Server, until};
 
 use super::settings::{PATIENT, lead, ok, restart, say, shows, stop};
 
-const CACHE: [&str; 4] = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"];
+pub(super) const CACHE: [&str; 4] = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"];
 
 /// Keys that [`fill`] writes: three times what the cache holds.
-const KEYS: usize = 120;
+pub(super) const KEYS: usize = 120;
 const VALUE_BYTES: usize = 50_000;
 
 const HELD_BACK: &str = "evicts nothing, because the cluster is a store";
 
-fn fill(server: &Server) {
+pub(super) fn fill(server: &Server) {
     let (mut client, value) = (server.client(), "x".repeat(VALUE_BYTES));
     for key in 0..KEYS {
         assert_eq!(client.text(&["SET", &key.to_string(), &value]), "OK");
     }
 }
 
-fn keys(server: &Server) -> Option<usize> {
+pub(super) fn keys(server: &Server) -> Option<usize> {
     say(server, "DBSIZE").parse().ok()
 }
 
@@ -33,7 +33,7 @@ fn under(leader: &Server, what: &str, holds: impl Fn() -> bool) {
     });
 }
 
-fn is_cut_down(leader: &Server) {
+pub(super) fn is_cut_down(leader: &Server) {
     under(leader, "the data is cut down", || {
         keys(leader).is_some_and(|keys| (1..KEYS / 2).contains(&keys))
     });
@@ -46,7 +46,7 @@ fn is_kept(leader: &Server) {
     });
 }
 
-fn becomes_cache(server: &Server, is_cache: bool) {
+pub(super) fn becomes_cache(server: &Server, is_cache: bool) {
     shows(
         server,
         "INFO raft",
@@ -145,7 +145,7 @@ fn one_forgotten_policy_does_not_end_a_cache() {
 }
 
 #[test]
-fn config_set_on_the_leader_evicts_while_it_leads() {
+fn config_set_evicts_but_the_cluster_stays_a_store() {
     let cluster = Cluster::start(&PATIENT);
     let leader = &cluster.nodes[cluster.leader(None)];
     ok(

@@ -51,11 +51,11 @@ pub(super) fn restart(server: &mut Server, options: &[&str]) {
     server.wait_until_it_answers();
 }
 
-fn value(server: &Server, name: &str) -> String {
+pub(super) fn value(server: &Server, name: &str) -> String {
     server.client().lines(&["CONFIG", "GET", name]).remove(1)
 }
 
-fn gets(server: &Server, name: &str, wanted: &str) {
+pub(super) fn gets(server: &Server, name: &str, wanted: &str) {
     until(name, || (value(server, name) == wanted).then_some(()));
 }
 

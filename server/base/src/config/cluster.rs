@@ -245,6 +245,6 @@ pub(super) const ROWS: &[Directive] = &[
          needs clocks that never stop. Set `no` if a host may pause a node's virtual machine, for a snapshot or a migration. Every \
          request then waits for a round of messages. See docs/durability.md#paused-virtual-machines.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
 ];

@@ -16,7 +16,7 @@ pub const ROWS: &[Directive] = &[
          of this section.",
     )
     .aliases(&["hash-max-ziplist-entries"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "hash-max-listpack-value",
         "64",
@@ -24,7 +24,7 @@ pub const ROWS: &[Directive] = &[
         "The longest field or value of a hash in the listpack encoding, in bytes.",
     )
     .aliases(&["hash-max-ziplist-value"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "list-max-listpack-size",
         "-2",
@@ -37,28 +37,28 @@ pub const ROWS: &[Directive] = &[
         "The largest list in the listpack encoding. A positive value counts elements. `-1` to `-5` mean 4, 8, 16, 32 and 64 KB.",
     )
     .aliases(&["list-max-ziplist-size"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "set-max-intset-entries",
         "512",
         int_of!(limits.set_max_intset_entries, 0, LONG_MAX),
         "The most members of a set in the intset encoding. This encoding is a sorted array, for sets that hold only integers.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "set-max-listpack-entries",
         "128",
         int_of!(limits.set_max_listpack_entries, 0, LONG_MAX),
         "The most members of a set in the listpack encoding.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "set-max-listpack-value",
         "64",
         int_of!(limits.set_max_listpack_value, 0, LONG_MAX),
         "The longest member of a set in the listpack encoding, in bytes.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "zset-max-listpack-entries",
         "128",
@@ -66,7 +66,7 @@ pub const ROWS: &[Directive] = &[
         "The most members of a sorted set in the listpack encoding.",
     )
     .aliases(&["zset-max-ziplist-entries"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "zset-max-listpack-value",
         "64",
@@ -74,21 +74,21 @@ pub const ROWS: &[Directive] = &[
         "The longest member of a sorted set in the listpack encoding, in bytes.",
     )
     .aliases(&["zset-max-ziplist-value"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "stream-node-max-bytes",
         "4096",
         memory_of!(limits.stream_node_max_bytes, 0, LONG_MAX),
         "The largest size of a stream node. A stream stores consecutive entries together in such nodes. `0` means no limit.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "stream-node-max-entries",
         "100",
         int_of!(limits.stream_node_max_entries, 0, LONG_MAX),
         "The most entries in a stream node. `0` means no limit.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "stream-idmp-duration",
         "100",
@@ -96,21 +96,21 @@ pub const ROWS: &[Directive] = &[
         "For how many seconds a stream remembers a message of `XADD … IDMP`. A stream takes this value when it is created. `XCFGSET` \
          changes it for one stream.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "stream-idmp-maxsize",
         "100",
         int_of!(limits.stream_idmp.max_size, *IdmpWindow::SIZES.start(), *IdmpWindow::SIZES.end()),
         "The most messages of one producer that a stream remembers for `XADD … IDMP`. A stream takes this value when it is created.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "hll-sparse-max-bytes",
         "3000",
         memory_of!(limits.hll_sparse_max_bytes, 0, LONG_MAX),
         "The largest HyperLogLog in the sparse encoding. A larger one becomes dense, and takes 12 KB.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "script-max-work-ms",
         "10000",
@@ -120,7 +120,7 @@ pub const ROWS: &[Directive] = &[
          same step. In a cluster, the leader's value applies. See docs/compatibility.md#scripts.",
     )
     .own()
-    .cluster_wide(),
+    .of_leader(),
 ];
 
 #[cfg(test)]

@@ -33,6 +33,8 @@ enum DirectiveAccess {
     RunTime,
     /// As `RunTime`, and it can be set for the cluster. It decides what clients see, so nodes that differ in it are reported.
     ClusterWide,
+    /// As `ClusterWide`, but only a leader's value has an effect. So CONFIG SET on one node overrides all others.
+    OfLeader,
     /// Only a restart changes it. Redis can change it, so CONFIG SET explains its refusal.
     Confirmed,
     /// Only a restart changes it.
@@ -90,6 +92,12 @@ impl Directive {
         self
     }
 
+    /// Like [`Self::cluster_wide`], for a directive that a leader applies to the clients of all nodes.
+    pub(super) const fn of_leader(mut self) -> Self {
+        self.access = DirectiveAccess::OfLeader;
+        self
+    }
+
     pub(super) const fn confirmed(mut self) -> Self {
         self.access = DirectiveAccess::Confirmed;
         self
@@ -114,15 +122,17 @@ impl Directive {
 
     /// Whether CONFIG SET may change it.
     pub fn is_mutable(&self) -> bool {
-        matches!(
-            self.access,
-            DirectiveAccess::RunTime | DirectiveAccess::ClusterWide
-        )
+        self.access == DirectiveAccess::RunTime || self.is_cluster_wide()
     }
 
     /// Whether RAFT.CLUSTER SET may set it.
     pub fn is_cluster_wide(&self) -> bool {
-        self.access == DirectiveAccess::ClusterWide
+        self.access == DirectiveAccess::ClusterWide || self.is_of_leader()
+    }
+
+    /// Whether CONFIG SET changes it on all nodes.
+    pub fn is_of_leader(&self) -> bool {
+        self.access == DirectiveAccess::OfLeader
     }
 
     /// Whether CONFIG SET accepts only the value in force, and explains why it refuses others.
@@ -251,7 +261,7 @@ const NETWORK: &[Directive] = &[
          script. For scripts that write, see `script-max-work-ms`.",
     )
     .aliases(&["lua-time-limit"])
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "proto-max-bulk-len",
         "512mb",

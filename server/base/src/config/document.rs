@@ -89,6 +89,7 @@ fn entry(text: &mut String, row: &Directive) {
 fn notes(row: &Directive) -> Vec<&'static str> {
     let change = match row.kind {
         DirectiveKind::Fixed { .. } => "fixed",
+        _ if row.is_of_leader() => "CONFIG SET can change it on all nodes",
         _ if row.is_mutable() => "CONFIG SET can change it",
         _ => "a change needs a restart",
     };

@@ -1,7 +1,5 @@
 //! The directives that limit memory and the data on disk, and what happens beyond the limits.
 
-use std::sync::LazyLock;
-
 use storage::dataset::EvictionPolicy;
 use storage::types::Limits;
 
@@ -9,25 +7,15 @@ use super::clients_limit::ClientsLimit;
 use super::directives::Directive;
 use super::fields::{INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of};
 use super::kind::DirectiveKind;
+use super::machine_memory::MACHINE_BYTES;
 use super::settings::Settings;
 
 /// The least automatic `command-max-memory`. A node needs memory of this order anyway.
 const LEAST_AUTOMATIC_BYTES: u64 = 64 * MB;
 
-/// The memory of this machine, or of its container if that is less. `u64::MAX` if the system does not say.
-static MACHINE_BYTES: LazyLock<u64> = LazyLock::new(|| {
-    let first_number = |path| {
-        let text = std::fs::read_to_string(path).ok()?;
-        text.split_whitespace()
-            .find_map(|word| word.parse::<u64>().ok())
-    };
-    let limits = [
-        first_number("/proc/meminfo").map(|kilobytes| kilobytes << 10),
-        first_number("/sys/fs/cgroup/memory.max"),
-        first_number("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
-    ];
-    limits.into_iter().flatten().min().unwrap_or(u64::MAX)
-});
+/// Requests on their way take `maxmemory` divided by this, but at least [`LEAST_REQUESTS_BYTES`].
+const REQUESTS_PARTS: u64 = 16;
+const LEAST_REQUESTS_BYTES: u64 = 4 * MB;
 
 impl Settings {
     /// The directive that limits a cache's data, and its value.
@@ -55,6 +43,15 @@ impl Settings {
             0 => self.command_max_bytes().max((*MACHINE_BYTES / 4) as usize),
             _ => self.command_max_bytes(),
         }
+    }
+
+    /// The limit for the large requests of all clients that are on their way.
+    pub fn requests_max_bytes(&self) -> usize {
+        let memory = match self.maxmemory_bytes {
+            0 => *MACHINE_BYTES / 2,
+            maxmemory => maxmemory.min(*MACHINE_BYTES / 2),
+        };
+        (memory / REQUESTS_PARTS).max(LEAST_REQUESTS_BYTES) as usize
     }
 
     /// The limits that this node puts into entries while it leads.
@@ -110,7 +107,7 @@ pub const ROWS: &[Directive] = &[
          commands that need memory fail with `OOM`.\n\
          - `volatile-ttl`: the keys that expire soonest, with the same `OOM` rule.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "evict-stored-data",
         "no",
@@ -128,31 +125,31 @@ pub const ROWS: &[Directive] = &[
         "How closely eviction follows the order of the policy. Eviction deletes the worst key out of twice this number of keys. With \
          `volatile-ttl`, it is the worst out of this number. It does not apply with `maxdisk`.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "lfu-log-factor",
         "10",
         int_of!(lfu_log_factor, 0, INT_MAX),
         "How slowly the LFU counter of a key grows. With a higher value, a key needs more accesses to count as frequently used.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "lfu-decay-time",
         "1",
         int_of!(lfu_decay_minutes, 0, INT_MAX),
         "The idle minutes after which the LFU counter of a key drops by one. `0` means never.",
     )
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "command-max-memory",
         "0",
         memory_of!(command_max_memory_bytes, 0, LONG_MAX),
         "The most memory that one command, script or transaction may take. A command that would take more is refused. `0` means half \
-         of `maxmemory`, or without it a quarter of the machine's or container's memory, but at least `64mb`. Other values below `1mb` \
+         of `maxmemory`, or without it a quarter of the machine's or cgroup's memory, but at least `64mb`. Other values below `1mb` \
          count as `1mb`. All nodes execute a write with the leader's value. See docs/limits.md.",
     )
     .own()
-    .cluster_wide(),
+    .of_leader(),
     Directive::new(
         "maxmemory-clients",
         "0",

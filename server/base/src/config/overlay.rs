@@ -3,6 +3,8 @@
 //! A node's *own* values come from its file, its command line and CONFIG SET. A setting of the cluster overrides the own value, at the
 //! start and whenever it is set again. CONFIG SET overrides it in turn. So the last command wins, and a restart returns to the cluster's
 //! value.
+//!
+//! On top of all that lie the [overrides](storage::overrides), which CONFIG SET on any node makes. The value below is the *base*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,14 +23,24 @@ pub(super) struct Overlay {
     cluster: ClusterSettings,
     /// The own values that are not in force.
     hidden: BTreeMap<&'static str, String>,
-    /// The directives whose value in force comes from CONFIG SET.
+    /// The directives whose base value comes from CONFIG SET.
     set_here: BTreeSet<&'static str>,
+    /// The base values of the directives that have an override.
+    base: BTreeMap<&'static str, String>,
 }
 
 impl Overlay {
+    fn base_value(&self, row: &Directive, settings: &Settings) -> String {
+        self.base
+            .get(row.name)
+            .cloned()
+            .unwrap_or_else(|| row.kind.get(settings))
+    }
+
     pub(super) fn note_set_here(&mut self, rows: &[&Directive]) {
         for row in rows {
             self.hidden.remove(row.name);
+            self.base.remove(row.name);
             self.set_here.insert(row.name);
         }
     }
@@ -41,6 +53,10 @@ impl Overlay {
     ) -> Vec<&'static Directive> {
         let mut written = Vec::new();
         for row in directives::cluster_wide() {
+            let before = row.kind.get(settings);
+            if let Some(base) = self.base.remove(row.name) {
+                write(row, &base, settings);
+            }
             let value = match cluster.values.get(row.name) {
                 same if same == self.cluster.values.get(row.name) => None,
                 Some(setting) => {
@@ -51,8 +67,14 @@ impl Overlay {
                 }
                 None => self.hidden.remove(row.name),
             };
-            if let Some(value) = value {
-                write(row, &value, settings);
+            if let Some(value) = &value {
+                write(row, value, settings);
+            }
+            if let Some(newest) = cluster.override_of(row.name) {
+                self.base.insert(row.name, row.kind.get(settings));
+                write(row, newest.value, settings);
+            }
+            if value.is_some() || row.kind.get(settings) != before {
                 written.push(row);
             }
         }
@@ -78,9 +100,14 @@ impl Config {
         run_hooks(&hooks, &rows, &old, &new)?;
         for row in rows {
             let (name, value) = (row.name, row.kind.line_value(&new));
-            match cluster.values.contains_key(name) {
-                true => tracing::info!("{name} is {value}, as set for the cluster"),
-                false => tracing::info!("{name} is {value}, this node's own value"),
+            match cluster.override_of(name) {
+                Some(it) => {
+                    tracing::info!("{name} is {value}, after CONFIG SET on node {}", it.store)
+                }
+                None if cluster.values.contains_key(name) => {
+                    tracing::info!("{name} is {value}, as set for the cluster")
+                }
+                None => tracing::info!("{name} is {value}, this node's own value"),
             }
         }
         let mut overlay = self.overlay.lock();
@@ -89,17 +116,26 @@ impl Config {
         Ok(())
     }
 
-    /// The values in force of the directives that can be set for the cluster.
+    /// The base values of the directives that can be set for the cluster.
     pub fn cluster_wide(&self) -> StoreSettings {
         let (overlay, settings) = (self.overlay.lock(), self.load());
-        let value = |row: &Directive| (row.name.to_owned(), row.kind.get(&settings));
+        let value = |row: &Directive| (row.name.to_owned(), overlay.base_value(row, &settings));
         StoreSettings {
             version: overlay.cluster.version,
             values: directives::cluster_wide().map(value).collect(),
         }
     }
 
-    /// Whether the value in force comes from CONFIG SET.
+    /// The value that a directive would have here without overrides. `None` for an unknown name.
+    pub fn base_value(&self, name: &str) -> Option<String> {
+        Some(
+            self.overlay
+                .lock()
+                .base_value(directives::lookup(name)?, &self.load()),
+        )
+    }
+
+    /// Whether the base value comes from CONFIG SET.
     pub fn is_set_here(&self, name: &str) -> bool {
         self.overlay.lock().set_here.contains(name)
     }
@@ -109,7 +145,7 @@ impl Config {
         let overlay = self.overlay.lock();
         let mut own = Settings::clone(&self.load());
         for row in directives::cluster_wide() {
-            if let Some(value) = overlay.hidden.get(row.name) {
+            if let Some(value) = overlay.hidden.get(row.name).or(overlay.base.get(row.name)) {
                 write(row, value, &mut own);
             }
         }

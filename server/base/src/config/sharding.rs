@@ -43,7 +43,7 @@ pub const ROWS: &[Directive] = &[
          Region for every two cores of the node that receives `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most, or \
          1024 with `shard-replicas`. A change of the value moves slots.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
     Directive::new(
         "shard-replicas",
@@ -53,7 +53,7 @@ pub const ROWS: &[Directive] = &[
          one node. `0` keeps the cluster's present number: until another value is set, every node has every Region. See \
          docs/placement.md.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
     Directive::new(
         "shard-replace-after",
@@ -62,7 +62,7 @@ pub const ROWS: &[Directive] = &[
         "With `shard-replicas`: the seconds after which the Regions of a node that does not answer are copied to other nodes. Keep it \
          above the time that a restart takes.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
     Directive::new(
         "shard-weigh-interval",
@@ -71,7 +71,7 @@ pub const ROWS: &[Directive] = &[
         "With `shard-replicas`: the seconds between two checks of the size and the load of all slots. Slots move if three checks in a row \
          find the Regions uneven. With `0`, all Regions get the same number of slots.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
     Directive::new(
         "root-voters",
@@ -81,7 +81,7 @@ pub const ROWS: &[Directive] = &[
          it, and serve clients and Regions all the same. More voters survive more failures at once, and give the Root's leader more work. A \
          value below `shard-replicas` is raised to it.",
     )
-    .cluster_wide()
+    .of_leader()
     .own(),
     Directive::new(
         "zone",

@@ -59,6 +59,7 @@ impl<'c> PipelineRunner<'c> {
         let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
         client.note_command(id);
+        self.pipeline.release_permit();
         self.show_requests(at..at + 1);
         if first.command.handler.writes(&first.args) {
             self.has_written.set(true);

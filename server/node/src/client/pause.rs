@@ -38,6 +38,7 @@ impl PipelineRunner<'_> {
 
     /// Waits until a pause of this mode is over, the client has gone, or the node stops.
     pub(super) async fn wait_for_pause(&mut self, entry: &RegistryEntry, mode: PauseMode) {
+        self.pipeline.release_permit();
         let client = &self.session.client;
         client.note_command(entry.id);
         client.is_held.store(true, Ordering::Relaxed);

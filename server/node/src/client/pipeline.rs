@@ -1,11 +1,16 @@
 //! A connection's input, parsed in place: requests are spans of one buffer. A *round* is the requests that are parsed and run together.
 
 use std::io;
+use std::time::Duration;
 
 use base::os::allocator;
 use bytes::{Buf, BytesMut};
+use parking_lot::Mutex;
 use resp::{Limits, ProtocolError, Request, RequestParser};
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::{Instant, timeout_at};
+
+use crate::services::request_memory::Permit;
 
 /// Requests that one round takes; the rest of a longer pipeline waits for the next. Bounds the spans kept per connection,
 /// and for how long one connection keeps its thread.
@@ -32,6 +37,14 @@ const SPAN_BYTES: usize = 2 * size_of::<usize>();
 /// A buffer larger than this is freed when it is empty.
 const KEEP_BYTES: usize = 64 << 10;
 
+/// From this size on, a request needs a [`Permit`] to be received.
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
+
+/// A client has this long to send a large request, and more for each byte that has come. A slower one goes on without its permit, so that it
+/// delays no other client.
+const SEND_TIME: Duration = Duration::from_millis(200);
+const SEND_NS_PER_BYTE: u64 = 50;
+
 /// The arguments of one request, in the buffer that they arrived in.
 pub(crate) type RequestArgs<'p> = resp::Arguments<'p>;
 
@@ -47,6 +60,9 @@ pub struct Pipeline {
     held_bytes: usize,
     /// The connection is idle, and holds no buffer until something arrives.
     is_idle: bool,
+    /// When the first request in the buffer was admitted, if it is large.
+    admitted_at: Option<Instant>,
+    permit: Mutex<Option<Permit>>,
 }
 
 impl Pipeline {
@@ -60,11 +76,26 @@ impl Pipeline {
             consumed: 0,
             held_bytes: 0,
             is_idle: false,
+            admitted_at: None,
+            permit: Mutex::new(None),
         }
     }
 
     /// Reads what has arrived, as far as there is room; 0 at the end. Nothing is lost if the future is dropped.
     pub async fn receive(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        if let Some(admitted_at) = self.admitted_at
+            && self.permit.get_mut().is_some()
+        {
+            let earned = Duration::from_nanos(self.buffer.len() as u64 * SEND_NS_PER_BYTE);
+            let read = timeout_at(
+                admitted_at + SEND_TIME + earned,
+                stream.read_buf(self.space()),
+            );
+            match Box::pin(read).await {
+                Ok(received) => return received,
+                Err(_) => self.release_permit(),
+            }
+        }
         if !self.is_idle {
             return stream.read_buf(self.space()).await;
         }
@@ -73,6 +104,44 @@ impl Pipeline {
         self.is_idle = false;
         self.space().extend_from_slice(&first[..received]);
         Ok(received)
+    }
+
+    /// The likely size of the incomplete request, if it is large and not [admitted](Self::admit) yet. Call it between rounds.
+    #[inline]
+    pub fn bytes_to_admit(&self) -> Option<usize> {
+        if self.buffer.is_empty() || self.admitted_at.is_some() {
+            return None;
+        }
+        let known_bytes = self
+            .buffer
+            .len()
+            .saturating_add(self.parser.needed(self.buffer.len()));
+        // The remaining arguments are taken to be like the first ones.
+        let known_args = 1 + self.requests.first().map_or(0, |(_, it)| it.len());
+        let rest_bytes = (known_bytes / known_args).saturating_mul(self.parser.unknown_args());
+        (known_bytes >= LARGE_REQUEST_BYTES).then(|| known_bytes.saturating_add(rest_bytes))
+    }
+
+    /// Gives back the room of earlier requests, before the connection waits for a permit.
+    pub fn shrink(&mut self) {
+        if self.held_bytes > KEEP_BYTES.max(2 * self.buffer.len()) {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+            allocator::note_freed(std::mem::take(&mut self.held_bytes));
+        }
+    }
+
+    /// Keeps the permit for the incomplete request.
+    pub fn admit(&mut self, permit: Permit) {
+        self.admitted_at = Some(Instant::now());
+        *self.permit.get_mut() = Some(permit);
+    }
+
+    /// Lets another client send a large request. Call it before any wait that may not end soon.
+    #[inline]
+    pub fn release_permit(&self) {
+        if self.admitted_at.is_some() {
+            *self.permit.lock() = None;
+        }
     }
 
     /// Frees an empty buffer until more input arrives.
@@ -176,6 +245,9 @@ impl Pipeline {
     /// Forgets the requests of this round; true if more bytes wait.
     pub fn finish(&mut self) -> bool {
         let parsed = self.count > 0 || self.consumed > 0;
+        if parsed && self.admitted_at.take().is_some() {
+            *self.permit.get_mut() = None;
+        }
         match self.consumed == self.buffer.len() {
             // The next read then finds all its room, and need not reclaim it.
             true => self.buffer.clear(),

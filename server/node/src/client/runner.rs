@@ -32,7 +32,7 @@ use crate::region::{ReadLoads, ReadProof, Region};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
 use crate::services::registry::RegistryEntry;
-use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
+use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, request_memory, users};
 use crate::store::unreadable;
 
 /// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
@@ -327,6 +327,7 @@ impl<'c> PipelineRunner<'c> {
             return from + 1;
         }
         let next = from + ids.len();
+        let _permit = request_memory::to_write(shared, &batch).await;
         if !batch.reads_only() && !self.begin_write(from..next) {
             return from;
         }
@@ -529,6 +530,7 @@ impl<'c> PipelineRunner<'c> {
     ) {
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
+        self.pipeline.release_permit();
         if command.traits.counts_keys {
             for region in self.shared.regions.each() {
                 region.until_counts_are_exact().await;

@@ -19,7 +19,7 @@ use crate::region::Region;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
-use crate::services::{Shared, users};
+use crate::services::{Shared, request_memory, users};
 
 /// The outcome of a transaction's data commands.
 enum ExecResult {
@@ -284,6 +284,7 @@ impl PipelineRunner<'_> {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return ExecResult::Refused(CommandError::reply(text));
         }
+        let _permit = request_memory::to_write(shared, &command_batch).await;
         let reads_only = command_batch.reads_only();
         let ran = match &watch {
             Some(watch) => {

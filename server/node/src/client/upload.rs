@@ -10,7 +10,7 @@ use storage::proto::command::{RaftCmdResponse, Upload};
 
 use super::builder::BatchBuilder;
 use crate::region::failure::Failure;
-use crate::services::Shared;
+use crate::services::{Shared, request_memory};
 
 /// The size of a part: a whole number of chunks. Other writes wait for one part at most.
 const PART_BYTES: usize = 2 << 20;
@@ -41,6 +41,7 @@ pub(super) async fn run(
         // With GET it answers the old value, which is likely to be large too.
         batch.request.takes_long = true;
         batch.request.upload = upload.map(Box::new);
+        let _permit = request_memory::to_write(shared, &batch).await;
         shared.regions.run(&batch, Reads::Leader).await
     };
     let mut upload = Upload {

@@ -3,13 +3,14 @@
 //! | file | what it holds |
 //! |---|---|
 //! | [`registry`], `handlers` | every command by name; the kinds of handlers |
-//! | [`users`], [`settings`] | changes of users and of the cluster's settings, on all nodes |
+//! | [`users`], [`settings`], [`overrides`] | changes of users, of the cluster's settings and by CONFIG SET, on all nodes |
 //! | [`pubsub`], [`events`] | messages to subscribers on all nodes; keyspace notifications |
 //! | [`feeds`] | keyspace notifications and invalidations from placed Regions |
 //! | [`remote_snapshots`] | the logs and checkpoints of such Regions, for the node that makes backups |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
 //! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
 //! | [`cache`] | whether keys may be evicted |
+//! | [`request_memory`] | the limit for large requests on their way |
 //! | [`known_scripts`] | scripts that may share an entry |
 //! | [`imports`], [`saves`], [`backups`], [`link`] | the status of imports, RDB files, backups and REPLICAOF |
 
@@ -24,9 +25,11 @@ pub mod imports;
 pub mod known_scripts;
 pub mod link;
 pub mod members;
+pub mod overrides;
 pub mod pubsub;
 pub mod registry;
 pub mod remote_snapshots;
+pub mod request_memory;
 pub mod saves;
 pub mod settings;
 pub mod users;
@@ -69,6 +72,8 @@ pub struct Shared {
     pub good_replicas: good_replicas::GoodReplicas,
     /// Until when the users that this node knows are current.
     pub users_lease: users::UsersLease,
+    /// The room for large requests.
+    pub request_memory: request_memory::RequestMemory,
     /// Scripts that may share an entry.
     pub known_scripts: known_scripts::Known,
     /// RDB files that were written.
@@ -107,6 +112,7 @@ impl Shared {
             settings: Default::default(),
             good_replicas: Default::default(),
             users_lease: Default::default(),
+            request_memory: Default::default(),
             known_scripts: Default::default(),
             saves: Arc::default(),
             backups: Default::default(),

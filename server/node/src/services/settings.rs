@@ -24,7 +24,7 @@ use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::Shared;
+use super::{Shared, overrides};
 use crate::region::failure::Failure;
 use crate::rpc::marks::GET_SETTINGS;
 use crate::rpc::{self, Fallback, NoAnswer, Rpc};
@@ -55,6 +55,8 @@ pub struct SettingsComparison {
     last: Mutex<ComparisonRound>,
     /// Another node has new values since the last round began.
     is_outdated: AtomicBool,
+    /// Lets this node make one change of its overrides at a time.
+    pub(super) overriding: tokio::sync::Mutex<()>,
 }
 
 /// The other nodes that have answered for one version of the settings.
@@ -82,14 +84,14 @@ impl SettingsComparison {
     }
 
     /// Waits until `version` is in force here, for [`TIMEOUT`] at most.
-    async fn until_adopted(&self, version: u64) {
+    pub(super) async fn until_adopted(&self, version: u64) {
         let mut adopted = self.adopted.subscribe();
         let _ = timeout(TIMEOUT, adopted.wait_for(|adopted| *adopted >= version)).await;
     }
 }
 
 /// Changes the settings of the cluster, atomically.
-pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), Failure> {
+pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<(), Failure> {
     shared
         .regions
         .require(SETTINGS, "settings of the cluster")
@@ -106,6 +108,7 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
             shared.regions.require(level, name).await?;
         }
     }
+    changes.extend(overrides::ended_by(shared, &changes));
     let mut reply = shared.regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;
     let change = question(version, false);
@@ -165,6 +168,7 @@ pub async fn compare(shared: Arc<Shared>) {
         let is_whole = round.answers.len() == shared.store.others().len();
         reported = is_whole.then(|| Arc::clone(&own)).or(reported);
         *comparison.last.lock() = round;
+        overrides::reconcile(&shared).await;
         let due = async {
             for _ in 0..MOST_POLLS {
                 beat::next(POLL_INTERVAL).await;
@@ -222,10 +226,12 @@ pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
 pub struct Difference {
     /// The directive's row.
     pub row: &'static Directive,
-    /// Each value in force, and the nodes that have it.
+    /// Each value that would be in force without overrides, and the nodes that have it.
     pub values: BTreeMap<String, Vec<StoreId>>,
     /// The value that is set for the cluster.
     pub of_cluster: Option<String>,
+    /// The node whose value all follow, after CONFIG SET.
+    pub followed: Option<StoreId>,
 }
 
 /// Returns the directives on which the nodes differ from each other, or from the settings of the cluster.
@@ -253,6 +259,7 @@ pub fn differences(shared: &Shared) -> Vec<Difference> {
             row,
             values,
             of_cluster,
+            followed: cluster.override_of(row.name).map(|it| it.store),
         })
     };
     directives::cluster_wide().filter_map(difference).collect()

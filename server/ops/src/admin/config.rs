@@ -1,11 +1,12 @@
 //! CONFIG: reads and changes the configuration.
 
+use base::config::directives;
 use base::os::logging::list;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
 use commands::spec::Flags;
-use node::services::{AdminCall, AdminCommand};
+use node::services::{AdminCall, AdminCommand, overrides};
 use resp::Writer;
 
 use super::answer::{self, subcommand_now};
@@ -57,10 +58,12 @@ fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
 
 /// CONFIG SET. As in Redis, `requirepass` replaces all passwords of the user `default`, which may be replicated.
 async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
-    let mut names = call.args.iter().skip(2).step_by(2);
-    let sets_password = names.any(|name| name.eq_ignore_ascii_case(b"requirepass"));
+    let names = call.args.iter().skip(2).step_by(2);
+    let rows =
+        Vec::from_iter(names.filter_map(|name| directives::lookup(str::from_utf8(name).ok()?)));
+    let sets_password = rows.iter().any(|row| row.name == "requirepass");
     let shared = std::sync::Arc::clone(&call.shared);
-    let reply = subcommand_now(call, config_set).await?;
+    let reply = overrides::config_set(&shared, &rows, || subcommand_now(call, config_set)).await?;
     // The new settings may ask for more key events.
     node::services::feeds::prepare(&shared, None).await;
     if sets_password {
@@ -136,7 +139,7 @@ fn config_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
         ),
         (
             "SET <directive> <value> [<directive> <value> ...]",
-            "Change directives of this node, all or none. RAFT.CLUSTER SET changes all nodes.",
+            "Change directives until this node restarts, all or none. RAFT.CLUSTER SET changes all nodes durably.",
         ),
         ("RESETSTAT", "Set the counters of INFO back to zero."),
         (

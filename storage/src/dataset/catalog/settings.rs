@@ -1,5 +1,5 @@
-//! The settings of the cluster: named texts that only the server understands, except for [`CACHE_SETTING`]. They are kept with the
-//! data, so snapshots and backups have them.
+//! The settings of the cluster: named texts that only the server understands, except for those that allow or forbid eviction. They are kept
+//! with the data, so snapshots and backups have them.
 
 use crate::dataset::Dataset;
 use crate::proto::store::ClusterSettings;
@@ -8,6 +8,13 @@ use crate::proto::store::ClusterSettings;
 pub const CACHE_SETTING: &str = "cache";
 
 impl Dataset {
+    /// Whether a client was told that no key is evicted. The leader may have chosen victims just before.
+    pub fn forbids_eviction(&self) -> bool {
+        self.settings
+            .override_of("maxmemory-policy")
+            .is_some_and(|it| it.value == "noeviction")
+    }
+
     /// The settings as of the last entry executed.
     pub fn settings(&self) -> &ClusterSettings {
         &self.settings

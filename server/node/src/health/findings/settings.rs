@@ -24,6 +24,14 @@ fn describe(difference: &Difference) -> Finding {
     let places =
         values.map(|(value, ids)| format!("{} on {}", shown(row, value), named("node", ids)));
     let places = places.collect::<Vec<_>>().join(" and ");
+    if let Some(store) = difference.followed {
+        return finding(
+            format!("{name} is {places}. After CONFIG SET, all nodes follow node {store}."),
+            &format!(
+                "A restart of that node can undo it. Send RAFT.CLUSTER SET {name} with the value that is to last."
+            ),
+        );
+    }
     match difference
         .of_cluster
         .as_ref()

@@ -16,8 +16,10 @@ const MAXDISK: &str = "maxdisk";
 pub(super) struct Vote {
     /// The log says that the cluster is a cache.
     pub(super) is_declared: bool,
-    /// This node's own policy evicts.
+    /// The policy in force on this node evicts.
     evicts: bool,
+    /// That policy comes from CONFIG SET on some node.
+    is_overridden: bool,
     /// `None` while a majority is silent.
     outcome: Option<VoteResult>,
     /// This node has `maxdisk`, and no majority is known to have it. The data may fit here, but the next leader would cut it down.
@@ -63,10 +65,17 @@ impl Vote {
         }
         let of_cluster = settings.values.get(POLICY).map(|set| evicts(&set.value));
         let evicts = shared.store.config.load().maxmemory_policy.evicts();
+        let is_overridden = settings.override_of(POLICY).is_some();
+        let own = match is_overridden {
+            true => self::evicts(&shared.store.config.base_value(POLICY)?),
+            false => evicts,
+        };
         let outcome = match of_cluster {
+            // Sharded Regions evict only if the log says so.
+            _ if evicts && is_overridden && shared.regions.is_sharded() => Some(VoteResult::Cache),
             Some(true) => Some(VoteResult::Cache),
             Some(false) => Some(VoteResult::Store),
-            None => of_voters(shared, settings.version, POLICY, self::evicts, evicts),
+            None => of_voters(shared, settings.version, POLICY, self::evicts, own),
         };
         let is_alone_with_maxdisk = shared.store.config.load().maxdisk_bytes > 0
             && of_voters(
@@ -79,6 +88,7 @@ impl Vote {
         Some(Self {
             is_declared: settings.values.contains_key(CACHE_SETTING),
             evicts,
+            is_overridden,
             outcome,
             is_alone_with_maxdisk,
         })
@@ -89,12 +99,12 @@ impl Vote {
         self.is_declared || self.outcome.is_some()
     }
 
-    /// Whether other voters contradict this node's policy; `None` while a majority is silent. CONFIG SET on the leader overrides the vote
-    /// for that node, as long as it leads.
+    /// Whether other voters contradict this node's policy; `None` while a majority is silent. A policy from CONFIG SET needs no vote.
     pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
         let leads = shared.regions.root().leads();
         let is_opposed = matches!(self.outcome?, VoteResult::Store | VoteResult::Split);
-        Some(self.evicts && is_opposed && !(leads && shared.store.config.is_set_here(POLICY)))
+        let is_commanded = self.is_overridden || (leads && shared.store.config.is_set_here(POLICY));
+        Some(self.evicts && is_opposed && !is_commanded)
     }
 
     /// Returns the change that the leader must log. Before a store becomes a cache, the caller checks that none of its data is lost. A
