@@ -90,6 +90,21 @@ load() {
     grep -q "replies: $(($2 - $1))$" "$WORK/load" || { tail -3 "$WORK/load" >&2; fail "writes on a disk that fills get no answer"; }
 }
 
+# The space that the node has found free is gone before it writes. The other program also takes all that the node gives up.
+for _ in 1 2 3; do
+    redis-cli -p "$PORT" -r -1 set busy "$VALUE" >/dev/null 2>&1 &
+    WRITER=$!
+    while kill -0 "$WRITER"; do cat /dev/zero >>"$DISK/ballast" || true; done 2>/dev/null &
+    FILLER=$!
+    says "MISCONF*" set more value
+    says value get kept
+    kill "$WRITER"
+    wait "$WRITER" "$FILLER" 2>/dev/null || true
+    rm "$DISK/ballast"
+    says OK set more value
+done
+echo "the node goes on while another program takes each free block"
+
 if ! short_form "a disk that a fast load fills"; then
     for _ in 1 2; do
         load 0 110000

@@ -23,13 +23,16 @@
 //! - **Errors** of a write, a background flush or a compaction poison the database until it is reopened, and end the background thread.
 //!   Ingestions do not notice. So an engine that is written by ingestions has no such thread, and `compact` runs its compactions.
 //! - **A full disk** is such an error too, so it is detected in advance: every writer first claims room from the [`Reserve`]. Without room,
-//!   the write returns [`Error::Full`] and does not touch fjall. Work goes on when there is room again.
+//!   the write returns [`Error::Full`] and does not touch fjall. Work goes on when there is room again. Another program may take the
+//!   claimed room. So `append` allocates the journal's blocks first, and `flush` does the work of fjall's thread.
 
+mod append;
 mod archive;
 mod background;
 mod compact;
 mod creation;
 mod failure;
+mod flush;
 mod journal;
 mod keeper;
 mod obsolete;
@@ -45,6 +48,7 @@ mod zeros;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -64,6 +68,7 @@ use super::{
 use crate::error::ADVICE;
 use crate::{Error, Result};
 
+use append::Appender;
 use compact::Compactor;
 use failure::EngineFailure;
 use keeper::FileKeeper;
@@ -83,8 +88,8 @@ const L0_TABLES: u8 = 8;
 
 /// [`keeper`] gets the limit on open tables divided by this.
 const KEPT_PART: usize = 3;
-/// Old journals above this make their memtables flush. fjall takes no smaller value.
-const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
+/// fjall flushes the log's memtable by itself at this size.
+const LOG_MEMTABLE_BYTES: u64 = 256 << 20;
 
 /// How an [`LsmEngine`] uses memory, disk and threads. Start from [`LsmOptions::kv`] or [`LsmOptions::raft`].
 #[derive(Clone)]
@@ -98,7 +103,7 @@ pub struct LsmOptions {
     /// The reserve from which room is claimed before writing. Without one, writes fail when the disk is full.
     pub reserve: Option<Arc<Reserve>>,
     /// Whether the engine is written by ingestions: batches are few, and become tables at once. Failed compactions are then retried.
-    /// Otherwise batches go to a journal, and a fjall thread flushes and compacts.
+    /// Otherwise batches go to a journal, and `flush` makes tables of them.
     pub ingests: bool,
     /// The most tables held open, for reading and by `keeper` together. The limit leaves file descriptors for clients.
     pub open_tables: usize,
@@ -166,7 +171,7 @@ impl LsmOptions {
         Self {
             // The log is read in order, so a few blocks are enough. They stay in memory long after their entries are gone.
             cache_bytes: 512 * 1024,
-            memtable_bytes: 256 * 1024 * 1024,
+            memtable_bytes: LOG_MEMTABLE_BYTES,
             ingests: false,
             block_bytes: 32 * 1024,
             filters: false,
@@ -204,14 +209,14 @@ pub struct LsmEngine {
     trimmer: Option<Trimmer>,
     /// Present if the engine is written by ingestions.
     compactor: Option<Compactor>,
-    zeros: Option<Arc<Zeros>>,
+    appender: Arc<Appender>,
     /// Present if writes are not synced one by one.
     presync: Option<Presync>,
     keeper: Arc<FileKeeper>,
     /// Held while a snapshot is being opened.
     opening: Arc<RwLock<()>>,
     space: DiskSpace,
-    failure: EngineFailure,
+    failure: Arc<EngineFailure>,
     read_timer: Option<ReadTimer>,
 }
 
@@ -232,9 +237,11 @@ impl LsmEngine {
         creation::sync_names(dir)?;
         let opening = Arc::default();
         let zeros = match options.zeros_ahead {
-            true => Zeros::start(dir)?.map(Arc::new),
+            true => Zeros::start(dir)?,
             false => None,
         };
+        let appender = Arc::new(Appender::new(dir, zeros));
+        let failure = Arc::default();
         let presync = options.unsynced_tail.then(|| Presync::new(dir));
         let keeper = Arc::new(FileKeeper::start(dir, options.open_tables / KEPT_PART)?);
         let (mut trimmer, mut compactor) = (None, None);
@@ -252,16 +259,20 @@ impl LsmEngine {
                 before_rest: options.before_rest,
             })?);
         } else {
-            trimmer = Some(Trimmer::start(trim::TrimWorker {
+            let (open, closing) = channel();
+            let worker = trim::TrimWorker {
                 database: database.clone(),
                 keyspace: keyspace.clone(),
                 opening: Arc::clone(&opening),
-                zeros: zeros.clone(),
+                appender: Arc::clone(&appender),
+                failure: Arc::clone(&failure),
+                closing,
                 presync: presync.clone(),
                 space: space.clone(),
                 keeper: Arc::clone(&keeper),
                 before_rest: options.before_rest,
-            })?);
+            };
+            trimmer = Some(Trimmer::start(worker, open)?);
         }
         Ok(Self {
             dir: dir.to_owned(),
@@ -270,12 +281,12 @@ impl LsmEngine {
             obsolete,
             trimmer,
             compactor,
-            zeros,
+            appender,
             presync,
             keeper,
             opening,
             space,
-            failure: EngineFailure::default(),
+            failure,
             read_timer: options.read_timer,
         })
     }
@@ -288,7 +299,7 @@ impl LsmEngine {
         }
     }
 
-    fn commit(&self, batch: WriteBatch, durability: Durability) -> fjall::Result<()> {
+    fn commit(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let mode = match durability {
             Durability::Buffered => PersistMode::Buffer,
             Durability::Synced => PersistMode::SyncData,
@@ -302,8 +313,7 @@ impl LsmEngine {
                 None => commit.remove(&self.keyspace, key),
             }
         }
-        let _writing = self.zeros.as_ref().map(|zeros| zeros.writing(bytes));
-        commit.commit()
+        self.appender.commit(commit, bytes, &self.failure)
     }
 
     fn ingest_all(&self, records: FallibleRecords<'_>) -> Result<()> {
@@ -399,10 +409,12 @@ impl Engine for LsmEngine {
         let bytes = batch.size_bytes() as u64;
         if self.space.needs_check(bytes) {
             self.space.keep_for_flush(&self.keyspace);
+            if let Some(trimmer) = &self.trimmer {
+                trimmer.flush_if_nearly_full(&self.keyspace);
+            }
         }
         self.space.for_log(bytes)?;
         self.commit(batch, durability)
-            .map_err(|error| self.failure.record(engine_error(error)))
     }
 
     fn sync(&self) -> Result<()> {
@@ -566,7 +578,8 @@ fn open_database(
         .manual_journal_persist(true)
         // The journal lives for seconds and is on the path of every acknowledgement: not worth compressing.
         .journal_compression(CompressionType::None)
-        .max_journaling_size(JOURNAL_BYTES)
+        // Otherwise fjall would flush by itself after each new journal.
+        .max_journaling_size(u64::MAX)
         .max_cached_files(Some(options.open_tables - options.open_tables / KEPT_PART))
         // More than one would not flush and compact at the same time.
         .worker_threads_unchecked(usize::from(!options.ingests))
@@ -612,6 +625,10 @@ fn engine_error(error: fjall::Error) -> Error {
             );
         }
     };
+    io_error(io)
+}
+
+fn io_error(io: io::Error) -> Error {
     match io.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full,
         _ => Error::Io(io),
@@ -686,7 +703,7 @@ mod tests {
         let in_memory = || engine.keyspace.tree.version_memtable_size_sum();
         assert!(in_memory() > 64 << 20, "nobody has flushed it yet");
         engine.forget(&start, &start);
-        let (_open, never) = std::sync::mpsc::channel::<()>();
+        let (_open, never) = channel::<()>();
         let wait = || never.recv_timeout(std::time::Duration::from_millis(10));
         let left = (0..3_000).map(|_| {
             let _ = wait();
@@ -706,7 +723,7 @@ mod tests {
         let full = engine.keyspace.tree.version_memtable_size_sum();
         let view = engine.view();
         engine.forget(&start, &9_990u32.to_be_bytes());
-        let (_open, never) = std::sync::mpsc::channel::<()>();
+        let (_open, never) = channel::<()>();
         let wait = || never.recv_timeout(std::time::Duration::from_millis(10));
         while engine.keyspace.tree.sealed_memtable_count() > 0 || count(&engine) > 10 {
             let _ = wait();

@@ -291,17 +291,17 @@ fn allocate(file: &File, start: u64, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     match reserve_blocks(file, start, bytes)? {
-        true => Ok(()),
+        true => file.set_len(start + bytes),
         false => write_blocks(file, start, bytes),
     }
 }
 
-/// Allocates blocks without writing them. Returns false if the file system cannot do that.
+/// Allocates blocks without writing them, and keeps the file's length. Returns false if the file system cannot do that.
 #[cfg(target_os = "linux")]
-fn reserve_blocks(file: &File, start: u64, bytes: u64) -> io::Result<bool> {
+pub(super) fn reserve_blocks(file: &File, start: u64, bytes: u64) -> io::Result<bool> {
     use rustix::fs::{FallocateFlags, fallocate};
     use rustix::io::Errno;
-    match fallocate(file, FallocateFlags::empty(), start, bytes) {
+    match fallocate(file, FallocateFlags::KEEP_SIZE, start, bytes) {
         Ok(()) => Ok(true),
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
         Err(error) => Err(error.into()),
@@ -309,7 +309,7 @@ fn reserve_blocks(file: &File, start: u64, bytes: u64) -> io::Result<bool> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn reserve_blocks(_file: &File, _start: u64, _bytes: u64) -> io::Result<bool> {
+pub(super) fn reserve_blocks(_file: &File, _start: u64, _bytes: u64) -> io::Result<bool> {
     Ok(false)
 }
 

@@ -249,9 +249,10 @@ impl Peer {
 
     /// Saves the bootstrap state, and only then sends the queued messages.
     pub(crate) fn settle_bootstrap(&mut self, out: &mut dyn Outbox) -> storage::Result<()> {
-        if std::mem::take(&mut self.bootstrap.is_dirty) {
+        if self.bootstrap.is_dirty {
             let state = self.bootstrap.state.clone();
             self.raw.mut_store().save_bootstrap_state(state)?;
+            self.bootstrap.is_dirty = false;
         }
         for (to, asks) in std::mem::take(&mut self.bootstrap.outgoing) {
             let bootstrap = BootstrapMessage {

@@ -196,7 +196,14 @@ impl Peer {
     /// The first half of handling a Ready: sends the messages that need not wait for the disk. `None` if there is no Ready, or the last is
     /// unsaved. The caller hands over the committed entries.
     fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
-        self.settle_bootstrap(out)?;
+        match self.settle_bootstrap(out) {
+            // No message may leave before that state is saved. The next call tries again.
+            Err(storage::Error::Full) => {
+                self.raw.raft.msgs.clear();
+                return Ok(None);
+            }
+            settled => settled?,
+        }
         self.send_log_ends(out);
         self.transfers.stop_useless(out);
         self.propose_held(now);

@@ -99,7 +99,7 @@ impl CompactionState {
 
     /// Removes the abandoned tables. Call it only between compactions: then a table that is not part of the engine never was, and no older
     /// view has it.
-    fn remove_abandoned(&self, keyspace: &Keyspace) {
+    pub(super) fn remove_abandoned(&self, keyspace: &Keyspace) {
         if self.abandoned.lock().is_empty() {
             return;
         }

@@ -21,6 +21,15 @@ pub(super) const MAGIC: [u8; 4] = [b'F', b'J', b'L', 3];
 /// The size of a batch's end after its tag.
 const END_BYTES: u64 = 12;
 
+/// The size of a batch's start, and of an item without its key and value. Both include their tags.
+const START_BYTES: u64 = 13;
+const ITEM_BYTES: u64 = 21;
+
+/// The bytes that a batch takes in a journal, if its keys and values take `bytes`.
+pub(super) fn size_of_batch(items: usize, bytes: usize) -> u64 {
+    START_BYTES + items as u64 * ITEM_BYTES + bytes as u64 + 1 + END_BYTES
+}
+
 /// The content at one position of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JournalContent {

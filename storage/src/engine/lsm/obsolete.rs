@@ -141,7 +141,7 @@ impl ObsoleteRanges {
                 .claim(SpacePriority::Compaction, CHECK_BYTES)
                 .map_err(|_| ErrorKind::StorageFull.into()),
             None => {
-                // The log's own compactions write little. If there is no room at all, they end the process.
+                // The log's own compactions write little. If there is no room at all, they fail and are tried again.
                 let _ = self.space.claim(SpacePriority::Log, CHECK_BYTES);
                 Ok(())
             }

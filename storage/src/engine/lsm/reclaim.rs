@@ -20,6 +20,8 @@ const MIN_BYTES: u64 = 16 << 20;
 const SAMPLES: u32 = 6;
 /// How many pairs are read at each place.
 const SAMPLE_PAIRS: usize = 16;
+/// Fewer are read if they take this many bytes.
+const SAMPLE_BYTES: usize = 64 << 10;
 /// Tables are cut at this size, as fjall's own compactions cut them.
 const TABLE_BYTES: u64 = 64_000_000;
 
@@ -71,11 +73,16 @@ impl CompactionWorker {
             for start in sample_starts(range.min(), range.max()) {
                 // Skips unreadable pairs. Any reader that needs one gets the error itself.
                 let some = table.range(UserKey::from(start)..).flatten();
+                let mut bytes = 0;
                 for pair in some.take(SAMPLE_PAIRS) {
                     seen += 1;
                     let is_obsolete =
                         !pair.is_tombstone() && self.is_obsolete(&pair.key.user_key, &pair.value);
                     obsolete += u64::from(is_obsolete);
+                    bytes += pair.value.len();
+                    if bytes >= SAMPLE_BYTES {
+                        break;
+                    }
                 }
             }
             pairs += total;

@@ -22,7 +22,7 @@ pub(super) struct DiskSpace {
     wanted: Arc<SumShare>,
 }
 
-/// The bytes that fjall may flush at any moment. A full disk would end its thread.
+/// The bytes that a flush may have to write. Only a flush lets old journals go.
 #[derive(Default)]
 struct Memtables {
     active_bytes: AtomicU64,

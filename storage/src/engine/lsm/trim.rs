@@ -20,14 +20,14 @@ use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Read
 
 use parking_lot::RwLock;
 
+use super::append::Appender;
 use super::background::Background;
+use super::engine_error;
+use super::failure::EngineFailure;
 use super::keeper::FileKeeper;
 use super::presync::Presync;
 use super::space::DiskSpace;
-use super::tables;
-use super::writeback::Writeback;
-use super::zeros::Zeros;
-use crate::Result;
+use crate::{Error, Result};
 
 /// Pairs deleted by one batch: the journal's lock is held for each and its fsync, and an acknowledgement may wait for it.
 const PAIRS_PER_BATCH: usize = 256;
@@ -36,8 +36,11 @@ const PAIRS_PER_BATCH: usize = 256;
 /// the whole retained log, since each holds the Raft state too. Compactions would then rewrite that log repeatedly.
 const MUCH_ALIVE_BYTES: u64 = 64 << 20;
 
+/// From this size on, the memtable is flushed even if no checkpoint ends.
+const NEARLY_FULL_BYTES: u64 = super::LOG_MEMTABLE_BYTES / 8 * 7;
+
 /// How often the thread checks the progress of a flush, which writes a megabyte or two in this time.
-const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a flush waits for the next log. The log of an idle Region reports no range.
 const WAIT_FOR_LOG: Duration = Duration::from_millis(200);
@@ -76,22 +79,37 @@ impl TrimBatch {
     }
 }
 
-/// The thread that trims.
-pub(super) struct Trimmer(Background<Sender<Forgotten>>);
+/// The thread that trims. `None` asks it to check the memtable's size. The second channel only closes.
+pub(super) struct Trimmer(Background<(Sender<Option<Forgotten>>, Sender<()>)>);
 
 impl Trimmer {
-    /// Starts the thread.
-    pub(super) fn start(worker: TrimWorker) -> Result<Self> {
+    /// Starts the thread. `open` is the other end of [`TrimWorker::closing`].
+    pub(super) fn start(worker: TrimWorker, open: Sender<()>) -> Result<Self> {
         let (ranges, received) = channel();
-        // An error has poisoned the database: the store thread's next write meets it too, and stops.
-        let thread = Background::spawn("trim", ranges, move || drop(worker.run(&received)))?;
+        let thread = Background::spawn("trim", (ranges, open), move || {
+            if let Err(error) = worker.run(&received) {
+                worker.failure.record(error);
+            }
+        })?;
         Ok(Self(thread))
     }
 
     /// Asks the thread to delete the engine's pairs in a range.
     pub(super) fn trim(&self, range: Forgotten) {
+        self.send(Some(range));
+    }
+
+    /// Asks the thread to flush the memtable, before it is so large that fjall would.
+    pub(super) fn flush_if_nearly_full(&self, keyspace: &Keyspace) {
+        if keyspace.tree.active_memtable().size() >= NEARLY_FULL_BYTES {
+            self.send(None);
+        }
+    }
+
+    fn send(&self, range: Option<Forgotten>) {
+        let (ranges, _) = &self.0.sender;
         // An error means that the thread has ended after a failed write, which the next write will meet too.
-        let _ = self.0.sender.send(range);
+        let _ = ranges.send(range);
     }
 }
 
@@ -120,7 +138,10 @@ pub(super) struct TrimWorker {
     pub(super) keyspace: Keyspace,
     /// Held while a snapshot of the database is being opened.
     pub(super) opening: Arc<RwLock<()>>,
-    pub(super) zeros: Option<Arc<Zeros>>,
+    pub(super) appender: Arc<Appender>,
+    pub(super) failure: Arc<EngineFailure>,
+    /// Disconnected when the engine closes.
+    pub(super) closing: Receiver<()>,
     /// Present if writes are not synced. Deletions are then not synced either.
     pub(super) presync: Option<Presync>,
     pub(super) space: DiskSpace,
@@ -129,23 +150,24 @@ pub(super) struct TrimWorker {
 }
 
 impl TrimWorker {
-    fn run(&self, ranges: &Receiver<Forgotten>) -> fjall::Result<()> {
-        let (mut flushing, mut round) = (None::<Writeback>, TrimBatch::default());
+    fn run(&self, ranges: &Receiver<Option<Forgotten>>) -> Result<()> {
+        let (mut releasing, mut round) = (false, TrimBatch::default());
         // The bytes of deleted pairs that the memtable still holds.
         let mut dead_bytes = 0;
         loop {
-            let interval = match flushing {
-                Some(_) => FLUSH_POLL_INTERVAL,
-                None => WAIT_FOR_LOG,
+            let interval = match releasing {
+                true => FLUSH_POLL_INTERVAL,
+                false => WAIT_FOR_LOG,
             };
-            let range = if flushing.is_some() || !round.logs.is_empty() {
+            let range = if releasing || !round.logs.is_empty() {
                 ranges.recv_timeout(interval)
             } else {
                 (self.before_rest)();
                 ranges.recv().map_err(RecvTimeoutError::from)
             };
             let is_complete = match range {
-                Ok(range) => {
+                Ok(None) => self.memtable_bytes() >= NEARLY_FULL_BYTES,
+                Ok(Some(range)) => {
                     let deleted_bytes = self.delete(&range.start, &range.end)?;
                     dead_bytes += deleted_bytes;
                     round.has_deleted |= deleted_bytes > 0;
@@ -157,11 +179,9 @@ impl TrimWorker {
                         || is_mostly_dead
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    if let Some(writeback) = &mut flushing {
-                        writeback.follow();
-                        if release_old_states(&self.database, &self.keyspace, &self.opening) {
-                            flushing = None;
-                        }
+                    if releasing {
+                        releasing =
+                            !release_old_states(&self.database, &self.keyspace, &self.opening);
                         self.space.keep_for_flush(&self.keyspace);
                     }
                     round.waited += interval;
@@ -170,7 +190,7 @@ impl TrimWorker {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
             if is_complete {
-                flushing.get_or_insert_with(|| Writeback::new(tables(&self.keyspace)));
+                releasing = true;
                 if std::mem::take(&mut round).has_deleted
                     || self.memtable_bytes() >= MUCH_ALIVE_BYTES
                 {
@@ -184,9 +204,9 @@ impl TrimWorker {
         self.keyspace.tree.active_memtable().size()
     }
 
-    /// Deletes the pairs in a range, and returns their size in bytes.
-    fn delete(&self, start: &[u8], end: &[u8]) -> fjall::Result<u64> {
-        let (keys, deleted_bytes) = self.keys(start, end)?;
+    /// Deletes the pairs in a range, and returns their size in bytes. On a full disk it leaves them to a compaction, and returns 0.
+    fn delete(&self, start: &[u8], end: &[u8]) -> Result<u64> {
+        let (keys, deleted_bytes) = self.keys(start, end).map_err(engine_error)?;
         // An unsynced batch may be torn while the next one is complete.
         let mode = match self.presync {
             Some(_) => PersistMode::Buffer,
@@ -200,13 +220,15 @@ impl TrimWorker {
                 bytes += key.len();
                 batch.remove(&self.keyspace, key.clone());
             }
-            let _writing = self.zeros.as_ref().map(|zeros| zeros.writing(bytes));
-            batch.commit()?;
+            match self.appender.commit(batch, bytes, &self.failure) {
+                Err(Error::Full) => return self.failure.check().map(|()| 0),
+                done => done?,
+            }
         }
         Ok(deleted_bytes)
     }
 
-    fn flush(&self, dead_bytes: &mut u64) -> fjall::Result<()> {
+    fn flush(&self, dead_bytes: &mut u64) -> Result<()> {
         if let Some(presync) = &self.presync
             && let Err(error) = presync.run()
         {
@@ -215,16 +237,12 @@ impl TrimWorker {
         }
         let alive = self.memtable_bytes().saturating_sub(*dead_bytes);
         if self.space.for_flush(alive).is_err() {
-            // A flush that finds no room would end the engine. The next range brings the next attempt.
+            // The next range brings the next attempt.
             self.space.keep_for_flush(&self.keyspace);
             return Ok(());
         }
         *dead_bytes = 0;
-        self.keyspace.rotate_memtable()?;
-        // The log goes on meanwhile, and must not take the claimed room.
-        self.space.keep_for_flush(&self.keyspace);
-        self.keeper.wake();
-        Ok(())
+        self.flush_and_compact()
     }
 
     /// The keys in a range, and the bytes of their pairs. Drops its snapshot first, because a flush keeps all that a snapshot sees.

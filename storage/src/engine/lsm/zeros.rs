@@ -147,6 +147,9 @@ impl Filler {
         };
         // Not kept open: fjall deletes it in the end, and its blocks are to be free then.
         let journal = OpenOptions::new().read(true).write(true).open(path)?;
+        // Allocated blocks count as a hole only until they are in the page cache, so nothing may be read ahead.
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(&journal, 0, None, rustix::fs::Advice::Random)?;
         // Below 0 the journal has passed the zeros: they begin anew at its end.
         self.shared.ahead_bytes.fetch_max(0, Ordering::Relaxed);
         while self.shared.ahead_bytes.load(Ordering::Relaxed) < AHEAD_BYTES {
