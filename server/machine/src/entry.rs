@@ -154,7 +154,7 @@ impl Machine {
         self.note_indexes(dataset);
         if let Some(check) = entry.state_check {
             dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
-            dataset.check(u16::try_from(check.from_slot).unwrap_or(0))?;
+            dataset.check(check.into())?;
         }
         Ok(())
     }

@@ -134,7 +134,7 @@ impl Replica {
             (
                 dataset.shard().to_state(),
                 dataset.count_keys_in(&[SlotRange::ALL]),
-                dataset.check(0).unwrap(),
+                dataset.check(Default::default()).unwrap(),
             )
         };
         let before = state(&self.machine);

@@ -3,16 +3,43 @@
 //! A full comparison takes long, so each check covers some slots: their keys, types, expiries and flat values. It skips the elements of
 //! large collections. A difference there shows in the replies to writes, which have a running digest ([`Dataset::note_reply`]).
 
+use std::ops::ControlFlow;
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Dataset;
 use super::cold::walk::{self, Range};
 use super::format::position::Position;
 use crate::ids::{DbIndex, LogIndex, SLOT_COUNT};
+use crate::level::BOUNDED_UPKEEP;
+use crate::proto::command::StateCheck;
 use crate::{Error, Result};
 
-/// A check stops at the end of the slot in which it reaches this many keys. In memory they take under a millisecond.
+/// A check stops after this many keys. In memory they take under a millisecond. Before [`BOUNDED_UPKEEP`] it finishes their last slot.
 const KEYS: usize = 512;
+/// From that level on, it also stops after this many bytes of keys and flat values.
+const BYTES: usize = 256 << 10;
+
+/// Where a check begins. The default is before all keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CheckCursor {
+    /// The slot.
+    pub slot: u16,
+    /// The first logical database in that slot.
+    pub db: u8,
+    /// The first hash in that database.
+    pub hash: u32,
+}
+
+impl From<StateCheck> for CheckCursor {
+    fn from(check: StateCheck) -> Self {
+        Self {
+            slot: check.from_slot.try_into().unwrap_or(0),
+            db: check.from_db.try_into().unwrap_or(0),
+            hash: check.from_hash,
+        }
+    }
+}
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +48,8 @@ pub struct Checked {
     pub index: LogIndex,
     /// The digest of the checked slots, and of all replies to writes.
     pub digest: u64,
-    /// The first slot that was not checked; 0 after the last slot.
-    pub next_slot: u16,
+    /// Where the next check begins; the default after the last key.
+    pub next: CheckCursor,
 }
 
 impl Dataset {
@@ -32,33 +59,55 @@ impl Dataset {
         self.applied.reply_digest = xxh3_64_with_seed(reply, self.applied.reply_digest);
     }
 
-    /// Digests some slots from `from_slot` on, as of the current entry.
-    pub fn check(&mut self, from_slot: u16) -> Result<Checked> {
-        let mut digest = self.applied.reply_digest;
-        let (mut keys, mut bytes) = (0, Vec::new());
-        let mut next_slot = from_slot;
-        while keys < KEYS && next_slot < SLOT_COUNT {
-            let used = |&db| self.used_slots(db, next_slot).next();
+    /// Digests some keys from `from` on, as of the current entry.
+    pub fn check(&mut self, from: CheckCursor) -> Result<Checked> {
+        let (mut digest, is_bounded) = (self.applied.reply_digest, self.level() >= BOUNDED_UPKEEP);
+        let (mut keys, mut bytes, mut buffer) = (0, 0, Vec::new());
+        let mut next = from;
+        'slots: while keys < KEYS && next.slot < SLOT_COUNT {
+            let used = |&db| self.used_slots(db, next.slot).next();
             let Some(slot) = self.mapping.iter().filter_map(used).min() else {
-                next_slot = SLOT_COUNT;
+                next.slot = SLOT_COUNT;
                 break;
             };
-            next_slot = slot + 1;
-            for (db, &physical) in (0..).map(DbIndex).zip(&self.mapping) {
-                if self.used_slots(physical, slot).next() != Some(slot) {
+            next = CheckCursor {
+                slot: slot + 1,
+                db: 0,
+                hash: 0,
+            };
+            for (db, &physical) in (0..).zip(&self.mapping) {
+                if (slot, db) < (from.slot, from.db)
+                    || self.used_slots(physical, slot).next() != Some(slot)
+                {
                     continue;
                 }
-                let range = Range::of_names(physical, Position { slot, hash: 0 }, u32::MAX);
-                walk::for_each(self, range, |found| {
-                    keys += 1;
-                    digest = digest.wrapping_add(walk::outline(db, &found, &mut bytes));
+                let resumes = (slot, db) == (from.slot, from.db);
+                let hash = if resumes { from.hash } else { 0 };
+                let range = Range::of_names(physical, Position { slot, hash }, u32::MAX);
+                let flow = walk::walk_slot(self, range, |hash, group| {
+                    if is_bounded && (keys >= KEYS || bytes >= BYTES) {
+                        next = CheckCursor { slot, db, hash };
+                        return ControlFlow::Break(());
+                    }
+                    for found in group {
+                        (keys, bytes) = (keys + 1, bytes + found.flat_bytes());
+                        digest =
+                            digest.wrapping_add(walk::outline(DbIndex(db), found, &mut buffer));
+                    }
+                    ControlFlow::Continue(())
                 })?;
+                if flow.is_break() {
+                    break 'slots;
+                }
             }
+        }
+        if next.slot >= SLOT_COUNT {
+            next = CheckCursor::default();
         }
         let checked = Checked {
             index: LogIndex(self.applied.applied_index),
             digest,
-            next_slot: if next_slot < SLOT_COUNT { next_slot } else { 0 },
+            next,
         };
         self.checked = Some(checked);
         Ok(checked)

@@ -68,7 +68,7 @@ pub use catalog::indexes::IndexRoom;
 pub use catalog::programs::{Digest, Program, Programs};
 pub use catalog::settings::CACHE_SETTING;
 pub use catalog::users::StoredUsers;
-pub use check::Checked;
+pub use check::{CheckCursor, Checked};
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
 pub use checkpoint::write_set::{Indexes, SearchIndex};
 pub use checkpoint::{Checkpoint, CheckpointDone, FlushedRecords};
@@ -177,6 +177,7 @@ pub struct Dataset {
     promotions: cold::promotion::Promotions,
     warm_up: cold::WarmUp,
     hand: cold::Hand,
+    cold_expiries: cold::sweep::ColdExpiries,
     garbage: Vec<Garbage>,
     cleaning: cleanup::Cleaning,
     /// A buffer that edits of flat collections reuse.
@@ -223,6 +224,7 @@ impl Dataset {
             KeyHasher::new(&options.hash_seed),
         )?;
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
+        dataset.cold_expiries = cold::sweep::ColdExpiries::new(!dataset.is_empty());
         dataset.source = Some(engine);
         dataset.maxmemory_bytes = options.maxmemory_bytes;
         dataset.set_maxdisk(options.maxdisk_bytes);
@@ -282,6 +284,7 @@ impl Dataset {
             promotions: cold::promotion::Promotions::default(),
             warm_up: cold::WarmUp::default(),
             hand: cold::Hand::default(),
+            cold_expiries: cold::sweep::ColdExpiries::default(),
             garbage: Vec::new(),
             cleaning: cleanup::Cleaning::default(),
             scratch: Vec::new(),
@@ -381,15 +384,28 @@ impl Dataset {
 
     /// Returns up to `limit` keys in memory that have expired at `now_ms`, or that have expired hash fields, earliest first. The leader
     /// proposes their deletion. Cold keys are invisible once they expire; [`Self::expired_on_disk`] finds them.
+    ///
+    /// The keys of held slots come last, so that a long hold delays no other slot.
     pub fn expired(&self, now_ms: u64, limit: usize) -> Vec<ExpiredKey> {
+        let mut found = self.expired_in(|slot| self.may_remove_from(slot), now_ms, limit);
+        if let Some(held) = self.commits.held() {
+            found.extend(self.expired_in(|slot| held.slots.has(slot), now_ms, limit - found.len()));
+        }
+        found
+    }
+
+    fn expired_in(
+        &self,
+        slots: impl Fn(Slot) -> bool,
+        now_ms: u64,
+        limit: usize,
+    ) -> Vec<ExpiredKey> {
         let now_ms = self.removal_time_ms(now_ms);
         let mut found: Vec<ExpiredKey> = Vec::new();
         for (db, &physical) in (0u32..).zip(&self.mapping) {
             let database = self.database(physical);
             let mut find = |index: &expiry::ExpiryIndex, fields: bool| {
-                let served = index
-                    .expired(now_ms)
-                    .filter(|(_, at)| self.may_remove_from(Slot(at.slot)));
+                let served = index.expired(now_ms).filter(|(_, at)| slots(Slot(at.slot)));
                 for (expire_at_ms, at) in served.take(limit) {
                     let slot = database.slot(at.slot).into_iter();
                     let expiring = slot

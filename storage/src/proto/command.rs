@@ -495,13 +495,15 @@ pub struct EvictedKey {
     pub record_bytes: u64,
     #[prost(uint64, tag = "4")]
     pub element_bytes: u64,
+    #[prost(bool, tag = "5")]
+    pub needs_expiry: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteExpired {
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<ExpiredKey>,
 }
-/// Digests the data from this slot on, to compare replicas. `agreed_index`, if not 0, is the index of an earlier check, and `agreed_digest`
+/// Digests the data from this place on, to compare replicas. `agreed_index`, if not 0, is the index of an earlier check, and `agreed_digest`
 /// is the digest that a majority found there. A replica that found another digest stops.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateCheck {
@@ -511,6 +513,10 @@ pub struct StateCheck {
     pub agreed_index: u64,
     #[prost(fixed64, tag = "3")]
     pub agreed_digest: u64,
+    #[prost(uint32, tag = "4")]
+    pub from_db: u32,
+    #[prost(uint32, tag = "5")]
+    pub from_hash: u32,
 }
 /// One Raft log entry.
 #[derive(Clone, PartialEq, ::prost::Message)]

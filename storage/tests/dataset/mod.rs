@@ -20,5 +20,6 @@ mod residency;
 mod scan;
 mod strings;
 mod support;
+mod upkeep;
 mod uploads;
 mod watch;

@@ -76,6 +76,7 @@ impl Bench {
             key: victim.key.into(),
             record_bytes: victim.bytes,
             element_bytes: victim.element_bytes,
+            needs_expiry: self.dataset.eviction_policy().is_volatile(),
         };
         self.entry(victim.db.get(), |txn| txn.evict(&evicted))
             .unwrap()

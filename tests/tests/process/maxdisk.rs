@@ -1,6 +1,7 @@
 //! `maxdisk`: a cache that is larger than its memory, and a store that is full.
 
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use resp::{Frame, encode_command};
@@ -254,4 +255,80 @@ fn a_store_above_the_limit_is_cut_down_only_with_consent() {
     }
     ok(&server, "RAFT.CLUSTER SET evict-stored-data yes");
     is_within_limit(&server, 90);
+}
+
+#[test]
+fn writes_go_on_while_a_cache_is_cut_down() {
+    const FILL: &str =
+        "for n = 1, 10000 do redis.call('SET', ARGV[1] .. n, string.rep('v', 200), 'EX', 9999) end";
+    for policy in ["allkeys-lru", "volatile-ttl"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::start(
+            dir.path(),
+            &["--maxdisk", "99mb", "--maxmemory-policy", policy],
+        );
+        shows(&server, "INFO raft", "raft_is_cache:1");
+        let mut client = server.client();
+        for prefix in ["a", "b", "c"] {
+            client.call(&["EVAL", FILL, "0", prefix]).expect("a reply");
+        }
+        ok(&server, "RAFT.SNAPSHOT");
+        // In one pipeline, so that a slow test cannot miss the cut.
+        let writes = "SET page new\r\nCLIENT ID\r\n".repeat(10);
+        client
+            .send(format!("CONFIG SET maxdisk 1mb\r\n{writes}DBSIZE\r\n").as_bytes())
+            .expect("sent");
+        assert!((0..21).all(|_| !client.reply().expect("a reply").is_error()));
+        let left = client.reply().expect("a reply");
+        assert!(matches!(left, Frame::Integer(10_000..)), "{left:?}");
+        until("the cut ends", || {
+            (number(&server, "memory", "used_disk") <= 1 << 20).then_some(())
+        });
+    }
+}
+
+/// Waits for more than a second in which the node reads and writes less than one large value.
+fn comes_to_rest(server: &Server) {
+    let path = format!("/proc/{}/io", number(server, "server", "process_id"));
+    let moved_bytes = || -> u64 {
+        let counters = std::fs::read_to_string(&path).expect("the counters");
+        let chars = counters
+            .lines()
+            .filter_map(|line| line.split_once("char: "));
+        chars
+            .map(|(_, it)| it.parse::<u64>().expect("a number"))
+            .sum()
+    };
+    let (mut before, mut since) = (moved_bytes(), Instant::now());
+    until("the node rests", || {
+        if moved_bytes() - before > 50_000 {
+            (before, since) = (moved_bytes(), Instant::now());
+        }
+        (since.elapsed() > Duration::from_millis(1200)).then_some(())
+    });
+}
+
+#[test]
+fn idle_nodes_with_data_beyond_memory_leave_their_disks_alone() {
+    let cluster = Cluster::start(&[&PATIENT[..], &["--maxmemory", "2mb"]].concat());
+    let leader = &cluster.nodes[cluster.leader(None)];
+    ok(
+        leader,
+        "RAFT.CLUSTER SET maxdisk 99mb maxmemory-policy volatile-lru",
+    );
+    shows(leader, "INFO raft", "raft_is_cache:1");
+    // It does not compress.
+    let value = String::from_iter((1..6000u64).map(|it| it.wrapping_pow(41).to_string()));
+    let mut client = leader.client();
+    each(&mut client, "SET", 0..90, &[&value]);
+    each(&mut client, "SET", 90..100, &[&value, "EX", "9999"]);
+    cluster.nodes.iter().for_each(comes_to_rest);
+
+    // Above the limit, with no key left that the policy may evict.
+    ok(leader, "RAFT.CLUSTER SET maxdisk 4mb");
+    until("the keys with an expiry are evicted", || {
+        (client.text(&["DBSIZE"]) == "90").then_some(())
+    });
+    assert!(say(leader, "SET more 1").starts_with(FULL));
+    comes_to_rest(leader);
 }

@@ -102,7 +102,7 @@ impl Replica {
             replies: applied.expect("it is executed").remove(0).replies,
             events: dataset.take_events(),
             changes: dataset.changed_since(before),
-            digest: dataset.check(0).expect("a check").digest,
+            digest: dataset.check(Default::default()).expect("a check").digest,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Removal of expired keys that are only on disk, while memory does not hold all keys.
 //!
 //! Such a key is invisible once it expires, and is removed when a client accesses it. That may never happen, so the leader scans the
-//! records of the kv engine. The scan is slow, and speeds up where many keys have expired. A large hash with some expired fields stays on
-//! disk. These fields are removed in bounded batches, as for a hash in memory.
+//! records of the kv engine. The scan reads only where a key may have expired. It is slow, and speeds up where many have. A large hash with
+//! some expired fields stays on disk. These fields are removed in bounded batches, as for a hash in memory.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,6 +17,11 @@ use crate::store::unreadable;
 
 /// The interval between two slices of the scan.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The bytes that the scan reads in a second while it finds little.
+const BYTES_PER_SECOND: f64 = 2_500_000.0;
+/// The same while no cold key has an expiry. It then looks only for fields of hashes, which few programs let expire.
+const BYTES_PER_SECOND_FOR_FIELDS: f64 = 250_000.0;
 
 /// The longest duration of a slice. It reads from the disk all that time.
 const SLICE_TIME: Duration = Duration::from_millis(25);
@@ -42,21 +47,21 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
         })
         .await;
         let leads = region.has_leader_duties();
-        if !leads || !region.store.active_expire.load(Ordering::Relaxed) {
-            continue;
-        }
-        if !region.machine.may_be_cold() {
-            from = SweepCursor::default();
+        if !leads
+            || !region.machine.may_be_cold()
+            || !region.store.active_expire.load(Ordering::Relaxed)
+        {
             continue;
         }
         // The scan blocks on the disk, so it must not run on a runtime's thread.
         let swept = Arc::clone(region);
         let done = tokio::task::spawn_blocking(move || slice(&swept, from)).await;
-        let (next, partly) = done.unwrap_or_default();
-        from = next.unwrap_or_default();
-        for key in partly {
+        let done = done.unwrap_or_default();
+        from = done.next;
+        for key in done.partly {
             remove_fields(region, key).await;
         }
+        tokio::time::sleep(done.rest.saturating_sub(INTERVAL)).await;
     }
 }
 
@@ -82,30 +87,42 @@ async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
     }
 }
 
-/// Scans one slice. Returns the cursor for the next slice (`None` to start over), and the hashes that may still have expired fields.
-fn slice(region: &Arc<Region>, from: SweepCursor) -> (Option<SweepCursor>, Vec<UnreadKey>) {
+/// The result of a slice of the scan.
+#[derive(Default)]
+struct Slice {
+    next: SweepCursor,
+    /// The hashes that may still have expired fields.
+    partly: Vec<UnreadKey>,
+    /// The least time until the next slice.
+    rest: Duration,
+}
+
+fn slice(region: &Arc<Region>, next: SweepCursor) -> Slice {
     let started = Instant::now();
-    let (mut from, mut partly) = (from, Vec::new());
+    let mut slice = Slice {
+        next,
+        ..Slice::default()
+    };
     loop {
-        let now_ms = region.store.time.now_ms();
-        let swept = {
-            let dataset = region.memory();
-            if !dataset.has_cold_keys() {
-                return (None, partly);
-            }
-            dataset
-                .expired_on_disk(from, now_ms, RECORDS_PER_LOCK)
-                .unwrap_or_else(unreadable)
+        let (now_ms, dataset) = (region.store.time.now_ms(), region.memory());
+        let swept = dataset
+            .expired_on_disk(slice.next, now_ms, RECORDS_PER_LOCK)
+            .unwrap_or_else(unreadable);
+        let rate = match dataset.has_expiring_cold_keys() {
+            true => BYTES_PER_SECOND,
+            false => BYTES_PER_SECOND_FOR_FIELDS,
         };
-        let worth_it = swept.expired.len() * WORTH_ONE_IN >= swept.cost;
+        drop(dataset);
+        let worth_it =
+            !swept.expired.is_empty() && swept.expired.len() * WORTH_ONE_IN >= swept.records;
         region.lazy_expiry.remove(&region.router, swept.expired);
-        partly.extend(swept.partly);
-        let Some(next) = swept.next else {
-            return (None, partly);
-        };
-        from = next;
-        if !worth_it || started.elapsed() >= SLICE_TIME {
-            return (Some(from), partly);
+        slice.partly.extend(swept.partly);
+        slice.next = swept.next.unwrap_or_default();
+        if !worth_it {
+            slice.rest = Duration::from_secs_f64(swept.bytes as f64 / rate);
+        }
+        if !worth_it || swept.next.is_none() || started.elapsed() >= SLICE_TIME {
+            return slice;
         }
     }
 }

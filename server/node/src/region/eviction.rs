@@ -1,7 +1,7 @@
 //! Making room in a cache: while its data exceeds `maxmemory` or `maxdisk`, the leader proposes the deletion of keys.
 //!
-//! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. Writers wait when it
-//! lags behind ([`Region::until_room`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
+//! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. When it lags behind,
+//! each writer waits for its own share ([`Region::until_room`]). When no key may be evicted, commands that may need memory are refused
 //! ([`Region::is_full`]).
 //!
 //! A cache with `maxdisk` also evicts for the memory of its search indexes (`indexing::room`).
@@ -17,8 +17,10 @@ use bytes::Bytes;
 use storage::dataset::{Chooser, Dataset, DiskChooser, Victim};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
+use storage::proto::command::commit_step::Step;
 use storage::proto::command::{EvictedKey, Request};
 use storage::proto::remote::Excess;
+use storage::shard::commit::step_of;
 
 use super::Region;
 use super::indexing;
@@ -30,6 +32,12 @@ const SAMPLES_PER_ENTRY: usize = 64;
 
 /// From this many victims on disk, no further sample goes in the entry. Deleting a cold key takes longer, and readers wait meanwhile.
 const DISK_VICTIMS_PER_ENTRY: usize = 256;
+
+/// After this time, no further sample on disk goes in the entry. Writers wait for it.
+const CHOOSING_TIME: Duration = Duration::from_millis(10);
+
+/// Writers do not wait if less than the data on disk divided by this may be evicted. Such keys take long to find.
+const SCARCE_PARTS: u64 = 16;
 
 /// A follower asks for at most `maxdisk` divided by this at a time. It cannot take a request back, if the limit is raised or other Regions
 /// begin to evict.
@@ -43,6 +51,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The longest that a write waits for evictions. A stalled disk delays them too, and causes its own refusals.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The same for a hold of transactions across Regions. After twice this time, their coordinator would take the Region for lost.
+const HOLD_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The leader's state between evictions.
 #[derive(Default)]
@@ -100,12 +111,26 @@ impl CacheStatus {
 }
 
 impl Region {
-    /// Makes a write that needs memory wait until eviction has caught up with earlier writes.
-    pub async fn until_room(&self) {
-        if self.machine.pressure().is_high() && self.has_leader_duties() {
+    /// Makes a write that needs memory wait for its share of the room, if eviction lags behind.
+    pub async fn until_room(&self, request: &Request) {
+        let pressure = self.machine.pressure();
+        if pressure.is_high() && self.has_leader_duties() {
+            let (bytes, limit) = match self.begins_hold(request) {
+                true => (pressure.last_release_bytes(), HOLD_TIMEOUT),
+                false => (request.commands.len() as u64, WRITE_TIMEOUT),
+            };
             // After the timeout, the write proceeds anyway.
-            let _ = tokio::time::timeout(WRITE_TIMEOUT, self.machine.pressure().relieved()).await;
+            let _ = tokio::time::timeout(limit, pressure.until_share(bytes)).await;
         }
+    }
+
+    /// Whether a request is the first hold of its batch. A further one must not wait, because eviction may wait for the batch.
+    pub(super) fn begins_hold(&self, request: &Request) -> bool {
+        let Some(Step::Hold(hold)) = step_of(request) else {
+            return false;
+        };
+        let commits = self.machine.commits();
+        commits.held().is_none_or(|it| it.part.batch != hold.batch)
     }
 
     /// Ready when an entry has exceeded the limit, or at [`Self::rouse_eviction`].
@@ -246,17 +271,22 @@ impl Evictor {
 
     /// Stops evicting because this node does not lead, and releases the writes that wait.
     pub fn give_up(&mut self, region: &Region) {
-        region.machine.pressure().give_up();
+        region.machine.pressure().set_stalled(true);
         let mut asked = region.machine.pressure().asked();
         (asked.bytes, asked.index_bytes) = (0, 0);
         (self.is_over, self.disk_chooser) = Default::default();
+    }
+
+    /// Lets writes go on without waiting, because it is not known yet whether keys may be evicted.
+    pub fn hold_back(&self, region: &Region) {
+        region.machine.pressure().set_stalled(true);
     }
 
     /// Deletes some keys if the data exceeds its limit; false if it does not, or nothing may be deleted.
     pub async fn make_room(&mut self, region: &Arc<Region>) -> bool {
         if region.store.pause.mode().is_some() {
             // A pause stops eviction, so writes must not wait for it.
-            region.machine.pressure().give_up();
+            region.machine.pressure().set_stalled(true);
             return false;
         }
         let has_evicted = self.make_room_for_indexes(region).await;
@@ -292,26 +322,37 @@ impl Evictor {
     }
 
     async fn make_room_for_data(&mut self, region: &Arc<Region>) -> bool {
-        let asked = || region.machine.pressure().asked();
-        let Some((over, is_on_disk)) = bytes_to_evict(region) else {
+        let pressure = region.machine.pressure();
+        let Some(Need {
+            over,
+            is_on_disk,
+            has_victims,
+            are_scarce,
+        }) = Need::of(region)
+        else {
             return false;
         };
         self.is_over = over > 0;
         let victims = match over {
-            0 => Some(Vec::new()),
+            _ if over == 0 || !has_victims => Some(Vec::new()),
             _ if is_on_disk => self.victims_on_disk(region, over).await,
             _ => self.victims_in_memory(region, over),
         };
         let Some(victims) = victims else {
             return false;
         };
+        pressure.set_stalled(over > 0 && (are_scarce || victims.is_empty()));
         if victims.is_empty() {
-            asked().bytes = 0;
+            pressure.asked().bytes = 0;
             return false;
         }
         let freed = bytes_of(&victims);
         let is_done = evict(region, victims, is_on_disk).await;
-        let mut asked = asked();
+        match is_done {
+            true => pressure.note_evicted(freed),
+            false => pressure.set_stalled(true),
+        }
+        let mut asked = pressure.asked();
         if is_done && asked.bytes > 0 {
             (asked.bytes, asked.evicted_at) =
                 (asked.bytes.saturating_sub(freed), region.events().begun());
@@ -348,7 +389,7 @@ impl Evictor {
     /// Keys on disk that take about `over` bytes there. `None` if the node stops.
     async fn victims_on_disk(&mut self, region: &Arc<Region>, over: u64) -> Option<Vec<Victim>> {
         let choose = move |region: &Region, chooser: &mut DiskChooser| {
-            let mut victims = Vec::new();
+            let (mut victims, began) = (Vec::new(), Instant::now());
             for _ in 0..SAMPLES_PER_ENTRY {
                 let left = over.saturating_sub(bytes_of(&victims));
                 if left == 0 || victims.len() >= DISK_VICTIMS_PER_ENTRY {
@@ -356,6 +397,9 @@ impl Evictor {
                 }
                 let sample = chooser.victims(|| region.memory(), left, region.store.random());
                 victims.extend(sample.unwrap_or_else(unreadable));
+                if began.elapsed() >= CHOOSING_TIME {
+                    break;
+                }
             }
             victims
         };
@@ -378,11 +422,13 @@ impl Evictor {
 
 /// Proposes the deletion of keys. After a refusal they stay, and may be chosen again.
 async fn evict(region: &Region, victims: Vec<Victim>, is_on_disk: bool) -> bool {
+    let needs_expiry = region.store.config.load().maxmemory_policy.is_volatile();
     let evicted = |victim: Victim| EvictedKey {
         db: victim.db.get().into(),
         key: Bytes::from(victim.key),
         record_bytes: if is_on_disk { victim.bytes } else { 0 },
         element_bytes: victim.element_bytes,
+        needs_expiry,
     };
     let request = Request {
         protocol: 2,
@@ -392,17 +438,37 @@ async fn evict(region: &Region, victims: Vec<Victim>, is_on_disk: bool) -> bool 
     region.propose(request).await.is_ok()
 }
 
-/// The bytes to evict, and whether they are bytes on disk. `None` if that is not known now.
-fn bytes_to_evict(region: &Region) -> Option<(u64, bool)> {
-    let (dataset, pressure) = (region.try_memory(LOCK_TIMEOUT)?, region.machine.pressure());
-    if dataset.maxdisk() != region.store.config.load().maxdisk_bytes {
-        // A new Region has yet to follow the Root. It must not cut the cache down to `maxmemory` meanwhile.
-        return None;
+/// What a Region has to evict.
+struct Need {
+    over: u64,
+    /// Whether `over` counts bytes on disk.
+    is_on_disk: bool,
+    /// Whether the policy allows any key to be evicted.
+    has_victims: bool,
+    /// Whether such keys take long to find.
+    are_scarce: bool,
+}
+
+impl Need {
+    /// `None` if it is not known now.
+    fn of(region: &Region) -> Option<Self> {
+        let (dataset, pressure) = (region.try_memory(LOCK_TIMEOUT)?, region.machine.pressure());
+        if dataset.maxdisk() != region.store.config.load().maxdisk_bytes {
+            // A new Region has yet to follow the Root. It must not cut the cache down to `maxmemory` meanwhile.
+            return None;
+        }
+        // Keys are also loaded without an entry.
+        pressure.check(&dataset);
+        if dataset.is_counting_disk() {
+            pressure.note_old_data();
+        }
+        Some(Self {
+            over: pressure.bytes_to_evict().max(pressure.asked().bytes),
+            is_on_disk: dataset.maxdisk() > 0,
+            has_victims: dataset.has_evictable_keys(),
+            are_scarce: dataset.evictable_bytes() < dataset.used_disk() / SCARCE_PARTS,
+        })
     }
-    // Keys are also loaded without an entry.
-    pressure.check(&dataset);
-    let over = pressure.bytes_to_evict().max(pressure.asked().bytes);
-    Some((over, dataset.maxdisk() > 0))
 }
 
 fn bytes_of(victims: &[Victim]) -> u64 {

@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use base::os::mailbox::{Mailbox, ReplyReceiver};
 use bytes::Bytes;
+use prost::Message;
 use raftstore::{Error, Proposal, Result};
 use storage::level::MAXDISK;
+use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
+use storage::shard::commit::step_of;
 
 use super::batch::{self, BatchProperties, CommandBatch, response_of};
 use super::failure::Refusal;
@@ -126,15 +129,17 @@ impl Region {
     /// False if [`Self::admit`] certainly has nothing to do. Takes no lock on the memory.
     #[inline]
     pub(super) fn may_delay(&self, properties: BatchProperties, request: &Request) -> bool {
-        properties.commands > 0
-            && (batch::may_be_too_long(request)
-                || self.may_be_cold()
-                || !self.accepts(request)
-                || self.throttle_delay_for(request).is_some()
-                || script_in_multi::applies_to(self, properties, request)
-                || self.machine.pressure().is_high()
-                || self.indexing.may_delay()
-                || long_writes::may_wait(self, request))
+        if properties.commands == 0 {
+            return self.machine.pressure().is_high() && self.begins_hold(request);
+        }
+        batch::may_be_too_long(request)
+            || self.may_be_cold()
+            || !self.accepts(request)
+            || self.throttle_delay_for(request).is_some()
+            || script_in_multi::applies_to(self, properties, request)
+            || self.machine.pressure().is_high()
+            || self.indexing.may_delay()
+            || long_writes::may_wait(self, request)
     }
 
     async fn admit(
@@ -143,6 +148,10 @@ impl Region {
         request: &mut Request,
         header: &mut Option<Box<RequestHeader>>,
     ) -> Result<Admitted> {
+        if request.commit_step.is_some() {
+            self.until_room(request).await;
+            return Ok(Admitted::Ready(None));
+        }
         if let Some(delay) = self.throttle_delay_for(request) {
             tokio::time::sleep(delay).await;
         }
@@ -160,7 +169,7 @@ impl Region {
             return Ok(Admitted::Answered(replies));
         }
         if properties.needs_memory || properties.runs_script {
-            self.until_room().await;
+            self.until_room(request).await;
         }
         let preparations = long_writes::prepare(self, request).await;
         if let Some(preparations) = &preparations {
@@ -169,13 +178,18 @@ impl Region {
         Ok(Admitted::Ready(preparations))
     }
 
-    /// Records in the request whether memory or disk is short, for its scripts or its coordinator.
+    /// Records in the request whether memory or disk is short, for its scripts or its coordinator. Notes the room that a release takes.
     #[inline]
     fn note_lack(&self, properties: BatchProperties, request: &mut Request) {
         if !(properties.runs_script || request.commit_step.is_some())
             || request.lack() == Lack::Replicas
         {
             return;
+        }
+        if let Some(Step::Release(changes)) = step_of(request) {
+            self.machine
+                .pressure()
+                .note_release(changes.encoded_len() as u64);
         }
         if self.is_full() {
             request.set_lack(match self.refusal_when_full() {

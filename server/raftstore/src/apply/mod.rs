@@ -291,14 +291,24 @@ pub(crate) struct ApplyWorker {
     pub(crate) held: VecDeque<ApplyMessage>,
 }
 
-/// Detects that moves have ended: no key was purged between two checks for dead records.
+/// Detects that moves have ended: no key was purged between two checks for dead records. Also paces those checks.
 #[derive(Default)]
 pub(crate) struct Purges {
     seen: LogIndex,
     reclaimed: LogIndex,
+    /// The checkpoint at the last check, and how many checks have seen it.
+    idle: (LogIndex, u32),
 }
 
 impl Purges {
+    /// Without a new checkpoint, each check waits twice as long. Only a compaction that has failed leaves something to find.
+    fn is_due(&mut self, checkpoint: LogIndex) -> bool {
+        let (seen, checks) = self.idle;
+        let checks = if seen == checkpoint { checks + 1 } else { 1 };
+        self.idle = (checkpoint, checks);
+        checks.is_power_of_two()
+    }
+
     fn check(&mut self, last: LogIndex, checkpoint: LogIndex) -> DeadPart {
         let have_ended = std::mem::replace(&mut self.seen, last) == last && last <= checkpoint;
         match have_ended && std::mem::replace(&mut self.reclaimed, last) < last {
@@ -581,8 +591,11 @@ impl ApplyWorker {
                 let dataset = self.dataset().read();
                 (dataset.last_purge(), dataset.checkpoint_index())
             };
-            let least = self.purges.check(purge, checkpoint);
-            self.reclaim(least);
+            self.last_reclaim = Some(Instant::now());
+            if self.purges.is_due(checkpoint) {
+                let least = self.purges.check(purge, checkpoint);
+                self.reclaim(least);
+            }
         }
     }
 
@@ -826,6 +839,13 @@ mod tests {
         let (mut worker, jobs) = worker(&Arc::default());
         worker.maybe_checkpoint();
         assert!(matches!(jobs.try_recv(), Ok(CheckpointJob::Checkpoint(_))));
+    }
+
+    #[test]
+    fn an_idle_region_looks_for_dead_records_ever_more_seldom() {
+        let mut purges = Purges::default();
+        assert_eq!((0..60).filter(|_| purges.is_due(LogIndex(5))).count(), 6);
+        assert!(purges.is_due(LogIndex(6)));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use base::os::logging::list;
+use storage::dataset::CheckCursor;
 use storage::ids::{LogIndex, PeerId};
 use storage::proto::command::StateCheck;
 
@@ -21,14 +22,19 @@ const INTERVAL_TICKS: u32 = 50;
 /// Members have this many intervals to report their digests.
 const TIMEOUT_INTERVALS: u32 = 4;
 
+/// After this many checks without another entry, a pass pauses until the next one. An idle cluster must not read all its data.
+const IDLE_CHECKS: u32 = 4;
+
 /// A leader's state of the consistency checks. It is reset in each term.
 #[derive(Debug, Default)]
 pub(crate) struct Consistency {
     wait_ticks: u32,
     /// The entry of the check that was proposed last.
     proposed: LogIndex,
-    /// The first slot of the next check.
-    from_slot: u16,
+    /// Where the next check begins.
+    from: CheckCursor,
+    /// The checks since the last other entry.
+    idle_checks: u32,
     /// Other entries were appended since the current pass over the slots began, so another pass is needed.
     is_dirty: bool,
     /// Intervals since the last check was executed.
@@ -143,7 +149,7 @@ impl Peer {
                         "the data of nodes {} differs from that of a majority at log index {proposed}: they are told to stop",
                         list(wrong)
                     );
-                    self.consistency.is_dirty = true;
+                    (self.consistency.is_dirty, self.consistency.idle_checks) = (true, 0);
                 }
                 self.consistency.agreed = Some((proposed, digest));
             }
@@ -152,21 +158,29 @@ impl Peer {
                  RAFT.DIGEST of the nodes, keep a copy of each directory, and report it"
             ),
         }
-        self.consistency.from_slot = own.next_slot;
+        self.consistency.from = own.next;
         true
     }
 
     fn propose_check(&mut self, now: Now) {
         let last = LogIndex(self.raw.raft.raft_log.last_index());
         let consistency = &mut self.consistency;
-        consistency.is_dirty |= last != consistency.proposed;
-        if consistency.from_slot == 0 && !std::mem::take(&mut consistency.is_dirty) {
+        if last != consistency.proposed {
+            (consistency.is_dirty, consistency.idle_checks) = (true, 0);
+        }
+        let from = consistency.from;
+        if consistency.idle_checks >= IDLE_CHECKS
+            || (from == CheckCursor::default() && !std::mem::take(&mut consistency.is_dirty))
+        {
             return;
         }
+        consistency.idle_checks += 1;
         let (index, digest) = consistency.agreed.take().unwrap_or_default();
         consistency.waited = 0;
         let check = StateCheck {
-            from_slot: consistency.from_slot.into(),
+            from_slot: from.slot.into(),
+            from_db: from.db.into(),
+            from_hash: from.hash,
             agreed_index: index.get(),
             agreed_digest: digest,
         };

@@ -3,6 +3,9 @@
 //! The leader knows which holds it has proposed. It parks the proposals that would meet one, and proposes them right behind its release,
 //! before the next hold. So they wait for one batch, however busy the slot is.
 //!
+//! Expiry and eviction take their turn in the same way. After a short wait they go on without the held keys, so that a long hold does not
+//! stop them in other slots. A new leader finds their keys again.
+//!
 //! Safety does not depend on this: an entry refuses what meets a hold. A leader that is wrong about the hold learns from its machine.
 
 use std::sync::Arc;
@@ -11,9 +14,10 @@ use std::time::Duration;
 
 use base::insight::Insight;
 use machine::Machine;
+use storage::dataset::slot_of;
 use storage::ids::LogIndex;
-use storage::proto::command::Request;
 use storage::proto::command::commit_step::Step;
+use storage::proto::command::{ExpiredKey, Request};
 use storage::proto::shard::BatchPart;
 use storage::shard::Slots;
 use storage::shard::commit::{CommitState, HeldSlots, step_of};
@@ -31,6 +35,15 @@ pub const LONGEST_WAIT_FOR_HOLD: Duration = Duration::from_secs(5);
 pub const HELD_TOO_LONG: &str =
     "a transaction across Regions holds a slot of the command for too long";
 
+/// The longest wait of a removal of expired or evicted keys.
+const LONGEST_WAIT_OF_REMOVAL: Duration = Duration::from_millis(100);
+
+/// Whether a request removes expired or evicted keys.
+#[inline]
+pub(crate) fn is_removal(request: &Request) -> bool {
+    !request.expired.is_empty() || !request.evicted.is_empty()
+}
+
 /// The hold at the end of a leader's log, and the proposals that wait for it.
 #[derive(Default)]
 pub(crate) struct Parked {
@@ -40,6 +53,10 @@ pub(crate) struct Parked {
     proposals: Vec<Proposal>,
     /// When the first of them was parked.
     since_ns: u64,
+    /// Removals, each with the time at which it was parked.
+    removals: Vec<(u64, Proposal)>,
+    /// The held keys among those that the last search for expired keys has found.
+    expired: Vec<ExpiredKey>,
     executed: Option<watch::Receiver<Arc<CommitState>>>,
     insight: Option<Arc<Insight>>,
 }
@@ -55,16 +72,55 @@ impl Parked {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.proposals.is_empty()
+        self.proposals.is_empty() && self.removals.is_empty()
     }
 
     /// Whether a request would meet the hold.
     #[inline]
     pub(crate) fn blocks(&self, request: &Request) -> bool {
-        self.held.as_ref().is_some_and(|it| it.blocks(request))
+        self.held.as_ref().is_some_and(|it| {
+            it.blocks(request)
+                || request.expired.iter().any(|it| self.holds(&it.key))
+                || request.evicted.iter().any(|it| self.holds(&it.key))
+        })
+    }
+
+    fn holds(&self, key: &[u8]) -> bool {
+        self.held
+            .as_ref()
+            .is_some_and(|it| it.slots.has(slot_of(key)))
+    }
+
+    /// Takes the held keys out of the result of a search. They follow the release.
+    pub(crate) fn park_expired(&mut self, keys: &mut Vec<ExpiredKey>) {
+        self.expired = keys.extract_if(.., |it| self.holds(&it.key)).collect();
+    }
+
+    /// The removals that have waited too long, without their held keys.
+    fn overdue_removals(&mut self, now: Now) -> Vec<Proposal> {
+        let due_ns = now
+            .monotonic_ns
+            .saturating_sub(LONGEST_WAIT_OF_REMOVAL.as_nanos() as u64);
+        let overdue: Vec<_> = self
+            .removals
+            .extract_if(.., |(since_ns, _)| *since_ns < due_ns)
+            .collect();
+        let mut rest = Vec::new();
+        for (_, mut removal) in overdue {
+            removal.request.expired.retain(|it| !self.holds(&it.key));
+            removal.request.evicted.retain(|it| !self.holds(&it.key));
+            match is_removal(&removal.request) {
+                true => rest.push(removal),
+                false => (removal.callback)(Err(Error::ProposalDropped)),
+            }
+        }
+        rest
     }
 
     pub(crate) fn park(&mut self, proposal: Proposal, now: Now) {
+        if is_removal(&proposal.request) {
+            return self.removals.push((now.monotonic_ns, proposal));
+        }
         if self.proposals.is_empty() {
             self.since_ns = now.monotonic_ns;
         }
@@ -122,11 +178,21 @@ impl Parked {
             .for_each(|it| (it.callback)(Err(error.clone())));
     }
 
-    /// The parked proposals, with the holds at the end.
+    /// The parked proposals, with the removals first and the holds at the end.
     fn take(&mut self) -> Vec<Proposal> {
         self.proposals
             .sort_by_key(|it| it.request.commit_step.is_some());
-        std::mem::take(&mut self.proposals)
+        let request = Request {
+            protocol: 2,
+            expired: std::mem::take(&mut self.expired),
+            ..Request::default()
+        };
+        let expiry = is_removal(&request).then(|| Proposal::new(None, request, Box::new(drop)));
+        let removals = self.removals.drain(..).map(|(_, removal)| removal);
+        removals
+            .chain(expiry)
+            .chain(self.proposals.drain(..))
+            .collect()
     }
 }
 
@@ -164,10 +230,13 @@ impl Peer {
         }
         if !self.is_leader() {
             self.parked.refuse(&Error::NotLeader { leader: None });
-        } else if waited > LONGEST_WAIT_FOR_HOLD {
+        } else if waited > LONGEST_WAIT_FOR_HOLD && !self.parked.proposals.is_empty() {
             self.parked.refuse(&Error::Refused {
                 reason: HELD_TOO_LONG.to_owned(),
             });
+        } else {
+            let removals = self.parked.overdue_removals(now);
+            self.propose_raft_command(removals, now);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use machine::waits::Pop;
-use machine::{Outcome, RequestKind, Waits, framing, unix_time};
+use machine::{Outcome, Waits, framing, unix_time};
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
@@ -22,6 +22,7 @@ use crate::apply::Callback;
 use crate::config::MAX_ENTRY_BYTES;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
+use crate::peer::parked::is_removal;
 use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
 use crate::time::clock::Now;
@@ -150,9 +151,9 @@ impl Peer {
     pub fn propose_raft_command(&mut self, mut proposals: Vec<Proposal>, now: Now) {
         self.answer_cuts(&mut proposals, now);
         if self.is_throttling() && !self.stops.are_any(now.monotonic_ns) {
-            let is_removal =
-                |it: &mut Proposal| matches!(RequestKind::of(&it.request), RequestKind::Removal);
-            let removals = proposals.extract_if(.., is_removal).collect();
+            let removals = proposals
+                .extract_if(.., |it| is_removal(&it.request))
+                .collect();
             self.propose_now(removals, now);
         }
         self.held.bytes += proposals
@@ -270,7 +271,10 @@ impl Peer {
         let seed = header.map(|header| header.seed).filter(|seed| *seed != 0);
         let is_full = coalesced.bytes + bytes > MAX_ENTRY_BYTES
             || coalesced.arguments + arguments > framing::MAX_COLD_ARGUMENTS;
-        if seed.is_some() || (is_full && may_begin) {
+        // An entry removes keys before it executes its requests, so their slots would still be held.
+        let is_release = |it: &Request| matches!(step_of(it), Some(Step::Release(_)));
+        let follows_release = is_removal(&request) && coalesced.requests.iter().any(is_release);
+        if seed.is_some() || follows_release || (is_full && may_begin) {
             self.propose_entry(std::mem::take(coalesced), None, now);
         }
         coalesced.seed = coalesced.seed.or(seed);
@@ -282,12 +286,18 @@ impl Peer {
 
     /// Proposes the Region's own work, and returns the entry's index. If this Peer does not lead, the work is dropped silently: the leader
     /// finds the same work.
-    pub fn propose_work(&mut self, work: Upkeep, now: Now) -> Option<LogIndex> {
+    pub fn propose_work(&mut self, mut work: Upkeep, now: Now) -> Option<LogIndex> {
         // Expiry would spoil most cuts, and its keys are found again. The other work is rare.
         let waits =
             matches!(work, Upkeep::DeleteExpired(_)) && self.stops.are_any(now.monotonic_ns);
         if waits || self.check_proposal(None).is_err() {
             return None;
+        }
+        if let Upkeep::DeleteExpired(keys) = &mut work {
+            self.parked.park_expired(keys);
+            if keys.is_empty() {
+                return None;
+            }
         }
         let before = self.raw.raft.raft_log.last_index();
         self.propose_entry(Coalesced::default(), Some(work), now);

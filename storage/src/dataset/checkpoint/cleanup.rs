@@ -18,6 +18,8 @@ use crate::{Result, keys};
 
 /// Records deleted by one run of a [`Cleanup`].
 const RECORDS_PER_RUN: usize = 50_000;
+/// It also ends when it has read this many bytes of them. A checkpoint may have to wait for it.
+const BYTES_PER_RUN: u64 = 16 << 20;
 /// The most collections that one run handles.
 const PLACES_PER_RUN: usize = 1000;
 
@@ -107,13 +109,12 @@ impl Cleanup {
         if let Some(usage) = &mut usage {
             usage.count_slice(engine, &self.flushed_at)?;
         }
-        for &place in &self.places {
-            let room = RECORDS_PER_RUN - deleted.len();
-            let before = deleted.len();
+        let mut read_bytes = 0;
+        'run: for &place in &self.places {
             let start = deleted_up_to
                 .remove(&place)
                 .unwrap_or_else(|| Bytes::copy_from_slice(&place.prefix()));
-            for pair in engine.scan(&start, &place.end_of_all()).take(room) {
+            for pair in engine.scan(&start, &place.end_of_all()) {
                 let (key, value) = pair?;
                 if let Some(usage) = &mut usage {
                     usage.subtract(&key, &value, &self.flushed_at);
@@ -122,10 +123,11 @@ impl Cleanup {
                 }
                 // The key would keep its whole block in memory, with the values.
                 deleted.push((Bytes::copy_from_slice(&key), None));
-            }
-            if deleted.len() - before == room {
-                deleted_up_to.extend(deleted.last().map(|(key, _)| (place, key.clone())));
-                break;
+                read_bytes += size_of_record(&key, &value);
+                if deleted.len() >= RECORDS_PER_RUN || read_bytes >= BYTES_PER_RUN {
+                    deleted_up_to.insert(place, Bytes::copy_from_slice(&key));
+                    break 'run;
+                }
             }
             finished.push(place);
         }

@@ -15,6 +15,7 @@ use prost::Message;
 use super::Dataset;
 use super::format::record::{self, PhysicalDb, RecordKey};
 use super::format::system;
+use crate::dataset::cold::sweep::expiry_of_large;
 use crate::engine::Engine;
 use crate::ids::{ALL_DB_COUNT, LogIndex, RegionId};
 use crate::prefetch::WARM_KEYS;
@@ -71,6 +72,8 @@ pub struct CheckpointDone {
     index: LogIndex,
     flushed_at: Box<FlushIndexes>,
     usage: Option<Box<DiskUsage>>,
+    /// The slots and first expiries of the large collections that it has written.
+    expiries: Vec<(u16, u64)>,
 }
 
 impl Checkpoint {
@@ -123,11 +126,18 @@ impl Checkpoint {
         // These keys come before all data.
         let local = self.frozen.system.iter().cloned();
         let local = local.chain(usage.as_ref().map(|usage| usage.record(self.region)));
-        engine.try_ingest(&mut local.map(Ok).chain(data()))?;
+        let mut expiries = Vec::new();
+        let data = data().inspect(|record| {
+            if let Ok((key, Some(value))) = record {
+                expiries.extend(expiry_of_large(key, value));
+            }
+        });
+        engine.try_ingest(&mut local.map(Ok).chain(data))?;
         Ok(CheckpointDone {
             index,
             flushed_at: Box::new(flushed_at),
             usage: usage.map(Box::new),
+            expiries,
         })
     }
 
@@ -255,6 +265,9 @@ impl Dataset {
                 .unsaved_cold_keys
                 .retain(|_, written| *written > done.index);
             database.give_back();
+        }
+        for (slot, at_ms) in done.expiries {
+            self.cold_expiries.note(slot, Some(at_ms));
         }
         self.checkpoint_index = done.index;
         (self.disk.usage, self.disk.frozen_evicted_bytes) = (done.usage, 0);

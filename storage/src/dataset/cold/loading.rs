@@ -315,8 +315,10 @@ impl Dataset {
         let record_key = RecordKey::new(&self.hasher, db, at, key).to_vec();
         let index = LogIndex(self.applied.applied_index);
         let database = self.database_mut(db);
-        database.take(at, key);
         database.unsaved_cold_keys.insert(record_key, index);
+        if let Some(entry) = database.take(at, key) {
+            self.cold_expiries.note_drop(at.slot, &entry);
+        }
     }
 
     /// Queues the load of a collection that no client waits for.

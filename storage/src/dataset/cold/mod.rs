@@ -32,7 +32,7 @@ use layers::Layers;
 use loading::LoadRoom;
 use part::LOADED_MAX_ELEMENTS;
 
-/// One call stops loading when memory has grown by this. It holds the lock, and one record may stand for thousands of elements.
+/// One call stops when it has loaded or swept this much. It holds the lock, and one record may stand for thousands of elements.
 const SLICE_BYTES: u64 = 256 << 10;
 
 /// The size of a sample of objects, of which the less used half is dropped. A larger sample chooses better and costs more.
@@ -292,7 +292,8 @@ impl Dataset {
             {
                 return Ok(seen);
             }
-            seen += 1;
+            // Large records take long even if they are not loaded.
+            seen += 1 + (value.len() >> 10);
             self.load_record(db, position, rest, &value)?;
         }
         self.warm_up.next = DiskPosition::END;
@@ -518,6 +519,7 @@ impl Dataset {
                 return false;
             }
             if is_clean() {
+                self.cold_expiries.note_drop(slot, entry);
                 return true;
             }
             let has_parts = entry.collected().is_some();

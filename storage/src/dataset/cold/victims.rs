@@ -158,8 +158,19 @@ impl DiskChooser {
                 }),
             }
         };
-        let sample = keys.into_iter().map(candidate).collect::<Result<_>>()?;
-        let worst = lock().worst_of(sample, &mut random).into_iter().take(most);
+        let mut sample = Sample::default();
+        for key in keys {
+            let candidate = candidate(key)?;
+            sample.bytes += candidate.record_bytes;
+            sample.candidates.push(candidate);
+            if sample.is_large() {
+                break;
+            }
+        }
+        let worst = lock()
+            .worst_of(sample.candidates, &mut random)
+            .into_iter()
+            .take(most);
         let victims: Vec<_> = worst
             .map(|(db, it)| it.into_victim(db, &*engine, SAMPLE_BYTES))
             .collect::<Result<_>>()?;
@@ -207,8 +218,11 @@ impl DiskChooser {
 
 impl Sample {
     fn is_full(&self) -> bool {
-        let keys = self.candidates.len();
-        keys >= SAMPLE_KEYS || (keys >= LEAST_PARTS && self.bytes >= SAMPLE_BYTES)
+        self.candidates.len() >= SAMPLE_KEYS || self.is_large()
+    }
+
+    fn is_large(&self) -> bool {
+        self.candidates.len() >= LEAST_PARTS && self.bytes >= SAMPLE_BYTES
     }
 
     /// Adds the keys between two engine keys. Returns the first engine key that has no room any more.
@@ -269,7 +283,7 @@ impl Dataset {
         let Candidate { db, at, key, .. } = candidate;
         let (database, policy) = (self.database(*db), self.eviction_policy());
         if !self.is_cache()
-            || !self.may_remove_from(Slot(at.slot))
+            || !self.shard.serves(Slot(at.slot))
             || candidate.written < database.flushed_at
         {
             return None;

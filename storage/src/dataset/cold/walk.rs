@@ -22,6 +22,16 @@ pub(crate) struct WalkedKey<'a> {
     pub(crate) object: Object<'a>,
 }
 
+impl WalkedKey<'_> {
+    /// The bytes of the key and of a flat value. They are the same on every replica.
+    pub(crate) fn flat_bytes(&self) -> usize {
+        match self.object.encoding().is_flat() {
+            true => self.key.len() + self.object.payload().len(),
+            false => self.key.len(),
+        }
+    }
+}
+
 /// Keys with the same hash, in order of their bytes.
 pub(crate) type HashGroup<'a> = Vec<WalkedKey<'a>>;
 

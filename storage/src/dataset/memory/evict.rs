@@ -594,7 +594,7 @@ impl Dataset {
         let mut found = Vec::with_capacity(2 * SAMPLE_KEYS);
         for _ in 0..SLOT_COUNT {
             chooser.slot = (chooser.slot + 1) % SLOT_COUNT;
-            if !self.may_remove_from(Slot(chooser.slot)) {
+            if !self.shard.serves(Slot(chooser.slot)) {
                 continue;
             }
             for &db in &used {
@@ -650,7 +650,7 @@ impl Dataset {
         for at in database.expiry.sample(from, count) {
             let table = database
                 .slot(at.slot)
-                .filter(|_| self.may_remove_from(Slot(at.slot)));
+                .filter(|_| self.shard.serves(Slot(at.slot)));
             let entries = table.into_iter().flat_map(|table| table.with_hash(at.hash));
             let expiring = entries.filter(|entry| entry.expire_at_ms().is_some());
             found.extend(expiring.map(|entry| (db, entry)));

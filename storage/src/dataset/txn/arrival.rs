@@ -10,14 +10,18 @@ use super::Txn;
 use super::transfer::{Outline, TransferDestination};
 use crate::Result;
 use crate::dataset::cold::DiskPosition;
-use crate::dataset::cold::walk::{self, Range};
+use crate::dataset::cold::walk::{self, Range, WalkedKey};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::entry::Flat;
 use crate::dataset::sharded::export::{database_of, malformed, type_of};
 
+use crate::level::BOUNDED_UPKEEP;
 use crate::proto::shard::{MovedElement, MovedKey};
 use crate::types::Kind;
+
+/// A purge ends after this many bytes of keys and flat values. It reads them under the lock.
+const PURGE_BYTES: usize = 4 << 20;
 
 impl Txn<'_> {
     /// Copies a key from the move's source. A large collection gets only records, because it is incomplete until the last chunk.
@@ -180,9 +184,10 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Deletes about `most` keys that moves have left behind. Returns false if no such key is left.
+    /// Deletes about `most` keys that moves have left behind, and fewer if they are large. Returns false if no such key is left.
     pub(super) fn purge(&mut self, most: usize) -> Result<bool> {
-        let mut keys = Vec::new();
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let counts_bytes = self.level() >= BOUNDED_UPKEEP;
         for (db, slot) in self.dataset.leftover_slots() {
             let start = DiskPosition::of(db, Position { slot, hash: 0 });
             let purged = self.dataset.moving.purged;
@@ -191,8 +196,9 @@ impl Txn<'_> {
             let range = Range::of_names(db, from.position(), u32::MAX);
             let flow = walk::walk_slot(self.dataset, range, |hash, group| {
                 let at = Position { slot, hash };
+                bytes += group.iter().map(WalkedKey::flat_bytes).sum::<usize>();
                 keys.extend(group.drain(..).map(|it| (db, at, it.key.into_owned())));
-                if keys.len() < most {
+                if keys.len() < most && (bytes < PURGE_BYTES || !counts_bytes) {
                     ControlFlow::Continue(())
                 } else {
                     ControlFlow::Break(())

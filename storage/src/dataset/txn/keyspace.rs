@@ -9,6 +9,7 @@ use crate::dataset::object::is_expired;
 use crate::dataset::watch::Happened;
 use crate::dataset::watch::changed::Changed;
 use crate::ids::{DB_COUNT, DbIndex};
+use crate::level::VOLATILE_VICTIMS;
 use crate::proto::command::EvictedKey;
 
 impl Txn<'_> {
@@ -71,6 +72,9 @@ impl Txn<'_> {
     /// Deletes a key of the selected database to make room. Returns whether it existed. The deletion is counted, and noted as `evicted`.
     pub fn evict(&mut self, victim: &EvictedKey) -> Result<bool> {
         let (key, db) = (&victim.key[..], self.physical);
+        if victim.needs_expiry && self.level() >= VOLATILE_VICTIMS && !self.has_expiry(key)? {
+            return Ok(false);
+        }
         let keys_before = self.dataset.database(db).counts.total();
         let evicted = self.remove(key)?;
         // An expired key makes room too.
@@ -85,6 +89,15 @@ impl Txn<'_> {
             self.note_removal(self.physical, key, None);
         }
         Ok(evicted)
+    }
+
+    fn has_expiry(&mut self, key: &[u8]) -> Result<bool> {
+        let (db, at) = (self.physical, self.position(key));
+        if let Some(entry) = self.dataset.database(db).find(at, key) {
+            return Ok(entry.expire_at_ms().is_some());
+        }
+        let stored = self.dataset.read_if_cold(db, at, key)?;
+        Ok(stored.is_some_and(|it| it.expire_at_ms.is_some()))
     }
 
     /// Sets or clears the expiry of `key`. Returns whether the key exists.

@@ -1,5 +1,7 @@
 //! `maxmemory` is the limit of a node, however many Regions it has.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use tempfile::TempDir;
 use tests::process::{Client, Cluster, Server, until};
 
@@ -197,4 +199,40 @@ fn reads_on_followers_count_at_the_leader_of_their_region() {
         say(&mut reader, "GET a");
     }
     until("three uses", || (frequency() == before + 3).then_some(()));
+}
+
+/// Runs `check` while transactions across Regions keep the slot of `{busy}` held.
+fn while_slot_is_busy(node: &Server, check: impl FnOnce() + Send) {
+    const SCRIPT: &str =
+        "for n = 1, 100000 do end redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])";
+    let request = format!("EVAL \"{SCRIPT}\" 2 {{busy}} other\r\n");
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for mut client in [(); 8].map(|()| node.client()) {
+            let (request, is_over) = (&request, &is_over);
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    client.send(request.as_bytes()).expect("sent");
+                    client.reply().expect("a reply");
+                }
+            });
+        }
+        let checked = scope.spawn(check).join();
+        is_over.store(true, Ordering::Relaxed);
+        checked.expect("the check passes");
+    });
+}
+
+#[test]
+fn keys_of_a_slot_that_transactions_keep_busy_expire_and_are_evicted() {
+    let (_dir, nodes, mut client) = start(&[LIMIT, LRU].concat());
+    shard(&nodes, "ON");
+    while_slot_is_busy(&nodes[0], || {
+        assert_eq!(say(&mut client, "SET {busy}brief v PX 1"), "OK");
+        until("the key expires", || {
+            (client.info("stats", "expired_keys") == "1").then_some(())
+        });
+        assert_eq!(write(&mut client, "{busy}", LIMIT_MB + 2), 0);
+        until_within_limit(&mut client);
+    });
 }

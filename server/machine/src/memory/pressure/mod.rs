@@ -8,6 +8,7 @@
 //! The limit applies to the whole node. With several Regions, an entry of one changes the pressure on all of them (`parts`).
 
 mod parts;
+mod shares;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -19,8 +20,9 @@ use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 
 use self::parts::{DOUBT_PARTS, MemorySplit, RegionUsage};
+use self::shares::Shares;
 
-/// Writers wait once the excess is above the limit divided by this. They go on when it has fallen to half of that.
+/// Writers wait for their shares once the excess is above the limit divided by this, until it has fallen to half of that.
 const HIGH_PARTS: u64 = 64;
 
 /// While a move keeps keys in memory twice, memory is full only when the excess is above the limit divided by this.
@@ -37,9 +39,11 @@ struct Gauge {
     part_bytes: AtomicU64,
     is_full: AtomicBool,
     has_full_follower: AtomicBool,
-    /// A copy of `high` that is cheap to read.
+    /// A copy of [`Shares::is_high`] that is cheap to read.
     is_high: AtomicBool,
-    high: watch::Sender<bool>,
+    shares: watch::Sender<Shares>,
+    /// The size of the last change set.
+    released_bytes: AtomicU64,
     risen: Notify,
     asked: Mutex<Asked>,
 }
@@ -100,16 +104,14 @@ impl Gauge {
         let was_high = self.is_high.load(Ordering::Relaxed);
         let bound = limit / HIGH_PARTS;
         let is_high = !is_full && part > 0 && over > if was_high { bound / 2 } else { bound };
-        if is_high != was_high {
-            self.set_high(is_high);
+        if is_high || was_high {
+            self.shares.send_if_modified(|shares| {
+                shares.note_excess(over, bound);
+                shares.is_high = is_high;
+                self.is_high.store(is_high, Ordering::Relaxed);
+                !is_high
+            });
         }
-    }
-
-    fn set_high(&self, is_high: bool) {
-        self.high.send_modify(|high| {
-            *high = is_high;
-            self.is_high.store(is_high, Ordering::Relaxed);
-        });
     }
 }
 
@@ -270,22 +272,53 @@ impl Pressure {
         self.own.has_full_follower.store(is_full, Ordering::Relaxed);
     }
 
-    /// Whether writers must wait.
+    /// Whether writers may have to wait.
     #[inline]
     pub fn is_high(&self) -> bool {
         self.own.is_high.load(Ordering::Relaxed)
     }
 
-    /// Waits until writers may go on.
-    pub async fn relieved(&self) {
+    /// Waits until eviction has made room for a request of this size, or cannot.
+    pub async fn until_share(&self, request_bytes: u64) {
+        let mut asked = 0;
+        self.own.shares.send_if_modified(|shares| {
+            asked = shares.ask(request_bytes);
+            false
+        });
         // Cannot fail: `self` owns the sender.
-        let _ = self.own.high.subscribe().wait_for(|high| !high).await;
+        let _ = self
+            .own
+            .shares
+            .subscribe()
+            .wait_for(|it| it.allows(asked))
+            .await;
     }
 
-    /// Releases the waiting writers, because this node evicts nothing for now.
-    pub fn give_up(&self) {
-        if self.is_high() {
-            self.own.set_high(false);
-        }
+    /// Gives the room that an eviction has made to the writers.
+    pub fn note_evicted(&self, bytes: u64) {
+        let waiting = self.own.shares.receiver_count();
+        self.own.shares.send_modify(|it| it.grant(bytes, waiting));
+    }
+
+    /// Notes that the excess grows because old data is counted. The writers do not pay for that.
+    pub fn note_old_data(&self) {
+        self.own.shares.send_modify(Shares::reset_factor);
+    }
+
+    /// Notes the size of a change set of transactions across Regions. It cannot wait for room, so the next hold does.
+    pub fn note_release(&self, bytes: u64) {
+        self.own.released_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The size that [`Self::note_release`] has noted.
+    pub fn last_release_bytes(&self) -> u64 {
+        self.own.released_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether this node makes no room soon. Meanwhile no writer waits.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.own
+            .shares
+            .send_if_modified(|it| std::mem::replace(&mut it.is_stalled, is_stalled) != is_stalled);
     }
 }

@@ -38,6 +38,8 @@ pub(super) const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 pub(super) struct Indexing {
     lags: AtomicBool,
     lacks_room: AtomicBool,
+    /// A write has waited in vain for evictions. No other waits until there is room again.
+    has_waited_in_vain: AtomicBool,
     /// Stands in while the Region's lock is busy.
     last_status: Mutex<IndexStatus>,
     files: graph_files::GraphFiles,
@@ -152,6 +154,9 @@ fn round(region: &Region) -> bool {
         (state.status(&dataset), dataset.index_bytes_to_evict())
     };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
+    state
+        .has_waited_in_vain
+        .fetch_and(status.lacks_room, Ordering::Relaxed);
     if bytes_to_evict > 0 {
         region.rouse_eviction();
     }

@@ -85,6 +85,7 @@ impl Region {
         while self.indexing.lags.load(Ordering::Relaxed) && began.elapsed() < 2 * ROUND {
             sleep(PAUSE).await;
         }
+        let in_vain = &self.indexing.has_waited_in_vain;
         loop {
             let (room, evicts) = {
                 let dataset = self.memory();
@@ -92,7 +93,12 @@ impl Region {
             };
             match growth {
                 _ if room == IndexRoom::Free => return Ok(()),
-                _ if evicts && began.elapsed() < EVICTION_TIMEOUT => sleep(PAUSE).await,
+                _ if evicts && !in_vain.load(Ordering::Relaxed) => {
+                    match began.elapsed() < EVICTION_TIMEOUT {
+                        true => sleep(PAUSE).await,
+                        false => in_vain.store(true, Ordering::Relaxed),
+                    }
+                }
                 Growth::ByScript => break,
                 _ => {
                     return Err(Error::Refused {

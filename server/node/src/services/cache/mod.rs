@@ -55,6 +55,8 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
         if !leads {
             evictor.give_up(region);
             send_excess(shared, region).await;
+        } else if !is_known {
+            evictor.hold_back(region);
         }
         if !leads || !is_known || !evictor.make_room(region).await {
             let asks_to_evict = region

@@ -21,7 +21,7 @@ const PASSING: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN The cluster has had no lead
 pub(super) async fn send(shared: &Shared, request: &Request) -> anyhow::Result<()> {
     let (regions, root) = (&shared.regions, shared.regions.root());
     while !regions.is_sharded() {
-        root.until_room().await;
+        root.until_room(request).await;
         match regions.propose_at(root.leader(), request.clone()).await {
             Ok(response) if response.elsewhere.is_none() => {
                 return check(&response.replies, request.db, &request.commands);

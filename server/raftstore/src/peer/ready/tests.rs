@@ -2,18 +2,24 @@
 
 use std::sync::Arc;
 
+use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
+use storage::dataset::slot_of;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader};
 use storage::ids::{PeerId, RegionId};
 use storage::peer_storage::life::{self, Life};
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
-use storage::proto::command::Request;
-use storage::proto::shard::{ShardCommand, shard_command::Action};
+use storage::proto::command::{
+    CommitStep, EvictedKey, ExpiredKey, Hold, RaftCmdRequest, Request, commit_step::Step,
+};
+use storage::proto::shard::{BatchPart, ChangeSet, ShardCommand, SlotRange, shard_command::Action};
+use storage::shard::commit::step_of;
 use storage::{keys, level};
 
 use super::*;
+use crate::peer::propose::Upkeep;
 use crate::{PeerConfig, Proposal};
 
 /// Counts the committed entries.
@@ -89,6 +95,7 @@ impl Node {
                 priority: Default::default(),
                 limits: Default::default(),
                 executes: level::NEWEST,
+                read_leases: Default::default(),
             };
             let storage = PeerStorage::open(engines, config.region, options).expect("opened");
             Peer::new(config, storage, Arc::default(), now).expect("a Peer")
@@ -224,4 +231,86 @@ fn a_leader_survives_its_own_removal() {
     raw.step(acknowledgement).expect("taken");
     assert_eq!(node.round([]).0, [1, 0, 0]);
     assert!(!node.peers[0].is_leader());
+}
+
+impl Node {
+    fn propose(&mut self, request: Request) {
+        let proposal = Proposal::new(None, request, Box::new(drop));
+        self.peers[0].propose_raft_command(vec![proposal], self.now);
+    }
+
+    /// Proposes a step for the slot of the key `held`.
+    fn step(&mut self, step: Step) {
+        self.propose(Request {
+            slots: vec![SlotRange::of(slot_of(b"held"))],
+            commit_step: Some(Box::new(CommitStep { step: Some(step) })),
+            ..Request::default()
+        });
+    }
+
+    fn evict(&mut self) {
+        let victim = |key: &'static str| EvictedKey {
+            key: key.into(),
+            ..EvictedKey::default()
+        };
+        self.propose(Request {
+            evicted: ["held", "free"].map(victim).into(),
+            ..Request::default()
+        });
+    }
+
+    /// Saves the first Region's new entries. Returns how many steps, evicted keys and expired keys each has.
+    fn new_entries(&mut self) -> Vec<[usize; 3]> {
+        let counts = |entry: &Entry| {
+            let data = RaftCmdRequest::decode(&entry.data[..]).expect("an entry");
+            let sum = |of: fn(&Request) -> usize| data.requests.iter().map(of).sum::<usize>();
+            let found = data.delete_expired.as_ref().map_or(0, |it| it.keys.len());
+            [
+                sum(|it| step_of(it).is_some().into()),
+                sum(|it| it.evicted.len()),
+                sum(|it| it.expired.len()) + found,
+            ]
+        };
+        let entries = self.peers[0].raw.raft.raft_log.unstable_entries();
+        let counts = entries.iter().map(counts).collect();
+        self.round([]);
+        counts
+    }
+}
+
+#[test]
+fn removals_of_held_keys_come_between_two_batches_and_do_not_wait_for_a_long_one() {
+    let mut node = Node::new(Durability::Synced);
+    let hold = |batch| {
+        Step::Hold(Hold {
+            batch,
+            ..Hold::default()
+        })
+    };
+    node.step(hold(1));
+    node.step(hold(2));
+    node.evict();
+    let expired = |key: &'static str| ExpiredKey {
+        key: key.into(),
+        ..ExpiredKey::default()
+    };
+    node.peers[0].propose_work(
+        Upkeep::DeleteExpired(["held", "free"].map(expired).into()),
+        node.now,
+    );
+    assert_eq!(node.new_entries(), [[1, 0, 0], [0, 0, 1]]);
+
+    node.step(Step::Release(ChangeSet {
+        part: Some(BatchPart {
+            batch: 1,
+            region: 0,
+        }),
+        ..ChangeSet::default()
+    }));
+    assert_eq!(node.new_entries(), [[1, 0, 0], [1, 2, 1]]);
+
+    node.evict();
+    assert!(node.new_entries().is_empty());
+    node.peers[0].tick_parked(node.now);
+    assert_eq!(node.new_entries(), [[0, 1, 0]]);
 }

@@ -410,6 +410,21 @@ impl Stored {
         (self.index, &self.payload) == (newest.index, &newest.payload)
     }
 
+    /// False if this is certainly not a large collection's own record. It is faster than decoding.
+    #[inline]
+    pub(crate) fn may_be_large(value: &[u8]) -> bool {
+        let encoding = |flags: &u8| {
+            Encoding::from_code(
+                Kind::from_code(flags & KIND_MASK)?,
+                flags >> ENCODING_SHIFT & ENCODING_MASK,
+            )
+        };
+        value
+            .get(1)
+            .and_then(encoding)
+            .is_some_and(|it| !it.is_flat())
+    }
+
     /// Decodes a record's value.
     pub(crate) fn decode(value: &Bytes) -> Result<Self> {
         let mut input: &[u8] = value;
