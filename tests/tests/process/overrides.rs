@@ -30,6 +30,11 @@ fn after_noeviction_at_a_follower_no_leader_evicts() {
             "all nodes follow node 3",
         );
         restart(&mut cluster.nodes[2], &[]);
+        cluster
+            .nodes
+            .iter()
+            .for_each(|it| gets(it, "maxmemory-policy", "allkeys-lru"));
+        fill(&cluster.nodes[0]);
         is_cut_down(&cluster.nodes[0]);
     }
 }
