@@ -14,7 +14,7 @@
 use base::config::directives::{self, Directive};
 use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
-use storage::level::READS_WITHOUT_LEASES as OVERRIDES;
+use storage::level::OVERRIDES;
 use storage::overrides::Override;
 use storage::proto::command::SettingChange;
 
