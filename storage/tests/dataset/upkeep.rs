@@ -1,7 +1,9 @@
 //! Background work is bounded in bytes, and rests when there is nothing to find.
 
-use storage::dataset::{CheckCursor, EvictionPolicy, Expiry, SweepCursor, Victim};
+use storage::dataset::{CheckCursor, Chooser, EvictionPolicy, Expiry, SweepCursor, Victim};
 use storage::ids::DbIndex;
+use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Move, ShardCommand, SlotRange};
 
 use super::support::Bench;
 
@@ -143,4 +145,52 @@ fn a_volatile_policy_spares_a_victim_that_has_lost_its_expiry() {
         };
         assert_eq!(bench.evict(victim), is_evicted);
     }
+}
+
+fn order(bench: &mut Bench, action: Action) -> bool {
+    let command = ShardCommand {
+        action: Some(action),
+        revision: 0,
+    };
+    bench
+        .entry(0, |txn| txn.apply_shard_command(&command))
+        .unwrap()
+}
+
+#[test]
+fn a_purge_of_few_large_values_takes_several_entries() {
+    for (mut bench, entries) in [(Bench::memory(), 1), (Bench::memory().raised(), 2)] {
+        (0..60).for_each(|key| bench.set(&[key], &vec![0; VALUE_BYTES]));
+        let plan = Move {
+            id: 1,
+            source: 1,
+            target: 2,
+            slots: vec![SlotRange::ALL],
+            ..Move::default()
+        };
+        for action in [
+            Action::TurnOn(1),
+            Action::Begin(plan),
+            Action::Hold(1),
+            Action::Commit(1),
+        ] {
+            assert!(order(&mut bench, action));
+        }
+        let purges = (0..9).filter(|_| order(&mut bench, Action::Purge(100)));
+        assert_eq!(purges.count(), entries);
+    }
+}
+
+#[test]
+fn expiry_and_eviction_find_the_keys_of_held_slots() {
+    let mut bench = Bench::memory().raised();
+    let expiry = Expiry::AtMs(bench.now_ms + 5);
+    bench
+        .entry(0, |txn| txn.set_string(b"key", b"v", expiry))
+        .unwrap();
+    assert!(order(&mut bench, Action::TurnOn(1)));
+    assert!(bench.entry(0, |txn| txn.hold_slots(1, &[SlotRange::ALL])));
+    assert_eq!(bench.dataset.expired(bench.now_ms + 6, 9).len(), 1);
+    let victims = bench.dataset.victims(&mut Chooser::default(), 1, 5, 0);
+    assert_eq!(victims.len(), 1);
 }
