@@ -10,7 +10,9 @@ use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level::{self, Level};
-use storage::proto::command::{DeleteExpired, ExpiredKey, RaftCmdRequest, Request, RequestHeader};
+use storage::proto::command::{
+    DeleteExpired, EvictedKey, ExpiredKey, RaftCmdRequest, Request, RequestHeader, SettingChange,
+};
 use storage::types::Limits;
 
 fn machine() -> Machine {
@@ -240,5 +242,55 @@ fn from_level_ten_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
     for key in [b"s", b"h", b"z"] {
         assert_ne!(cursors(9, b"600", key), cursors(9, b"3000", key));
         assert_eq!(cursors(10, b"600", key), cursors(10, b"3000", key));
+    }
+}
+
+#[test]
+fn an_eviction_that_follows_config_set_noeviction_is_void() {
+    let machine = machine();
+    let key = EvictedKey {
+        key: "k".into(),
+        ..EvictedKey::default()
+    };
+    let eviction = Request {
+        evicted: vec![key],
+        ..request(0, &[])
+    };
+    let raise = RaftCmdRequest {
+        raise_level: level::OVERRIDES.0,
+        header: Some(RequestHeader::default()),
+        ..RaftCmdRequest::default()
+    };
+    apply(&machine, 1, &raise.encode_to_vec().into()).unwrap();
+    let mut indexes = 2..;
+    let mut run = |request| {
+        apply(
+            &machine,
+            indexes.next().unwrap(),
+            &entry(5, vec![request], &[]),
+        )
+        .unwrap()
+    };
+    for (name, policy, exists) in [
+        ("maxmemory-policy@2", "noeviction", ":1\r\n"),
+        ("maxmemory-policy@1", "allkeys-lru", ":0\r\n"),
+        ("maxmemory-policy@2", "noeviction", ":1\r\n"),
+        ("maxmemory-policy", "allkeys-lru", ":0\r\n"),
+    ] {
+        run(request(0, &[&[b"SET", b"k", b"v"]]));
+        let change = SettingChange {
+            name: name.to_owned(),
+            value: Some(policy.to_owned()),
+        };
+        run(Request {
+            settings: vec![change],
+            ..Request::default()
+        });
+        run(eviction.clone());
+        assert_eq!(
+            run(request(0, &[&[b"EXISTS", b"k"]])),
+            [exists],
+            "{name} {policy}"
+        );
     }
 }
