@@ -5,19 +5,19 @@ from dataclasses import replace
 from .cases import GET, SET, Row
 from .data import strings_in_bulk
 from .plan import Plan
-from .redis_benchmark import Sample
+from .redis_benchmark import Benchmark, Sample
 from .session import Session
 from .tables import print_comparison, print_title, say
 from .turns import Results, figures, rotations
 
-WAYS = ("read-leases no", "read-leases yes")
+WAYS = ("read-leases yes", "read-leases no")
 # In the order of a group's servers.
 PLACES = ("leader", "follower")
 
 
 def read_leases(session: Session, plan: Plan) -> Results[Sample]:
     """Three nodes, with and without leases by turns."""
-    loads = {}
+    loads: dict[str, Benchmark] = {}
     for name, case in (("GET", GET), ("SET", SET)):
         loads |= {f"{name} -P {depth}": Row(case, depth, "always").benchmark(plan.requests, plan.random_keys) for depth in (1, 16)}
         loads[f"{name}, one client"] = replace(Row(case, 1, "always").benchmark(max(plan.requests // 20, 1), plan.random_keys), clients=1)
