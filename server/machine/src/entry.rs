@@ -134,6 +134,7 @@ impl Machine {
             elsewhere: None,
             has_stopped: false,
             undoable_from: None,
+            has_strayed: false,
             executed: 0,
             answers: EntryResponses {
                 waiting: Vec::with_capacity(

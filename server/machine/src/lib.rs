@@ -452,6 +452,8 @@ struct Execution<'d, 'a> {
     has_stopped: bool,
     /// Where the reply of the present script or transaction begins, if that can be undone.
     undoable_from: Option<usize>,
+    /// A script of the present request needs other slots. The commands after it must not overtake it.
+    has_strayed: bool,
     /// Commands executed since responses last left.
     executed: usize,
     answers: EntryResponses<'a>,
@@ -615,6 +617,7 @@ impl Execution<'_, '_> {
     fn respond(&mut self, request: &Request) {
         self.end_atomic_unit();
         self.around.invalidations.by(request.client).announce();
+        self.has_strayed = false;
         let is_postponed = std::mem::take(&mut self.has_stopped) && self.replies.is_empty();
         if self.around.makes_replies {
             let replies = self.replies.split().freeze();

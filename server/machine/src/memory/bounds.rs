@@ -31,9 +31,9 @@ impl Execution<'_, '_> {
     /// Whether the next command or transaction of `request` is left to a later entry.
     #[inline]
     pub(crate) fn leaves_out(&mut self, request: &Request) -> bool {
-        let leaves_out = self.txn.reserved_bytes() >= FULL_BYTES
-            && request.may_stop_early
-            && Budget::of_txn(&self.txn).is_limited();
+        let is_full =
+            self.txn.reserved_bytes() >= FULL_BYTES && Budget::of_txn(&self.txn).is_limited();
+        let leaves_out = (is_full || self.has_strayed) && request.may_stop_early;
         self.has_stopped = leaves_out;
         leaves_out
     }

@@ -2,6 +2,7 @@
 //!
 //! Only its run shows which keys a script uses. So it runs behind a savepoint, together with its MULTI if it has one. If it needs another
 //! slot, its writes, events and messages are undone, and its reply is [`UNDONE`]. The client's node then sends it to the coordinator.
+//! The rest of its batch is left unexecuted, and is sent again behind it.
 //! A script that has written is also undone if it fails at a command that a sharded cluster refuses.
 
 use resp::{Protocol, Writer};
@@ -52,6 +53,7 @@ impl Execution<'_, '_> {
             self.txn.release_savepoint();
             return Ok(());
         };
+        self.has_strayed |= error == UNDONE;
         self.replies.truncate(start);
         Writer::new(&mut self.replies, Protocol::Resp2).error(error);
         self.txn.roll_back()

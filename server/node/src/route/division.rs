@@ -9,8 +9,8 @@
 //! Cross-Region transactions are a fan-out with one part, for the [coordinator](super::coordinator). One that exceeds its limits, and
 //! need not cross, runs again in the Regions of its declared keys.
 //!
-//! A script that leaves its slot in an entry is undone, and runs again as such a transaction. It keeps its error only if a later write has
-//! overtaken it. So a script that is in doubt ends its fan-out.
+//! A script that leaves its slot in an entry is undone, and runs again as such a transaction. Its Region stops there, but later writes
+//! in other Regions may have overtaken it. So a script that is in doubt ends its fan-out.
 //!
 //! A divided read never shows half of such a transaction. That needs a transaction that commits while the read is under way. So each part
 //! names the newest batch that was decided before, and its Region reports if a later one has changed its slots. The read is then repeated.
@@ -31,6 +31,7 @@ use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::Owners;
+use storage::shard::commit::COORDINATOR_SLOT;
 
 use super::routed_command::{self, RoutedCommand};
 use super::sender::{NodeView, SlotRetry};
@@ -78,6 +79,8 @@ struct FanOutItem {
     slot: Option<Slot>,
     /// A copy of the command's `join`: the command has left the processor's cache when the replies come.
     join: Option<Join>,
+    /// It was undone, and goes to the coordinator in the middle of its fan-out, because later writes have run.
+    crosses: bool,
     /// An index into [`BatchSplit::answers`], and a range in that buffer. A `Bytes` of its own would cost each command two atomic operations.
     reply: Option<(usize, Range<usize>)>,
 }
@@ -165,10 +168,10 @@ impl BatchSplit {
         if self.newer_batch > 0 {
             self.repeat_divided_reads(node);
         }
+        if self.has_scripts {
+            self.repeat_undone_scripts(node);
+        }
         while self.items.iter().all(|item| item.reply.is_some()) {
-            if self.has_scripts {
-                self.repeat_undone_scripts(node);
-            }
             self.end_fan_out();
             if self.fan_out.end == self.routed_commands.len() {
                 return self.done();
@@ -212,12 +215,16 @@ impl BatchSplit {
         self.known_batch = 0;
     }
 
-    /// Ends the fan-out before the undone scripts that no write has overtaken, and sends them to the coordinator.
+    /// Sends the undone scripts to the coordinator. The fan-out ends before them, unless a later write has run.
     fn repeat_undone_scripts(&mut self, node: &impl NodeView) {
         let (mut first, mut is_overtaken) = (None, false);
-        for item in self.items.iter().rev() {
+        for at in (0..self.items.len()).rev() {
+            let item = &self.items[at];
+            if item.reply.is_none() {
+                continue;
+            }
             let reply = self.reply_of(item);
-            let is_undone = machine::is_undone(reply);
+            let is_undone = machine::is_undone(reply) && !item.crosses;
             let is_in_doubt = self.ends_in_doubt && item.command + 1 == self.fan_out.end;
             if is_undone || (is_in_doubt && !reply.starts_with(b"-NOSCRIPT")) {
                 routed_command::note_script_runs(self.commands(item.command), is_undone, node);
@@ -226,18 +233,21 @@ impl BatchSplit {
             is_overtaken |= command.properties.writes && !is_undone;
             if is_undone && !is_overtaken {
                 (command.reach, first) = (Reach::STRAYING_SCRIPT, Some(item.command));
+            } else if is_undone {
+                let item = &mut self.items[at];
+                (item.crosses, item.slot, item.reply) = (true, Some(COORDINATOR_SLOT), None);
             }
         }
         let Some(first) = first else {
             return;
         };
         // Further calls of these scripts share their batch.
-        for later in self.fan_out.end..self.routed_commands.len() {
+        for later in first + 1..self.routed_commands.len() {
             if self.is_in_doubt(later, node) {
                 self.routed_commands[later].reach = Reach::STRAYING_SCRIPT;
             }
         }
-        self.fan_out.end = first;
+        (self.fan_out.end, self.ends_in_doubt) = (first, false);
         self.items.retain(|item| item.command < first);
     }
 
@@ -271,13 +281,6 @@ impl BatchSplit {
         if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
             return None;
         }
-        if self
-            .items
-            .iter()
-            .any(|it| machine::is_undone(self.reply_of(it)))
-        {
-            return None;
-        }
         let open = self.items.iter().find(|item| item.reply.is_none())?.command;
         let answered = self.items.partition_point(|item| item.command < open);
         let has_written = |item: &FanOutItem| {
@@ -294,10 +297,12 @@ impl BatchSplit {
             Err(Failure::Refused(refusal)) if are_transactions && refusal.is_for_lack_of_room() => {
                 self.is_one_by_one = true;
             }
-            Err(Failure::Refused(Refusal::NeedNotCross)) => match items[..] {
-                [item] => self.run_as_declared(self.items[item].command),
-                _ => self.is_one_by_one = true,
-            },
+            Err(Failure::Refused(Refusal::NeedNotCross)) if !self.items[items[0]].crosses => {
+                match items[..] {
+                    [item] => self.run_as_declared(self.items[item].command),
+                    _ => self.is_one_by_one = true,
+                }
+            }
             Err(failure) => {
                 let error = self.error(&failure);
                 items
@@ -389,6 +394,7 @@ impl BatchSplit {
                 key,
                 slot,
                 join: self.routed_commands[command].join(),
+                crosses: false,
                 reply: None,
             };
             match self.routed_commands[command].reach {
@@ -420,6 +426,13 @@ impl BatchSplit {
         let mut groups: SmallVec<[(RegionId, Items); 4]> = SmallVec::new();
         for (at, item) in open.take(if self.is_one_by_one { 1 } else { usize::MAX }) {
             let region = routed_command::region_of(item.slot, owners);
+            if item.crosses {
+                // It runs alone, after the commands before it.
+                if groups.is_empty() {
+                    groups.push((region, smallvec![at]));
+                }
+                break;
+            }
             match groups.iter().position(|(other, _)| *other == region) {
                 Some(group) => groups[group].1.push(at),
                 None if is_ordered && !groups.is_empty() => break,
@@ -442,7 +455,11 @@ impl BatchSplit {
         );
         request.slots.dedup();
         request.known_batch = self.known_batch;
-        match self.reach() {
+        let reach = match self.items[items[0]].crosses {
+            true => Reach::STRAYING_SCRIPT,
+            false => self.reach(),
+        };
+        match reach {
             Reach::Across(_) if self.is_sharded => {
                 request.crosses_regions = true;
                 request.needs_level = request.needs_level.max(CROSS_REGION.0);

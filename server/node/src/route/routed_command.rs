@@ -113,6 +113,14 @@ pub(super) fn only(batch: &CommandBatch, node: &impl NodeView) -> Option<RoutedC
     {
         command.extend(Reach::Slot(slot_of(&key.key)), true, node);
     }
+    // WATCH would take the writes of an undone script as changes.
+    if batch.properties.runs_script
+        && transaction.is_some_and(|it| !it.watched.is_empty())
+        && node.may_cross_regions()
+        && any_script(&request.commands, |it| node.may_be_undone(it))
+    {
+        command.extend(Reach::STRAYING_SCRIPT, true, node);
+    }
     Some(RoutedCommand {
         properties: batch.properties,
         ..command

@@ -411,21 +411,37 @@ fn a_script_that_leaves_its_hash_tag_runs_once_and_in_order() {
 }
 
 #[test]
-fn a_script_that_a_later_write_has_overtaken_is_absent() {
+fn a_script_that_leaves_its_slot_for_the_first_time_keeps_its_place_there() {
     let cluster = three_regions(&[]);
-    let client = &mut cluster.nodes[1].client();
-    let digest = client.text(&["SCRIPT", "LOAD", COUNT]);
-    let [keeps, strays] = ["{a}2", "c"].map(|key| format!("EVALSHA {digest} 1 {{a}} {key}"));
-    expect(client, &[("SET b 1", "OK"), (&keeps, "1"), (&keeps, "2")]);
-    let talk = |script, count| {
-        [
-            ("SET b 1", "OK"),
-            (&strays[..], script),
-            ("INCR {a}", count),
-        ]
-    };
-    expect(client, &talk("CROSSSLOT", "3"));
-    expect(client, &talk("1", "5"));
+    // Each node has its own verdicts. The last command runs in another Region, or in the script's.
+    for (node, last, reply) in [(0, "INCR b", "2"), (1, "INCR {a}", "7"), (2, "LLEN c", "2")] {
+        let client = &mut cluster.nodes[node].client();
+        let digest = client.text(&["SCRIPT", "LOAD", COUNT]);
+        let [keeps, strays] = ["{a}2", "c"].map(|key| format!("EVALSHA {digest} 1 {{a}} {key}"));
+        say(client, "DEL {a} {a}2 c");
+        expect(client, &[("SET b 1", "OK"), (&keeps, "1"), (&keeps, "2")]);
+        expect(
+            client,
+            &[
+                ("SET b 1", "OK"),
+                (&strays, "1"),
+                ("INCR {a}", "4"),
+                (&strays, "2"),
+                ("INCR {a}", "6"),
+                (last, reply),
+            ],
+        );
+        expect(client, &[("LRANGE c 0 -1", "[3 5]")]);
+    }
+}
+
+#[test]
+fn a_new_script_that_leaves_its_slot_does_not_fail_its_own_watch() {
+    let cluster = three_regions(&[]);
+    let client = &mut cluster.nodes[0].client();
+    expect(client, &[("WATCH {a}", "OK"), ("MULTI", "OK")]);
+    client.text(&["EVAL", COUNT, "1", "{a}", "c"]);
+    expect(client, &[("EXEC", "[1]"), ("GET {a}", "1")]);
 }
 
 #[test]
