@@ -39,7 +39,7 @@ pub(super) fn is_cut_down(leader: &Server) {
     });
 }
 
-fn is_kept(leader: &Server) {
+pub(super) fn is_kept(leader: &Server) {
     under(leader, HELD_BACK, || {
         assert_eq!(keys(leader), Some(KEYS));
         say(leader, "LATENCY DOCTOR").contains(HELD_BACK)

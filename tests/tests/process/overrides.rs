@@ -2,16 +2,30 @@
 
 use tests::process::{CLUSTER_SECRET, Cluster, Server, until};
 
-use super::cache_or_store::{CACHE, KEYS, becomes_cache, fill, is_cut_down, keys};
+use super::cache_or_store::{CACHE, KEYS, becomes_cache, fill, is_cut_down, is_kept, keys};
 use super::settings::{PATIENT, gets, lead, ok, restart, say, shows, value};
 
 const ENTRIES: &str = "hash-max-listpack-entries";
 
 #[test]
 fn after_noeviction_at_a_follower_no_leader_evicts() {
-    for sharding in ["no", "yes"] {
-        let mut cluster =
-            Cluster::start(&[&CACHE[..], &PATIENT, &["--sharding", sharding]].concat());
+    // The Regions' indexes of slots take 2 MB.
+    for (sharding, limit) in [("no", "2mb"), ("yes", "4mb")] {
+        let mut cluster = Cluster::start(
+            &[
+                &CACHE[..],
+                &PATIENT,
+                &[
+                    "--sharding",
+                    sharding,
+                    "--regions-per-node",
+                    "1",
+                    "--maxmemory",
+                    limit,
+                ],
+            ]
+            .concat(),
+        );
         if sharding == "yes" {
             shows(&cluster.nodes[0], "INFO raft", "raft_sharding:balanced");
         }
@@ -110,4 +124,16 @@ fn without_a_leader_nothing_changes() {
     assert_eq!(value(node, ENTRIES), "512");
     assert_ne!(value(node, "maxclients"), "77");
     ok(node, "CONFIG SET maxclients 77");
+}
+
+#[test]
+fn a_store_is_not_cut_down_to_a_limit_that_the_client_has_not_seen() {
+    let cluster = Cluster::start(&[&PATIENT[..], &["--maxmemory", "2mb"]].concat());
+    lead(&cluster.nodes[0]);
+    ok(
+        &cluster.nodes[1],
+        "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru",
+    );
+    fill(&cluster.nodes[1]);
+    is_kept(&cluster.nodes[0]);
 }

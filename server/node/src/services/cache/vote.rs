@@ -5,6 +5,7 @@
 
 use base::config::kind::Choice;
 use storage::dataset::{CACHE_SETTING, EvictionPolicy};
+use storage::ids::StoreId;
 use storage::proto::command::SettingChange;
 
 use crate::services::Shared;
@@ -18,8 +19,8 @@ pub(super) struct Vote {
     pub(super) is_declared: bool,
     /// The policy in force on this node evicts.
     evicts: bool,
-    /// That policy comes from CONFIG SET on some node.
-    is_overridden: bool,
+    /// If that policy is an override: whether all nodes have the limits that its client saw. `None` also while that is not known.
+    override_fits: Option<bool>,
     /// `None` while a majority is silent.
     outcome: Option<VoteResult>,
     /// This node has `maxdisk`, and no majority is known to have it. The data may fit here, but the next leader would cut it down.
@@ -65,14 +66,17 @@ impl Vote {
         }
         let of_cluster = settings.values.get(POLICY).map(|set| evicts(&set.value));
         let evicts = shared.store.config.load().maxmemory_policy.evicts();
-        let is_overridden = settings.override_of(POLICY).is_some();
-        let own = match is_overridden {
+        let followed = settings.override_of(POLICY).map(|it| it.store);
+        let override_fits = followed.and_then(|it| have_limits_of(shared, it, settings.version));
+        let own = match followed.is_some() {
             true => self::evicts(&shared.store.config.base_value(POLICY)?),
             false => evicts,
         };
         let outcome = match of_cluster {
             // Sharded Regions evict only if the log says so.
-            _ if evicts && is_overridden && shared.regions.is_sharded() => Some(VoteResult::Cache),
+            _ if evicts && override_fits == Some(true) && shared.regions.is_sharded() => {
+                Some(VoteResult::Cache)
+            }
             Some(true) => Some(VoteResult::Cache),
             Some(false) => Some(VoteResult::Store),
             None => of_voters(shared, settings.version, POLICY, self::evicts, own),
@@ -88,7 +92,7 @@ impl Vote {
         Some(Self {
             is_declared: settings.values.contains_key(CACHE_SETTING),
             evicts,
-            is_overridden,
+            override_fits,
             outcome,
             is_alone_with_maxdisk,
         })
@@ -99,11 +103,13 @@ impl Vote {
         self.is_declared || self.outcome.is_some()
     }
 
-    /// Whether other voters contradict this node's policy; `None` while a majority is silent. A policy from CONFIG SET needs no vote.
+    /// Whether other voters contradict this node's policy; `None` while a majority is silent. A policy from CONFIG SET needs no vote,
+    /// unless it would evict at another limit than that of the node that got it.
     pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
         let leads = shared.regions.root().leads();
         let is_opposed = matches!(self.outcome?, VoteResult::Store | VoteResult::Split);
-        let is_commanded = self.is_overridden || (leads && shared.store.config.is_set_here(POLICY));
+        let is_commanded =
+            self.override_fits == Some(true) || (leads && shared.store.config.is_set_here(POLICY));
         Some(self.evicts && is_opposed && !is_commanded)
     }
 
@@ -114,12 +120,31 @@ impl Vote {
             VoteResult::Cache if !self.is_declared && !self.is_alone_with_maxdisk => {
                 Some(String::new())
             }
-            VoteResult::Store if self.is_declared && !self.evicts => None,
+            VoteResult::Store
+                if self.is_declared && (!self.evicts || self.override_fits == Some(false)) =>
+            {
+                None
+            }
             _ => return None,
         };
         let name = CACHE_SETTING.to_owned();
         Some(SettingChange { name, value })
     }
+}
+
+/// Whether no node differs from `store` in its limits. `None` until that node has answered.
+fn have_limits_of(shared: &Shared, store: StoreId, version: u64) -> Option<bool> {
+    let (answers, config) = (shared.settings.round(version).answers, &shared.store.config);
+    let is_same = |name: &str| {
+        let own = config.base_value(name);
+        answers
+            .iter()
+            .all(|(_, it)| it.values.get(name) == own.as_ref())
+    };
+    let is_known = answers
+        .iter()
+        .any(|(other, _)| [*other, shared.store.id].contains(&store));
+    is_known.then(|| is_same("maxmemory") && is_same(MAXDISK))
 }
 
 /// Each voter votes for a cache if `is_for_cache` accepts its value of the directive. `own` is this node's vote.
