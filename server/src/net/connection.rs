@@ -9,7 +9,7 @@ use base::config::CachedSettings;
 use base::config::settings::Limit;
 use base::notify::pubsub::{Space, is_over};
 use base::os::allocator;
-use base::session::{Client, ReplyMode, Session};
+use base::session::{Client, Multi, ReplyMode, Session};
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use node::client::batch_stats::BatchStats;
@@ -162,6 +162,10 @@ impl<S: Socket> ClientConnection<S> {
                     return Ok(ClosedBy::Server);
                 }
                 let ran = !self.pipeline.is_empty();
+                self.pipeline.queued_bytes = match &self.session.multi {
+                    Multi::Queueing(queue) => queue.memory_bytes(),
+                    Multi::No | Multi::Refused => 0,
+                };
                 let more = self.pipeline.finish();
                 self.note_buffers()?;
                 if !ran || !more {
@@ -312,8 +316,6 @@ impl<S: Socket> ClientConnection<S> {
 
     /// Sends bytes. Gives up if the client is killed, or exceeds its output buffer limit.
     async fn send(&mut self, out: &[u8]) -> io::Result<()> {
-        // The client may never read.
-        self.pipeline.release_permit();
         let limits = self.settings.load().client_output_buffer_limit;
         let (client, subscriptions) = (&self.session.client, &self.session.subscriptions);
         let limit = match subscriptions.is_empty() {
@@ -334,7 +336,7 @@ impl<S: Socket> ClientConnection<S> {
             let written = tokio::select! {
                 biased;
                 written = self.stream.write(&out[sent..]) => written?,
-                () = client.until_killed() => return Err(killed()),
+                () = until_killed_without_permit(client, &self.pipeline) => return Err(killed()),
                 () = soft_limit(over_since, limit) => return Err(self.over_limit("soft", waiting)),
                 () = subscriptions.outgrown(limit) => return Err(self.over_limit("soft", waiting)),
             };
@@ -348,7 +350,7 @@ impl<S: Socket> ClientConnection<S> {
         tokio::select! {
             biased;
             flushed = self.stream.flush() => flushed?,
-            () = client.until_killed() => return Err(killed()),
+            () = until_killed_without_permit(client, &self.pipeline) => return Err(killed()),
         }
         note_sent(&self.shared, client, sent);
         client.note_output(0);
@@ -400,6 +402,12 @@ async fn linger(mut stream: impl Socket) {
     };
     // However it ends, the connection is gone now.
     let _ = tokio::time::timeout(LINGER, drained).await;
+}
+
+/// Polled once a reply has to wait. The client may never read it, so it must not keep the room for large requests.
+async fn until_killed_without_permit(client: &Client, pipeline: &Pipeline) {
+    pipeline.release_permit();
+    client.until_killed().await;
 }
 
 fn killed() -> io::Error {

@@ -17,14 +17,20 @@ fn many_large_writers_take_less_memory_than_their_requests() {
     );
     let pair = format!("$1\r\nk\r\n$16384\r\n{}\r\n", "v".repeat(16384));
     let mset = format!("*129\r\n$4\r\nMSET\r\n{}", pair.repeat(64));
+    let multi = format!("MULTI\r\n{set}EXEC\r\n");
+    let requests = [(&set, 1), (&mset, 1), (&multi, 3)];
     let clients = Vec::from_iter((0..WRITERS).map(|_| server.client()));
     let start = &std::sync::Barrier::new(WRITERS);
     std::thread::scope(|threads| {
-        for (mut client, request) in clients.into_iter().zip([&set, &mset].into_iter().cycle()) {
+        for (mut client, (request, replies)) in
+            clients.into_iter().zip(requests.into_iter().cycle())
+        {
             threads.spawn(move || {
                 start.wait();
                 client.send(request.as_bytes()).expect("sent");
-                assert_eq!(client.reply().expect("a reply").as_str(), Some("OK"));
+                for _ in 0..replies {
+                    assert!(!client.reply().expect("a reply").is_error());
+                }
             });
         }
     });

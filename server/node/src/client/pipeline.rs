@@ -40,6 +40,9 @@ const KEEP_BYTES: usize = 64 << 10;
 /// From this size on, a request needs a [`Permit`] to be received.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
 
+/// A large transaction counts as at least this size, because nothing announces its end.
+const TRANSACTION_BYTES: usize = 1 << 20;
+
 /// A client has this long to send a large request, and more for each byte that has come. A slower one goes on without its permit, so that it
 /// delays no other client.
 const SEND_TIME: Duration = Duration::from_millis(200);
@@ -60,9 +63,11 @@ pub struct Pipeline {
     held_bytes: usize,
     /// The connection is idle, and holds no buffer until something arrives.
     is_idle: bool,
-    /// When the first request in the buffer was admitted, if it is large.
+    /// When the first request in the buffer, or its transaction, was admitted, if it is large.
     admitted_at: Option<Instant>,
     permit: Mutex<Option<Permit>>,
+    /// The memory of the commands since MULTI. They count as a part of the next request.
+    pub queued_bytes: usize,
 }
 
 impl Pipeline {
@@ -77,20 +82,17 @@ impl Pipeline {
             held_bytes: 0,
             is_idle: false,
             admitted_at: None,
+            queued_bytes: 0,
             permit: Mutex::new(None),
         }
     }
 
     /// Reads what has arrived, as far as there is room; 0 at the end. Nothing is lost if the future is dropped.
     pub async fn receive(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        if let Some(admitted_at) = self.admitted_at
-            && self.permit.get_mut().is_some()
+        if self.permit.get_mut().is_some()
+            && let Some(deadline) = self.deadline()
         {
-            let earned = Duration::from_nanos(self.buffer.len() as u64 * SEND_NS_PER_BYTE);
-            let read = timeout_at(
-                admitted_at + SEND_TIME + earned,
-                stream.read_buf(self.space()),
-            );
+            let read = timeout_at(deadline, stream.read_buf(self.space()));
             match Box::pin(read).await {
                 Ok(received) => return received,
                 Err(_) => self.release_permit(),
@@ -106,6 +108,12 @@ impl Pipeline {
         Ok(received)
     }
 
+    /// Until when the client may keep its permit while it sends.
+    fn deadline(&self) -> Option<Instant> {
+        let received = (self.buffer.len() + self.queued_bytes) as u64;
+        Some(self.admitted_at? + SEND_TIME + Duration::from_nanos(received * SEND_NS_PER_BYTE))
+    }
+
     /// The likely size of the incomplete request, if it is large and not [admitted](Self::admit) yet. Call it between rounds.
     #[inline]
     pub fn bytes_to_admit(&self) -> Option<usize> {
@@ -119,7 +127,14 @@ impl Pipeline {
         // The remaining arguments are taken to be like the first ones.
         let known_args = 1 + self.requests.first().map_or(0, |(_, it)| it.len());
         let rest_bytes = (known_bytes / known_args).saturating_mul(self.parser.unknown_args());
-        (known_bytes >= LARGE_REQUEST_BYTES).then(|| known_bytes.saturating_add(rest_bytes))
+        let known_bytes = known_bytes.saturating_add(self.queued_bytes);
+        let least = if self.queued_bytes > 0 {
+            TRANSACTION_BYTES
+        } else {
+            0
+        };
+        (known_bytes >= LARGE_REQUEST_BYTES)
+            .then(|| known_bytes.saturating_add(rest_bytes).max(least))
     }
 
     /// Gives back the room of earlier requests, before the connection waits for a permit.
@@ -245,7 +260,11 @@ impl Pipeline {
     /// Forgets the requests of this round; true if more bytes wait.
     pub fn finish(&mut self) -> bool {
         let parsed = self.count > 0 || self.consumed > 0;
-        if parsed && self.admitted_at.take().is_some() {
+        if parsed
+            && self.admitted_at.is_some()
+            && (self.queued_bytes == 0 || self.deadline() < Some(Instant::now()))
+        {
+            self.admitted_at = None;
             *self.permit.get_mut() = None;
         }
         match self.consumed == self.buffer.len() {

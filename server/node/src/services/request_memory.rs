@@ -2,7 +2,7 @@
 //!
 //! | a request needs a permit | before | until |
 //! |---|---|---|
-//! | to be received | its rest is read from the socket | it has run, or it waits for its client, a key or the end of a pause |
+//! | to be received | its rest is read from the socket | it has run with its transaction, or it waits for its client, a key or the end of a pause |
 //! | to be written | it is proposed or forwarded, which copies it several times | it is answered |
 //!
 //! The two have separate limits, and a client that writes never waits to receive. So nothing deadlocks. A permit ends with its connection.
