@@ -229,6 +229,9 @@ static long other(long number, const greg_t *at)
     case SYS_fallocate: {
         // Blocks without content: what shows is the length that the file has now.
         struct stat file;
+        // This mode changes neither the content nor the length.
+        if (at[REG_RSI] == FALLOC_FL_KEEP_SIZE)
+            break;
         if (at[REG_RSI] != 0)
             note((struct record){ .kind = UNKNOWN, .file = (uint64_t)number }, NULL);
         else if (is_ours((int)at[REG_RDI], &file))
