@@ -93,7 +93,7 @@ fn serve(config: Config) -> ExitCode {
     if settings.disable_thp
         && let Err(error) = huge_pages::refuse()
     {
-        tracing::warn!("disable-thp: the system still gives transparent huge pages: {error}");
+        tracing::warn!("disable-thp: cannot turn off transparent huge pages: {error}");
     }
     open_files::fit(&config);
     let _pid_file = match PidFile::write(&settings) {
@@ -113,7 +113,7 @@ fn serve(config: Config) -> ExitCode {
 /// Replaces this process by a new one with the same arguments. Returns only on failure, with the reason.
 fn start_again() -> String {
     let error = same_command().map_or_else(|error| error, |mut command| command.exec());
-    format!("cannot start again by itself: {error}. Start it, and it goes on")
+    format!("cannot restart automatically: {error}. Start the server again to continue")
 }
 
 fn same_command() -> io::Result<Command> {

@@ -4,8 +4,8 @@
 use std::io;
 
 /// Advice for the operator about files that cannot be trusted any more. It ends an error message.
-pub const ADVICE: &str = "a node of a cluster is replaced (RAFT.NODE REMOVE with its id on another node, then start it with an \
-                          empty data directory and --join), a single node needs its backup";
+pub const ADVICE: &str = "in a cluster, replace this node (send RAFT.NODE REMOVE with its id to another node, then start it with an empty data \
+    directory and --join); restore a single node from its backup";
 
 /// I/O failed, or stored data is damaged.
 #[derive(Debug, thiserror::Error)]

@@ -70,10 +70,10 @@ rm "$DISK/data/reserve"
 leave 2
 start
 for _ in $(seq 100); do
-    grep -q "the Raft log waits for room" "$WORK/full.log" && break
+    grep -q "this node cannot write its Raft log" "$WORK/full.log" && break
     sleep 0.1
 done
-grep -q "the Raft log waits for room" "$WORK/full.log" || fail "a node that starts on a full disk does not say so"
+grep -q "this node cannot write its Raft log" "$WORK/full.log" || fail "a node that starts on a full disk does not say so"
 kill -0 "$PID" || fail "a node does not start on a full disk"
 rm "$DISK/ballast"
 says value get kept

@@ -99,7 +99,7 @@ run() {
     fi
     touch "$WORK/faults-$failing/fail"
     { wait "${NODE_PIDS[$failing]}"; } 2>/dev/null && fail "a node whose disk fails goes on"
-    grep -q "The Store stops" "$WORK/node-$failing.log" || fail "a node whose disk fails does not say why it stops"
+    grep -q "This node stops" "$WORK/node-$failing.log" || fail "a node whose disk fails does not say why it stops"
     leader "$failing" >/dev/null
     more 50
     rm "$WORK/faults-$failing/fail"

@@ -244,7 +244,7 @@ fn a_node_removed_while_it_was_down() {
         let mut removed = Client::connect(third.port()).ok()?;
         let reply = removed.call(&["GET", "key"]).ok()?;
         assert_ne!(reply.as_str(), Some("before"), "a read from the past");
-        reply.as_str()?.contains("no member").then_some(())
+        reply.as_str()?.contains("no longer a member").then_some(())
     });
     for number in 0..200 {
         assert_eq!(client.text(&["SET", "key", &number.to_string()]), "OK");

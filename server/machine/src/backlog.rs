@@ -105,7 +105,7 @@ impl Backlog {
     pub(crate) fn append(&self, index: LogIndex, effects: Option<Bytes>) {
         let Some(effects) = effects else {
             tracing::warn!(
-                "an entry changes too much for the replication stream, so replicas need a full copy"
+                "a write is too large for the replication stream, so Redis replicas need a full sync"
             );
             return self.end();
         };
@@ -273,7 +273,7 @@ impl BacklogStream {
             let is_slow = exceeds(limit.hard_bytes) || replica.over_limit_since.is_some_and(is_late);
             if is_slow {
                 let RedisReplica { host, port, .. } = replica;
-                tracing::warn!("replica {host}:{port} is {waiting} bytes behind, and is closed: raise client-output-buffer-limit replica");
+                tracing::warn!("disconnecting replica {host}:{port}, which is {waiting} bytes behind: raise client-output-buffer-limit replica");
             }
             !is_slow
         });

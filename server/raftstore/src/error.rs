@@ -7,7 +7,7 @@ use storage::ids::StoreId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// This Peer does not lead; `leader` does, if known.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// The node of the leader that this Peer knows.
         leader: Option<StoreId>,
@@ -16,7 +16,7 @@ pub enum Error {
     #[error("the Region's epoch has changed")]
     EpochNotMatch,
     /// The request names a Region that has no Peer here.
-    #[error("no such Region on this Store")]
+    #[error("no such Region on this node")]
     RegionNotFound,
     /// The Region does not serve all slots of the request now.
     #[error("a slot has moved, or is moving")]
@@ -43,7 +43,7 @@ pub enum Error {
         reason: String,
     },
     /// The Peer is stopped, or being destroyed.
-    #[error("the Store is stopping")]
+    #[error("the node is stopping")]
     Stopped,
 }
 

@@ -272,7 +272,7 @@ impl<S: Socket> ClientConnection<S> {
             let client = &self.session.client;
             let (id, address) = (client.id, &client.address.remote);
             tracing::warn!(
-                "client {id} at {address} is closed: its request is longer than client-query-buffer-limit"
+                "closing client {id} at {address}: its request exceeds client-query-buffer-limit"
             );
         } else if self.session.reply == ReplyMode::On {
             let text = format!("ERR {error}");
@@ -361,7 +361,7 @@ impl<S: Socket> ClientConnection<S> {
         let client = &self.session.client;
         let (id, address) = (client.id, &client.address.remote);
         tracing::warn!(
-            "client {id} at {address} is closed: {waiting} bytes wait for it, more than the {which} limit of \
+            "closing client {id} at {address}: it has {waiting} bytes of unsent replies, more than the {which} limit of \
              client-output-buffer-limit"
         );
         self.shared.store.stats.add_output_limit_disconnection();

@@ -37,7 +37,7 @@ pub fn run(shared: &Arc<Shared>, request: Request, room: LinkRoom, reply: Forwar
             regions.serve_admin(request, reply);
         }
         RequestKind::Removal => {
-            let reason = "keys are removed by the leader alone".to_owned();
+            let reason = "only the leader may expire or evict keys".to_owned();
             reply(Err(ForwardError::Refused { reason }));
         }
         RequestKind::Question(question) => match question {
@@ -96,7 +96,7 @@ fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     match call {
         Some(call) => spawn(shared, reply, |shared| answer(shared, from, region, call)),
         None => {
-            let reason = "this node does not know the question: update it".to_owned();
+            let reason = "this node does not support the request: update it".to_owned();
             reply(Err(ForwardError::Refused { reason }));
         }
     }

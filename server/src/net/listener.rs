@@ -328,11 +328,11 @@ async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<AcceptedCon
         }
         let may_take = |client: &Arc<Client>| client.is_writing() || client.blocked.is();
         if !shared.clients.all().iter().any(may_take) {
-            return tracing::info!("some connections had not finished and are closed");
+            return tracing::info!("closing connections that did not finish in time");
         }
         if begun.elapsed() >= WRITES_LIMIT {
             return tracing::warn!(
-                "connections are closed while their writes are under way: a majority of the nodes does not answer"
+                "closing connections with unfinished writes: a majority of the nodes does not answer"
             );
         }
     }
@@ -395,18 +395,21 @@ pub(super) async fn tls_stream(
         Ok(Ok(stream)) => Some(stream),
         // The peer only checked that the port is open, as load balancers do.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            tracing::debug!("{address} went away within the TLS handshake");
+            tracing::debug!("{address} disconnected during the TLS handshake");
             None
         }
         Ok(Err(error)) => {
             REFUSED.warn(
-                format_args!("a client gets no TLS connection: {}", tls::reason(&error)),
+                format_args!(
+                    "the TLS handshake with a client failed: {}",
+                    tls::reason(&error)
+                ),
                 address,
             );
             None
         }
         Err(_) => {
-            REFUSED.warn("a client has not begun TLS in time", address);
+            REFUSED.warn("the TLS handshake with a client timed out", address);
             None
         }
     }
@@ -512,7 +515,7 @@ async fn hand_over(
         .io_thread
         .store(*turn, Ordering::Relaxed);
     if senders[*turn].send(accepted).await.is_err() {
-        tracing::debug!("a connection arrived while the Store stops");
+        tracing::debug!("a connection arrived while this node was stopping");
     }
 }
 
@@ -528,16 +531,13 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     stats.connections_received.fetch_add(1, Ordering::Relaxed);
     let settings = shared.store.config.snapshot();
     let (text, why) = match shared.clients.open_socket(settings.maxclients) {
-        None => (
-            TOO_MANY,
-            "a client is refused: there are as many as maxclients allows",
-        ),
+        None => (TOO_MANY, "refused a client: maxclients is reached"),
         Some(socket) if is_admitted(&settings, &shared.store.users.newest(), from) => {
             return Some((stream, socket));
         }
         Some(_) => (
             PROTECTED,
-            "a client of another machine is refused: no requirepass is set, and protected-mode is yes",
+            "refused a client from another machine: no requirepass is set, and protected-mode is yes",
         ),
     };
     REFUSED.warn(

@@ -54,7 +54,7 @@ pub(super) async fn serve(
         return Ok(());
     };
     let address = &client.address.remote;
-    tracing::info!("the replica at {address} follows");
+    tracing::info!("streaming writes to the replica at {address}");
     let (input, mut output) = tokio::io::split(socket);
     // Without a time limit: a replica reads nothing while it loads its copy. `listen` notices one that is gone.
     let sending = async {

@@ -94,7 +94,7 @@ impl Drop for LinkThread {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the links' thread has panicked");
+            tracing::error!("the thread for links to other nodes panicked");
         }
     }
 }
@@ -205,7 +205,7 @@ impl StoreTransport for StoreLinks {
         };
         if members.excludes(links.transport.store()) {
             tracing::warn!(
-                "this node was removed from the cluster: it serves nobody any more, and may be stopped"
+                "this node was removed from the cluster: it no longer serves clients, and may be stopped"
             );
             links.transport.leave();
             return;
@@ -314,9 +314,9 @@ impl transport::Handler for LinkHandler {
     fn mistaken(&self, by: StoreId, taken_for: StoreId) {
         if self.is_new_and_alone && taken_for == self.shared.store.id {
             refuse_to_serve(&format!(
-                "the data directory was empty when this node started, and node {by} of a cluster takes it for that cluster's member \
-                 {taken_for}. If its data is lost, send RAFT.NODE REMOVE {taken_for} to that cluster, empty this node's data \
-                 directory, and start it with --join HOST:PORT of a member. If this is to be a cluster of its own, give it \
+                "the data directory was empty when this node started, but node {by} of an existing cluster expects it to be \
+                 member {taken_for}. If its data is lost, send RAFT.NODE REMOVE {taken_for} to that cluster, empty this node's \
+                 data directory, and start it with --join HOST:PORT of a member. If this should be a cluster of its own, give it \
                  another address or another cluster-secret"
             ));
         }
@@ -331,20 +331,23 @@ impl transport::Handler for LinkHandler {
         );
         if self.is_vacant {
             refuse_to_serve(&format!(
-                "node {own} runs already at {address}, as node {by} sees, so this cannot be node {own}. Give this machine a node-id of \
-                 its own, or, to add it to the cluster, --join host:port of a member. If it is to take the place of the other one, \
-                 stop that first"
+                "node {by} reports that node {own} is already running at {address}, so this process cannot be node {own}. Give it \
+                 its own node-id, or add it to the cluster with --join host:port of a member. To replace the other process, stop \
+                 that one first"
             ));
         }
         let reason = format!(
-            "node {own} ran already at {address}, as node {by} saw, when this process was started as node {own} with the data \
-             directory {}. That directory is a copy, and lacks what the other process has acknowledged since. To add this machine to \
-             the cluster, use an empty dir and --join host:port of a member. To move node {own} here, stop it there, then copy its \
-             directory again",
+            "node {by} reported that node {own} was already running at {address} when this process was started as node {own} with \
+             the data directory {}. That directory is a copy, and lacks what the other process has acknowledged since. To add \
+             this machine to the cluster, use an empty dir and --join host:port of a member. To move node {own} here, stop it \
+             there, then copy its directory again",
             dir.display()
         );
         if let Err(error) = next_start::note(&dir, &NextStart::Refuse(reason.clone())) {
-            tracing::error!("cannot note that in {}: {error}", dir.display());
+            tracing::error!(
+                "cannot record in {} that this directory must not be used again: {error}",
+                dir.display()
+            );
         }
         refuse_to_serve(&reason);
     }

@@ -235,7 +235,7 @@ async fn serve(
 ) -> anyhow::Result<ExitReason> {
     if let Left::PartFor(file) = &left {
         tracing::warn!(
-            "RAFT.IMPORT of {file} was broken off when this node ended: a part of its keys is there. Send it again, with REPLACE"
+            "RAFT.IMPORT of {file} was interrupted when this node stopped, so only some of its keys were imported. Send it again, with REPLACE"
         );
         // INFO reports it as a failed import.
         drop(shared.imports.begin(file));
@@ -330,7 +330,7 @@ async fn become_ready(
         }
     } else {
         let importing = shared.imports.begin(&settings.import);
-        let importing = importing.context("an import is under way already")?;
+        let importing = importing.context("an import is already in progress")?;
         let order = ImportRequest {
             file: Path::new(&settings.import),
             replace: settings.import_replace,
@@ -373,7 +373,9 @@ async fn last_checkpoint(region: &Arc<Region>) {
         Ok(Ok(index)) => {
             tracing::info!("everything up to log index {index} is in the last checkpoint")
         }
-        _ => tracing::warn!("no last checkpoint: the next start replays more of the log"),
+        _ => tracing::warn!(
+            "stopping without a final checkpoint: the next start replays more of the log"
+        ),
     }
     let _ = tokio::time::timeout(LAST_CHECKPOINT, region.save_graphs(true)).await;
 }

@@ -65,7 +65,7 @@ pub(super) fn open_reserve(settings: &Settings) -> anyhow::Result<Arc<Reserve>> 
         .with_context(|| format!("cannot create the data directory {}", dir.display()))?;
     let reserve = Reserve::open(dir);
     Ok(Arc::new(reserve.with_context(|| {
-        format!("cannot keep space in {}", dir.display())
+        format!("cannot reserve disk space in {}", dir.display())
     })?))
 }
 

@@ -73,7 +73,7 @@ impl RegionManager {
             .find(|(id, record)| record.life == Life::Made && !listed.contains(id))
         {
             anyhow::bail!(
-                "{} is missing, which holds Region {id}. Bring it back, or replace this node: send RAFT.NODE REMOVE {} to another one, \
+                "{} is missing. It holds Region {id}. Restore it, or replace this node: send RAFT.NODE REMOVE {} to another one, \
                  and start this one with an empty dir and --join host:port",
                 folders::of_region(&dir, id).display(),
                 shared.store.id
@@ -160,7 +160,7 @@ impl ManagedRegions {
         over.retain(|id, record| {
             !self.end(*id, record.replica_id).unwrap_or_else(|error| {
                 FAILED.warn(
-                    "cannot delete a Region, and tries again. Check the disk",
+                    "cannot delete a Region, retrying. Check the disk",
                     format!("Region {id}: {error:#}"),
                 );
                 false
@@ -174,7 +174,7 @@ impl ManagedRegions {
                     self.make(listed, replica_id, self.due_recovery_source(map, listed))
             {
                 FAILED.warn(
-                    "cannot make a Region, and tries again. Check the disk",
+                    "cannot create a Region, retrying. Check the disk",
                     format!("Region {}: {error:#}", listed.id),
                 );
                 is_done = false;
@@ -232,7 +232,7 @@ impl ManagedRegions {
                 &members,
             )),
         )?;
-        tracing::info!("this node has Region {id} from now on");
+        tracing::info!("this node now has a replica of Region {id}");
         Ok(())
     }
 
@@ -249,7 +249,7 @@ impl ManagedRegions {
                 tracing::info!("copying what is left of Region {lost}");
             }
             self.halt(lost);
-            let kv = self.engines.get(&lost).context("its data is not there")?;
+            let kv = self.engines.get(&lost).context("its data is missing")?;
             let engines = Engines {
                 kv: Arc::clone(kv),
                 raft: Arc::clone(&self.raft),
@@ -324,8 +324,8 @@ impl ManagedRegions {
             self.opener.links.remove(id);
             threads.stop();
             match self.shared.regions.root().shard().map().has(id) {
-                true => tracing::info!("this node has Region {id} no more"),
-                false => tracing::info!("Region {id} has ended"),
+                true => tracing::info!("this node no longer has a replica of Region {id}"),
+                false => tracing::info!("Region {id} was removed"),
             }
         }
     }

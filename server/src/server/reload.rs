@@ -13,7 +13,7 @@ pub(super) async fn at_hangup(shared: Arc<Shared>) {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
         Err(error) => {
-            tracing::warn!("SIGHUP will not be heeded: {error}");
+            tracing::warn!("cannot install the handler for SIGHUP: {error}");
             return;
         }
     };
@@ -25,18 +25,20 @@ pub(super) async fn at_hangup(shared: Arc<Shared>) {
 fn reload(shared: &Shared) {
     let settings = shared.store.config.snapshot();
     if let Err(error) = logging::reopen(&settings) {
-        tracing::warn!("SIGHUP: the log goes on in the old file: {error}");
+        tracing::warn!("SIGHUP: cannot reopen the log file, so the old one stays in use: {error}");
     }
-    tracing::info!("SIGHUP received: log file, certificates and cluster secret are read again");
+    tracing::info!(
+        "SIGHUP received: reopening the log file, and reloading the certificates and the cluster secret"
+    );
     if let Err(error) = shared.store.tls.replace(&settings.tls) {
-        tracing::warn!("the files of TLS cannot be used; the former ones stay in force: {error}");
+        tracing::warn!("cannot load the TLS files; the previous ones stay in use: {error}");
     }
     let Some(transport) = shared.store.transport() else {
         return;
     };
     if settings.cluster_secret_file.is_empty() {
         tracing::info!(
-            "cluster-secret stays as it was at the start. To change it while the node runs, give it in a cluster-secret-file"
+            "cluster-secret is not reloaded. To change it while the node runs, give it in a cluster-secret-file"
         );
         return;
     }
@@ -48,7 +50,9 @@ fn reload(shared: &Shared) {
                 "cluster-secret-file has {count} secrets: the first is used, all are accepted"
             );
         }
-        Err(error) => tracing::warn!("the former cluster secret stays in force: {error}"),
+        Err(error) => tracing::warn!(
+            "cannot reload the cluster secret; the previous one stays in use: {error}"
+        ),
     }
 }
 

@@ -280,7 +280,10 @@ async fn bad_chunks_are_refused_with_a_reason() {
     type Spoil = fn(&mut Vec<SnapshotChunk>);
     let cases: [(Spoil, &str); 4] = [
         (|chunks| chunks[2].crc32 ^= 1, "checksum of chunk 2"),
-        (|chunks| chunks.swap(1, 2), "chunk 2 came, 1 was due"),
+        (
+            |chunks| chunks.swap(1, 2),
+            "received chunk 2, but expected 1",
+        ),
         (|chunks| chunks[1].last = true, "corrupt snapshot"),
         (
             |chunks| {

@@ -221,17 +221,18 @@ impl AuthRefusal {
         match self {
             Self::Malformed => "malformed handshake: is this a TinyKV peer?",
             Self::Version => {
-                "another version of the peer protocol: run the same tinykv-server on all nodes"
+                "a different version of the peer protocol: run the same tinykv-server on all nodes"
             }
             Self::ClusterId => {
-                "another cluster id: cluster-peers is not the same on both nodes, or the data directory is another cluster's. Correct the one \
-                 that is wrong, and start it again; if that is not enough, RAFT.NODE REMOVE it and start it with --join"
+                "different cluster ids: cluster-peers is not the same on both nodes, or the data directory belongs to another \
+                 cluster. Correct the one that is wrong, and start it again; if that is not enough, RAFT.NODE REMOVE it and start \
+                 it with --join"
             }
             Self::UnknownStore => {
-                "this node id is no member: it was removed, or never added. To add the node, empty its dir and start it with --join"
+                "this node id is not a member: it was removed, or never added. To add the node, empty its dir and start it with --join"
             }
             Self::OwnId => {
-                "the caller has this node's own id: check that every node has its own node-id"
+                "the connecting node has this node's own id: check that every node has its own node-id"
             }
             Self::WrongStore => {
                 "another node id is expected at this address: check node-id here and cluster-peers there"

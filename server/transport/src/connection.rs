@@ -32,15 +32,15 @@ pub(crate) enum LinkError {
     Frame(#[from] FrameError),
     #[error("the peer closed the connection")]
     Closed,
-    #[error("nothing heard for {0:?}")]
+    #[error("nothing received for {0:?}")]
     Silent(Duration),
     #[error("replaced by a newer connection of the same peer")]
     Replaced,
-    #[error("another process says that it is this node")]
+    #[error("another process claims to be this node")]
     Doubted,
-    #[error("the node is no member any more")]
+    #[error("the node is no longer a member")]
     Removed,
-    #[error("this Store is shutting down")]
+    #[error("this node is shutting down")]
     Shutdown,
     #[error("{0}")]
     Snapshot(String),

@@ -124,7 +124,7 @@ impl LinkDirectory {
         for gone in known.iter() {
             let store = gone.remote.store;
             if links.iter().all(|links| links.remote.store != store) {
-                info!("node {store} is no member any more: its links end");
+                info!("node {store} is no longer a member: closing its links");
                 gone.remote.remove();
             }
         }

@@ -41,7 +41,7 @@ pub enum ForwardError {
     #[error("outcome unknown")]
     Unknown,
     /// The other node does not lead; certainly not appended. Names the leader if it knows one.
-    #[error("the other node does not lead")]
+    #[error("the other node is not the leader")]
     NotLeader {
         /// The node to ask instead.
         leader: Option<StoreId>,

@@ -215,7 +215,7 @@ impl Serving<'_> {
                 handler.forwarded(request, room, Box::new(|result| promise.keep(result)));
             }
             None => promise.keep(Err(ForwardError::Refused {
-                reason: "the request does not decode".to_owned(),
+                reason: "the request cannot be decoded".to_owned(),
             })),
         }
     }

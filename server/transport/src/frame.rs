@@ -115,7 +115,7 @@ pub(crate) enum FrameError {
     },
     #[error("{0:?} frame with a wrong checksum: bytes were damaged on the way")]
     Checksum(FrameKind),
-    #[error("{0:?} frame whose payload does not decode")]
+    #[error("{0:?} frame whose payload cannot be decoded")]
     Payload(FrameKind),
 }
 

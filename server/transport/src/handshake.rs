@@ -71,7 +71,7 @@ pub(crate) enum HandshakeError {
         reason: String,
     },
     /// The preceding TLS handshake failed, on either side.
-    #[error("no TLS connection: {}", tls::reason(.0))]
+    #[error("the TLS handshake failed: {}", tls::reason(.0))]
     Tls(io::Error),
     /// This side turned the other one away.
     #[error("{}", .0.advice())]
@@ -86,8 +86,8 @@ pub(crate) enum HandshakeError {
     },
     /// Another process with the dialer's id is alive, and answers this side.
     #[error(
-        "node {store} lives at {address}, and another process says that it is node {store}: that one has its node-id, or a copy of its \
-         data directory, and is turned away"
+        "node {store} is running at {address}, so another process that claims to be node {store} was refused: it has the same \
+         node-id, or a copy of the data directory"
     )]
     Twin {
         /// The id that both processes use.
@@ -96,7 +96,7 @@ pub(crate) enum HandshakeError {
         address: String,
     },
     /// This dialer was refused because another process with its id is alive.
-    #[error("refused: another process of this node lives at {address}")]
+    #[error("refused: another process of this node is running at {address}")]
     TwinLives {
         /// The acceptor's proof, as [`AuthRole::Witness`].
         proof: AuthProof,
@@ -114,7 +114,7 @@ pub(crate) enum HandshakeError {
     /// The first byte was not a hello's.
     #[error("{0}, not a TinyKV peer: clients connect to the node's own port, not to its peer port")]
     Foreign(&'static str),
-    #[error("no complete handshake in time")]
+    #[error("the handshake timed out")]
     TimedOut,
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn run(context: Arc<TransportContext>, listener: TcpListener) {
         match accepted {
             Ok((stream, address)) => Gate::admit(&gate, stream, address),
             Err(error) => {
-                REFUSED.warn("cannot accept connections of other nodes", error);
+                REFUSED.warn("cannot accept connections from other nodes", error);
                 sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -87,8 +87,8 @@ impl Gate {
             drop(strangers);
             gate.refused.increment(1);
             REFUSED.warn(
-                "too many connections to the port of other nodes prove nothing: the oldest is closed. Does something other than \
-                 TinyKV nodes connect to it?",
+                "too many unauthenticated connections to the cluster port: closing the oldest. Check whether something other than \
+                 TinyKV nodes connects to it",
                 address,
             );
         }
@@ -134,7 +134,7 @@ impl Gate {
                 if let HandshakeError::Mistaken { by, taken_for } = error {
                     context.handler.mistaken(by, taken_for);
                 }
-                let what = format!("refused a connection to the port of other nodes: {error}");
+                let what = format!("refused a connection to the cluster port: {error}");
                 REFUSED.warn(what, address.ip());
             }
         }

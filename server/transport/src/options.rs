@@ -122,7 +122,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The number of this process cannot be drawn.
-    #[error("the system gives no random numbers: {0}")]
+    #[error("cannot get random numbers from the system: {0}")]
     Random(#[from] getrandom::Error),
     /// Peers without a secret would accept anyone.
     #[error(

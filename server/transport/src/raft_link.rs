@@ -133,7 +133,7 @@ impl RaftLink {
         }
         if self.take(taken) {
             warn!(
-                "node {} takes raft messages too slowly, some are dropped",
+                "node {} receives Raft messages too slowly, some are dropped",
                 self.store
             );
             context.handler.unreachable(self.store);
@@ -296,7 +296,7 @@ fn receive(context: &TransportContext, peer: StoreId, message: RaftMessage) {
     if is_between(&message, peer, context.identity.store_id) {
         context.handler.raft(message);
     } else {
-        warn!("node {peer} sent a raft message that is not from it or not to this node: dropped");
+        warn!("dropped a Raft message from node {peer}: it names the wrong sender or recipient");
     }
 }
 

@@ -126,7 +126,7 @@ impl TransferGuard {
                 // The former connection wakes, and ends.
                 transfer.file.wake.notify_waiters();
                 info!(
-                    "the snapshot{of} from node {peer} goes on at {}",
+                    "the snapshot{of} from node {peer} resumes at {}",
                     transfer.meter.progress()
                 );
                 transfer
@@ -362,7 +362,7 @@ async fn begin(
                 .map_err(|_| FrameError::Payload(FrameKind::SnapshotBegin))?;
             if !is_between(&message, connection.peer, context.identity.store_id) {
                 return Err(LinkError::Snapshot(
-                    "it is not from the sender to this node".to_owned(),
+                    "it names the wrong sender or recipient".to_owned(),
                 ));
             }
             return Ok(message);
@@ -449,12 +449,12 @@ impl FileWorker {
         match self.outcome.try_recv() {
             Ok(Ok(received)) => Ok(Some(received)),
             Ok(Err(error)) => {
-                warn!("cannot take a snapshot: {error}");
+                warn!("cannot receive a snapshot: {error}");
                 Err(LinkError::Snapshot(error.to_string()))
             }
             Err(oneshot::error::TryRecvError::Empty) => Ok(None),
             Err(oneshot::error::TryRecvError::Closed) => Err(LinkError::Snapshot(
-                "the thread that writes the file is gone".to_owned(),
+                "the thread that writes the file has stopped".to_owned(),
             )),
         }
     }
@@ -474,5 +474,8 @@ fn write(
             return receiver.finish();
         }
     }
-    Err(storage::Error::corrupt("snapshot", "the stream broke"))
+    Err(storage::Error::corrupt(
+        "snapshot",
+        "the transfer was interrupted",
+    ))
 }

@@ -94,9 +94,9 @@ enum SendError {
     Link(#[from] LinkError),
     #[error("cannot read it: {0}")]
     Source(#[from] storage::Error),
-    #[error("the receiver could not take it: {0}")]
+    #[error("the receiver could not accept it: {0}")]
     Refused(String),
-    #[error("the MsgSnapshot has {0} bytes, too many for a frame")]
+    #[error("its Raft message has {0} bytes, which exceeds the frame limit")]
     TooLarge(usize),
     #[error("{0}")]
     Stopped(&'static str),
@@ -152,9 +152,9 @@ impl OutgoingTransfer {
             let mut sending = pin!(self.send());
             tokio::select! {
                 result = poll_fn(|cx| context.pace.work(|| sending.as_mut().poll(cx))) => result,
-                () = stop.notified() => Err(SendError::Stopped("it is of no use any more")),
-                () = remote.removed() => Err(SendError::Stopped("the node is no member any more")),
-                () = context.closing() => Err(SendError::Stopped("the sender shuts down")),
+                () = stop.notified() => Err(SendError::Stopped("it is no longer needed")),
+                () = remote.removed() => Err(SendError::Stopped("the node is no longer a member")),
+                () = context.closing() => Err(SendError::Stopped("the sender is shutting down")),
             }
         };
         if let (Err(SendError::Stopped(why)), Some(connection), Some(_)) =
@@ -197,7 +197,7 @@ impl OutgoingTransfer {
                     self.remote.store,
                     of_region(RegionId(self.message.region_id)),
                 );
-                info!("the snapshot{of} to node {store} waits for its link: {error}");
+                info!("the snapshot{of} to node {store} is waiting for a connection: {error}");
                 Instant::now()
             });
             if since.elapsed() >= self.context.options.snapshot_timeout {

@@ -365,7 +365,9 @@ impl Drop for LsmEngine {
             && self.database.persist(PersistMode::SyncAll).is_ok()
             && let Err(error) = reread::closed(&self.dir)
         {
-            tracing::debug!("the next start will compare the journals with the disk: {error}");
+            tracing::debug!(
+                "cannot record the clean shutdown, so the next start will verify the journals: {error}"
+            );
         }
     }
 }
@@ -557,7 +559,7 @@ fn check_lengths(key: &Bytes, value: Option<&Bytes>) -> Result<()> {
         return Ok(());
     }
     Err(Error::Engine(format!(
-        "a record with a key of {} bytes and a value of {value_len} is too long: {MAX_KEY_BYTES} and {MAX_VALUE_BYTES} are the most",
+        "a record with a key of {} bytes and a value of {value_len} is too long: the limits are {MAX_KEY_BYTES} and {MAX_VALUE_BYTES}",
         key.len()
     )))
 }
@@ -611,7 +613,7 @@ fn engine_error(error: fjall::Error) -> Error {
         fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) => io,
         fjall::Error::Poisoned => {
             return Error::Engine(
-                "an earlier write failed, or a flush or a compaction in the background".to_owned(),
+                "an earlier write, background flush or compaction failed".to_owned(),
             );
         }
         fjall::Error::KeyspaceDeleted | fjall::Error::Locked => {

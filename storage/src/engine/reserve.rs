@@ -158,7 +158,7 @@ impl Reserve {
         self.check()?;
         tracing::info!(
             left_bytes = left,
-            "the disk is nearly full: giving up space that was kept for deletions, checkpoints and compactions"
+            "the disk is nearly full: releasing space that was reserved for deletions, checkpoints and compactions"
         );
         Ok(())
     }

@@ -73,13 +73,13 @@ impl PeerStorage {
         match read_ident(engines.raft.as_ref())? {
             Some(raft) if raft == ident => Ok(Some(ident)),
             Some(raft) => Err(Error::Foreign(format!(
-                "the kv directory belongs to store {}, the raft directory to store {} (or to another cluster): they do \
-                 not belong together",
+                "the kv directory belongs to node {}, the raft directory to node {} (or to another cluster): they do not belong \
+                 together",
                 ident.store_id, raft.store_id
             ))),
             None => Err(Error::Foreign(format!(
-                "the raft directory of store {} is empty while its kv directory is not: its log is lost; remove both and \
-                 let the Store join again",
+                "the raft directory of node {} is empty while its kv directory is not: its log is lost; remove both and let the \
+                 node join again",
                 ident.store_id
             ))),
         }
@@ -176,13 +176,13 @@ fn has_taken_part(engines: &Engines, id: RegionId) -> Result<bool> {
 fn same_ident(found: &StoreIdent, expected: &StoreIdent) -> Result<()> {
     if found.store_id != expected.store_id {
         return Err(Error::Foreign(format!(
-            "the data directory belongs to store {}, this is store {}: use another directory or the right node-id",
+            "the data directory belongs to node {}, but this is node {}: use another directory or the right node-id",
             found.store_id, expected.store_id
         )));
     }
     if found.cluster_id != expected.cluster_id {
         return Err(Error::Foreign(format!(
-            "the data directory of store {} belongs to another cluster: use another directory",
+            "the data directory of node {} belongs to another cluster: use another directory",
             found.store_id
         )));
     }

@@ -92,7 +92,7 @@ impl PeerStorage {
             if Term(entry.term) < term {
                 return Err(Error::corrupt(
                     "log",
-                    format!("the term falls at entry {next}"),
+                    format!("the term decreases at entry {next}"),
                 ));
             }
             term = Term(entry.term);
@@ -136,14 +136,17 @@ fn finish_installation(
         PeerState::Tombstone => {
             return Err(Error::corrupt(
                 "RegionLocalState",
-                format!("Region {region_id} was removed from this Store"),
+                format!("Region {region_id} was removed from this node"),
             ));
         }
         PeerState::Applying => {}
     }
-    let metadata = state
-        .snapshot
-        .ok_or_else(|| Error::corrupt("RegionLocalState", "Applying without a snapshot"))?;
+    let metadata = state.snapshot.ok_or_else(|| {
+        Error::corrupt(
+            "RegionLocalState",
+            "it is marked as installing a snapshot, but names none",
+        )
+    })?;
     let (index, term) = (LogIndex(metadata.index), Term(metadata.term));
     let path = ReceivedSnapshot::path_of(&options.snapshot_dir, region_id, index, term);
     tracing::info!("finishing the installation of the snapshot at index {index}, term {term}");
@@ -168,8 +171,8 @@ fn lost_entries(state: &RaftLocalState, checkpoint: LogIndex) -> Error {
     Error::corrupt(
         "log",
         format!(
-            "it ends at index {}, before the checkpoint at {checkpoint}, though every entry was synced. If this node ran with \
-             another appendfsync than always until now, start it once with that. Otherwise the node cannot go on with these \
+            "it ends at index {}, before the checkpoint at {checkpoint}, though every entry was synced. If this node ran with an \
+             appendfsync other than always until now, start it once with that value. Otherwise the node cannot run with these \
              files: {ADVICE}",
             state.last_index
         ),
@@ -184,7 +187,7 @@ fn restart_log(
     checkpoint: (LogIndex, Term),
 ) -> Result<RaftLocalState> {
     tracing::warn!(
-        "the log ends at index {}, before the checkpoint at {}: unsynced entries were lost, the log begins anew there",
+        "the log ends at index {}, before the checkpoint at {}: unsynced entries were lost, so the log restarts at the checkpoint",
         state.last_index,
         checkpoint.0
     );

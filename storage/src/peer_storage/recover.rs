@@ -58,7 +58,7 @@ fn left_alone(
     if storage.checkpoint_index() == LogIndex(0) {
         return Err(Error::corrupt(
             "Region",
-            "this Store never got any data: there is nothing to recover",
+            "this node never received any data: there is nothing to recover",
         ));
     }
     let mut raft = WriteBatch::new();
@@ -114,7 +114,7 @@ pub fn copy_checkpoint(
     let records = view.scan(&[keys::LOCAL], &[keys::DATA + 1]);
     to.try_ingest(&mut records.map(|pair| match is_wanted() {
         true => pair.map(|(key, value)| (key, Some(value))),
-        false => Err(Error::Engine("the copy was broken off".to_owned())),
+        false => Err(Error::Engine("the copy was interrupted".to_owned())),
     }))
 }
 

@@ -205,7 +205,7 @@ impl SnapshotRecords {
             )));
         }
         if self.reader.read(&mut [0])? != 0 {
-            return Err(self.corrupt("bytes behind its end".to_owned()));
+            return Err(self.corrupt("extra bytes after its end".to_owned()));
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl SnapshotReceiver {
     pub fn accept(&mut self, chunk: &SnapshotChunk) -> Result<()> {
         if chunk.sequence != self.next_sequence || self.last_seen {
             return Err(self.corrupt(format!(
-                "chunk {} came, {} was due",
+                "received chunk {}, but expected {}",
                 chunk.sequence, self.next_sequence
             )));
         }
@@ -73,7 +73,7 @@ impl SnapshotReceiver {
     /// Call it after the last chunk. Makes the file durable, verifies it from beginning to end, and gives it its final name.
     pub fn finish(mut self) -> Result<ReceivedSnapshot> {
         if !self.last_seen || self.bytes < TRAILER_BYTES as u64 {
-            return Err(self.corrupt("its last chunk has not come".to_owned()));
+            return Err(self.corrupt("its last chunk has not arrived".to_owned()));
         }
         if let Some(file) = self.file.take() {
             file.finish().map_err(full_or_io)?;

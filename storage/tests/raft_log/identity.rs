@@ -72,7 +72,7 @@ fn directories_of_others_are_refused() {
     let mut other_cluster = ident(1);
     other_cluster.cluster_id = vec![8; 16].into();
     for (expected, word) in [
-        (ident(2), "store 1, this is store 2"),
+        (ident(2), "node 1, but this is node 2"),
         (other_cluster, "another cluster"),
     ] {
         let refused = PeerStorage::check_ident(&disk.engines(), &expected);

@@ -551,7 +551,7 @@ impl World {
             }
             assert_ne!(
                 step,
-                StepResult::Ignored("for another Peer"),
+                StepResult::Ignored("for another replica"),
                 "the network delivers to the right Store"
             );
         }

@@ -97,7 +97,7 @@ def test_tls_and_a_user_with_the_rules_of_the_manual(servers: Servers, tmp_path:
     source = servers.redis(f"{tls} --tls-port {port}")
     [node] = servers.tinykv(1, f"{tls} --tls-port {free_port()} --masteruser s3cret --masterauth s3cret")
     source.call("ACL SETUSER s3cret on >s3cret +psync +replconf +ping")
-    assert "unchecked version the source forbids INFO" in check(node, port)
+    assert "unchecked version the source does not allow the user to run INFO" in check(node, port)
 
     manual = (Path(__file__).parents[3] / "docs/check-source.md").read_text()
     rules = re.search(r"^ACL SETUSER mover (.*)$", manual, re.MULTILINE)

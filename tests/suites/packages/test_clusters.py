@@ -54,7 +54,7 @@ def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
     for node in lost:
         cluster.start(node)
         assert engine.wait(node) == 1
-        assert "lost or exchanged" in engine.log(node).read_text()
+        assert "lost or replaced" in engine.log(node).read_text()
     ask(survivor, "RAFT.RECOVER", "LOSE-WRITES")
     engine.until("it serves alone", lambda: cluster.deployment.is_ready(survivor))
     for voters, node in enumerate(lost, start=2):

@@ -149,7 +149,7 @@ class Cluster:
         return sum(node.log.read_text().count(words) for node in self.nodes)
 
     def story(self):
-        return f"{self.logged(' went from Region ')} moves done, {self.logged(' is given up: ')} given up, {len(self.kills)} kills"
+        return f"{self.logged(' went from Region ')} moves done, {self.logged(' was aborted: ')} given up, {len(self.kills)} kills"
 
 
 class Moves:

@@ -66,10 +66,10 @@ fn a_machine_with_the_id_of_a_living_node_is_refused_and_nobody_notices() {
 
     let load = Load::start(3, &ports, 11);
     load.wait_for(200);
-    let runs = format!("node {} runs already at", twin + 1);
+    let runs = format!("node {} is already running at", twin + 1);
     let said = start_as(twin + 1, &ports, &dir.path().join("empty"));
     assert!(said.contains(&runs), "{said}");
-    let ran = format!("node {} ran already at", twin + 1);
+    let ran = format!("node {} was already running at", twin + 1);
     let said = start_as(twin + 1, &ports, &cloned);
     assert!(said.contains(&ran), "{said}");
     load.wait_for(200);

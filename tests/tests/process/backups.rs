@@ -139,7 +139,7 @@ fn damage_is_never_restored_and_the_next_backup_is_sound() {
     old.client().text(&["SET", "k", "v"]);
     stop(&mut old);
     let refusal = |time| Server::refused(&new, &["--restore", &url, "--restore-time", time]);
-    assert!(refusal("2001-01-01T00:00:00Z").contains("outside of what was saved"));
+    assert!(refusal("2001-01-01T00:00:00Z").contains("outside the periods"));
     let series = files(&url).remove(0);
     fs::remove_file(files(series.join("log")).pop().expect("an object")).expect("removed");
     assert!(refusal("").contains("of the log is missing"));

@@ -73,12 +73,12 @@ fn a_voter_that_needs_a_snapshot_is_not_ready_and_its_progress_is_shown() {
     until("it tells why it is not ready", || {
         let answer = http(port, "GET", "/readyz");
         assert!(answer.contains(" 503 "), "{answer}");
-        (answer.contains("receives a snapshot") && answer.contains(" s left")).then_some(())
+        (answer.contains("is receiving a snapshot") && answer.contains(" s left")).then_some(())
     });
     let leader = &cluster.nodes[cluster.leader(Some(away))];
     until_said(leader, &["INFO", "raft"], ",stage=snapshot,");
     until_said(leader, &["LATENCY", "DOCTOR"], "% of a snapshot, about ");
-    until_headline(port, "warn", &format!("Node {} catches up.", away + 1));
+    until_headline(port, "warn", &format!("Node {} is catching up.", away + 1));
     for node in others.map(|at| &cluster.nodes[at]) {
         assert_eq!(node.client().text(&["CONFIG", "SET", RATE, "auto"]), "OK");
     }

@@ -205,7 +205,7 @@ fn a_pause_of_which_no_leader_hears_is_an_error() {
     let begun = Instant::now();
     let refused = judge.text(&["CLIENT", "PAUSE", LONG_MS, "WRITE"]);
     assert!(
-        refused.starts_with("ERR The leader cannot be told"),
+        refused.starts_with("ERR The leader was not reached"),
         "{refused}"
     );
     assert!(begun.elapsed() < BOUND, "{:?}", begun.elapsed());
@@ -215,7 +215,7 @@ fn a_pause_of_which_no_leader_hears_is_an_error() {
     wait_until_it_waits(&mut judge, &id);
     let refused = judge.text(&["CLIENT", "UNPAUSE"]);
     assert!(
-        refused.starts_with("ERR The leader cannot be told"),
+        refused.starts_with("ERR The leader was not reached"),
         "{refused}"
     );
     // They go on, and find no leader.

@@ -214,7 +214,9 @@ fn connections_finish_when_their_node_stops() {
     verdict.check(&mut cluster.nodes[0].client());
     let log = std::fs::read_to_string(log).expect("a log");
     assert_eq!(log.matches("bye").count(), 3);
-    let cut_off = log.lines().find(|line| line.contains("had not finished"));
+    let cut_off = log
+        .lines()
+        .find(|line| line.contains("did not finish in time"));
     assert_eq!(cut_off, None);
 }
 

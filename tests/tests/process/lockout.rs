@@ -66,16 +66,16 @@ fn a_password_is_reset_once_although_all_nodes_keep_the_option() {
     let (files, mut cluster) = (Files::new(), Cluster::start(&[]));
     lock(&cluster.nodes[0]);
     let reset = ["--acl-reset-password", "admin", name_of(&files.password)];
-    files.restart(&mut cluster.nodes[0], &reset, "will not act again");
+    files.restart(&mut cluster.nodes[0], &reset, "will not be applied again");
     let admin = &mut login(&cluster.nodes[2], "admin new");
     assert!(say(admin, "AUTH admin lost").starts_with("WRONGPASS"));
     assert_eq!(admin.lines(&["ACL", "USERS"]), ["admin", "app", "default"]);
     login(&cluster.nodes[1], "app own");
 
     assert_eq!(say(admin, "ACL SETUSER admin resetpass >later"), "OK");
-    files.restart(&mut cluster.nodes[1], &reset, "has acted before");
+    files.restart(&mut cluster.nodes[1], &reset, "was already applied");
     std::fs::remove_file(&files.password).expect("removed");
-    files.restart(&mut cluster.nodes[0], &reset, "has acted before");
+    files.restart(&mut cluster.nodes[0], &reset, "was already applied");
     login(&cluster.nodes[0], "admin later");
 }
 
@@ -114,7 +114,7 @@ fn replacing_the_users_opens_nothing_and_acts_once() {
     login(other, "app own");
 
     // The other nodes have no requirepass.
-    let log = files.restart(node, &["--requirepass", "new"], "will not act again");
+    let log = files.restart(node, &["--requirepass", "new"], "will not be applied again");
     assert!(
         log.contains("deletes users: admin, app; changes: default;"),
         "{log}"
@@ -124,7 +124,7 @@ fn replacing_the_users_opens_nothing_and_acts_once() {
     until("a user is added", || {
         (say(admin, "ACL SETUSER later on >own ~* +@read") == "OK").then_some(())
     });
-    files.restart(node, &[], "has acted before");
+    files.restart(node, &[], "was already applied");
     login(node, "later own");
 }
 
@@ -133,10 +133,18 @@ fn an_order_acts_again_after_a_start_without_it() {
     let files = Files::new();
     let mut node = Server::start(&files.dir.path().join("data"), &[]);
     lock(&node);
-    files.restart(&mut node, &["--acl-replace", "open"], "will not act again");
+    files.restart(
+        &mut node,
+        &["--acl-replace", "open"],
+        "will not be applied again",
+    );
     lock(&node);
-    files.restart(&mut node, &["--acl-replace", "no"], "can act again");
+    files.restart(&mut node, &["--acl-replace", "no"], "can be used again");
     login(&node, "admin lost");
-    files.restart(&mut node, &["--acl-replace", "open"], "will not act again");
+    files.restart(
+        &mut node,
+        &["--acl-replace", "open"],
+        "will not be applied again",
+    );
     assert_eq!(node.client().lines(&["ACL", "USERS"]), ["default"]);
 }

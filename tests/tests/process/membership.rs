@@ -94,10 +94,10 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     // Until it has heard of its removal, it forwards writes.
     until("the removed node refuses writes", || {
         let reply = removed.text(&["SET", "k", "v"]);
-        reply.contains("no member").then_some(())
+        reply.contains("no longer a member").then_some(())
     });
     let reported = error(&mut removed, &["PUBLISH", "c", "m"]);
-    assert!(reported.contains("no member"), "{reported}");
+    assert!(reported.contains("no longer a member"), "{reported}");
     load.wait_for(200);
     assert_eq!(first.client().info("raft", "raft_term"), term);
     let fourth = join(dir.path(), "fourth", &first);
@@ -353,7 +353,7 @@ fn the_leader_is_removed_by_one_command() {
     wait_for_voters(&second, "2");
     verdict.check(&mut third.client());
     let reported = error(&mut first.client(), &["GET", "key"]);
-    assert!(reported.contains("no member"), "{reported}");
+    assert!(reported.contains("no longer a member"), "{reported}");
     // Asked of another node, the leader goes as well.
     let leader = if wait_for_leader(&[&second, &third]) == 0 {
         "2"

@@ -172,7 +172,7 @@ fn a_killed_restore_goes_on_where_it_was_and_answers_probes() {
     assert!(refusal.contains("is not finished"), "{refusal}");
     fs::remove_file(first).expect("removed");
     let log = site.objects("log");
-    site.restore_until(log.last().expect("an object"), "executing the log");
+    site.restore_until(log.last().expect("an object"), "replaying the log");
     fs::remove_file(fourth).expect("removed");
     fs::remove_file(&site.objects("backups")[0]).expect("removed");
 

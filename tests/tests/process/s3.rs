@@ -219,7 +219,7 @@ fn a_restore_outlasts_each_kind_of_passing_failure() {
     });
     let log = log_of(&site.assert_restores());
     assert!(log.contains("Trying again"), "{log}");
-    assert!(log.contains("answers again"), "{log}");
+    assert!(log.contains("is reachable again"), "{log}");
 }
 
 #[test]

@@ -444,7 +444,7 @@ fn one_check_runs_at_a_time_and_ends_without_its_client() {
         .expect("sent");
     let connection = silent.accept().expect("the check connects");
     drop(first);
-    assert!(check(&server, source.port, "0").contains("checks a source already"));
+    assert!(check(&server, source.port, "0").contains("already checking a source"));
     drop(connection);
     until("the next check runs", || {
         check(&server, source.port, "0")

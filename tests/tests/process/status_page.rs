@@ -59,7 +59,10 @@ fn the_page_reports_a_lost_leader_and_its_return() {
     until_headline(port, "good", "All 3 nodes are up to date, and node ");
 
     cluster.nodes[lost].kill();
-    let goes_on = format!("Node {} does not answer. The cluster goes on", lost + 1);
+    let goes_on = format!(
+        "Node {} does not answer. The cluster is still available",
+        lost + 1
+    );
     let shown = until_headline(port, "warn", &goes_on);
     assert_eq!(shown["members"][lost]["state"], "no answer");
     let leads = column(&shown["members"], "leads");
@@ -100,7 +103,7 @@ fn every_region_of_a_sharded_cluster_lacks_the_copy_of_a_lost_node() {
         let is_told = client.text(&["RAFT.SHARD", "STATUS"]).starts_with(summary);
         (is_told && client.info("raft", "raft_missing_copies") == "3").then_some(())
     });
-    let goes_on = "Node 3 does not answer. The cluster goes on: all slots are served.";
+    let goes_on = "Node 3 does not answer. The cluster is still available: all slots are served.";
     let shown = until_headline(ports[0], "warn", goes_on);
     let copies = column(&shown["sharding"]["regions"], "copies");
     let lost: Vec<_> = copies.iter().map(|it| &it[2]).collect();

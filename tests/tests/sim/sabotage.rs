@@ -308,7 +308,7 @@ fn a_stale_tail_that_stays_is_noticed() {
     assert_noticed(
         replace_a_longer_tail,
         Sabotage::KeepStaleTail,
-        "the term falls at entry",
+        "the term decreases at entry",
     );
 }
 

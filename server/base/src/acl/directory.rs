@@ -103,7 +103,7 @@ fn warn_of_unknown_names(before: &Users, after: &Users) {
                 .is_none_or(|old| old.selectors() != selectors)
         {
             tracing::warn!(
-                "the rules of user {} forbid what does not exist here: {}. They are kept, but check their spelling",
+                "the rules of user {} forbid commands that do not exist here: {}. They are kept, but check their spelling",
                 user.name().escape_ascii(),
                 names.join(", ")
             );

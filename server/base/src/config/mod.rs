@@ -228,7 +228,7 @@ impl Config {
             .filter(|(row, _)| matches!(row.kind, DirectiveKind::Inert(_)))
         {
             let reason = redis_only::unmet(directive.name, &[(*value).to_owned()])
-                .unwrap_or("it has no meaning here");
+                .unwrap_or("TinyKV does not use this directive");
             tracing::warn!("CONFIG SET {} has no effect: {reason}", directive.name);
         }
         let mut overlay = self.overlay.lock();

@@ -104,14 +104,17 @@ fn parse_one(item: &str) -> Result<PeerAddress, String> {
         .parse()
         .ok()
         .filter(|id| *id > 0)
-        .ok_or_else(|| wrong("the node-id must be a number from 1"))?;
-    let (address, bus) = match address.rsplit_once('@') {
-        Some((address, bus)) => (
-            address,
-            Some(port(bus).ok_or_else(|| wrong("the port after the last @ is none"))?),
-        ),
-        None => (address, None),
-    };
+        .ok_or_else(|| wrong("the node-id must be a positive number"))?;
+    let (address, bus) =
+        match address.rsplit_once('@') {
+            Some((address, bus)) => (
+                address,
+                Some(port(bus).ok_or_else(|| {
+                    wrong("the cluster port after the last @ is not a valid port")
+                })?),
+            ),
+            None => (address, None),
+        };
     if !address.contains(':') {
         return Err(wrong("the port is missing"));
     }
@@ -157,8 +160,8 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
         }
         if peer.bus_port().is_none() {
             return Err(format!(
-                "port {} of node {} leaves no room for the peer link at port + 10000: write \
-                 {}@{}@PORT in cluster-peers",
+                "port {} of node {} is too high for the default cluster port, which is port + 10000: write {}@{}@PORT in \
+                 cluster-peers",
                 peer.port,
                 peer.store_id,
                 peer.store_id,
@@ -257,8 +260,8 @@ mod tests {
     fn each_mistake_in_an_item_is_named() {
         for (item, part) in [
             ("10.0.0.1:6379", "node-id is missing"),
-            ("0@a:1", "number from 1"),
-            ("x@a:1", "number from 1"),
+            ("0@a:1", "positive number"),
+            ("x@a:1", "positive number"),
             ("1@a", "port is missing"),
             ("1@a:0", "from 1 to 65535"),
             ("1@a:1@x", "last @"),

@@ -63,7 +63,7 @@ fn loads_built_in_module(name: &str, words: &[String]) -> bool {
 pub(super) fn advice(name: &str, words: &[String]) -> &'static str {
     match find(name, words) {
         Some(LineHandling::Refused(advice)) => advice,
-        _ => unmet(name, words).unwrap_or("TinyKV has no other value"),
+        _ => unmet(name, words).unwrap_or("TinyKV does not support this value"),
     }
 }
 
@@ -250,8 +250,8 @@ const REFUSED: &[(&str, &str)] = &[
     ("replicaof", REPLICAOF),
     (
         "sentinel",
-        "this is the file of a Redis Sentinel. TinyKV needs none, its nodes choose their leader: start them with files of their \
-         own, and set sentinel-port in these for clients that ask Sentinels",
+        "this is the configuration file of a Redis Sentinel. TinyKV needs no Sentinel, because its nodes elect their leader. Give \
+         each node its own file, and set sentinel-port there for clients that use Sentinel",
     ),
     ("slave-announce-", ANNOUNCE),
     ("slaveof", REPLICAOF),

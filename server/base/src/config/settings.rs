@@ -581,7 +581,7 @@ impl Settings {
     pub fn bus_listen(&self) -> Result<SocketAddr, String> {
         let port = self
             .bus_port()
-            .ok_or("there is no port for the peer link: set cluster-port")?;
+            .ok_or("there is no port for connections from other nodes: set cluster-port")?;
         let host = self.bind.first().map_or("*", String::as_str);
         let host = host.strip_prefix('-').unwrap_or(host);
         bind_address(host, port).map_err(|error| format!("bind {host}: {error}"))

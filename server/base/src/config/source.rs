@@ -283,7 +283,7 @@ impl ConfigReader {
                     origin: origin(name),
                 });
             } else if depth == INCLUDE_DEPTH_MAX {
-                let text = "files include each other too deeply; is there a circle?";
+                let text = "files include each other too deeply; check for a loop of include lines";
                 self.complain(origin(line), text);
                 self.has_circle = true;
             } else {

@@ -146,7 +146,7 @@ fn files_include_files() {
     assert_eq!((settings.timeout_seconds, settings.port), (7, 7003));
 
     fs::write(&other, format!("include {path}\n")).expect("written");
-    assert!(refusal(&[&path]).contains("circle"));
+    assert!(refusal(&[&path]).contains("loop of include"));
     fs::write(&other, "timeout x\n").expect("written");
     let text = refusal(&[&path]);
     assert!(
@@ -168,7 +168,12 @@ fn a_wildcard_that_leads_in_a_circle_or_to_a_broken_link_is_refused() {
         let file = dir.path().join(format!("{number}.conf"));
         fs::write(file, format!("include {all}\n")).expect("written");
     }
-    assert_eq!(refusal(&["--include", &all]).matches("circle").count(), 1);
+    assert_eq!(
+        refusal(&["--include", &all])
+            .matches("loop of include")
+            .count(),
+        1
+    );
 }
 
 #[test]

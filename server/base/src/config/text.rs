@@ -28,8 +28,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<String, String> {
         let number = position + 1;
         if line.contains(&b'\r') {
             return Err(format!(
-                "line {number} has line ends of another kind (CR) within it, so that most of the file would not be read: save it \
-                 with line ends of Unix (LF)"
+                "line {number} contains carriage returns (CR), so most of the file would not be read: save it with Unix line \
+                 endings (LF)"
             ));
         }
         let line = match String::from_utf8_lossy(line) {

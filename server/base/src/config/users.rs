@@ -95,7 +95,9 @@ pub(super) fn configured<'a>(
     if let Some(file) = file.filter(|_| !settings.aclfile.is_empty()) {
         let users = match lines.is_empty() {
             true => Users::of_file(&settings.aclfile, settings.acl_pubsub_default),
-            false => Err("there are user lines too; move them into this file".to_owned()),
+            false => {
+                Err("the configuration also has user lines; move them into this file".to_owned())
+            }
         };
         return users.map_err(|reason| vec![(file, reason)]);
     }

@@ -67,7 +67,7 @@ impl LatencyEvent {
     pub fn advice(self) -> &'static str {
         match self {
             Self::Command | Self::FastCommand => {
-                "SLOWLOG STAGES tells which commands these were, and where they waited."
+                "SLOWLOG STAGES shows which commands these were, and where they waited."
             }
             Self::Fsync => {
                 "With appendfsync always, writes wait for this. Use a faster disk, or one that nobody else writes to."

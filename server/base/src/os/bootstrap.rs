@@ -85,7 +85,7 @@ pub async fn stop_signal() -> io::Result<&'static str> {
             _ = interrupt.recv() => {}
         }
         tracing::warn!(
-            "a second signal: stopping at once; the log is complete, and the next start replays it"
+            "received a second signal: stopping immediately. The Raft log is complete, and the next start replays it"
         );
         std::process::exit(1);
     });

@@ -45,12 +45,12 @@ pub fn fit(config: &Config) {
         return;
     }
     tracing::warn!(
-        "maxclients is lowered from {} to {clients}: this process may have {limit} files and sockets open, and needs some for the \
+        "maxclients is lowered from {} to {clients}: this process can open only {limit} files and sockets, and needs some for the \
          data. Raise the limit to {wanted} with ulimit -n, or LimitNOFILE of systemd",
         settings.maxclients
     );
     if let Err(error) = config.set(&[("maxclients", &clients.to_string())]) {
-        tracing::error!("maxclients stays as it is: {error}");
+        tracing::error!("cannot lower maxclients: {error}");
     }
 }
 
@@ -87,8 +87,8 @@ pub fn for_region(settings: &Settings, tables: usize, regions: usize) -> usize {
     let limit = raise_to(wanted);
     if limit < wanted {
         TOO_LOW.call_once(|| tracing::warn!(
-                "this process may have {limit} files and sockets open, which may not do for {regions} Regions and maxclients. Raise the \
-                 limit to {wanted} with ulimit -n, or LimitNOFILE of systemd"));
+                "this process can open only {limit} files and sockets, which may be too few for {regions} Regions and maxclients. \
+                 Raise the limit to {wanted} with ulimit -n, or LimitNOFILE of systemd"));
     }
     part
 }

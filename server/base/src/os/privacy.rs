@@ -41,8 +41,8 @@ pub fn make_directories(settings: &Settings) -> io::Result<()> {
     }
     if closed {
         tracing::info!(
-            "the data in {} was readable by every user of this machine, and is now by its owner alone. To share it with a group, \
-             chmod it to 750, and the directories in it",
+            "the data in {} was readable by every user of this machine. Now only its owner can read it. To share it with a group, \
+             chmod it and its subdirectories to 750",
             dir.display()
         );
     }

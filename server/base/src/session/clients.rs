@@ -581,7 +581,7 @@ impl MonitorClient for Client {
 
     fn close_slow(&self, bytes: usize) {
         tracing::warn!(
-            "client {} at {} is closed: {bytes} bytes of MONITOR wait for it",
+            "closing client {} at {}: it reads MONITOR too slowly, and {bytes} bytes are unsent",
             self.id,
             self.address.remote
         );

@@ -28,7 +28,7 @@ use crate::events::history::{EventHistory, HistoryRecord, RetentionOptions};
 /// The most events that wait for delivery. Beyond it, a [`RegionEvent::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
 
-const TOO_FAST: &str = "they came faster than this node could deliver them";
+const TOO_FAST: &str = "messages arrived faster than this node could deliver them";
 
 /// The memory of a waiting event with a short key.
 const EVENT_BYTES: usize = 128;
@@ -336,7 +336,8 @@ impl EventQueue {
         let applied = LogIndex(dataset.apply_state().applied_index);
         if applied > self.executed() {
             self.begun.store(applied.get(), Ordering::Release);
-            let gap = RegionEvent::Gap("a snapshot has replaced entries that this node lacked");
+            let gap =
+                RegionEvent::Gap("this node skipped log entries when it installed a snapshot");
             match &self.history {
                 Some(history) => history.begin_behind(dataset),
                 None => self.add(MessageOrigin::InEntry(self.region, applied), [gap]),

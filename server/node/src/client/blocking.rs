@@ -192,7 +192,7 @@ impl WaitingConnection<'_> {
         let client = &self.session.client;
         let (id, address) = (client.id, &client.address.remote);
         tracing::warn!(
-            "client {id} at {address} is closed: it is blocked, and has sent more than client-query-buffer-limit behind that command"
+            "closing client {id} at {address}: it has sent more than client-query-buffer-limit while it was blocked"
         );
         Ending::Abruptly
     }

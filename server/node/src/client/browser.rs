@@ -16,8 +16,8 @@ static CLOSED: Recurring = Recurring::new();
 /// Logs that `client` is closed because it sent HTTP.
 pub fn warn(client: &Client) {
     CLOSED.warn(
-        "Possible SECURITY ATTACK detected: a client sends POST or Host: as commands, as a web page does that makes its \
-         visitor's browser write to this server. The connection is closed",
+        "Possible SECURITY ATTACK detected: a client sent POST or Host: as a command. A web page may be using a visitor's browser \
+         to write to this server. Closing the connection",
         &client.address.remote,
     );
 }

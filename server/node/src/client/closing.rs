@@ -78,7 +78,7 @@ pub fn make_room(shared: &Shared, limit: u64) {
             let stats = &shared.store.stats;
             stats.evicted_clients.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
-                "client {} at {} is closed: it takes {bytes} bytes, and all clients take more than maxmemory-clients",
+                "closing client {} at {}: it uses {bytes} bytes, and all clients together exceed maxmemory-clients",
                 client.id,
                 client.address.remote
             );

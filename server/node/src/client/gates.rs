@@ -206,7 +206,7 @@ fn unsupervised(
         "REPLICAOF from the Redis Sentinel at {address} is refused: retire that Sentinel"
     );
     Err(CommandError::reply(
-        "ERR A Sentinel may neither begin nor end a copy: only an operator does",
+        "ERR A Sentinel may not start or stop replication here: only an operator may send REPLICAOF",
     ))
 }
 

@@ -106,7 +106,7 @@ impl Drop for HangUpGuard<'_> {
 /// Ready when the client has closed its end.
 pub(super) async fn hang_up(socket: BorrowedFd<'_>) {
     if let Err(error) = async { watcher()?.until_closed(socket).await }.await {
-        tracing::warn!("a client that hangs up while it waits is not noticed: {error}");
+        tracing::warn!("cannot detect whether a blocked client disconnects: {error}");
         std::future::pending().await
     }
 }

@@ -170,7 +170,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
             false => "a client may send before AUTH",
         };
         tracing::warn!(
-            "client {id} at {address} is closed: it reads no replies, and {} bytes of its requests wait, more than {limit}",
+            "closing client {id} at {address}: it reads no replies, and has {} bytes of pending requests, more than {limit}",
             self.backlog.bytes
         );
         self.shared.store.stats.add_query_limit_disconnection();

@@ -122,7 +122,7 @@ impl PipelineRunner<'_> {
             if queue.memory_bytes() as u64 > limit {
                 let (id, address) = (self.session.client.id, &self.session.client.address.remote);
                 tracing::warn!(
-                    "client {id} at {address} is closed: its commands between MULTI and EXEC are longer than client-query-buffer-limit"
+                    "closing client {id} at {address}: its commands between MULTI and EXEC exceed client-query-buffer-limit"
                 );
                 self.shared.store.stats.add_query_limit_disconnection();
                 self.session.closing = true;

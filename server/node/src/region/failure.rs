@@ -217,26 +217,25 @@ pub fn replies(failure: &Failure, commands: usize) -> Bytes {
 pub fn text(failure: &Failure) -> String {
     match failure {
         Failure::TryAgain { .. } => "TRYAGAIN The leader changed while the command waited; it was not executed".to_owned(),
-        Failure::Elsewhere => "TRYAGAIN A slot of the command is moving for too long, or its Region does not answer; it was not executed".to_owned(),
+        Failure::Elsewhere => "TRYAGAIN A slot of the command has been moving for too long, or its Region does not answer; it was not executed".to_owned(),
         Failure::Refused(Refusal::Sharded(text)) => (*text).to_owned(),
         Failure::Refused(Refusal::NoLeader(held)) => format!(
             "CLUSTERDOWN The cluster has had no leader for {} ms; the command was not executed",
             held.as_millis()
         ),
         Failure::Refused(Refusal::NoMember) => {
-            "CLUSTERDOWN This node is no member of the cluster any more: it was removed. Connect to another one".to_owned()
+            "CLUSTERDOWN This node is no longer a member of the cluster: it was removed. Connect to another node".to_owned()
         }
         Failure::Refused(Refusal::DiskFull) => CommandError::DISK_FULL.to_string(),
         Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
         Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),
         Failure::Refused(Refusal::IndexesAreFull) => INDEXES_ARE_FULL.to_owned(),
         Failure::Refused(Refusal::TooStale(bound)) => format!(
-            "MASTERDOWN This node could not show within {} ms that its memory is not older than that",
+            "MASTERDOWN This node could not confirm in time that its data is at most {} ms out of date",
             bound.as_millis()
         ),
         Failure::Refused(Refusal::TooLong(bytes)) => format!(
-            "ERR the command is too long: {bytes} bytes, and {} are the most that one write may have. Send the data in several \
-             commands",
+            "ERR the command is too long: {bytes} bytes, and the limit for one write is {}. Send the data in several commands",
             framing::MAX_BYTES
         ),
         Failure::Refused(Refusal::Stopping) => "CLUSTERDOWN This node is shutting down; the command was not executed".to_owned(),

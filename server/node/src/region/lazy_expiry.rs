@@ -130,7 +130,9 @@ impl LazyExpiry {
             }
         };
         if tokio::time::timeout(SETTLE_LIMIT, all_ended).await.is_err() {
-            tracing::debug!("keys are counted while the removal of expired ones still waits");
+            tracing::debug!(
+                "timed out waiting for expired keys to be deleted: the key count may include them"
+            );
         }
     }
 }

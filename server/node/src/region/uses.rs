@@ -148,7 +148,7 @@ pub(super) async fn serve(region: Arc<Region>) {
         let gathered = std::mem::take(&mut *uses.gathered.lock());
         if gathered.dropped > 0 {
             DROPPED.warn(
-                "reads on this node do not count as uses of their keys: the leader cannot be told of them fast enough",
+                "eviction ignores some reads on this node: they cannot be reported to the leader fast enough",
                 format!("{} reads", gathered.dropped),
             );
         }

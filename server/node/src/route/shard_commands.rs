@@ -97,8 +97,9 @@ impl Regions {
     }
 
     fn result_of(&self, response: RaftCmdResponse) -> Result<ShardCommandResult, Failure> {
-        let outcome = ShardCommandResult::decode(response.replies)
-            .map_err(|error| Failure::Refused(Refusal::Remote(format!("its answer: {error}"))))?;
+        let outcome = ShardCommandResult::decode(response.replies).map_err(|error| {
+            Failure::Refused(Refusal::Remote(format!("its reply is malformed: {error}")))
+        })?;
         if let Some(state) = &outcome.state {
             self.learn(&state.owners);
         }

@@ -139,12 +139,12 @@ fn framed(write: impl FnOnce(&mut BytesMut)) -> RaftCmdResponse {
 fn open(mut response: RaftCmdResponse) -> Result<Bytes, ForwardError> {
     match response.replies.try_get_u8() {
         Ok(ANSWER) => Ok(response.replies),
-        _ => Err(malformed("it is of an older version")),
+        _ => Err(malformed("the node runs an older version")),
     }
 }
 
 fn malformed(error: impl std::fmt::Display) -> ForwardError {
-    let reason = format!("its answer: {error}");
+    let reason = format!("its reply is malformed: {error}");
     ForwardError::Refused { reason }
 }
 

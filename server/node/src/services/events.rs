@@ -89,7 +89,11 @@ async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) 
                     RegionEvent::Event(event, _) => {
                         deliver_event(&shared, &event, origin, Some(&misses))
                     }
-                    _ => pubsub::have_missed(&shared, origin, "reads have missed too many keys"),
+                    _ => pubsub::have_missed(
+                        &shared,
+                        origin,
+                        "there were too many keymiss events to deliver",
+                    ),
                 }
             }
         }

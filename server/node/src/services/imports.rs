@@ -68,7 +68,7 @@ impl Imports {
         });
         Some(Importing {
             imports: Arc::clone(self),
-            result: Err("it was broken off".to_owned()),
+            result: Err("it was interrupted".to_owned()),
         })
     }
 
@@ -84,7 +84,7 @@ impl Imports {
         is_held.then(|| {
             let progress = self.facts().current.unwrap_or_default();
             let percent = 100 * progress.loaded_bytes / progress.total_bytes.max(1);
-            format!("{} is being imported, {percent} % are done", progress.file)
+            format!("{} is being imported, {percent} % done", progress.file)
         })
     }
 

@@ -136,7 +136,7 @@ pub fn masters(shared: &Shared) -> Vec<(Master, Primary)> {
         if let Some(first) = master.nodes.first().filter(|_| link.host.is_empty()) {
             (link.host, link.port) = (first.host.clone(), first.port);
             if !map.is_balanced {
-                "it waits until the slots lie as in the source: see RAFT.SHARD STATUS"
+                "waiting until the slots are distributed as in the source: see RAFT.SHARD STATUS"
                     .clone_into(&mut link.error);
             }
         }

@@ -43,7 +43,8 @@ pub async fn config_set<T>(
     let local = list(rows.iter().filter(is_local).map(|row| row.name));
     if !local.is_empty() && are_needed(shared) {
         tracing::warn!(
-            "CONFIG SET has changed {local} only on this node. Another node that leads goes by its own value. RAFT.CLUSTER SET changes all nodes"
+            "CONFIG SET has changed {local} only on this node. If another node becomes the leader, it uses its own value. \
+             RAFT.CLUSTER SET changes all nodes"
         );
     }
     if turn.is_some() {

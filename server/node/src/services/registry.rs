@@ -133,7 +133,7 @@ pub struct Registry {
 
 /// The error of a rename: another command has the new name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is a command of this name already")]
+#[error("a command with this name already exists")]
 pub struct NameTaken;
 
 impl Registry {

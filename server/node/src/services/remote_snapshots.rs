@@ -160,7 +160,7 @@ async fn read<A: Send + 'static>(
 ) -> Result<A, Failure> {
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| AGAIN)?;
     read.map_err(|error| {
-        tracing::warn!("backup: cannot read for another node: {error}");
+        tracing::warn!("backup: cannot read a snapshot for another node: {error}");
         AGAIN
     })
 }
@@ -203,7 +203,7 @@ pub async fn until_log_is_saved(shared: &Shared) {
     };
     if timeout(SAVE_LIMIT, saved).await.is_err() {
         tracing::warn!(
-            "backup: a Region leaves a node although its log is not saved. That may leave a gap"
+            "backup: a Region is leaving a node before its log was backed up. The backups may have a gap"
         );
     }
 }

@@ -117,8 +117,9 @@ fn genpass(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
         )));
     }
     let mut digits = vec![0; (bits as usize).div_ceil(4)];
-    getrandom::fill(&mut digits)
-        .map_err(|error| CommandError::reply(format!("ERR no random numbers: {error}")))?;
+    getrandom::fill(&mut digits).map_err(|error| {
+        CommandError::reply(format!("ERR cannot generate random numbers: {error}"))
+    })?;
     for digit in &mut digits {
         *digit = b"0123456789abcdef"[usize::from(*digit % 16)];
     }
@@ -193,7 +194,7 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
         ),
         (
             "DRYRUN <username> <command> [<arg> ...]",
-            "Tell whether a user may run a command.",
+            "Check whether a user may run a command.",
         ),
         (
             "GENPASS [<bits>]",
@@ -204,7 +205,7 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
         ("LOAD", "Replace all users by those in this node's aclfile."),
         (
             "LOG [<count> | RESET]",
-            "Show what this node has refused, or forget it.",
+            "Show the commands and logins that this node has refused, or clear that log.",
         ),
         ("SAVE", "Write all users to this node's aclfile."),
         (
@@ -212,7 +213,7 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
             "Create or change a user, on all nodes.",
         ),
         ("USERS", "List the names of all users."),
-        ("WHOAMI", "Tell the user of this connection."),
+        ("WHOAMI", "Return the user of this connection."),
     ];
     answer::help("ACL", &lines, out);
     Ok(())

@@ -150,7 +150,10 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
             "The newest entries of a log of this node, or all with -1. Their third field is in microseconds or bytes.",
         ),
         ("LEN (SLOW|LARGE-REQUEST|LARGE-REPLY)", "Count the entries."),
-        ("RESET (SLOW|LARGE-REQUEST|LARGE-REPLY)", "Forget them."),
+        (
+            "RESET (SLOW|LARGE-REQUEST|LARGE-REPLY)",
+            "Delete the entries.",
+        ),
     ];
     answer::help("COMMANDLOG", LINES, out);
     Ok(())
@@ -165,10 +168,10 @@ fn slow_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
         ),
         (
             "STAGES [<count>]",
-            "The same of all nodes, with the user and the time in each stage of a write.",
+            "The same for all nodes, with the user and the time in each stage of a write.",
         ),
         ("LEN", "Count the entries of this node."),
-        ("RESET", "Forget them."),
+        ("RESET", "Delete the entries."),
     ];
     answer::help("SLOWLOG", LINES, out);
     Ok(())

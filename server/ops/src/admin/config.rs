@@ -135,7 +135,7 @@ fn config_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
     const LINES: &[(&str, &str)] = &[
         (
             "GET <pattern> [<pattern> ...]",
-            "Tell the directives whose names match, and their values.",
+            "Return the directives whose names match, and their values.",
         ),
         (
             "SET <directive> <value> [<directive> <value> ...]",

@@ -237,7 +237,7 @@ fn help(out: &mut Writer<'_>) {
     const LINES: &[(&str, &str)] = &[
         (
             "DIGEST",
-            "Digest of all data; equal on nodes that are equally far in the log.",
+            "Digest of all data; equal on nodes that have applied the same log entries.",
         ),
         ("DIGEST-VALUE <key> [<key> ...]", "Digests of values."),
         ("ERROR <text>", "Answer with this error."),
@@ -246,7 +246,7 @@ fn help(out: &mut Writer<'_>) {
         ("OBJECT <key>", "Describe the value of a key."),
         (
             "POPULATE <count> [<prefix> [<size>]]",
-            "Set so many keys that are not there, to values of this size.",
+            "Create <count> keys with values of this size. Existing keys are kept.",
         ),
         ("PROTOCOL <kind>", "Answer with a reply of this kind."),
         (
@@ -259,9 +259,9 @@ fn help(out: &mut Writer<'_>) {
         ),
         (
             "SET-ACTIVE-EXPIRE <0|1>",
-            "Whether expired keys are removed that nobody asks for.",
+            "Turn the background deletion of expired keys off or on.",
         ),
-        ("SLEEP <seconds>", "Hold up this connection."),
+        ("SLEEP <seconds>", "Block this connection for that time."),
     ];
     answer::help("DEBUG", LINES, out);
 }

@@ -267,7 +267,7 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
             "Record the keys that clients of this node use.",
         ),
         ("STOP", "End the recording."),
-        ("RESET", "Forget it."),
+        ("RESET", "Delete the recording."),
     ];
     answer::help("HOTKEYS", LINES, out);
     Ok(())

@@ -123,20 +123,20 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
     const LINES: &[(&str, &str)] = &[
         (
             "CHANNELS [<pattern>]",
-            "Tell the channels that have subscribers, and match the pattern if there is one.",
+            "Return the channels that have subscribers, and match the pattern if there is one.",
         ),
-        ("NUMPAT", "Tell how many patterns have subscribers."),
+        ("NUMPAT", "Count the patterns that have subscribers."),
         (
             "NUMSUB [<channel> ...]",
-            "Tell how many have subscribed to each channel; patterns do not count.",
+            "Count the subscribers of each channel, without those of patterns.",
         ),
         (
             "SHARDCHANNELS [<pattern>]",
-            "Tell the shard channels that have subscribers, as CHANNELS does.",
+            "Return the shard channels that have subscribers, as CHANNELS does.",
         ),
         (
             "SHARDNUMSUB [<shardchannel> ...]",
-            "Tell how many have subscribed to each shard channel.",
+            "Count the subscribers of each shard channel.",
         ),
     ];
     answer::help("PUBSUB", LINES, out);

@@ -172,7 +172,7 @@ async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<
             .is_some_and(|it| it.handover.is_some())
         {
             return Err(CommandError::reply(
-                "ERR a switch is under way, or is being taken back. Try again in a few seconds, or see LATENCY DOCTOR",
+                "ERR a switch is under way, or is being rolled back. Try again in a few seconds, or see LATENCY DOCTOR",
             ));
         }
         let wanted = balancer::wanted(map, masters.len());
@@ -194,7 +194,7 @@ async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<
         }
     }
     Err(CommandError::reply(
-        "ERR slots move too quickly just now. Try again",
+        "ERR slots are moving right now. Try again",
     ))
 }
 

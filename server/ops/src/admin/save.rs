@@ -78,7 +78,7 @@ async fn bgsave(call: AdminCall) -> CommandResult<BytesMut> {
             Err(error) => Err(error),
         };
         if let Err(error) = started {
-            tracing::warn!("BGSAVE did not begin: {error}");
+            tracing::warn!("BGSAVE did not start: {error}");
         }
     });
     encode(&call, |out| out.simple("Background saving started"))
@@ -137,9 +137,9 @@ pub(super) async fn on_thread<T: Send + 'static>(
 fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
     let thread = std::thread::Builder::new().name("rdb-save".to_owned());
     let spawned = thread.spawn(run);
-    spawned
-        .map(drop)
-        .map_err(|error| CommandError::reply(format!("ERR no thread to save with: {error}")))
+    spawned.map(drop).map_err(|error| {
+        CommandError::reply(format!("ERR cannot start a thread for saving: {error}"))
+    })
 }
 
 /// Prepares a save of one moment that includes all writes acknowledged so far.
@@ -213,7 +213,10 @@ impl WholeSave {
             .and_then(|saved| {
                 // Somebody may have put a file there meanwhile.
                 if place()? != path {
-                    return Err(format!("{} has changed its place", path.display()));
+                    return Err(format!(
+                        "{} was moved or replaced during the save",
+                        path.display()
+                    ));
                 }
                 let moved = fs::rename(&part, &path).and_then(|()| File::open(dir)?.sync_all());
                 moved.map_err(|error| format!("{}: {error}", path.display()))?;

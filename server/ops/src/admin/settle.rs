@@ -41,7 +41,7 @@ impl Whole<'_> {
     ) -> CommandResult<T> {
         if shared.regions.is_placed() {
             return Err(CommandError::reply(
-                "ERR with shard-replicas a node has only some Regions. RAFT.DIGEST with the id of a Region tells its digest",
+                "ERR with shard-replicas a node has only some Regions. RAFT.DIGEST with the id of a Region returns its digest",
             ));
         }
         let deadline = Instant::now() + shared.store.election_hold();
@@ -59,7 +59,7 @@ impl Whole<'_> {
             }
             if Instant::now() >= deadline {
                 return Err(CommandError::reply(
-                    "TRYAGAIN Some slots are between two Regions, or this node still lacks a Region",
+                    "TRYAGAIN Some slots are moving between two Regions, or this node still lacks a Region",
                 ));
             }
             sleep(POLL_INTERVAL).await;

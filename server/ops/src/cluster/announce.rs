@@ -29,7 +29,7 @@ pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
         }
         if let Some(address) = unknown_address(shared) {
             tracing::info!(
-                "telling the cluster that this node is at {}:{}",
+                "announcing to the cluster that this node is at {}:{}",
                 address.host,
                 address.port
             );
@@ -88,7 +88,7 @@ async fn report(shared: &Arc<Shared>, address: StoreAddress) {
     let request = membership_request(MemberAction::SetAddress, address);
     let leader = shared.regions.root().leader();
     if let Err(failure) = shared.regions.propose_at(leader, request).await {
-        tracing::debug!("the address was not told: {failure:?}");
+        tracing::debug!("cannot announce this node's address: {failure:?}");
     }
 }
 

@@ -189,7 +189,7 @@ async fn lead(shared: &Shared, region: Arc<Region>) -> Infallible {
             && let Err(failure) = take(shared, &region, &status, step).await
         {
             tracing::debug!(
-                "Region {}: {step:?} is tried again: {failure:?}",
+                "Region {}: {step:?} failed, retrying: {failure:?}",
                 region.id()
             );
         }
@@ -244,7 +244,8 @@ async fn take(
         MembershipAction::Finish(store) | MembershipAction::GiveUp(store) => {
             if step == MembershipAction::GiveUp(store) {
                 tracing::warn!(
-                    "node {store} stays, because too few voters would answer without it. Bring one back, then remove it again"
+                    "node {store} was not removed, because too few voters would be reachable without it. Bring a voter back, then \
+                     repeat the removal"
                 );
             }
             let over = Action::Leaving(Leaving {

@@ -40,14 +40,14 @@ pub fn reconsider(
             Ok(Some(NextStart::Join(join::ask(settings, tls)?)))
         }
         Holding::DataAlone if !settings.join.is_empty() => anyhow::bail!(
-            "the data directory {dir} has data of its own, so this node cannot join a cluster with it: use an empty dir. To go on \
-             with that data alone, start without join"
+            "the data directory {dir} has data of its own, so this node cannot join a cluster with it: use an empty dir. To keep \
+             that data and run as a single node, start without join"
         ),
         Holding::NothingAlone => Ok(Some(NextStart::Anew)),
         Holding::DataAlone => anyhow::bail!(
-            "the data directory {dir} has data of a node that was alone, and the nodes of cluster-peers begin a new cluster without \
-             data: use another dir. To make a cluster of this node, start it with cluster-secret and without cluster-peers, and the \
-             others with --join"
+            "the data directory {dir} holds the data of a single node, but cluster-peers bootstraps a new, empty cluster: use \
+             another dir. To make a cluster of this node, start it with cluster-secret and without cluster-peers, and the others \
+             with --join"
         ),
         Holding::Nothing {
             bootstrapped: false,

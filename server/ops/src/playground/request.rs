@@ -24,7 +24,7 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["bind", "unixsocket"], "listens on 127.0.0.1 only"),
     (
         &["node-id", "cluster-peers", "join"],
-        "founds a cluster of its own",
+        "bootstraps a cluster of its own",
     ),
     (
         &[

@@ -96,7 +96,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
         match placement::next_step(&shard, &nodes, regions, now_ms) {
             Some(task) => {
                 if let Err(failure) = carry_out(shared, &shard, task, last_busy.elapsed()).await {
-                    tracing::debug!("the balancer tries again: {failure:?}");
+                    tracing::debug!("a balancing step failed, retrying: {failure:?}");
                 }
             }
             None if map.is_balanced && now_ms > map.rest_until_ms + GRACE.as_millis() as u64 => {
@@ -112,7 +112,7 @@ async fn change_voters(root: &Region, status: &Status, nodes: &NodeInfos, most: 
         voters::next_change(&root.shard(), root.level(), status, nodes, most)
         && let Err(failure) = root.propose(status.change_request(action, store, 0)).await
     {
-        tracing::debug!("{action:?} of node {store} is tried again: {failure:?}");
+        tracing::debug!("{action:?} of node {store} failed, retrying: {failure:?}");
     }
 }
 
@@ -134,7 +134,7 @@ async fn repair_catalogs(shared: &Shared) {
     if !behind.is_empty()
         && let Err(failure) = regions.send_catalog(&behind).await
     {
-        tracing::debug!("a Region still lacks the catalog: {failure:?}");
+        tracing::debug!("cannot copy the users, scripts and settings to a Region yet: {failure:?}");
     }
 }
 
@@ -161,7 +161,7 @@ async fn carry_out(
         PlacementTask::Slots(Slots::AddRegion) => (add_region(&|_| true), None),
         PlacementTask::Slots(Slots::Weigh(slots)) => {
             let news = format!(
-                "slots move to even out size and load: {} are heavy",
+                "moving slots to even out size and load: {} slots are large or hot",
                 slots.len()
             );
             (Action::Weigh(HeavySlots { slots }), Some(news))
@@ -232,7 +232,7 @@ pub fn describe(move_replica: MoveReplica) -> String {
         region, from, to, ..
     } = move_replica;
     let what = match (from, to) {
-        (0, _) => format!("Region {region} is copied to node {to}"),
+        (0, _) => format!("Region {region} is being copied to node {to}"),
         (_, 0) => format!("Region {region} leaves node {from}"),
         _ => format!("Region {region} moves from node {from} to node {to}"),
     };

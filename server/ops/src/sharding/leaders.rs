@@ -75,7 +75,7 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         };
         if let Some((region, to)) = free.find_map(|region| Some((region, choose(region)?))) {
             tracing::info!(
-                "node {to} is to lead Region {}, to even out the leaders",
+                "transferring the leadership of Region {} to node {to}, to even out the leaders",
                 region.id()
             );
             region.transfer_leader(to);

@@ -36,7 +36,7 @@ const MANY_CHANGES: usize = 256 << 10;
 const THROTTLE_INCREMENT: Duration = Duration::from_millis(1);
 const MAX_THROTTLE_DELAY: Duration = Duration::from_millis(250);
 
-const ENDED: &str = "a flush or a change of leader has ended it";
+const ENDED: &str = "a flush or a change of leader interrupted it";
 
 /// The shard command to send next.
 #[derive(Clone, Debug, PartialEq)]
@@ -105,7 +105,7 @@ impl Mover {
                 Some(chunk) => MoveStage::Copy(Some(chunk)),
                 None if source.shard().outgoing().is_none() => self.abort(ENDED),
                 None => self.abort(
-                    "this node has missed changes: there were too many, or it leads no more",
+                    "this node has missed changes: there were too many, or it is no longer the leader",
                 ),
             };
         }
@@ -154,7 +154,7 @@ impl Mover {
             self.stage = self.stage_behind(outcome, now_ns);
         }
         if self.timeout(now_ns) == Some(Duration::ZERO) {
-            self.stage = self.abort("the target has not taken the last changes in time");
+            self.stage = self.abort("the target did not accept the last changes in time");
         }
     }
 
@@ -219,7 +219,7 @@ impl Mover {
                 MoveStage::Done(*decision)
             }
             (MoveStage::Expect, false) => self.abort("the target is not ready for it"),
-            (MoveStage::Copy(_), false) => self.abort("the target has refused a piece"),
+            (MoveStage::Copy(_), false) => self.abort("the target refused a batch of keys"),
             (_, false) => self.abort(ENDED),
         }
     }

@@ -152,7 +152,7 @@ async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<Shard
     }
     let outcome = regions.propose_shard_command(region, action).await;
     if let Err(failure) = &outcome {
-        tracing::debug!("a step of a move is sent again to Region {region}: {failure:?}");
+        tracing::debug!("retrying a step of a slot move in Region {region}: {failure:?}");
         sleep(RETRY_INTERVAL).await;
     }
     outcome.ok()
@@ -172,7 +172,7 @@ fn log_move(plan: &Move, mover: &Mover, took: Duration) {
             "move {id}: slots {slots} went from Region {source} to {target}, with {keys} keys, in {took:.0?}"
         ),
         Some(why) => tracing::info!(
-            "move {id} of slots {slots} from Region {source} to {target} is given up: {why}"
+            "move {id} of slots {slots} from Region {source} to {target} was aborted: {why}"
         ),
     }
 }

@@ -24,7 +24,7 @@ pub fn place(settings: &Settings, writer: u64) -> Result<PathBuf, String> {
         return Ok(real);
     }
     Err(format!(
-        "{shown} was not written by this server, which leaves it alone: move it away, or give this server another dbfilename"
+        "{shown} was not written by this server, and will not be overwritten: move it away, or give this server another dbfilename"
     ))
 }
 
@@ -67,8 +67,8 @@ pub fn not_loaded(settings: &Settings, writer: u64) -> Vec<String> {
         let path = settings.dir.join(name);
         if path.exists() {
             found.push(format!(
-                "{} is Redis's and is not loaded. To bring its data here, have a redis-server load it, send it SAVE, and start \
-                 this server once with --import and the file that was saved",
+                "{} was written by Redis and is not loaded. To bring its data here, have a redis-server load it, send it SAVE, \
+                 and start this server once with --import and the file that was saved",
                 path.display()
             ));
         }

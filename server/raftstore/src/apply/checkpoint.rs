@@ -99,7 +99,7 @@ fn with_room<T>(
         }
         if !waits {
             tracing::error!(
-                "a checkpoint waits: the disk has no room for it, or compactions are far behind. Free space on the disk"
+                "a checkpoint is delayed: the disk has no room for it, or compactions are far behind. Free space on the disk"
             );
             waits = true;
         }

@@ -26,7 +26,7 @@ impl Loader {
             Ok(thread) => self.thread = Some(thread),
             Err(error) => {
                 machine.change().end_load(id);
-                tracing::debug!("a large collection stays on disk: {error}");
+                tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
             }
         }
     }
@@ -38,12 +38,12 @@ fn run(machine: &Machine, first: CollectionLoad) {
     while let Some(load) = next {
         if let Err(error) = machine.load(load) {
             // Commands can still read it from disk. If the disk is faulty, one of them will report that.
-            tracing::debug!("a large collection stays on disk: {error}");
+            tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
         }
         let mut dataset = machine.change();
         machine.note_cold(&dataset);
         next = dataset.next_load().unwrap_or_else(|error| {
-            tracing::debug!("large collections stay on disk: {error}");
+            tracing::debug!("cannot load large collections, so they stay on disk: {error}");
             None
         });
     }

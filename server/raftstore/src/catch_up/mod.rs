@@ -327,7 +327,7 @@ impl Peer {
         }
         if !self.log_reaches(lagging.index.get()) {
             tracing::warn!(
-                "node {store} must begin again: the log that it needs is not kept any more. If this repeats, raise \
+                "node {store} must restart catching up: the log entries that it needs are no longer kept. If this repeats, raise \
                  raft-log-retention, or free space on this node's disk"
             );
             return false;
@@ -337,7 +337,7 @@ impl Peer {
         let is_hopeless = now_ns >= lagging.moved_ns + GIVE_UP_NS && !may_install;
         if is_hopeless {
             tracing::warn!(
-                "node {store} has made no progress for {} s: the log is not kept for it any more. Check its process, disk and network",
+                "node {store} has made no progress for {} s: the log is no longer kept for it. Check its process, disk and network",
                 GIVE_UP_NS / SECOND_NS
             );
         }

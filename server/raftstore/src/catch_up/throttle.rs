@@ -59,7 +59,7 @@ impl Peer {
         let Some(rate) = rate else {
             throttle.waiting_ns.clear();
             if throttle.waited_ns.take().is_some() {
-                tracing::info!("writes are not slowed any more");
+                tracing::info!("writes are no longer slowed");
             }
             return;
         };
@@ -132,7 +132,7 @@ impl Peer {
         throttle.waiting_ns.drain(..released);
         if !throttle.waiting_ns.is_empty() && throttle.waited_ns.replace(now_ns).is_none() {
             tracing::warn!(
-                "writes are slowed, at first to {} KB/s, so that a node can catch up. RAFT.INFO shows which, and how far it is",
+                "writes are slowed, at first to {} KB/s, so that a node can catch up. RAFT.INFO shows the node and its progress",
                 rate.div_ceil(1 << 10)
             );
         }

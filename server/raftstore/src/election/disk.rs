@@ -187,11 +187,13 @@ impl Peer {
             return;
         };
         if self.disks.own_room < DiskRoom::Enough {
-            tracing::warn!("the disk is nearly full: node {better}, whose disk is not, is to lead");
+            tracing::warn!(
+                "the disk is nearly full: transferring leadership to node {better}, which has free space"
+            );
         } else {
             tracing::warn!(
-                "the disk takes {} ms to make a write durable: node {better}, whose disk takes {} ms, is to lead. Check this \
-                 node's disk",
+                "the disk takes {} ms to make a write durable: transferring leadership to node {better}, whose disk takes {} ms. \
+                 Check this node's disk",
                 self.disks.own_us / 1_000,
                 self.disks.reported.get(&better).map_or(0, |it| it.us) / 1_000
             );
@@ -228,10 +230,10 @@ impl DiskWatch {
     /// Called once a second: checks the free space and the health of the engines.
     pub(crate) fn check(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
         if let Err(error) = self.reserve.check() {
-            tracing::warn!("cannot tell how much room the disk has: {error}");
+            tracing::warn!("cannot measure the free disk space: {error}");
         }
         if let Err(error) = raft.check() {
-            fatal("the engine of the Raft log has failed", &error);
+            fatal("the storage engine of the Raft log has failed", &error);
         }
         drivers.iter_mut().for_each(Driver::check_engine);
         if drivers
@@ -250,7 +252,7 @@ impl DiskWatch {
         let restoring = Arc::clone(&self.restoring);
         let started = spawn("reserve", move || {
             if let Err(error) = reserve.restore() {
-                tracing::warn!("cannot keep space on the disk for deletions: {error}");
+                tracing::warn!("cannot reserve disk space for deletions: {error}");
             }
             restoring.store(false, Ordering::Relaxed);
         });
@@ -268,11 +270,12 @@ impl Driver {
         self.volume.is_behind = match self.peer.storage().engines().kv.check() {
             Ok(()) => false,
             Err(storage::Error::Full) => true,
-            Err(error) => fatal("the engine of the records has failed", &error),
+            Err(error) => fatal("the storage engine of the data has failed", &error),
         };
         if self.volume.is_behind && !was_behind {
             tracing::error!(
-                "too much waits for compactions, which fail: writes are refused until they do not"
+                "compactions keep failing, and their backlog is too large: writes are refused until they succeed. Check the disk \
+                 and its free space"
             );
         }
         self.judge_room();

@@ -89,14 +89,14 @@ impl Peer {
         };
         if self.is_alone() {
             tracing::warn!(
-                "the machine was started again while writes were not on its disk: the last ones that were acknowledged may be lost, up \
-                 to a second's worth with appendfsync everysec, what the system had not written with no"
+                "the machine restarted before all writes were synced to disk, so the last acknowledged writes may be lost: up to \
+                 one second of them with appendfsync everysec, and all that the system had not flushed with appendfsync no"
             );
             self.raw.mut_store().close_gap();
             return;
         }
         tracing::warn!(
-            "the machine was started again while writes were not on its disk: the end of this node's log may be missing. It does not \
+            "the machine restarted before all writes were synced to disk: the end of this node's log may be missing. It does not \
              vote until a leader has brought it up to date"
         );
         self.open_gap(term.get());
@@ -113,7 +113,9 @@ impl Peer {
         self.lost_tail.gap = None;
         self.raw.mut_store().close_gap();
         let last = self.stored_last();
-        tracing::info!("this node's log is whole again, up to index {last} at least: it votes");
+        tracing::info!(
+            "this node's log is complete again, at least up to index {last}: it votes again"
+        );
     }
 
     /// Called once a tick.
@@ -177,14 +179,15 @@ impl Peer {
         let whole = whole(gap.present());
         if whole >= voters - voters / 2 {
             tracing::info!(
-                "the nodes that are there have all that was acknowledged: the one with the newest log is to lead"
+                "the reachable nodes have every acknowledged write: the one with the newest log will become the leader"
             );
             return;
         }
         tracing::warn!(
-            "of {voters} nodes that vote only {whole} are there whose log is certainly whole: the power failed at the others, or they are \
-             gone. The one with the newest log is to lead. Writes acknowledged just before the power failed are lost if no other disk \
-             has them: up to a second's worth with appendfsync everysec, what the system had not written with no"
+            "only {whole} of {voters} voters are reachable and known to have a complete log; the others lost power or are down. \
+             The node with the newest log will become the leader. Writes acknowledged just before the power failure are lost \
+             unless another disk has them: up to one second of them with appendfsync everysec, and all that the system had not \
+             flushed with appendfsync no"
         );
     }
 
@@ -206,7 +209,7 @@ impl Peer {
         let from = message.from_peer.map_or(0, |peer| peer.id);
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
         if from == 0 || !self.may_hear(PeerId(from), conf_ver) {
-            return StepResult::Ignored("about the end of a log, from a Peer that is not a member");
+            return StepResult::Ignored("about the end of a log, from a node that is not a member");
         }
         if end.asks {
             let answer = LogEnd {
@@ -267,11 +270,12 @@ impl Peer {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 let gap = self.lost_tail.gap.as_ref()?;
                 let trusted = gap.trusts((message.log_term, message.index), end);
-                (!trusted).then_some("a vote asked of a Peer whose log may lack its end")
+                (!trusted)
+                    .then_some("that asks for a vote, while this node's log may be incomplete")
             }
             MessageType::MsgTimeoutNow => {
                 let gap = self.lost_tail.gap.as_ref();
-                gap.map(|_| "a Peer whose log may lack its end is to lead")
+                gap.map(|_| "that transfers leadership, while this node's log may be incomplete")
             }
             MessageType::MsgHeartbeat if message.term >= raft.term => {
                 if message.commit > raft.raft_log.last_index() && self.lost_tail.gap.is_none() {
@@ -286,7 +290,7 @@ impl Peer {
                 if self.contradicts(message) {
                     self.lost_tail.contradicted_by = Some(message.from);
                     return Some(
-                        "of a leader that has another entry where this Peer has executed one",
+                        "from a leader whose log conflicts with an entry that this node has applied",
                     );
                 }
                 if let Some(gap) = &mut self.lost_tail.gap
@@ -308,7 +312,7 @@ impl Peer {
                 self.lost_tail
                     .reported
                     .insert(PeerId(message.from), reported);
-                Some("of a voter that has committed more than this leader has")
+                Some("from a voter that has committed more than this leader has")
             }
             _ => None,
         }
@@ -317,9 +321,9 @@ impl Peer {
     fn discover_gap(&mut self, commit: u64) {
         let last = self.raw.raft.raft_log.last_index();
         tracing::error!(
-            "this node has acknowledged the log up to index {commit} and has it up to {last}: its disk has lost what was written. It does \
-             not vote until the leader has brought it up to date. If this happens with appendfsync always, the disk loses what it \
-             says it has synced"
+            "this node has acknowledged the log up to index {commit}, but has it only up to {last}: its disk has lost writes. It \
+             does not vote until the leader has brought it up to date. If this happens with appendfsync always, the disk does not \
+             honour fsync"
         );
         self.raw.mut_store().forget();
         self.open_gap(self.raw.raft.term);
@@ -347,9 +351,10 @@ impl Peer {
         let by = self.lost_tail.contradicted_by?;
         let me = self.config.store;
         Some(format!(
-            "node {by} leads without writes that this node has executed: the power failed at a majority of the nodes, and they went on \
-             without this one. What only it has is lost to the others. To look at it, copy the directory and start the copy alone; to \
-             replace the node: RAFT.NODE REMOVE {me} on a member, then start it with an empty dir and --join host:port"
+            "node {by} is the leader, but lacks writes that this node has applied: a majority of the nodes lost power, and \
+             continued without this one. The cluster has lost those writes. To inspect them, copy this data directory and start \
+             the copy alone. To replace this node, send RAFT.NODE REMOVE {me} to a member, then start this node with an empty dir \
+             and --join host:port"
         ))
     }
 

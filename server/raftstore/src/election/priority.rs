@@ -101,7 +101,7 @@ impl Peer {
         }
         let ready = self.other_voters().filter(|&id| self.is_fit_to_lead(id));
         if let Some(better) = self.priorities.better(own, ready) {
-            tracing::info!("node {better} has a higher priority and is to lead");
+            tracing::info!("transferring leadership to node {better}, which has a higher priority");
             self.priorities.wait_ticks = AGAIN_TICKS;
             self.transfer_leader(better, now);
         }

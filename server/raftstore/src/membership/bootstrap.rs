@@ -96,9 +96,9 @@ impl Bootstrap {
         self.outgoing.extend(questions);
         if self.rounds >= REMIND_ROUNDS && self.rounds.is_power_of_two() {
             tracing::warn!(
-                "this node is new here and does not vote before enough of the nodes {} know it; so far {} do. Start \
-                 the others, and look in the log why they are not reached. If they were replaced meanwhile, send RAFT.NODE REMOVE {} to \
-                 one of them and start this node with --join host:port of that one besides",
+                "this node is new, and does not vote until enough of the nodes {} have acknowledged it; so far {} have. Start the \
+                 others, or look in this log for why they are unreachable. If they have been replaced, send RAFT.NODE REMOVE {} \
+                 to a current member, and restart this node with --join and that member's host:port",
                 list(&self.others),
                 self.knowing().count(),
                 self.me
@@ -160,13 +160,13 @@ impl Bootstrap {
             let own = std::iter::once(self.me);
             self.state.initial_members = own.chain(together.iter().copied()).map(with).collect();
             tracing::info!(
-                "this node founds the cluster with nodes {}",
+                "this node is bootstrapping the cluster with nodes {}",
                 list(&together)
             );
         } else if self.knowing().count() < initial_members.div_ceil(2) {
             return;
         } else {
-            tracing::info!("this node takes part from now on");
+            tracing::info!("this node now takes part in elections and replication");
         }
         self.state.admitted = true;
         self.state.bootstrapped = false;
@@ -228,9 +228,9 @@ impl Peer {
         let by = self.bootstrap.refused_by?;
         let me = self.config.store;
         Some(format!(
-            "node {by} knows node {me} with other data than this: its directory was lost or exchanged, and what it had \
-             acknowledged with it. Bring the directory back, or send RAFT.NODE REMOVE {me} to another node and start this one again as \
-             it is: it comes back as a new member, and gets the data"
+            "node {by} knows node {me} with a different data directory: the original was lost or replaced, along with the writes \
+             that it had acknowledged. Restore that directory, or send RAFT.NODE REMOVE {me} to another node and restart this one \
+             unchanged: it then joins as a new member, and receives the data"
         ))
     }
 
@@ -239,7 +239,7 @@ impl Peer {
         let from = message.from_peer.unwrap_or_default();
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
         if from.store_id == 0 || !self.may_hear(PeerId(from.id), conf_ver) {
-            return StepResult::Ignored("about the founding, from a Peer that is not a member");
+            return StepResult::Ignored("about bootstrapping, from a node that is not a member");
         }
         if let Some(bootstrap) = message.bootstrap {
             self.bootstrap.on_message(from.store_id, bootstrap);

@@ -209,7 +209,7 @@ impl Peer {
                 context,
                 store,
             }) => {
-                tracing::info!("a change of members is proposed, for node {store}");
+                tracing::info!("proposed a membership change for node {store}");
                 self.propose_changes(changes, *context, callback, now);
             }
             Err(reason) => callback(Err(Error::Refused { reason })),
@@ -513,7 +513,7 @@ impl Peer {
         self.observe(now);
         self.publish_lease(now);
         tracing::info!(
-            "the members have changed: nodes {} vote, {} others receive the data",
+            "the members have changed: nodes {} vote, {} others replicate without a vote",
             list(&conf_state.voters),
             conf_state.learners.len()
         );
@@ -534,7 +534,7 @@ impl Peer {
     fn step_down_without_vote(&mut self) {
         let raft = &mut self.raw.raft;
         if !raft.promotable() && raft.state == StateRole::Leader {
-            tracing::info!("the leader has lost its vote: the others elect another one");
+            tracing::info!("the leader is no longer a voter: the others will elect a new one");
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
     }

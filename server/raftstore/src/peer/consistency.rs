@@ -154,7 +154,7 @@ impl Peer {
                 self.consistency.agreed = Some((proposed, digest));
             }
             ConsistencyResult::Undecided => tracing::error!(
-                "the data of the nodes differs at log index {proposed}, and no majority tells which is right. Compare \
+                "the data of the nodes differs at log index {proposed}, and no majority agrees on one version. Compare \
                  RAFT.DIGEST of the nodes, keep a copy of each directory, and report it"
             ),
         }

@@ -413,16 +413,16 @@ impl Peer {
             return StepResult::Ignored("for another Region");
         }
         if message.to_peer.as_ref().map(|peer| peer.id) != Some(self.config.peer.get()) {
-            return StepResult::Ignored("for another Peer");
+            return StepResult::Ignored("for another replica");
         }
         if self.is_of_other_replica(&message) {
-            return StepResult::Ignored("for or from a former Peer");
+            return StepResult::Ignored("for or from a former replica");
         }
         if message.bootstrap.is_some() {
             return self.step_bootstrap(message);
         }
         if !self.is_admitted() {
-            return StepResult::Ignored("to a founder that does not take part yet");
+            return StepResult::Ignored("while this node is still bootstrapping");
         }
         if let (None, Some(end)) = (&message.message, message.log_end) {
             return self.step_log_end(&message, end);
@@ -445,17 +445,17 @@ impl Peer {
         }
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
         if !self.may_hear(sender, conf_ver) {
-            return StepResult::Ignored("from a Peer that is not a member");
+            return StepResult::Ignored("from a node that is not a member");
         }
         // Raft must not append while a Ready is unsaved, and a Peer that cannot persist has nothing to acknowledge.
         if self.waits_for_room() && kind != MessageType::MsgHeartbeat {
             return StepResult::Ignored("while the disk is full");
         }
         if !self.knows_members() && asks_for_a_vote(kind) {
-            return StepResult::Ignored("a vote asked of a Peer that does not know the members");
+            return StepResult::Ignored("that asks for a vote, before this node knows the members");
         }
         if !self.may_vote(&inner, now) {
-            return StepResult::Ignored("a vote too soon after a restart");
+            return StepResult::Ignored("that asks for a vote too soon after a restart");
         }
         if let Some(why) = self.check_gap(&mut inner, message.log_end.as_ref()) {
             return StepResult::Ignored(why);
@@ -465,12 +465,14 @@ impl Peer {
         }
         if kind == MessageType::MsgSnapshot {
             let Some(file) = file else {
-                return StepResult::Ignored("a snapshot without its file");
+                return StepResult::Ignored("with a snapshot whose file is missing");
             };
             match self.accept_snapshot(inner, file) {
                 Some(accepted) => inner = accepted,
                 None => {
-                    return StepResult::Ignored("a snapshot that waits until the leader lists it");
+                    return StepResult::Ignored(
+                        "with a snapshot that the leader has not confirmed yet",
+                    );
                 }
             }
         }
@@ -574,7 +576,7 @@ impl Peer {
         }
         self.election.on_attempt();
         if let Err(error) = self.raw.campaign() {
-            tracing::debug!("cannot campaign: {error}");
+            tracing::debug!("cannot start an election: {error}");
         }
         self.observe(now);
     }

@@ -136,8 +136,8 @@ impl LogWriteResult {
 
 fn report_full_disk() {
     tracing::error!(
-        "the disk is full: the Raft log waits for room, and this node does not take part until there is. Reads go on where they can. \
-         Free space on it"
+        "the disk is full: this node cannot write its Raft log, and takes no part in replication until it can. Reads continue \
+         where possible. Free space on the disk"
     );
 }
 
@@ -170,7 +170,7 @@ impl Peer {
         self.raw.raft.msgs.clear();
         let saved = self.save(unsaved.ready, true, now, out)?;
         if saved {
-            tracing::info!("the disk has room again: the Raft log goes on");
+            tracing::info!("the disk has room again: writing of the Raft log has resumed");
         }
         Ok(saved)
     }

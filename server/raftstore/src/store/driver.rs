@@ -298,7 +298,7 @@ impl Driver {
             let _named = self.named();
             match leader {
                 Some(store) => tracing::info!("node {store} leads, in term {}", self.peer.term()),
-                None => tracing::info!("no node leads: commands wait for an election"),
+                None => tracing::info!("there is no leader: commands wait for an election"),
             }
             self.publish_status();
             self.leader_tx.send_replace(leader);
@@ -318,7 +318,9 @@ impl Driver {
     fn stop(&mut self) {
         self.peer.stop();
         if let Err(error) = self.peer.close() {
-            tracing::warn!("the log is not closed, and the next start takes care: {error}");
+            tracing::warn!(
+                "cannot close the Raft log cleanly; the next start will recover it: {error}"
+            );
         }
         self.leader_tx.send_replace(None);
         for member in &self.peer.members().list {

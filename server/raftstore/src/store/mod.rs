@@ -104,7 +104,7 @@ pub fn fatal(what: &str, error: &storage::Error) -> ! {
         _ => "Check the disk, then start it again",
     };
     tracing::error!(
-        "{what}: {error}. The Store stops: acknowledged writes are safe in the log of a majority. {advice}"
+        "{what}: {error}. This node stops: acknowledged writes are safe in the log of a majority. {advice}"
     );
     eprintln!("tinykv-server: fatal: {what}: {error}");
     std::process::abort();

@@ -350,8 +350,8 @@ impl Peer {
             let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
             if clock.is_apart() {
                 tracing::warn!(
-                    "the wall clock of node {peer} is {seconds:.1} seconds {side} that of this node, {me}. Keys expire by the median \
-                     of the voters' clocks. Set the wrong one right, and keep it right with NTP"
+                    "the wall clock of node {peer} is {seconds:.1} seconds {side} that of this node, {me}. Keys expire by the \
+                     median of the voters' clocks. Correct the wrong clock, and run NTP"
                 );
             } else {
                 tracing::info!(

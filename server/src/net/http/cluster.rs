@@ -48,7 +48,7 @@ impl<'a> ClusterStatus<'a> {
         let mut sentences = Vec::new();
         for (state, one, several) in [
             (CopyState::Missing, "does not answer", "do not answer"),
-            (CopyState::Behind, "catches up", "catch up"),
+            (CopyState::Behind, "is catching up", "are catching up"),
         ] {
             let found: Vec<_> = stores().filter(|it| self.state_of(*it) == state).collect();
             if !found.is_empty() {
@@ -59,7 +59,9 @@ impl<'a> ClusterStatus<'a> {
         let is_whole = stores().all(|it| self.state_of(it) == CopyState::Current);
         let (tone, service) = match (self.service(), stores().count()) {
             (Err(outage), _) => ("bad", outage),
-            (Ok(how), _) if !is_whole => ("warn", format!("The cluster goes on: {how}.")),
+            (Ok(how), _) if !is_whole => {
+                ("warn", format!("The cluster is still available: {how}."))
+            }
             (Ok(_), 1) => ("good", "This node runs alone.".to_owned()),
             (Ok(how), all) => (
                 "good",
@@ -152,7 +154,7 @@ fn name(state: CopyState) -> &'static str {
     match state {
         CopyState::Current => "up to date",
         CopyState::Leaderless => "in election",
-        CopyState::Behind => "catches up",
+        CopyState::Behind => "catching up",
         CopyState::Missing => "no answer",
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<ProbeResult> 
 /// Whether this node can serve commands now, and would count for the majority if another node stopped.
 async fn ready(shared: &Shared) -> ProbeResult {
     if !shared.accepts_clients.load(Ordering::Relaxed) {
-        return Err("clients are not served: this node starts or stops".to_owned());
+        return Err("clients are not served: this node is starting or stopping".to_owned());
     }
     if let Some(progress) = shared.imports.progress() {
         return Err(progress);
@@ -47,7 +47,7 @@ async fn ready(shared: &Shared) -> ProbeResult {
     match shared.regions.has_built_first_indexes() {
         true => Ok(how),
         false => Err(format!(
-            "search indexes are being built: {} % are done",
+            "search indexes are being built: {} % done",
             shared.regions.index_status().percent
         )),
     }
@@ -105,7 +105,7 @@ async fn ready_in_other(shared: &Shared, id: RegionId) -> ProbeResult {
 async fn ready_in(shared: &Shared, region: &Region) -> ProbeResult {
     let Some(leader) = region.leader() else {
         return Err(
-            "there is no leader: no majority of the nodes is there, or an election is under way"
+            "there is no leader: no majority of the nodes is reachable, or an election is under way"
                 .to_owned(),
         );
     };
@@ -116,12 +116,12 @@ async fn ready_in(shared: &Shared, region: &Region) -> ProbeResult {
     if let Some(progress) = shared.store.transport().and_then(|links| links.receiving())
         && !shared.regions.is_placed()
     {
-        return Err(format!("this node receives a snapshot: {progress}"));
+        return Err(format!("this node is receiving a snapshot: {progress}"));
     }
     // A rolling upgrade must not count on a member that cannot vote.
     let members = region.status().members;
     if !members.get(shared.store.id).is_some_and(Member::has_joined) {
-        return Err("this node joins, and does not vote yet".to_owned());
+        return Err("this node is joining, and does not vote yet".to_owned());
     }
     let links = shared.store.transport().map(|transport| transport.links());
     let mut links = links.into_iter().flatten();
@@ -156,6 +156,6 @@ async fn leads(region: &Region) -> ProbeResult {
     if region.has_lease() || has_all_writes(region).await {
         Ok("this node leads".to_owned())
     } else {
-        Err("this node led, and no majority of the nodes answers it".to_owned())
+        Err("this node was the leader, but cannot reach a majority of the nodes".to_owned())
     }
 }

@@ -24,7 +24,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
-const ELSEWHERE: &str = "the status page is at /, the counters are at /metrics; /healthz, /readyz and /leader tell how this node is";
+const ELSEWHERE: &str = "the status page is at /, the metrics are at /metrics, and the health checks are at /healthz, /readyz and /leader";
 
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4";
 

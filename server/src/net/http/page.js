@@ -13,7 +13,7 @@ const MAX_CHANGES = 6;
 const LINKING_SECONDS = 2;
 // With more Regions than this the table scrolls, so those in trouble come first.
 const MAX_REGIONS_IN_ORDER = 12;
-const TONES = { "up to date": "good", "catches up": "warn", "in election": "", "no answer": "bad", removed: "bad" };
+const TONES = { "up to date": "good", "catching up": "warn", "in election": "", "no answer": "bad", removed: "bad" };
 
 // The figures with which the next ones are compared.
 let shown = null;
@@ -155,7 +155,7 @@ function changes(before, now) {
     if (!was) found.push(["good", `Node ${node} has joined.`]);
     if (isBack) found.push(["good", `Node ${node} is back.`]);
     if (state === "no answer" && was?.state !== state) found.push(["bad", `Node ${node} does not answer.`]);
-    if (isBack || state === "catches up" || was?.state === "catches up") awaited.add(node);
+    if (isBack || state === "catching up" || was?.state === "catching up") awaited.add(node);
     if (state === "up to date" && awaited.delete(node)) found.push(["good", `Node ${node} has caught up.`]);
     if (leads && !was?.leads && !now.sharding) found.push(["", `Node ${node} leads now.`]);
     const isNew = ({ id, leader }) => leader === node && before.sharding?.regions.find((region) => region.id === id)?.leader !== node;
@@ -238,7 +238,7 @@ function drawSharding({ sharding, members }) {
   const isMoving = sharding.percent !== null;
   fill("balance", [isMoving ? "" : element("span", regions.some(trouble) ? "warn" : "", sharding.text)]);
   fill("regions", [
-    element("p", "copies", copyMark("leads", "", true), copyMark("follows", "up to date"), copyMark("catches up", "catches up"), copyMark("missing", "no answer")),
+    element("p", "copies", copyMark("leads", "", true), copyMark("follows", "up to date"), copyMark("catching up", "catching up"), copyMark("missing", "no answer")),
     table(["Region", "copies on nodes", "slots", "keys", "memory", "disk"], regions.map(regionRow)),
   ]);
   fill("slots", [

@@ -367,20 +367,20 @@ fn help(out: &mut Writer<'_>) {
     const LINES: &[(&str, &str)] = &[
         (
             "CKQUORUM <master-name>",
-            "Tell whether a majority of the nodes is there.",
+            "Check whether a majority of the nodes is reachable.",
         ),
         ("FAILOVER <master-name>", "Let another node lead."),
         (
             "GET-MASTER-ADDR-BY-NAME <master-name>",
-            "Tell the address of the master.",
+            "Return the address of the master.",
         ),
         (
             "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-            "Tell whether the master is lost.",
+            "Check whether the master is down.",
         ),
         ("MASTER <master-name>", "Describe the master."),
         ("MASTERS", "Describe the masters, of which there is one."),
-        ("MYID", "Tell the id of this node."),
+        ("MYID", "Return the id of this node."),
         ("REPLICAS <master-name>", "Describe the replicas."),
         ("SENTINELS <master-name>", "Describe the other Sentinels."),
     ];

@@ -72,10 +72,7 @@ fn check_manifest(keyspace: &Path) -> Result<()> {
         return Ok(());
     };
     if xxh3_128(&bytes) != u128::from_le_bytes(*checksum) {
-        return Err(damaged(
-            &manifest,
-            "has another checksum than it was written with",
-        ));
+        return Err(damaged(&manifest, "has a wrong checksum"));
     }
     Ok(())
 }

@@ -283,7 +283,7 @@ impl CompactionWorker {
             if self.state.failures.swap(0, Ordering::Relaxed) > 0 {
                 self.state.is_behind.store(false, Ordering::Relaxed);
                 tracing::warn!(
-                    "{}: compactions go on again",
+                    "{}: compactions have resumed",
                     self.keyspace.path().display()
                 );
             }
@@ -333,10 +333,11 @@ impl CompactionWorker {
         let place = self.keyspace.path().display();
         match engine_error(error) {
             Error::Full => tracing::warn!(
-                "{place}: a compaction finds no room on the disk, and is tried again: what was deleted takes space until then"
+                "{place}: a compaction ran out of disk space, and will be retried. Deleted data takes space until it succeeds. \
+                 Free space on the disk"
             ),
             error => tracing::error!(
-                "{place}: a compaction failed, and is tried again: {error}. Reads go on, and writes for a while"
+                "{place}: a compaction failed, and will be retried: {error}. Reads continue. Writes continue until the backlog is too large"
             ),
         }
         waits.min(MOST_WAITS)

@@ -13,7 +13,9 @@ pub(super) struct EngineFailure {
 impl EngineFailure {
     pub(super) fn check(&self) -> Result<()> {
         match self.reason.get() {
-            Some(reason) => Err(Error::Engine(format!("writes are refused after: {reason}"))),
+            Some(reason) => Err(Error::Engine(format!(
+                "writes are refused after an earlier failure: {reason}"
+            ))),
             None => Ok(()),
         }
     }

@@ -67,7 +67,9 @@ impl TrimWorker {
         loop {
             let first = self.keyspace.tree.get_next_table_id();
             match work(snapshots.get_seqno_safe_to_gc()).map_err(|it| engine_error(it.into())) {
-                Err(Error::Full) => tracing::warn!("a table of the Raft log waits for room"),
+                Err(Error::Full) => tracing::warn!(
+                    "the disk is full: this node cannot write its Raft log to a table file. Free space on the disk"
+                ),
                 done => return done,
             }
             state.abandon(&self.keyspace, first);

@@ -85,8 +85,8 @@ fn damaged(path: &Path, place: &str) -> Error {
     Error::corrupt(
         "journal",
         format!(
-            "{} is damaged: {place}, where writes were synced. If this node ran with another appendfsync than always until now, \
-             start it once with that. Otherwise check the disk; the node cannot go on with these files: {ADVICE}",
+            "{} is damaged: {place}, where writes were synced. If this node ran with an appendfsync other than always until now, \
+             start it once with that value. Otherwise check the disk; the node cannot run with these files: {ADVICE}",
             path.display()
         ),
     )
@@ -203,7 +203,7 @@ pub(super) fn next_data(file: &File, position: u64) -> std::io::Result<Option<(u
 
 impl JournalTail {
     fn place(&self) -> String {
-        format!("what is at byte {} is no whole write", self.start)
+        format!("the write at byte {} is incomplete", self.start)
     }
 
     /// Whether the tail contains a complete batch that may follow `seqno`. A batch at the tail's start counts with any number: it is

@@ -52,9 +52,9 @@ fn refused(journal: &Path, error: &io::Error) -> Error {
     Error::corrupt(
         "journal",
         format!(
-            "the disk does not have, and does not take, what was written to {}: {error}. Only the memory of this machine has it: do not \
-             restart the machine before you have copied the data directory to another disk. Start the node with the copy. Otherwise \
-             {ADVICE}",
+            "writes to {} never reached the disk, and writing them again failed: {error}. They exist only in this machine's page \
+             cache: do not restart the machine before you have copied the data directory to another disk. Start the node with the \
+             copy. Otherwise {ADVICE}",
             journal.display()
         ),
     )
@@ -73,10 +73,12 @@ fn settle_journal(path: &Path) -> io::Result<()> {
     }
     file.sync_data()?;
     if write_again(&file, &disk)? > 0 {
-        return Err(io::Error::other("it has something else after an fsync"));
+        return Err(io::Error::other(
+            "the disk returns different data after an fsync",
+        ));
     }
     tracing::warn!(
-        "{}: {different} blocks had never reached the disk, though they were written. They have now. The disk has failed: check it",
+        "{}: {different} written blocks had never reached the disk, and have now been rewritten. The disk is faulty: check it",
         path.display()
     );
     Ok(())

@@ -53,7 +53,7 @@ impl Writeback {
         self.unreported_bytes = 0;
         if let Err(error) = self.begin() {
             tracing::debug!(
-                "{}: tables are written late: {error}",
+                "{}: cannot start the early writeback of table files: {error}",
                 self.tables.display()
             );
         }

@@ -125,7 +125,7 @@ impl Filler {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => full = true,
                 Err(error) => {
                     tracing::warn!(
-                        "{}: the journal is not filled ahead any more, which makes writes slower: {error}",
+                        "{}: cannot preallocate the journal, which makes writes slower: {error}",
                         self.dir.display()
                     );
                     return;
@@ -184,7 +184,7 @@ fn fill_hole(file: &File, most: usize) -> io::Result<usize> {
     // Without an early exit, the compiler checks many bytes at once.
     if content.iter().fold(0, |bits, byte| bits | byte) != 0 {
         return Err(io::Error::other(format!(
-            "the file system calls a hole at {start} what is not one"
+            "the file system reports a hole at byte {start}, but there is data"
         )));
     }
     file.write_all_at(&content, start)?;

@@ -33,7 +33,7 @@ impl FileHead {
         let mut source = FileSource::new(BufReader::new(input.take(MAX_BYTES)));
         let start: [u8; 9] = source.array()?;
         if !start.starts_with(super::MAGIC) && !start.starts_with(super::VALKEY_MAGIC) {
-            return Err(source.format("this is no RDB file"));
+            return Err(source.format("this is not an RDB file"));
         }
         let mut facts = Vec::new();
         while facts.len() < MAX_FACTS && source.byte()? == super::AUX {

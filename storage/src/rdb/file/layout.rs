@@ -62,7 +62,7 @@ pub(super) fn is_known(kind: u8) -> bool {
 /// A description of a known type that cannot be read. `None` for any other type.
 pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
     match kind {
-        6 => Some("a value of a module of Redis 4, whose end cannot be told"),
+        6 => Some("a value of a Redis 4 module, whose length is unknown"),
         22 | 23 => Some("a hash in a format of a preview of Redis 7.4"),
         _ => None,
     }

@@ -477,7 +477,7 @@ fn version(header: &[u8]) -> Result<(u16, bool), String> {
         None => (header.strip_prefix(super::MAGIC), 1..=VALKEY_VERSION - 1),
     };
     let digits = digits
-        .ok_or("this is no RDB file")?
+        .ok_or("this is not an RDB file")?
         .escape_ascii()
         .to_string();
     match digits.parse() {

@@ -105,7 +105,7 @@ fn damage_is_found() {
         ("REDISabcd", "version abcd"),
         ("VALKEY011", "version 011"),
         ("*2\r\n$6\r\nSELECT", "append-only"),
-        ("some text", "no RDB file"),
+        ("some text", "not an RDB file"),
     ] {
         let error = FileReader::new(head.as_bytes()).err().unwrap().to_string();
         assert!(error.contains(what), "{error}");

@@ -128,7 +128,7 @@ pub(crate) fn logged_moves(dir: &Path) -> [usize; 3] {
     let logs: String = (1..)
         .map_while(|node| std::fs::read_to_string(dir.join(format!("node-{node}.log"))).ok())
         .collect();
-    [" went from Region ", " is given up: ", " moves from node "]
+    [" went from Region ", " was aborted: ", " moves from node "]
         .map(|words| logs.matches(words).count())
 }
 

@@ -171,7 +171,7 @@ fn a_source_that_moves_slots_stops_the_copy_until_a_new_one() {
 
     follow(copy, &source[0]);
     lay_out(&source, [moved[0], SLOTS[1], ""]);
-    becomes(copy, "INFO replication", "has an open one");
+    becomes(copy, "INFO replication", "is migrating or importing a slot");
     for refused in [
         "RAFT.SWITCH",
         &format!("REPLICAOF 127.0.0.1 {}", source[0].port),

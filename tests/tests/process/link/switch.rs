@@ -31,7 +31,7 @@ fn assert_unchanged(copy: &mut Client, primary: &Primary) {
 fn every_acknowledged_write_arrives_and_later_ones_are_refused() {
     let ((source, _source_dir), (node, _dir)) = (node(), node());
     let copy = &mut node.client();
-    assert!(say(copy, "RAFT.SWITCH").contains("copies no server"));
+    assert!(say(copy, "RAFT.SWITCH").contains("not replicating"));
     say(copy, &format!("REPLICAOF 127.0.0.1 {}", source.port()));
     becomes(copy, "INFO replication", "master_link_status:up");
     let mut writer = source.client();
@@ -140,7 +140,7 @@ fn the_next_leader_makes_the_primary_writable_when_the_node_dies() {
     primary.state().refuses.push("REPLICAOF NO ONE");
     let _client = switch_until("REPLICAOF 127.0.0.1 0", asked, &primary, "500");
     asked.kill();
-    becomes(copy, "LATENCY DOCTOR", "RAFT.SWITCH has broken off");
+    becomes(copy, "LATENCY DOCTOR", "RAFT.SWITCH was interrupted");
     primary.state().refuses.clear();
     primary.wait("the end of the fence", |it| !it.is_fenced);
     assert!(say(copy, "SET own 1").contains("READONLY"));

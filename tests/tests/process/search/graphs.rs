@@ -68,7 +68,7 @@ fn a_graph_outlives_a_kill_and_goes_with_its_index() {
     server.kill();
     let log = start_again(&mut server);
     let adopted = log
-        .split_once("the links of ")
+        .split_once("its saved graph of ")
         .and_then(|it| it.1.split(' ').next()?.parse::<usize>().ok());
     assert!(adopted.is_some_and(|it| it >= 1000), "{log}");
 
@@ -82,7 +82,7 @@ fn a_graph_outlives_a_kill_and_goes_with_its_index() {
         ],
     );
     stop(&mut server);
-    assert!(start_again(&mut server).contains("from its file"));
+    assert!(start_again(&mut server).contains("loaded its saved graph"));
 
     let foreign = server.dir().join("graphs/notes.txt");
     fs::write(&foreign, "not ours").expect("written");
@@ -102,7 +102,7 @@ fn a_damaged_or_deleted_file_is_replaced() {
     fs::write(&path, bytes).expect("written");
     assert!(start_again(&mut server).contains("it is damaged"));
     stop(&mut server);
-    assert!(start_again(&mut server).contains("from its file"));
+    assert!(start_again(&mut server).contains("loaded its saved graph"));
     fs::remove_file(&path).expect("removed");
     stop(&mut server);
     assert!(path.exists());

@@ -118,7 +118,7 @@ fn a_node_opens_its_regions_after_a_kill_and_after_a_stop() {
     node.kill();
     fs::remove_dir_all(dir.path().join("regions/2")).expect("it is there");
     let said = node.refuses_to_start_again();
-    assert!(said.contains("which holds Region 2"), "{said}");
+    assert!(said.contains("It holds Region 2"), "{said}");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn the_last_node_recovers_all_regions() {
     has(&cluster.nodes[0], 1);
     cluster.nodes[1..].iter_mut().for_each(Server::kill);
     let last = &cluster.nodes[0];
-    answers(last, "RAFT.RECOVER", "Region 3 goes on too");
+    answers(last, "RAFT.RECOVER", "Region 3 is recovered too");
     answers(last, "RAFT.RECOVER LOSE-WRITES", "OK");
     answers(last, "INFO raft", "raft_voters:1");
     count(last, 2);

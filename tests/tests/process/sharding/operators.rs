@@ -198,7 +198,7 @@ fn orders_that_cannot_be_followed_are_refused() {
     });
     assert_has(
         &say(&mut replica.client(), "RAFT.SHARD ON"),
-        "ERR the cluster copies a Redis server",
+        "ERR the cluster is replicating from a Redis server",
     );
     assert_has(
         &say(client, "RAFT.SHARD ON"),

@@ -69,13 +69,13 @@ impl Recurring {
         let seconds = INTERVAL.as_secs();
         if seen.times == 0 {
             if seen.is_repeated {
-                tracing::info!("{what}: not any more for {seconds} s");
+                tracing::info!("{what}: has not happened again for {seconds} s");
             }
             all.remove(what);
             return false;
         }
         tracing::warn!(
-            "{what}: {} more times in {seconds} s, the last one {}",
+            "{what}: {} more times in {seconds} s, most recently: {}",
             seen.times,
             seen.last
         );
@@ -114,8 +114,8 @@ mod tests {
             .collect();
         let expected = [
             " (1)",
-            ": 69 more times in 60 s, the last one 70",
-            ": not any more for 60 s",
+            ": 69 more times in 60 s, most recently: 70",
+            ": has not happened again for 60 s",
             " (71)",
         ];
         assert_eq!(lines, expected, "{text}");

@@ -196,12 +196,12 @@ impl OwnCertificate {
     fn mismatch(&self, error: &rustls::Error) -> Error {
         let reason = match error {
             rustls::Error::InconsistentKeys(_) => {
-                "the private key is of another certificate".to_owned()
+                "the private key does not match the certificate".to_owned()
             }
             rustls::Error::InvalidCertificate(error) if reasons::is_of_version_1(error) => format!(
-                "the certificate is of X.509 version 1, and version 3 is needed. With the authority's ca.crt and ca.key, OpenSSL 3 \
-                 makes one for the same key: openssl req -x509 -CA ca.crt -CAkey ca.key -key {} -subj /CN=NAME -days 365 \
-                 -addext basicConstraints=CA:FALSE -out {}",
+                "the certificate is X.509 version 1, and version 3 is needed. With the authority's ca.crt and ca.key, OpenSSL 3 \
+                 makes one for the same key: openssl req -x509 -CA ca.crt -CAkey ca.key -key {} -subj /CN=NAME -days 365 -addext \
+                 basicConstraints=CA:FALSE -out {}",
                 self.key_path,
                 self.path.display()
             ),
@@ -230,7 +230,7 @@ fn certificates(
         return Err(wrong(
             directive,
             path,
-            "there is no certificate in PEM in it",
+            "the file contains no certificate in PEM format",
         ));
     }
     Ok(list)
@@ -245,7 +245,7 @@ fn private_key(directive: &'static str, path: &Path) -> Result<PrivateKeyDer<'st
             "an encrypted key cannot be read: write it without a password (openssl pkey -in FILE -out FILE), and protect the \
              file by its permissions",
         ),
-        pem::Error::NoItemsFound => wrong(directive, path, "there is no private key in PEM in it"),
+        pem::Error::NoItemsFound => wrong(directive, path, "the file contains no private key in PEM format"),
         error => wrong(directive, path, error),
     })
 }

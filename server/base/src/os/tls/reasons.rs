@@ -18,14 +18,14 @@ pub fn reason(error: &io::Error) -> String {
 
 fn of_library(error: &Error) -> &'static str {
     match error {
-        Error::NoCertificatesPresented => "the other side shows no certificate",
+        Error::NoCertificatesPresented => "the other side presented no certificate",
         Error::InvalidCertificate(error) => of_certificate(error),
         Error::AlertReceived(alert) => of_alert(*alert),
         Error::InvalidMessage(_) => "the other side does not speak TLS",
         Error::PeerIncompatible(_) => {
-            "the two sides have no version of TLS or no cipher suite in common"
+            "the two sides have no TLS version or no cipher suite in common"
         }
-        _ => "the other side does not keep to the protocol",
+        _ => "the other side violated the TLS protocol",
     }
 }
 
@@ -38,10 +38,10 @@ pub(super) fn is_of_version_1(error: &CertificateError) -> bool {
 fn of_certificate(error: &CertificateError) -> &'static str {
     match error {
         error if is_of_version_1(error) => {
-            "the certificate of the other side is of X.509 version 1, and version 3 is needed"
+            "the certificate of the other side is X.509 version 1, and version 3 is needed"
         }
         CertificateError::UnknownIssuer => {
-            "the certificate of the other side comes from none of the authorities in tls-ca-cert-file and tls-ca-cert-dir"
+            "the certificate of the other side is not signed by an authority in tls-ca-cert-file or tls-ca-cert-dir"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "the certificate of the other side has expired"
@@ -50,7 +50,7 @@ fn of_certificate(error: &CertificateError) -> &'static str {
             "the certificate of the other side is not valid yet: are both clocks right?"
         }
         CertificateError::Revoked => "the certificate of the other side was revoked",
-        _ => "the certificate of the other side cannot be used for this",
+        _ => "the certificate of the other side cannot be used for this connection",
     }
 }
 
@@ -60,17 +60,17 @@ fn of_alert(alert: AlertDescription) -> &'static str {
             "the other side does not know the authority of this node's certificate"
         }
         AlertDescription::CertificateExpired => {
-            "to the other side this node's certificate has expired"
+            "the other side reports that this node's certificate has expired"
         }
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateRevoked => "the other side refuses this node's certificate",
-        AlertDescription::CertificateRequired => "the other side wants a certificate",
+        AlertDescription::CertificateRequired => "the other side requires a certificate",
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
-            "the two sides have no version of TLS or no cipher suite in common"
+            "the two sides have no TLS version or no cipher suite in common"
         }
-        _ => "the other side broke the handshake off",
+        _ => "the other side aborted the handshake",
     }
 }
 

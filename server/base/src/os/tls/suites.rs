@@ -61,7 +61,7 @@ pub(super) fn versions(
         "tlsv1.2" => Ok(&TLS12),
         "tlsv1.3" => Ok(&TLS13),
         _ => Err(Error::Setting(format!(
-            "tls-protocols {word:?} is not known here: TLSv1.2 and TLSv1.3 are"
+            "tls-protocols {word:?} is not supported: use TLSv1.2 or TLSv1.3"
         ))),
     };
     words.iter().map(version).collect()
@@ -112,7 +112,7 @@ fn chosen(
             find(word).ok_or_else(|| {
                 let known: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
                 Error::Setting(format!(
-                    "{directive} {word:?} is not known here; the names are {}",
+                    "{directive} {word:?} is not supported; the supported names are {}",
                     known.join(":")
                 ))
             })

@@ -50,9 +50,9 @@ pub async fn keep_current(tls: &Tls, config: &Config) -> Infallible {
         // Changes made by CONFIG SET are in force already.
         if current == settings {
             match tls.replace(&current) {
-                Ok(()) => tracing::info!("the files of TLS have changed and are in force"),
+                Ok(()) => tracing::info!("the TLS files have changed, and were reloaded"),
                 Err(error) => tracing::warn!(
-                    "the files of TLS have changed and cannot be used; the former ones stay in force: {error}"
+                    "the TLS files have changed, but cannot be loaded; the previous ones stay in use: {error}"
                 ),
             }
         }

@@ -18,7 +18,7 @@ pub(super) fn of_backups(shared: &Shared) -> Vec<Finding> {
     if shared.saves.facts().failed {
         found.push(finding(
             "The last RDB file could not be written.",
-            "The log tells why. Mend that, and send BGSAVE again.",
+            "The log shows the cause. Fix it, and send BGSAVE again.",
         ));
     }
     found

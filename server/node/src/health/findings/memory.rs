@@ -18,7 +18,7 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
         found.push(match full.is_limited_by_maxdisk() {
             true => finding(
                 "The data exceeds maxdisk and no key may be evicted, so writes are refused.",
-                "Delete keys, raise maxdisk, or choose another maxmemory-policy. INFO memory tells each node's used_disk.",
+                "Delete keys, raise maxdisk, or choose another maxmemory-policy. INFO memory shows each node's used_disk.",
             ),
             false => finding(
                 "Memory is full and no key may be evicted, so writes are refused.",
@@ -29,7 +29,7 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     if shared.regions.index_status().lacks_room {
         found.push(finding(
             "Search indexes take too much of maxmemory, so writes to their keys are refused.",
-            "Raise maxmemory, delete keys, or drop an index. FT.INFO tells the size of each.",
+            "Raise maxmemory, delete keys, or drop an index. FT.INFO shows the size of each.",
         ));
     }
     if shared.eviction_is_held_back.load(Ordering::Relaxed) {
@@ -40,18 +40,18 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     if is_nearly(memory.resident_bytes, memory.system_bytes) {
         found.push(finding(
             format!(
-                "The process takes {} of the machine's {} MB.",
+                "The process uses {} of the machine's {} MB.",
                 memory.resident_bytes >> 20,
                 memory.system_bytes >> 20
             ),
-            "Set or lower maxmemory. With noeviction, what does not fit stays on disk.",
+            "Set or lower maxmemory. With noeviction, data that does not fit stays on disk.",
         ));
     }
     let buffers_bytes = shared.clients.memory_bytes();
     if buffers_bytes >= LARGE_BUFFERS_BYTES {
         found.push(finding(
-            format!("Buffers of clients take {} MB.", buffers_bytes >> 20),
-            "CLIENT LIST tells whose they are (tot-mem). maxmemory-clients sets a limit.",
+            format!("Client buffers use {} MB.", buffers_bytes >> 20),
+            "CLIENT LIST shows the memory of each client (tot-mem). maxmemory-clients sets a limit.",
         ));
     }
     found

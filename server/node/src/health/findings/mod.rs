@@ -65,7 +65,7 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             format!("Node {store} does not answer."),
             "Start it, or check the network. If it is gone for good, remove it with RAFT.NODE REMOVE, and let a new node join.",
         ),
-        NoAnswer::Older => finding(format!("Node {store} runs an older version, and reports no figures."), "Update it."),
+        NoAnswer::Older => finding(format!("Node {store} runs an older version, and reports no statistics."), "Update it."),
     });
     let reported = reports.answered.iter().flat_map(|report| {
         let findings = report.findings.iter();

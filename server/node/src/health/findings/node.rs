@@ -22,7 +22,7 @@ pub(super) fn of_clients(shared: &Shared) -> Vec<Finding> {
     if is_nearly(clients, most) {
         found.push(finding(
             format!("{clients} of at most {most} clients are connected."),
-            "Raise maxclients, or find their owner with CLIENT LIST.",
+            "Raise maxclients, or find out who opened the connections with CLIENT LIST.",
         ));
     }
     if shared.store.pause.mode().is_some() {

@@ -18,7 +18,7 @@ fn of_switch(seen: &LinkSnapshot) -> Option<Finding> {
     let source = name_of(&seen.primary);
     seen.has_broken_switch().then(|| {
         finding(
-            format!("RAFT.SWITCH has broken off, and may have left {source} read-only."),
+            format!("RAFT.SWITCH was interrupted, and may have left {source} read-only."),
             &format!(
                 "The leader makes it writable as soon as it reaches it. To do so by hand, {}.",
                 how_to_unfence(&seen.primary)
@@ -38,7 +38,7 @@ fn of_link(primary: &Primary) -> Option<Finding> {
     (!primary.error.is_empty()).then(|| {
         finding(
             format!("The link of REPLICAOF is down: {}.", primary.error),
-            "It is tried again. REPLICAOF NO ONE ends that.",
+            "The leader keeps reconnecting. Send REPLICAOF NO ONE to stop that.",
         )
     })
 }

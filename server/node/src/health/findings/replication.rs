@@ -16,7 +16,7 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
         // Its knowledge of the other nodes is out of date.
         let advice = "Stop it, and delete its data directory. To use the machine again, let it join with --join.";
         return vec![finding(
-            "This node was removed from the cluster, and serves nobody.",
+            "This node was removed from the cluster, and serves no clients.",
             advice,
         )];
     }
@@ -46,7 +46,7 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
         {
             of_region.push(finding(
                 "There is no leader, so requests for its slots wait or fail.",
-                "If that lasts, start all nodes, and read their logs. RAFT.SHARD STATUS tells the slots.",
+                "If that lasts, start all nodes, and read their logs. RAFT.SHARD STATUS shows the slots.",
             ));
         }
         if shared.regions.is_sharded() {
@@ -101,8 +101,8 @@ fn of_lag(status: &Status) -> Vec<Finding> {
 fn of_catching_up(member: &CatchingUp) -> Finding {
     let store = member.store;
     let stage = match member.stage {
-        CatchUpStage::Snapshot { percent } => format!("it has {percent} % of a snapshot"),
-        CatchUpStage::Install => "it installs a snapshot".to_owned(),
+        CatchUpStage::Snapshot { percent } => format!("it has received {percent} % of a snapshot"),
+        CatchUpStage::Install => "it is installing a snapshot".to_owned(),
         CatchUpStage::Log => format!(
             "it lacks {} MB of the log",
             member.log_bytes.div_ceil(1 << 20)
@@ -119,7 +119,7 @@ fn of_catching_up(member: &CatchingUp) -> Finding {
         .map(|seconds| format!(", about {seconds} s left"));
     finding(
         format!(
-            "Node {store} catches up: {stage}{}.",
+            "Node {store} is catching up: {stage}{}.",
             left.unwrap_or_default()
         ),
         "Wait for it before you stop another node.",

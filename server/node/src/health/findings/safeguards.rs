@@ -38,7 +38,7 @@ fn of_replicas(shared: &Shared) -> Option<Finding> {
 fn of_orders(shared: &Shared) -> Option<Finding> {
     let reason = shared.store.users.refused_order.get()?;
     Some(finding(
-        format!("The users stay as they were: {reason}."),
+        format!("The users were not changed: {reason}."),
         "Correct the option or remove it, and restart this node.",
     ))
 }

@@ -28,7 +28,7 @@ fn describe(difference: &Difference) -> Finding {
         return finding(
             format!("{name} is {places}. After CONFIG SET, all nodes follow node {store}."),
             &format!(
-                "A restart of that node can undo it. Send RAFT.CLUSTER SET {name} with the value that is to last."
+                "A restart of that node can undo it. Send RAFT.CLUSTER SET {name} with the value that you want to keep."
             ),
         );
     }
@@ -42,14 +42,14 @@ fn describe(difference: &Difference) -> Finding {
                 "{name} is set to {value} for the cluster, but after CONFIG SET it is {places}."
             ),
             &format!(
-                "A restart undoes that. Send RAFT.CLUSTER SET {name} with the value that is to hold on all nodes."
+                "A restart undoes that. Send RAFT.CLUSTER SET {name} with the value that you want on all nodes."
             ),
         ),
         None => finding(
             format!("{name} is {places}."),
             &format!(
-                "What clients see depends on their node, or on the leader. Send RAFT.CLUSTER SET {name} with the value that is to \
-                 hold on all nodes."
+                "What clients see depends on their node, or on the leader. Send RAFT.CLUSTER SET {name} with the value that you \
+                 want on all nodes."
             ),
         ),
     }

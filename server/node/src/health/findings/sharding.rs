@@ -33,8 +33,9 @@ pub fn of_size(shared: &Shared) -> Option<Finding> {
     (shard.map().is_wanted && !is_asked_for && nodes > MOST_FULL_COPIES).then(|| {
         finding(
             format!("Each of the {nodes} nodes executes every write and holds all data, because shard-replicas is not set."),
-            "More nodes only add work then: each of nine works up to 1.9 times as hard as each of three. RAFT.CLUSTER SET shard-replicas 3 \
-             keeps each Region on three nodes; 5 outlasts two failures at once. That copies all data once: read docs/placement.md first.",
+            "More nodes only add work then: each of nine works up to 1.9 times as hard as each of three. RAFT.CLUSTER SET \
+             shard-replicas 3 keeps each Region on three nodes; 5 survives two failures at once. That copies all data once: read \
+             docs/placement.md first.",
         )
     })
 }
@@ -73,7 +74,7 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         let regions: Vec<_> = placed.map(|(region, _)| region).collect();
         if !regions.is_empty() {
             let advice = format!(
-                "Start it. After {} s of silence they are copied to other nodes, if there are any.",
+                "Start it. After {} s of silence its Regions are copied to other nodes, if there are any.",
                 settings.shard_replace_after_seconds
             );
             let (count, ids) = (counted(regions.len(), "Region"), named("Region", &regions));
@@ -113,13 +114,13 @@ pub fn of_moves(shared: &Shared, least_failures: u32) -> Vec<Finding> {
     if map.is_paused {
         found.push(finding(
             "Moves of slots are paused.",
-            "RAFT.SHARD RESUME lets them go on.",
+            "Send RAFT.SHARD RESUME to continue them.",
         ));
     }
     if map.rest_until_ms > shared.store.time.now_ms() {
         found.push(finding(
             "Moves of slots wait because of FLUSHALL or FLUSHDB.",
-            "They go on by themselves. Frequent flushes delay them: flush less often until they are done.",
+            "They resume automatically. Frequent flushes delay them: flush less often until they are done.",
         ));
     }
     if shared.store.reserve.headroom_bytes() == 0
@@ -136,7 +137,7 @@ pub fn of_moves(shared: &Shared, least_failures: u32) -> Vec<Finding> {
         .filter(|(_, count)| **count >= least_failures)
     {
         found.push(finding(format!("Moves out of Region {region} were aborted: {failures} in a row."),
-"They are tried again. Elections, flushes, heavy writes and a full disk abort a move. The log of that Region's leader tells why."));
+"They are retried automatically. Elections, flushes, heavy writes and a full disk abort a move. The log of that Region's leader shows the cause."));
     }
     found
 }

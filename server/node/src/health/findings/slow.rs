@@ -55,7 +55,8 @@ fn of_slow_commands<'s>(
             ),
             None => finding(
                 format!("{problem}."),
-                "If it works on much data, read that in parts, as SCAN does. Otherwise it waited for another slow command, for a leader or for the CPU.",
+                "If it reads a lot of data, read it in parts, as SCAN does. Otherwise it waited for another slow command, for a \
+                 leader or for the CPU.",
             ),
         },
     )

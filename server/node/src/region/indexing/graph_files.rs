@@ -86,7 +86,7 @@ impl Region {
             && let Ok(Err(error)) = spawn_blocking(move || keep_files(&region, stops)).await
         {
             FAILED.warn(
-                "the graphs of search indexes are not saved, so the next start builds them anew",
+                "cannot save the vector graphs of search indexes, so the next start rebuilds them",
                 error,
             );
         }
@@ -181,12 +181,12 @@ pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) {
                 .index
                 .adopt_graphs(&graphs);
             tracing::info!(
-                "the search index {name} has the links of {adopted} vectors from its file"
+                "the search index {name} has loaded its saved graph of {adopted} vectors"
             );
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => tracing::warn!(
-            "the graph of the search index {name} is built anew: {}: {error}",
+            "rebuilding the graph of the search index {name}, because its file cannot be used: {}: {error}",
             path.display()
         ),
     }

@@ -243,7 +243,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             let (outcomes, effects) = match self.run(header?).await {
                 Ok(ran) => ran,
                 Err(error) => {
-                    tracing::debug!("a batch of cross-Region transactions is given up: {error}");
+                    tracing::debug!("a batch of cross-Region transactions was aborted: {error}");
                     break;
                 }
             };

@@ -166,7 +166,7 @@ impl Regions {
         match answer {
             Ok(response) => self.put_back(&request, &response).await,
             Err(Failure::Unknown) => tracing::warn!(
-                "an element may be lost: the log cannot tell whether one was popped for a blocked client in database {}",
+                "an element may be lost: it is unknown whether one was popped for a blocked client in database {}",
                 request.db
             ),
             Err(_) => {}

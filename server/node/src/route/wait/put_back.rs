@@ -42,7 +42,8 @@ impl Regions {
         if let Err(reason) = write(self, &batch).await {
             let key = args[1].escape_ascii();
             tracing::warn!(
-                "a client went away while an element of '{key}' in database {} was taken for it, and that could not be put back: {reason}",
+                "a blocked client disconnected after an element of '{key}' in database {} was popped for it, and the element \
+                 could not be put back: {reason}",
                 blocked_client.db
             );
         }

@@ -218,7 +218,9 @@ async fn ask_leader(
     let mut sender = Sender::new(Cow::Borrowed(question), purpose, to, regions);
     let response = Box::pin(regions.send_commands(&mut sender, Reads::Leader)).await?;
     let reported = Transaction::decode(response.replies).map_err(|error| {
-        Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
+        Failure::Refused(Refusal::Remote(format!(
+            "the leader's reply is malformed: {error}"
+        )))
     })?;
     Ok((sender.route().clone(), reported))
 }

@@ -65,7 +65,11 @@ async fn try_notify(shared: &Shared, store: StoreId) -> bool {
         }
         // If the state has changed meanwhile, the change may have arrived before this message. Then the state is sent again.
         if shared.store.pause.present() == paused {
-            let what = if paused.is_some() { "wait" } else { "go on" };
+            let what = if paused.is_some() {
+                "are paused"
+            } else {
+                "are not paused"
+            };
             tracing::info!("node {store} answers again, and was told that clients {what}");
             return true;
         }

@@ -107,12 +107,12 @@ impl ClientsCommand<'_> {
             let why = match answer {
                 Ok(_) => continue,
                 Err(NoAnswer::Silent) => "it does not answer",
-                Err(NoAnswer::Older) => "its version does not know such commands",
+                Err(NoAnswer::Older) => "its version does not support this command",
             };
             let name = String::from_utf8_lossy(self.args[1]).to_ascii_uppercase();
             LEFT_OUT.warn(
                 format!("CLIENT {name} may not have reached the clients of node {store}: {why}"),
-                format!("asked for by client {}", self.by),
+                format!("sent by client {}", self.by),
             );
         }
         answers

@@ -88,7 +88,7 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: PauseMode, length: Duration)
         NotLogged::Failed(why) => why,
     };
     Err(CommandError::reply(format!(
-        "ERR The leader cannot be told of the pause: its clients may still write. Those of the nodes that answer wait ({why})"
+        "ERR The leader was not reached, so its clients may still write. Clients of the reachable nodes are paused ({why})"
     )))
 }
 
@@ -111,7 +111,7 @@ pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
     match logged {
         Ok(()) | Err(NotLogged::Older) => Ok(()),
         Err(NotLogged::Failed(why)) => Err(CommandError::reply(format!(
-            "ERR The leader cannot be told that the pause ends: clients may still wait ({why})"
+            "ERR The leader was not reached, so clients may still be paused ({why})"
         ))),
     }
 }
@@ -190,7 +190,9 @@ impl Drop for DataPause<'_> {
 /// Waits for the writes that had begun before a pause, for [`SETTLE_LIMIT`] at most.
 pub(super) async fn settled(shared: &Shared) {
     if timeout(SETTLE_LIMIT, until_answered(shared)).await.is_err() {
-        tracing::warn!("clients are paused while writes that began before still wait");
+        tracing::warn!(
+            "clients are paused, but some writes that began before the pause have not finished"
+        );
     }
 }
 

@@ -203,7 +203,7 @@ impl Feed<'_> {
         let (shared, id, tracking) = (self.shared, self.remote.id(), &self.shared.store.tracking);
         let (lost, has_lost_changes) = self.gaps(&news, needs);
         if let Some(lost) = lost {
-            let reason = format!("the leader of Region {id} does not have them any more");
+            let reason = format!("the leader of Region {id} no longer has the messages");
             pubsub::have_missed(shared, MessageOrigin::InEntry(id, lost), &reason);
         }
         let replica_has_ended = needs.changes && std::mem::take(&mut self.relied_on_replica);

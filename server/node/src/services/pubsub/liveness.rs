@@ -174,7 +174,8 @@ pub fn on_link_event(shared: &Arc<Shared>, store: StoreId, link_event: LinkEvent
     match action {
         LivenessAction::NothingMissed => {}
         LivenessAction::MayHaveMissed => {
-            let reason = format!("node {store} has ended or left while it could not be heard");
+            let reason =
+                format!("node {store} stopped or left the cluster while it was unreachable");
             have_missed(shared, MessageOrigin::Now, &reason);
         }
         LivenessAction::SilentSince(since) => {
@@ -195,7 +196,7 @@ async fn await_return(shared: Arc<Shared>, store: StoreId, since: Instant, parte
         == Some(since)
     {
         // Clients that connected later know no better node. They are dealt with when the silence ends.
-        disconnect_all(&shared, parted, &format!("node {store} cannot be heard"));
+        disconnect_all(&shared, parted, &format!("node {store} is unreachable"));
     }
 }
 
@@ -229,7 +230,7 @@ pub(super) fn disconnect(shared: &Shared, listeners: Vec<u64>, before: Instant, 
         return;
     }
     tracing::warn!(
-        "{} clients that listen are disconnected, because they may have missed messages: {reason}",
+        "disconnecting {} subscribers or tracking clients, because they may have missed messages: {reason}",
         listeners.len()
     );
     for client in listeners {

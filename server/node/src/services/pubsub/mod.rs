@@ -161,14 +161,13 @@ pub fn deliver(shared: &Shared, message: &PubSubMessage<'_>) -> u64 {
     let limit = shared.store.config.load().client_output_buffer_limit.pubsub;
     let delivery = shared.pubsub.broker.publish(message, limit);
     if !delivery.unsure.is_empty() {
-        let reason = "they subscribed while this node reached no leader";
+        let reason = "they subscribed while this node could not reach a leader";
         liveness::disconnect(shared, delivery.unsure, Instant::now(), reason);
     }
     for id in delivery.outgrown {
         if let Some(client) = shared.clients.get(id) {
             tracing::warn!(
-                "client {id} at {} is closed: it takes messages too slowly, and more wait for it than client-output-buffer-limit \
-                 pubsub allows",
+                "closing client {id} at {}: it reads messages too slowly, and has exceeded client-output-buffer-limit pubsub",
                 client.address.remote
             );
             shared.clients.kill(&client);

@@ -26,7 +26,7 @@ const MOST_HELD_BYTES: usize = 64 << 20;
 
 /// Why subscribers are disconnected.
 pub(super) const TOO_FAR_BEHIND: &str = "this node is too far behind in the log";
-pub(super) const HAS_ENDED: &str = "a Region has ended before this node had all its entries";
+pub(super) const HAS_ENDED: &str = "a Region was removed before this node had all its entries";
 
 /// What a message waits for.
 #[derive(Debug, Default)]

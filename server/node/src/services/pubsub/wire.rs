@@ -199,7 +199,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer:
             }
         }
         [MISSED] => {
-            let reason = "another node could not send them all messages";
+            let reason = "another node could not forward all messages";
             liveness::have_missed(shared, MessageOrigin::Now, reason);
         }
         _ => {}

@@ -33,7 +33,7 @@ pub async fn seed(shared: Arc<Shared>) {
         if is_marked {
             replicate(&shared, &orders, &settings).await;
             tracing::info!(
-                "acl-replace and acl-reset-password can act again, unless another node still has them"
+                "acl-replace and acl-reset-password can be used again, unless they are still set on another node"
             );
         }
     }
@@ -78,7 +78,7 @@ async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Sett
         if orders.is_empty() {
             tracing::debug!("the configured users are not replicated yet: {error}");
         } else if error != last_error {
-            tracing::warn!("the users are not changed yet, and it is tried again: {error}");
+            tracing::warn!("cannot change the users yet, retrying: {error}");
         }
         last_error = error;
         sleep(RETRY_INTERVAL).await;
@@ -86,7 +86,7 @@ async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Sett
     match outcome {
         Ok(lines) => lines.iter().for_each(|line| tracing::warn!("{line}")),
         Err(reason) => {
-            tracing::error!("the users stay as they were: {reason}");
+            tracing::error!("the users were not changed: {reason}");
             shared.store.users.refused_order.get_or_init(|| reason);
         }
     }
@@ -105,12 +105,13 @@ fn obey(
         let directive = order.directive();
         if users.has_obeyed(order) {
             lines.push(format!(
-                "{directive} has acted before, and changes nothing now. To use it again, first start every node that has it without it"
+                "{directive} is ignored, because it was already applied. To use it again, first remove it from every node that \
+                 has it, and restart those nodes"
             ));
             continue;
         }
         lines.push(format!(
-            "{directive} has acted, and will not act again: remove it"
+            "{directive} was applied, and will not be applied again: remove it"
         ));
         match order {
             // Logged before the change, because this process may never learn its outcome.
@@ -143,9 +144,14 @@ fn report(users: &Users, settings: &Settings) {
         seen_here.map(|user| user.describe()).collect()
     };
     if is_unreplicated(&settings.users) && lines(users) != lines(&settings.users) {
-        tracing::warn!("the configured users have no effect: the replicated users count; {ADVICE}");
+        tracing::warn!(
+            "the configured users have no effect: the replicated users take precedence; {ADVICE}"
+        );
     } else if users.version() > 0 {
-        tracing::info!("{} replicated users count; {ADVICE}", users.iter().len());
+        tracing::info!(
+            "using the cluster's {} replicated users; {ADVICE}",
+            users.iter().len()
+        );
     }
     let lacks_it =
         |known: &[PasswordHash]| !known.contains(&PasswordHash::of(requirepass.as_bytes()));

@@ -178,25 +178,25 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
     const LINES: &[(&str, &str)] = &[
         (
             "COUNT-FAILURE-REPORTS <node-id>",
-            "Count who reports that this node fails.",
+            "Count the failure reports about a node.",
         ),
         ("COUNTKEYSINSLOT <slot>", "Count the keys of a slot."),
         (
             "GETKEYSINSLOT <slot> <count>",
-            "Name so many keys of a slot at most.",
+            "Return up to <count> keys of a slot.",
         ),
-        ("INFO", "Tell the state of the cluster."),
-        ("KEYSLOT <key>", "Tell the slot of a key."),
-        ("MYID", "Tell the id of this node."),
-        ("MYSHARDID", "Tell the id of this node's shard."),
+        ("INFO", "Return the state of the cluster."),
+        ("KEYSLOT <key>", "Return the slot of a key."),
+        ("MYID", "Return the id of this node."),
+        ("MYSHARDID", "Return the id of this node's shard."),
         ("NODES", "Describe every node in a line."),
         ("REPLICAS <node-id>", "Describe the replicas of a node."),
-        ("SHARDS", "Tell which nodes serve which slots, by shard."),
+        ("SHARDS", "Show which nodes serve which slots, by shard."),
         (
             "SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY KEY-COUNT [LIMIT <count>] [ASC|DESC]",
             "Count the keys of this node's slots.",
         ),
-        ("SLOTS", "Tell which nodes serve which slots."),
+        ("SLOTS", "Show which nodes serve which slots."),
     ];
     answer::help("CLUSTER", LINES, out);
     Ok(())

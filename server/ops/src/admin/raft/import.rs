@@ -32,7 +32,7 @@ pub(super) async fn import(call: AdminCall) -> CommandResult<BytesMut> {
     let path = path(&call.shared.store.config.snapshot(), name)?;
     let importing = call.shared.imports.begin(&String::from_utf8_lossy(name));
     let importing =
-        importing.ok_or_else(|| CommandError::reply("ERR an import is under way already"))?;
+        importing.ok_or_else(|| CommandError::reply("ERR an import is already in progress"))?;
     let (done, wait) = oneshot::channel();
     let shared = Arc::clone(&call.shared);
     tokio::task::spawn_local(async move {

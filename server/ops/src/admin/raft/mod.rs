@@ -168,7 +168,7 @@ pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
     match timeout(TRANSFER_LIMIT, arrived).await {
         Ok(true) => Ok(()),
         _ => Err(CommandError::reply(format!(
-            "ERR node {to} has not become the leader in {} s: is it reachable, and its log whole? See RAFT.INFO",
+            "ERR node {to} has not become the leader in {} s: check in RAFT.INFO that it is reachable and has caught up",
             TRANSFER_LIMIT.as_secs()
         ))),
     }
@@ -189,7 +189,7 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
             "ERR node {store} observes the Root, and has no vote. To let it lead, give it the highest leader-priority"
         ))),
         Some(store) if !is_voter(store) => Err(CommandError::reply(format!(
-            "ERR node {store} is no voter of this cluster"
+            "ERR node {store} is not a voter of this cluster"
         ))),
         Some(store) => Ok(store),
         // A follower does not know the progress of the others, so it chooses itself.
@@ -197,7 +197,7 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
         None => {
             let is_live = || status.live_members.iter().copied().find(may_follow);
             status.successor().or_else(is_live).ok_or_else(|| {
-                CommandError::reply("ERR no other voter answers: nobody could take over")
+                CommandError::reply("ERR no other voter is reachable, so no node can take over")
             })
         }
     }
@@ -206,7 +206,9 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
 fn node_id(number: i64) -> CommandResult<StoreId> {
     match u64::try_from(number) {
         Ok(id) if id > 0 => Ok(StoreId(id)),
-        _ => Err(CommandError::reply("ERR a node id is a number from 1")),
+        _ => Err(CommandError::reply(
+            "ERR the node id must be a positive number",
+        )),
     }
 }
 

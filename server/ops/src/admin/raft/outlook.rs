@@ -89,18 +89,18 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
     let drain = Drain::of(shared, store).await;
     let obstacle = drain.as_ref().and_then(Drain::obstacle);
     let verdict = match &status {
-        status if status.leader.is_none() => "Now it would be refused: nobody leads.".to_owned(),
+        status if status.leader.is_none() => "It would be refused now: there is no leader.".to_owned(),
         _ if obstacle.is_some() => {
             format!("It would be refused. {}.", obstacle.unwrap_or_default())
         }
         _ if !member.has_joined() => "It has no vote: nothing changes for the others.".to_owned(),
         _ if !then.goes_on() => {
-            "It would be refused: bring a node back, or add one, before.".to_owned()
+            "It would be refused: first bring a node back, or add one.".to_owned()
         }
         status if status.leader == Some(store) => {
-            "It leads, and would hand over first: for some milliseconds commands wait.".to_owned()
+            "It is the leader, and would hand over first: commands would wait for a few milliseconds.".to_owned()
         }
-        _ => "It would be done.".to_owned(),
+        _ => "It would succeed.".to_owned(),
     };
     let replacement = match member.voter && status.nodes > status.voters {
         true => " Then an observer takes its vote.",
@@ -163,10 +163,10 @@ impl Drain {
     fn obstacle(&self) -> Option<String> {
         match self.stopped {
             Some(id) => Some(format!(
-                "Region {id} has no majority, so it cannot be copied. Start its nodes again before"
+                "Region {id} has no majority, so it cannot be copied. Start its nodes first"
             )),
             None => (self.bytes > self.free_bytes)
-                .then(|| "Add a node, or free disk space, before".to_owned()),
+                .then(|| "First add a node, or free disk space".to_owned()),
         }
     }
 }
@@ -189,7 +189,7 @@ pub(super) async fn check_drain(shared: &Shared, store: StoreId) -> CommandResul
     {
         None => Ok(()),
         Some((obstacle, drain)) => Err(CommandError::reply(format!(
-            "ERR node {store} stays: {drain}. {obstacle}"
+            "ERR node {store} was not removed: {drain}. {obstacle}"
         ))),
     }
 }
@@ -201,7 +201,7 @@ pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
         return Ok(());
     }
     Err(CommandError::reply(format!(
-        "ERR writes would stop: {}. Bring a node back, or add one, before",
+        "ERR writes would stop: {}. First bring a node back, or add one",
         then.text()
     )))
 }
@@ -211,13 +211,13 @@ pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> Stri
     let now = QuorumOutlook::of(shared);
     let answers = now.voters.contains(&(to, true));
     let verdict = match status.leader {
-        None => "Now it would fail: nobody leads.".to_owned(),
-        Some(leader) if leader == to => format!("Node {to} leads already."),
+        None => "It would fail now: there is no leader.".to_owned(),
+        Some(leader) if leader == to => format!("Node {to} is already the leader."),
         Some(leader) if !answers => {
-            format!("It would fail: node {to} does not answer, and node {leader} goes on leading.")
+            format!("It would fail: node {to} does not answer, and node {leader} stays the leader.")
         }
         Some(leader) => format!(
-            "Node {to} would take over from node {leader}: for some milliseconds commands wait."
+            "Node {to} would take over from node {leader}: commands would wait for a few milliseconds."
         ),
     };
     format!("Now: {}.\n{verdict}\n", now.text())

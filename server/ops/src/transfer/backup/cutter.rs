@@ -74,7 +74,9 @@ async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
     // No leader is stopped while another one cannot answer.
     catch_up(shared, &shared.regions.targets()).await?;
     let layout = RegionLayout::of(shared);
-    let regions = layout.regions(shared).context("a Region is being made")?;
+    let regions = layout
+        .regions(shared)
+        .context("a Region is being created")?;
     let (cutting, unix_ms) = stop_together(shared, &regions).await?;
     loop {
         let executed = catch_up(shared, &regions).await?;

@@ -165,7 +165,7 @@ impl<'s> RegionLog<'s> {
         let is_whole = index >= last || len >= OBJECT_BYTES || !self.others.is_empty();
         ensure!(
             is_whole && self.is_kept(first),
-            "entry {first} has left the log{}",
+            "entry {first} is no longer in the log{}",
             super::of_region(self.id)
         );
         object.truncate(len);

@@ -239,7 +239,7 @@ fn write_share(
         Err(error) if error.is::<NoFoundation>() || error.is::<Damaged>() => {
             survey::note_damage(shared, &describe(&error));
             shared.backups.state.lock().failures += 1;
-            tracing::info!("backup: this one is a full one{}", of_region(region));
+            tracing::info!("backup: falling back to a full backup{}", of_region(region));
             write(series, &layer, &Manifest::default(), source)
         }
         written => written,
@@ -292,11 +292,18 @@ fn own_series(shared: &Shared) -> anyhow::Result<String> {
 fn save_until(shared: &Shared, series: &Series<'_>, unix_ms: u64) -> anyhow::Result<()> {
     wait_for(shared, unix_ms, |state, waited| {
         if state.series != series.name {
-            Some(Err(anyhow!("the log no longer continues {}", series.name)))
+            Some(Err(anyhow!(
+                "the Raft log no longer continues the backup series {}",
+                series.name
+            )))
         } else if state.saved_ms >= unix_ms {
             Some(Ok(()))
         } else {
-            (waited >= LOG_LIMIT).then(|| Err(anyhow!("the log of its moment was not saved")))
+            (waited >= LOG_LIMIT).then(|| {
+                Err(anyhow!(
+                    "the Raft log up to the time of the backup was not saved"
+                ))
+            })
         }
     })
 }

@@ -261,7 +261,7 @@ impl<'a> Shipper<'a> {
         {
             if self.stall.is_none() {
                 tracing::info!(
-                    "backup: waiting for another node to save the log before this one's"
+                    "backup: waiting for another node to save the earlier log entries, which this node lacks"
                 );
             }
             let others: u64 = place.head.regions.values().map(|end| end.index).sum();
@@ -274,7 +274,7 @@ impl<'a> Shipper<'a> {
             }
         }
         tracing::warn!(
-            "backup: the log does not continue {}. The moments since its end cannot be restored",
+            "backup: the Raft log does not continue the series {}. The time since the end of that series cannot be restored",
             place.series.name
         );
         let mut series = self.new_series()?;
@@ -438,7 +438,7 @@ impl<'a> Shipper<'a> {
                 }
                 Err(error) => {
                     return tracing::warn!(
-                        "backup: the writes since the last cut are left to the other nodes: {error}"
+                        "backup: cannot save the latest writes before stopping, so the other nodes must save them: {error}"
                     );
                 }
             }
@@ -505,7 +505,7 @@ impl<'a> Shipper<'a> {
             }
         }
         if state.log_error.take().is_some() {
-            tracing::info!("backup: the log is saved again");
+            tracing::info!("backup: saving the log works again");
         }
     }
 }

@@ -49,7 +49,7 @@ impl Surveys {
             check(shared, &Series { repository, name }).map(drop)
         });
         if let Err(error) = checked {
-            tracing::warn!("backup: cannot look at all series: {}", describe(&error));
+            tracing::warn!("backup: cannot inspect all series: {}", describe(&error));
         }
         self.next = Instant::now() + self.wait;
     }
@@ -99,8 +99,8 @@ pub(super) fn check<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result
 pub(super) fn note_damage(shared: &Shared, what: &str) {
     let warning = Warning {
         problem: format!("Earlier moments may be lost: {what}."),
-        advice: "tinykv-server --backup check shows which. See that no lifecycle rule or program deletes or archives objects below \
-                 backup-url."
+        advice: "tinykv-server --backup check shows which. Make sure that no lifecycle rule or program deletes or archives objects \
+            below backup-url."
             .to_owned(),
         since_ms: Some(shared.store.time.unix_now_ms()),
     };
@@ -146,8 +146,8 @@ impl HistoryGap {
     fn warning(&self) -> Warning {
         Warning {
             problem: format!("The backups have a gap: {} cannot be restored.", self.moments()),
-            advice: "After RAFT.RECOVER that is normal. Otherwise no node had kept the log for that long. See that every node has \
-                     backup-url and reaches it. To outlast longer outages, raise raft-log-retention."
+            advice: "After RAFT.RECOVER that is normal. Otherwise no node had kept the log for that long. Make sure that every node \
+                has backup-url and reaches it. To survive longer outages, raise raft-log-retention."
                 .to_owned(),
             since_ms: self.until_ms,
         }

@@ -120,7 +120,7 @@ impl BackupTask {
         ensure!(is_any, "{url} holds no backup");
         ensure!(
             is_whole,
-            "not every moment can be restored. RAFT.BACKUP makes a sound backup of the present data"
+            "not every moment can be restored. RAFT.BACKUP makes a complete backup of the current data"
         );
         Ok(())
     }
@@ -149,7 +149,7 @@ impl BackupTask {
 
 /// Reads the log. Returns the number of entries.
 fn check_log(series: &Series<'_>, region: RegionId, after: u64) -> anyhow::Result<u64> {
-    ensure!(series.head()?.index > 0, "its head is missing or damaged");
+    ensure!(series.head()?.index > 0, "its header is missing or damaged");
     let mut entries = 0u64;
     series.read_log(region, after, |_| {
         entries += 1;

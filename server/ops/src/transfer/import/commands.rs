@@ -241,7 +241,7 @@ fn hand_over(
         return Ok(());
     }
     let sent = batches.send(batch);
-    sent.map_err(|_| anyhow::anyhow!("nobody executes the commands any more"))
+    sent.map_err(|_| anyhow::anyhow!("the thread that executes the commands has stopped"))
 }
 
 #[cfg(test)]

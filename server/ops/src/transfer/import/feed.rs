@@ -151,7 +151,7 @@ impl ImportReader {
             FilePart::Skipped(what) => {
                 self.totals.skipped += 1;
                 if self.skipped.insert(what) {
-                    tracing::warn!("import: {what} is passed over");
+                    tracing::warn!("import: skipping {what}");
                 }
             }
             FilePart::Aux(name, value) => {

@@ -123,7 +123,7 @@ pub async fn run(
     importing.end(&result);
     if let Ok(totals) = &result {
         tracing::info!(
-            "imported {name}: {} keys; {} had expired, {} other things were passed over",
+            "imported {name}: {} keys; {} had expired, {} other items were skipped",
             totals.keys,
             totals.expired,
             totals.skipped
@@ -224,7 +224,9 @@ async fn replayed(
 ) -> anyhow::Result<KeySource> {
     let sizes = files.iter().map(|file| Ok(file.metadata()?.len()));
     let size = sizes.sum::<std::io::Result<u64>>()?;
-    tracing::info!("executing an append-only file of {size} bytes; its keys are imported then");
+    tracing::info!(
+        "replaying an append-only file of {size} bytes; its keys are imported afterwards"
+    );
     importing.begin(size);
     let progress = Arc::new(AtomicU64::new(0));
     let (done, mut wait) = oneshot::channel();
@@ -250,7 +252,7 @@ async fn replayed(
         let position = progress.load(Ordering::Relaxed);
         importing.advance(position, 0);
         tracing::info!(
-            "executing the append-only file: {} %",
+            "replaying the append-only file: {} %",
             100 * position / size.max(1)
         );
     }
@@ -272,8 +274,7 @@ async fn load_keys(
     let is_empty = count_keys(shared) == 0 && !has_keys_elsewhere(shared).await?;
     if !replace && !is_empty {
         bail!(
-            "there are keys already. Ask for replacement (--import-replace yes, RAFT.IMPORT with REPLACE) to add the file's \
-             keys to them"
+            "there are keys already. To add the file's keys to them, use --import-replace yes, or RAFT.IMPORT with REPLACE"
         );
     }
     let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
@@ -373,7 +374,7 @@ async fn has_keys_elsewhere(shared: &Shared) -> anyhow::Result<bool> {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     bail!(
-        "not all Regions tell whether they have keys. Try again when RAFT.SHARD STATUS shows a leader for each, and no move"
+        "not all Regions have reported whether they have keys. Try again when RAFT.SHARD STATUS shows a leader for each, and no move"
     )
 }
 

@@ -121,7 +121,7 @@ impl Replay {
         let size = path.metadata()?.len();
         if end < size {
             tracing::warn!(
-                "{}: the last {} bytes are passed over: they are the beginning of a command or transaction whose end was not written",
+                "{}: skipping the last {} bytes: they are an incomplete command or transaction",
                 path.display(),
                 size - end
             );

@@ -147,7 +147,9 @@ fn parse(manifest: &str) -> anyhow::Result<Vec<String>> {
         else {
             bail!("a line without file, seq or type: {line}");
         };
-        let number: u64 = number.parse().with_context(|| format!("seq in: {line}"))?;
+        let number: u64 = number
+            .parse()
+            .with_context(|| format!("an invalid seq in: {line}"))?;
         match kind.as_str() {
             "b" => base = Some(name.clone()),
             "i" => later.push((number, name.clone())),

@@ -17,7 +17,7 @@ pub(crate) use super::functions::replace as replace_functions;
 const MAX_WITNESSES: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
-#[error("the server is no node of a Redis Cluster")]
+#[error("the server is not a node of a Redis Cluster")]
 pub(crate) struct NoCluster;
 
 /// The facts that REPLICAOF needs to begin.
@@ -100,7 +100,7 @@ pub(super) fn masters(nodes: &[RedisNode]) -> anyhow::Result<Vec<&RedisNode>> {
     let (mut masters, mut all) = (Vec::new(), Slots::default());
     for node in nodes {
         node.check_slots(&node.slots)
-            .context("let the resharding end first")?;
+            .context("wait until the resharding has finished")?;
         node.slots
             .ranges()
             .into_iter()

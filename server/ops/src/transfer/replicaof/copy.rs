@@ -66,7 +66,14 @@ pub(super) fn run(
     // In a diskless sync the primary does not know the length, and ends the file with a mark.
     let (len, mark) = match header.strip_prefix("EOF:") {
         Some(mark) => (None, mark),
-        None => (Some(header.parse().context("the length of the file")?), ""),
+        None => (
+            Some(
+                header
+                    .parse()
+                    .context("the primary sent an invalid length for its RDB file")?,
+            ),
+            "",
+        ),
     };
     // As for an import: memory fills faster than its budget adapts.
     let mut headroom = entries.region.memory().headroom();

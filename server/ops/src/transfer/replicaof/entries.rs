@@ -45,8 +45,7 @@ impl<'a> EntryProposer<'a> {
         };
         self.send(entry(PrimaryAction::Connect, reported), 0, Bytes::new());
         self.wait(0)?;
-        let primary =
-            super::wanted(self.shared, self.region).context("the link is not wanted any more")?;
+        let primary = super::wanted(self.shared, self.region).context("the link was cancelled")?;
         Ok(primary.position)
     }
 

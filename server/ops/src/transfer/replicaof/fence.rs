@@ -85,5 +85,5 @@ fn setting(server: &mut PrimaryConnection<'_>, name: &str) -> anyhow::Result<u64
     let value = reply
         .as_slice()
         .and_then(|pair| pair.get(1)?.as_str()?.parse().ok());
-    value.with_context(|| format!("{} does not tell its {name}", server.name))
+    value.with_context(|| format!("{} does not report its {name}", server.name))
 }

@@ -171,7 +171,9 @@ impl<'a> Fences<'a> {
             if std::mem::take(&mut server.may_be_paused)
                 && let Err(error) = server.source.unpause()
             {
-                tracing::warn!("RAFT.SWITCH: the pause lasts until its time is over: {error:#}");
+                tracing::warn!(
+                    "RAFT.SWITCH: cannot unpause the source, so its clients wait until the pause times out: {error:#}"
+                );
             }
         }
     }
@@ -212,7 +214,7 @@ impl<'a> Fences<'a> {
                 Err(_) if server.has_failed => {
                     let name = &server.source.name;
                     tracing::warn!(
-                        "RAFT.SWITCH: {name} has failed, and may be fenced. If it returns, check its min-replicas-to-write"
+                        "RAFT.SWITCH: {name} has failed, and may have been left read-only. If it returns, check its min-replicas-to-write"
                     );
                     Ok(())
                 }

@@ -28,7 +28,7 @@ impl Functions {
             return Ok(());
         }
         let args = loading(library);
-        let call = Call::find(&args).context("FUNCTION LOAD is no data command")?;
+        let call = Call::find(&args).context("FUNCTION LOAD is not a data command")?;
         self.precheck.check(&call, 0).map_err(|error| {
             let head = library.split(|byte| *byte == b'\n').next();
             let head = head.unwrap_or_default().escape_ascii();

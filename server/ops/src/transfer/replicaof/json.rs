@@ -48,7 +48,7 @@ pub(super) fn check(
     if spec.group == Group::Json {
         match module {
             None if level >= EXACT_JSON => bail!(
-                "the primary has sent a JSON write, and does not tell which module it has. Allow INFO for masteruser"
+                "the primary has sent a JSON write, and does not report which module it has. Allow INFO for masteruser"
             ),
             Some(module) if level < EXACT_JSON && module.keeps_empty_root() => bail!(
                 "JSON writes of Valkey and Redis Stack need a version that not all nodes here run yet"

@@ -69,7 +69,7 @@ impl RedisNode {
         let (Address { host, port }, slots) = (&self.address, &self.slots);
         ensure!(
             !self.moves_slots,
-            "the source moves slots: {host} {port} has an open one"
+            "the source moves slots: {host} {port} is migrating or importing a slot"
         );
         ensure!(
             slots == expected,

@@ -80,7 +80,7 @@ pub(super) fn run(
         }
         ensure!(
             heard.elapsed() < timeout,
-            "the primary is silent for longer than repl-timeout"
+            "the primary has been silent for longer than repl-timeout"
         );
         ensure!(
             entries.are_wanted() && is_wanted(),
@@ -135,7 +135,9 @@ impl Splitter {
     fn split(&mut self) -> anyhow::Result<()> {
         loop {
             let parsed = self.parser.parse(&self.input, &mut self.request);
-            let Some(len) = parsed.map_err(|error| anyhow!("the primary's stream: {error}"))?
+            let Some(len) = parsed.map_err(|error| {
+                anyhow!("the primary's replication stream is malformed: {error}")
+            })?
             else {
                 return Ok(());
             };

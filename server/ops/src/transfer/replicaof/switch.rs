@@ -54,7 +54,7 @@ const LOG_WAIT: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(2);
 
 const ANOTHER: &str =
-    "another switch is under way, or is being taken back. Try again in a few seconds";
+    "another switch is under way, or is being rolled back. Try again in a few seconds";
 
 /// The arguments of RAFT.SWITCH.
 #[derive(Clone, Copy)]
@@ -87,7 +87,8 @@ pub(crate) async fn run(shared: &Arc<Shared>, options: SwitchOptions) -> Command
         let _ = done.send(result);
     };
     let thread = std::thread::Builder::new().name("replicaof".to_owned());
-    let no_thread = |error| CommandError::reply(format!("ERR no thread for the switch: {error}"));
+    let no_thread =
+        |error| CommandError::reply(format!("ERR cannot start a thread for the switch: {error}"));
     thread.spawn(work).map_err(no_thread)?;
     let result = outcome.await.map_err(|_| Failure::Unknown)?;
     result.map_err(CommandError::reply)
@@ -106,7 +107,9 @@ pub(super) fn repair(shared: &Shared) {
     let take_back = async { Switch::new(shared, &primary, handover)?.take_back().await };
     // A failure shows as a health finding, and the repair is retried.
     if on_this_thread(take_back).is_ok_and(|is_taken_back| is_taken_back) {
-        tracing::warn!("RAFT.SWITCH has broken off, and is taken back: the primary takes writes");
+        tracing::warn!(
+            "RAFT.SWITCH was interrupted, and has been rolled back: the primary accepts writes"
+        );
     }
     std::thread::sleep(RETRY_INTERVAL);
 }
@@ -127,7 +130,7 @@ async fn switch(
     let root = shared.regions.root();
     let primary = root
         .primary()
-        .context("the cluster copies no server, and takes writes")?;
+        .context("the cluster is not replicating from any server, and already accepts writes")?;
     let mut regions: Vec<_> = root
         .shard()
         .map()
@@ -195,7 +198,7 @@ async fn whole_copy(
     };
     ensure!(
         position.id != UNKNOWN_STREAM,
-        "the primary has not told its offset. Stop all writers, wait until their last write is here, and send REPLICAOF NO ONE"
+        "the primary has not reported its offset. Stop all writers, wait until their last write is here, and send REPLICAOF NO ONE"
     );
     Ok(primary)
 }
@@ -266,7 +269,10 @@ impl<'a> Switch<'a> {
     ) -> anyhow::Result<()> {
         for (region, standing) in self.fences.standings()? {
             loop {
-                ensure!(is_wanted(), "the client has left, or the node is stopping");
+                ensure!(
+                    is_wanted(),
+                    "the client has disconnected, or the node is stopping"
+                );
                 let now = whole_copy(self.log.shared, self.log.primary, region).await?;
                 let position = now.position.filter(|it| it.id == standing.stream_id);
                 match position.map(|position| standing.offset.saturating_sub(position.offset)) {

@@ -28,7 +28,7 @@ fn the_page_reports_where_copies_lie_and_which_are_missing() {
     );
 
     cluster.node(4).kill();
-    let goes_on = "Node 4 does not answer. The cluster goes on: all slots are served.";
+    let goes_on = "Node 4 does not answer. The cluster is still available: all slots are served.";
     let shown = until_headline(port, "warn", goes_on);
     let copies = column(&shown["sharding"]["regions"], "copies");
     assert_eq!(copies.len(), 1 + regions.len());

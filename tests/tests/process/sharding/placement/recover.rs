@@ -233,7 +233,7 @@ fn a_region_that_is_lost_while_it_holds_slots_serves_them_after_its_recovery() {
         .iter()
         .filter(|it| lost.iter().all(|id| it.nodes.contains(id)))
     {
-        assert!(recover(client, region)[0].contains("only in part"));
+        assert!(recover(client, region)[0].contains("only partly applied"));
     }
     for key in &keys {
         until("the slot is released", || {

@@ -92,11 +92,9 @@ fn bad_files_are_named_with_what_is_wrong() {
         key_file: key_file.to_owned(),
         ..settings.clone()
     };
-    assert!(
-        refusal(&with_key(&other.key_file)).contains("the private key is of another certificate")
-    );
+    assert!(refusal(&with_key(&other.key_file)).contains("the private key does not match"));
     assert!(refusal(&with_key("/nowhere")).starts_with("tls-key-file /nowhere: No such file"));
-    assert!(refusal(&with_key(&settings.cert_file)).contains("there is no private key"));
+    assert!(refusal(&with_key(&settings.cert_file)).contains("contains no private key"));
     let encrypted = dir.path().join("encrypted.key");
     let text = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     std::fs::write(&encrypted, text).expect("written");
@@ -105,7 +103,7 @@ fn bad_files_are_named_with_what_is_wrong() {
         cert_file: settings.key_file.clone(),
         ..settings.clone()
     };
-    assert!(refusal(&no_certificate).contains("there is no certificate"));
+    assert!(refusal(&no_certificate).contains("contains no certificate"));
     let old = dir.path().join("old.crt");
     std::fs::write(&old, VERSION_1).expect("written");
     let version_1 = TlsSettings {

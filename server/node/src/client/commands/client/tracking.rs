@@ -170,7 +170,7 @@ fn redirect_to(shared: &Shared, id: i64) -> CommandResult<Redirect> {
         let text = match may_be_of(id, shared.store.id) {
             true => "ERR The client ID you want redirect to does not exist",
             false => {
-                "ERR The client ID you want redirect to is not of this node: connect both clients to the same one"
+                "ERR The client ID you want redirect to belongs to another node: connect both clients to the same node"
             }
         };
         return Err(CommandError::reply(text));

@@ -29,7 +29,8 @@ impl LostRegion {
         let root = shared.regions.root().shard();
         let placement = root.map().placement(region).ok_or_else(|| {
             match root.map().has(region) {
-                true => format!("Region {region} is on every node, so it has the majority of the cluster. For that, send RAFT.RECOVER alone"),
+                true => format!("Region {region} is on every node, so it can only be recovered with the whole cluster. For that, send \
+                    RAFT.RECOVER without arguments"),
                 false => format!("there is no Region {region}, or it was recovered already. RAFT.SHARD STATUS lists the Regions"),
             }
         })?;
@@ -49,7 +50,8 @@ impl LostRegion {
                 Some(replica_state) => replicas.push((store, replica_state)),
                 None if placement.taken().any(|it| it == store) && shared.store.reaches(store) => {
                     return Err(format!(
-                        "node {store} runs, but its copy of Region {region} is not ready. Wait, and read its log. Stop it to give that copy up"
+                        "node {store} runs, but its copy of Region {region} is not ready. Wait, and read its log. To recover \
+                         without that copy, stop the node"
                     ));
                 }
                 None => silent.push(store.get()),

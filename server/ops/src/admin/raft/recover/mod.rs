@@ -35,7 +35,7 @@ pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
         .is_some_and(|it| form != ReplyFormat::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes()))
     {
         return Err(CommandError::reply(format!(
-            "ERR to go on write RAFT.RECOVER {WORD}; RAFT.RECOVER alone tells what may be lost"
+            "ERR to confirm, send RAFT.RECOVER {WORD}. Without arguments, RAFT.RECOVER shows what may be lost"
         )));
     }
     let outlook = word.is_none().then_some(form);
@@ -78,13 +78,13 @@ async fn go_on_alone(call: &AdminCall, outlook: Option<ReplyFormat>) -> CommandR
 }
 
 /// The Regions' logs may have lost different entries.
-const IN_PART: &str = "The last transactions across Regions may be there only in part.\n";
+const IN_PART: &str = "The last transactions across Regions may be only partly applied.\n";
 
 /// Fails unless the logs of all Regions fit together. Returns a text that says where the logs besides the Root's end.
 fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String> {
     let refusal = |why: String| {
         CommandError::reply(format!(
-            "ERR this node cannot go on alone: {why}. Send RAFT.RECOVER to another node that is left, or restore a backup"
+            "ERR this node cannot continue alone: {why}. Send RAFT.RECOVER to another surviving node, or restore a backup"
         ))
     };
     let (mut shards, mut text) = (Vec::new(), String::new());
@@ -96,7 +96,7 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
         shards.push(region.last_shard(status.last_index)?);
         if id != FIRST_REGION {
             text += &format!(
-                "Region {id} goes on too, with its log up to index {} (term {}).\n",
+                "Region {id} is recovered too, with its log up to index {} (term {}).\n",
                 status.last_index, status.term
             );
         }
@@ -152,7 +152,7 @@ impl RecoveryPlan {
         }
         if status.members.list.is_empty() {
             return Err(CommandError::reply(
-                "ERR this node has joined and has no data yet: there is nothing to go on with",
+                "ERR this node has joined and has no data yet: there is nothing to recover",
             ));
         }
         let members = &status.members.list;
@@ -185,14 +185,15 @@ impl RecoveryPlan {
         format!(
             "{} of {} voters answer: without a majority nothing can be written, and nothing is lost yet.\n\
              Node {} has the log up to index {} (term {}); up to {} it is known to be committed.\n\
-             To go on with it alone gives up what the others have and it does not: acknowledged writes behind index {}, \
+             Recovering from this node alone discards the entries that only the others have: acknowledged writes after index {}, \
              if there are any, are lost for good.\n\
              Before that:\n\
              - If any of the nodes {others} can be started again with its data, start it instead.\n\
              - Ask every node that still runs: the one with the greatest term, then the greatest index, loses least.\n\
-             - Make sure that none of the nodes {others} ever starts again with its present data: it would not know of this.\n\
-             Then: RAFT.RECOVER {}. This node starts again as a cluster with a new id; let others join it with empty \
-             directories (--join).\n",
+             - Make sure that none of the nodes {others} ever starts again with its present data: it would not know about the \
+             recovery.\n\
+             Then: RAFT.RECOVER {}. This node restarts as a cluster with a new id; let others join it with empty directories \
+             (--join).\n",
             self.answering,
             self.voters,
             self.own,

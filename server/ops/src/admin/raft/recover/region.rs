@@ -81,12 +81,11 @@ impl<'a> RegionRecovery<'a> {
             text += "Slots were moving between these Regions, so they are recovered together.\n";
         }
         Ok(format!(
-            "{text}\
-             While those nodes may return, nothing is lost. To go on means that {}.\n\
-             {IN_PART}\
-             Before that:\n\
+            "{text}While those nodes may return, nothing is lost. Recovering now means that {}.\n\
+             {IN_PART}Before that:\n\
              - If any of these nodes can be started again with its data, start it instead.\n\
-             - Make sure that none of them runs. They could serve the old Region to their own clients, and those writes would be lost too.\n\
+             - Make sure that none of them runs. They could serve the old Region to their own clients, and those writes would be \
+             lost too.\n\
              Then: RAFT.RECOVER REGION {} LOSE-WRITES. A new Region gets the slots. Remove the lost nodes with RAFT.NODE REMOVE.\n",
             self.damage(self.decision().await?),
             self.losses[0].region

@@ -59,7 +59,7 @@ async fn shard_new_cluster(shared: &Shared) {
             }
         };
         if log_at.take_if(|at| *at <= Instant::now()).is_some() {
-            tracing::warn!("sharding waits: {why}");
+            tracing::warn!("sharding has not started yet: {why}");
         }
         sleep(interval).await;
     }

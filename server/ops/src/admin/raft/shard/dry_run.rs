@@ -156,7 +156,7 @@ impl SurveyedTraffic {
         }
         for node in &self.missing {
             report.unchecked(
-                format!("node {node} has not told of its clients"),
+                format!("node {node} has not reported its clients' commands"),
                 "Start it, or update it.",
             );
         }
@@ -274,7 +274,7 @@ pub(super) async fn of_off(shared: &Shared) -> String {
     let slots: usize = others().map(|it| it.slots.len()).sum();
     let keys: u64 = others().filter_map(|it| it.keys).sum();
     report.fine(format!(
-        "{slots} slots with {keys} keys would move to Region 1, and the other Regions would end"
+        "{slots} slots with {keys} keys would move to Region 1, and the other Regions would be removed"
     ));
     report.turn_to("disk");
     // The sources free their space only by later compactions.

@@ -36,7 +36,7 @@ const SPREAD_LIMIT: Duration = Duration::from_secs(3);
 /// Time between two checks whether all nodes know an order.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-const SHARDING_IS_OFF: &str = "Sharding is off: Region 1 has all slots. RAFT.SHARD ON DRYRUN tells what sharding would change.\n";
+const SHARDING_IS_OFF: &str = "Sharding is off: Region 1 has all slots. RAFT.SHARD ON DRYRUN shows what sharding would change.\n";
 
 const HELP: &[(&str, &str)] = &[
     (
@@ -45,15 +45,15 @@ const HELP: &[(&str, &str)] = &[
     ),
     (
         "ON DRYRUN [SAMPLE <seconds>] [TEXT]",
-        "Watch the clients of all nodes, and tell which commands would fail or change.",
+        "Watch the clients of all nodes, and report which commands would fail or change.",
     ),
     (
         "OFF [DRYRUN [TEXT]]",
-        "Bring all slots back into one Region, or tell what that would do.",
+        "Bring all slots back into one Region, or report what that would do.",
     ),
     (
         "STATUS [TEXT]",
-        "Tell the Regions, their slots and leaders, and how far the moves are.",
+        "Return the Regions, their slots and leaders, and how far the moves are.",
     ),
     ("PAUSE", "Stop moving slots and leaders."),
     ("RESUME", "Let slots move again."),
@@ -130,7 +130,8 @@ fn obstacles(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     };
     if shared.regions.root().has_primary() && !shared.regions.is_sharded() {
         add(
-            "the cluster copies a Redis server, which a sharded one cannot".to_owned(),
+            "the cluster is replicating from a Redis server, which a sharded cluster cannot do"
+                .to_owned(),
             "End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
         );
     }
@@ -144,7 +145,7 @@ fn obstacles(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         }
         if report.is_importing {
             add(
-                format!("node {node} imports a file"),
+                format!("node {node} is importing a file"),
                 "Wait until import_in_progress is 0 in its INFO",
             );
         }
@@ -209,7 +210,7 @@ fn slot_range(text: &[u8]) -> Option<RangeInclusive<u16>> {
 fn check_not_copying(shared: &Shared) -> CommandResult {
     match shared.regions.root().has_primary() {
         true => Err(CommandError::reply(
-            "ERR the slots stay as in the Redis Cluster that is copied. End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
+            "ERR slots cannot move while a Redis Cluster is being copied. End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
         )),
         false => Ok(()),
     }

@@ -30,7 +30,7 @@ pub(super) type SourceResult<T> = Result<T, SourceError>;
 pub(super) enum SourceError {
     #[error("the source does not know {0}: it is renamed, disabled, or newer than the source")]
     Unknown(String),
-    #[error("the source forbids {0} to the user")]
+    #[error("the source does not allow the user to run {0}")]
     Forbidden(String),
     /// The command exists.
     #[error("the source refuses the arguments of {0}")]
@@ -188,7 +188,7 @@ impl<'a> SourceConnection<'a> {
         let error = String::from_utf8_lossy(error);
         Err(SourceError::Other(match error.split(' ').next() {
             Some(code @ ("LOADING" | "BUSY" | "MASTERDOWN")) => {
-                format!("the source answers {code}: check again when it serves")
+                format!("the source answers {code}: check again when it is ready")
             }
             code => format!(
                 "the source refuses the login with {}",
@@ -282,7 +282,7 @@ impl<'a> SourceConnection<'a> {
             self.has_time()?;
             let received = outbound.receive(&mut lines, READ_BYTES);
             received
-                .map_err(|error| SourceError::Other(format!("MONITOR has broken off: {error}")))?;
+                .map_err(|error| SourceError::Other(format!("MONITOR was interrupted: {error}")))?;
             let new = lines[counted_bytes..].iter();
             count += new.filter(|byte| **byte == b'\n').count();
             counted_bytes = lines.len();

@@ -133,7 +133,7 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
     if !too_new.is_empty() && check.level() < level::MODULES {
         check.report.obstacle(
             format!(
-                "among {of} are types that need a version that not all nodes here run yet: {}",
+                "some nodes here are too old for these types, found in {of}: {}",
                 counted(&too_new)
             ),
             "Finish the upgrade of this cluster, and check again.",
@@ -141,7 +141,7 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
     }
     if !foreign.is_empty() {
         check.report.obstacle(
-            format!("among {of} are types that do not exist here: {}", counted(&foreign)),
+            format!("TinyKV does not support these types, found in {of}: {}", counted(&foreign)),
             "Find those keys with SCAN 0 TYPE and the type's name. Delete them, or store their data in another type.",
         );
     } else if seen == 0 && is_whole {
@@ -223,10 +223,10 @@ pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
         "" if names.iter().any(|name| name == SEARCH_MODULE) => check.report.otherwise_fine("only those that exist here"),
 "" => check.report.otherwise_fine("only JSON, which exists here"),
         lacking if check.saw_all_keys => check.report.otherwise_fine(format!(
-            "modules offer what is missing here: {lacking}. That matters only if such types or commands are listed here"
+            "the source's modules have features that are missing here: {lacking}. That matters only if such types or commands are listed here"
         )),
         lacking => check.report.warning(
-            format!("modules offer what is missing here: {lacking}. Such keys may lie outside the sample"),
+            format!("the source's modules have features that are missing here: {lacking}. Such keys may lie outside the sample"),
             "Make sure that no program uses it. The copy stops at the first such key.",
         ),
     }

@@ -89,12 +89,12 @@ const STEPS: &[(&str, CheckFn, &str)] = &[
     (
         "types",
         data::types,
-        "Make sure that the source has no keys of modules but JSON documents and Bloom filters.",
+        "Make sure that the source has no keys of modules other than JSON documents and Bloom filters.",
     ),
     (
         "modules",
         data::modules,
-        "Make sure that no program uses a module but for JSON, Bloom filters and search.",
+        "Make sure that no program uses a module other than JSON, Bloom filters and search.",
     ),
     (
         "indexes",
@@ -227,16 +227,18 @@ struct CheckRequest {
 pub(super) async fn source(call: AdminCall) -> CommandResult<BytesMut> {
     let (order, form) = parse(&mut Args::new(&call.slices()))?;
     let turn = TURN.try_acquire().map_err(|_| {
-        CommandError::reply("ERR this node checks a source already: wait until that has ended")
+        CommandError::reply(
+            "ERR this node is already checking a source: wait until that has finished",
+        )
     })?;
     let shared = Arc::clone(&call.shared);
     let checked = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         run(&shared, &order)
     });
-    let report = checked
-        .await
-        .map_err(|error| CommandError::reply(format!("ERR the check has broken off: {error}")))??;
+    let report = checked.await.map_err(|error| {
+        CommandError::reply(format!("ERR the check was interrupted: {error}"))
+    })??;
     text_reply(&call, form, &report.to_string())
 }
 
@@ -291,7 +293,7 @@ fn run(shared: &Shared, order: &CheckRequest) -> CommandResult<CheckReport> {
             Err(why) => {
                 let mut report = CheckReport::default();
                 report.turn_to("mode");
-                report.obstacle(why.to_string(), "Every node here must reach each master at the address that CLUSTER NODES tells.");
+                report.obstacle(why.to_string(), "Every node here must reach each master at the address that CLUSTER NODES shows.");
                 report
             }
         };

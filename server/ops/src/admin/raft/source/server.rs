@@ -55,7 +55,7 @@ pub(super) fn version(check: &mut Check<'_>) -> SourceResult<()> {
     if major_version(&info)? < 7 {
         check.report.warning(
             format!("{product} can be copied, but it cannot read TinyKV's data"),
-            "For a way back, have a Redis 7.0 or later at hand.",
+            "To be able to migrate back, keep a Redis 7.0 or later available.",
         );
         return Ok(());
     }
@@ -105,8 +105,8 @@ fn master(check: &mut Check<'_>) -> SourceResult<()> {
     let slots: usize = nodes.all().map(|it| it.slots.len()).sum();
     if nodes.own.moves_slots || slots != usize::from(SLOT_COUNT) {
         check.report.obstacle(
-            "slots are open, or have no master",
-            "Let the resharding end, until redis-cli --cluster check finds no fault.",
+            "slots are being migrated, or have no master",
+            "Wait until the resharding has finished, and redis-cli --cluster check finds no fault.",
         );
     }
     if check.level() < level::CLUSTER_COPIES {
@@ -204,7 +204,7 @@ pub(super) fn replication(check: &mut Check<'_>) -> SourceResult<()> {
         Ok(_) => {}
         Err(why @ SourceError::Other(_)) => return Err(why),
         Err(SourceError::Refused(..)) if check.info()?.get("tinykv_version").is_some() => {
-            let advice = "Name the server that this cluster is to copy.";
+            let advice = "Name the server that this cluster should copy.";
             check.report.obstacle("the source is a node of this cluster", advice);
             return Ok(());
         }
@@ -250,8 +250,8 @@ pub(super) fn sentinels(check: &mut Check<'_>) -> SourceResult<()> {
         Some(0) => check.report.fine("no Sentinel watches the source"),
         Some(count) => check.report.warning(
             format!("Sentinels watch the source: {count}"),
-            "They never promote the copy, but they can replace the source, and they undo a way back. Retire them for the switch: see \
-             docs/migration.md.",
+            "They never promote the copy, but they can replace the source, and they interfere with migrating back. Retire them \
+             for the switch: see docs/migration.md.",
         ),
     }
     Ok(())

@@ -125,7 +125,7 @@ pub(super) fn size(check: &mut Check<'_>) -> SourceResult<()> {
 pub(super) fn backlog(check: &mut Check<'_>) -> SourceResult<()> {
     let bytes = check.info()?.number("repl_backlog_size")?;
     let text = format!(
-        "the source keeps {} of writes for a link that breaks",
+        "the source's replication backlog holds {} of writes",
         human(bytes)
     );
     match bytes < MIN_BACKLOG_BYTES {
@@ -154,7 +154,7 @@ pub(super) fn events(check: &mut Check<'_>) -> SourceResult<()> {
             .fine("this cluster sends all keyspace events that the source sends"),
         false => check.report.warning(
             format!("the source has {NAME} {theirs}, and this cluster sends fewer events"),
-            format!("Set {NAME} for this cluster, or subscribers wait in vain."),
+            format!("Set {NAME} for this cluster, or subscribers will miss events."),
         ),
     }
     Ok(())

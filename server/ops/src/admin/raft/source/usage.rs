@@ -79,7 +79,7 @@ pub(super) fn commands(check: &mut Check<'_>) -> SourceResult<()> {
     if !others.is_empty() {
         check.report.warning(
             format!("missing here, but not about data: {}", listed(others)),
-            "Make sure that the tools and client libraries that send them go on after an error.",
+            "Make sure that the tools and client libraries that send them continue after an error.",
         );
     }
     let text = format!(

@@ -53,7 +53,7 @@ impl Packer {
         // The new object would continue a history that these keys cannot read.
         ensure!(
             self.last_line.get().is_none_or(|line| keys.has(line)),
-            "backup-key-file has lost the line that was in use. Keep it below the new one"
+            "backup-key-file no longer has the line that was in use. Put it back, below the new one"
         );
         self.last_line.set(Some(keys.first().map(|key| key.id)));
         let mut buffer = self.buffer.take();

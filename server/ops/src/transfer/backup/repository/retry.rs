@@ -34,7 +34,7 @@ impl RetryPolicy {
                 Err(error) if error.is::<Unavailable>() => error,
                 result => {
                     if warned.is_some() && result.is_ok() {
-                        tracing::info!("the storage of the backups answers again");
+                        tracing::info!("the backup storage is reachable again");
                     }
                     return result;
                 }

@@ -61,7 +61,7 @@ impl Variables {
 
     /// The settings of a client for this bucket. Give it credentials: without any, the library asks the machine's metadata service.
     pub(super) fn client(&self, bucket: &str) -> anyhow::Result<AmazonS3Builder> {
-        ensure!(is_word(bucket), "{bucket:?} is no name of a bucket");
+        ensure!(is_word(bucket), "{bucket:?} is not a valid bucket name");
         ensure!(
             self.timeout() != Some(Duration::ZERO),
             "AWS_TIMEOUT must be at least 1 second"

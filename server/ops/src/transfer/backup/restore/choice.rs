@@ -96,18 +96,19 @@ pub(super) fn choose<'r>(
         moment_ms.is_none_or(|moment_ms| candidate.moments_ms.contains(&moment_ms))
     });
     let newest = candidates.pop();
-    let newest =
-        newest.with_context(|| format!("restore-time is outside of what was saved:{listed}"))?;
+    let newest = newest.with_context(|| {
+        format!("restore-time is outside the periods that the backups cover:{listed}")
+    })?;
     if let Some((until_ms, lost)) = lost.filter(|_| moment_ms.is_none()) {
         ensure!(
             until_ms <= *newest.moments_ms.end(),
-            "{lost} has the newest moment, but its backups are missing. For older data, give one of these as the URL:{listed}"
+            "{lost} has the newest data, but its backups are missing. For older data, give one of these as the URL:{listed}"
         );
     }
     if let Some(before) = candidates.last() {
         ensure!(
             moment_ms.is_none(),
-            "several series have that moment. Give one of them as the URL:{listed}"
+            "several series cover that moment. Give one of them as the URL:{listed}"
         );
         // A cluster that was started on empty disks by mistake has the newest moment, but not the data.
         ensure!(

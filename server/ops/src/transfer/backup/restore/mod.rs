@@ -135,7 +135,7 @@ fn is_due(settings: &Settings) -> anyhow::Result<bool> {
         let place = dir.join(UNFINISHED);
         ensure!(
             has_data || !bookmark::is_in(&place),
-            "a restore into {} is not finished. Start with the same restore to go on, or delete {} to start without its data",
+            "a restore into {} is not finished. Start with the same restore to resume, or delete {} to start without its data",
             dir.display(),
             place.display()
         );

@@ -105,7 +105,7 @@ impl Rebuild<'_> {
             let id = backups.pop().context("there is no backup")?;
             match self.read(id) {
                 Err(error) if error.is::<Damaged>() && !backups.is_empty() => tracing::warn!(
-                    "the backup of {} cannot be read, so another one and the log take its place: {error:#}",
+                    "the backup of {} cannot be read, so the restore uses another backup and the log: {error:#}",
                     time::show(id.unix_ms)
                 ),
                 read => return read,
@@ -121,7 +121,7 @@ impl Rebuild<'_> {
         let id = backups
             .iter()
             .find(|id| is_same && id.to_string() == earlier.backup)?;
-        tracing::info!("restoring: going on where the last start has stopped");
+        tracing::info!("restoring: resuming where the last start stopped");
         self.bookmark = earlier;
         Some(*id)
     }
@@ -219,7 +219,7 @@ impl Rebuild<'_> {
         let from_ms = self.bookmark.reached_ms.min(newest.unix_ms);
         let whose = of_region(region);
         self.progress.begin(format!(
-            "executing the log{whose} until {}",
+            "replaying the log{whose} until {}",
             time::show(until_ms)
         ));
         let interval = Duration::from_millis(job.settings.checkpoint_interval_ms);
@@ -266,7 +266,7 @@ impl Rebuild<'_> {
             Err(error)
                 if error.is::<Damaged>() && asked_ms == Some(reached_ms) && !goal.is_cut() =>
             {
-                tracing::warn!("right behind this moment, {error}");
+                tracing::warn!("the backups are damaged right after restore-time: {error}");
                 Ok(())
             }
             read => read.with_context(|| {
