@@ -145,7 +145,7 @@ mod tests {
     /// Texts derived from fpconv's rules: with `d` digits of which the last stands for 10^k and the first for 10^e, there is no exponent if
     /// k is not negative and |e| < d + 7, or if k is negative and either k > -7 or |e| < 4.
     #[test]
-    fn texts_are_those_of_redis() {
+    fn doubles_are_formatted_as_in_redis() {
         for (value, text) in [
             (0.0, "0"),
             (-0.0, "-0"),

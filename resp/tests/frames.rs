@@ -15,7 +15,7 @@ fn bulk(text: &'static str) -> Frame {
 }
 
 #[test]
-fn nulls_are_told_apart_at_any_place() {
+fn kinds_of_null_are_distinguished_at_any_position() {
     assert_eq!(decode(b"_\r\n"), Ok(Some(Frame::Null)));
     assert_eq!(decode(b"$-1\r\n"), Ok(Some(Frame::Null)));
     assert_eq!(decode(b"*-1\r\n"), Ok(Some(Frame::NullArray)));
@@ -51,7 +51,7 @@ fn maps_keep_order_and_repetition_and_may_have_any_keys() {
 }
 
 #[test]
-fn attributes_belong_to_what_follows() {
+fn attributes_attach_to_the_next_reply() {
     let expected = Frame::Array(vec![
         Frame::Integer(1),
         Frame::Attribute {
@@ -74,7 +74,7 @@ fn attributes_belong_to_what_follows() {
 }
 
 #[test]
-fn texts_need_not_be_utf8_nor_formats_known() {
+fn invalid_utf8_and_unknown_verbatim_formats_are_accepted() {
     assert_eq!(
         decode(b"-ERR \xff\r\n"),
         Ok(Some(Frame::Error(Bytes::from_static(b"ERR \xff"))))

@@ -37,7 +37,7 @@ fn allocated_by(run: impl FnOnce()) -> usize {
 }
 
 #[test]
-fn announcements_reserve_nothing() {
+fn announced_lengths_allocate_no_memory() {
     for header in [
         "*1048576\r\n",
         "*1048576\r\n$536870912\r\n",

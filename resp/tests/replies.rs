@@ -72,7 +72,7 @@ fn every_kind_in_both_versions() {
 }
 
 #[test]
-fn line_ends_in_one_line_kinds_become_spaces() {
+fn newlines_in_single_line_replies_become_spaces() {
     assert_eq!(
         written(Protocol::Resp2, |w| w.error("\r\nERR a\r\nb\n\n")),
         r"-ERR a  b\r\n"
@@ -396,7 +396,7 @@ proptest! {
     }
 
     #[test]
-    fn resp2_is_read_as_the_lowered_reply(frame in frame()) {
+    fn resp2_decodes_to_the_downgraded_reply(frame in frame()) {
         let bytes = encoded(Protocol::Resp2, &frame).freeze();
         let expected = lowered(&frame);
         prop_assert_eq!(decode_all(&bytes, 7), vec![expected.clone()]);

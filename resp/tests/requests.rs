@@ -287,7 +287,7 @@ fn limits_hold_at_their_edges() {
 }
 
 #[test]
-fn the_limit_of_inline_requests_is_not_one_of_headers() {
+fn the_inline_limit_does_not_apply_to_headers() {
     let limits = Limits {
         max_inline_len: 1,
         ..Limits::default()
@@ -305,7 +305,7 @@ fn the_limit_of_inline_requests_is_not_one_of_headers() {
 }
 
 #[test]
-fn only_the_query_buffer_limit_closes_without_a_word() {
+fn only_the_query_buffer_limit_closes_without_an_error_reply() {
     let silent = |limits: Limits, bytes: &[u8]| {
         RequestParser::new(limits)
             .parse(bytes, &mut Request::new())
@@ -323,7 +323,7 @@ fn only_the_query_buffer_limit_closes_without_a_word() {
 }
 
 #[test]
-fn before_authentication_little_is_allowed() {
+fn limits_are_tighter_before_authentication() {
     let mut parser = RequestParser::new(Limits {
         authenticated: false,
         ..Limits::default()
@@ -351,7 +351,7 @@ fn before_authentication_little_is_allowed() {
 }
 
 #[test]
-fn what_is_needed_is_a_lower_bound() {
+fn the_count_of_needed_bytes_is_a_lower_bound() {
     let bytes = b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\n";
     let mut parser = RequestParser::new(Limits::default());
     let mut request = Request::new();
@@ -436,7 +436,7 @@ proptest! {
     }
 
     #[test]
-    fn quoted_arguments_come_back(requests in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 1..10)) {
+    fn quoted_arguments_round_trip(requests in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 1..10)) {
         let line = requests.iter().map(|arg| quoted(arg)).collect::<Vec<_>>().join(" ");
         prop_assert_eq!(one(format!("{line}\r\n").as_bytes()), requests);
     }

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_directories_are_their_owner_s() {
+    fn new_directories_are_private_to_their_owner() {
         let outer = tempfile::tempdir().unwrap();
         let dir = outer.path().join("a/b");
         make(&dir).unwrap();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn who_shares_with_a_group_goes_on_to() {
+    fn a_directory_shared_only_with_its_group_stays_shared() {
         let dir = tempfile::tempdir().unwrap();
         for (given, is_open, then) in [(0o755, true, 0o700), (0o750, false, 0o750)] {
             fs::set_permissions(dir.path(), fs::Permissions::from_mode(given)).unwrap();

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_there() {
+    fn paced_writes_reach_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let bytes: Vec<u8> = (0..SYNC_BYTES + CHUNK_BYTES + 7)

@@ -52,7 +52,7 @@ fn line(at: *const u8) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn anything_may_be_asked_for() {
+    fn any_address_is_safe_to_prefetch() {
         super::object(&());
         super::object(&[0u8; 0][..]);
         super::object(&[1u8; 10_000][..]);

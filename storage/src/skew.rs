@@ -65,7 +65,7 @@ mod tests {
     const NOW: u64 = 1_000 * HOUR;
 
     #[test]
-    fn without_skew_both_are_the_same() {
+    fn without_skew_region_time_equals_unix_time() {
         let skew = ClockSkew::new(NOW, 0);
         assert!(!skew.is_some());
         for ms in [0, 1, NOW - 7, NOW, NOW + 12_345, u64::MAX] {
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reported_in_unix_time_comes_back() {
+    fn unix_times_round_trip() {
         let skew = ClockSkew::new(NOW + HOUR, HOUR);
         assert_eq!(skew.unix_now_ms(), NOW);
         assert_eq!(skew.region_ms(NOW), NOW + HOUR);

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_gets_what_others_leave_and_never_starves() {
+    fn a_share_gets_the_unused_remainder_and_never_starves() {
         let old = SumShare::default();
         old.set(100);
         let new = old.sum().share();

@@ -180,7 +180,7 @@ fn split_at_member(name: &str) -> (&str, &str) {
 
 /// A test in a file that no program contains proves nothing.
 #[test]
-fn no_file_is_forgotten() {
+fn every_file_is_declared_as_a_module() {
     let all: BTreeMap<String, String> = all().into_iter().collect();
     for name in all.keys() {
         let (member, within) = split_at_member(name);
@@ -326,7 +326,7 @@ fn module_of(path: &[&str]) -> String {
 }
 
 #[test]
-fn the_modules_of_the_data_set_import_each_other_without_a_circle() {
+fn the_modules_of_the_data_set_have_no_import_cycle() {
     let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, text) in all() {
         let file = name.strip_prefix("storage/src/dataset/");

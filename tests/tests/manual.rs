@@ -139,7 +139,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn no_link_is_broken() {
     let mut count = 0;
     let mut broken = Vec::new();
     for (name, text) in pages() {
@@ -233,7 +233,7 @@ fn same(reported: impl IntoIterator<Item = String>, known: impl Iterator<Item = 
 }
 
 #[test]
-fn commands_are_named_as_they_are() {
+fn commands_in_the_manual_match_the_server() {
     let pages = pages();
     let registry = registry();
     for row in tables(&pages["docs/compatibility.md"], "| feature | commands |") {
@@ -331,7 +331,7 @@ fn generated_page_of_directives_matches_the_table() {
 
 /// Both texts describe every directive. They give its default, and say truly whether CONFIG SET can change it.
 #[test]
-fn the_documents_tell_defaults_and_what_config_set_changes() {
+fn the_manual_shows_defaults_and_what_config_set_can_change() {
     const LIVE: &str = "CONFIG SET can change it";
     let (config, reference) = (document::default_config(), document::reference());
     for row in directives::all() {
@@ -355,7 +355,7 @@ fn the_documents_tell_defaults_and_what_config_set_changes() {
 }
 
 #[test]
-fn directives_are_named_as_they_are() {
+fn directives_in_the_manual_exist() {
     let pages = pages();
     for page in OPERATORS_PAGES {
         let prose = prose(&pages[*page]);

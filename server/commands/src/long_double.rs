@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_number() {
+    fn non_numbers_are_refused() {
         for text in [
             "",
             " 1",

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_looks_at_what_it_asks_for() {
+    fn a_scan_selects_by_its_cursor_and_count() {
         let walk = |cursor, count| Some(Selection::Walk { cursor, count });
         let refused = || Some(Selection::Elements(ElementNames::new()));
         is("hscan k 0", walk(0, 10));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_drawn_is_counted() {
+    fn random_picks_select_by_their_count() {
         let draw = |taken| Some(Selection::Draw(Drawn::Taken(taken)));
         is("spop k", draw(1));
         is("spop k 7", draw(7));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_moves_is_looked_for_at_both_keys() {
+    fn a_moved_member_is_looked_up_in_both_keys() {
         let args = split("smove a b m");
         let members = || [b"m".as_slice()];
         let wanted = [KeyNeed::new(b"a", members()), KeyNeed::new(b"b", members())];
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_how_far_a_command_looks_into_a_list() {
+    fn list_commands_select_the_range_they_need() {
         fn is<'a>(command: &'a str, wanted: &[(&'a str, Selection<ElementNames<'a>>)]) {
             let args = split(command);
             let found = needs(&args).unwrap();

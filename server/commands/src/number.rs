@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_compared() {
+    fn range_checked_floats_reject_nan_overflow_and_underflow() {
         for (text, value) in [
             ("", 0.0),
             ("12", 12.0),

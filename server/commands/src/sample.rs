@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn picks_exactly_as_many_each_as_often() {
+    fn picks_are_uniform_and_have_the_exact_count() {
         let mut state = 7;
         let mut random = || storage::random::next(&mut state);
         let mut taken = [0; 10];

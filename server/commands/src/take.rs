@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_those_of_redis() {
+    fn errors_match_redis() {
         let parse = |words: &str| {
             let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
             let wanted = Wanted::parse(&mut Args::new(&args), |args| match args.flag("MIN") {

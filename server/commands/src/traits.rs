@@ -435,7 +435,7 @@ mod tests {
     use crate::table::{Lookup, data_commands};
 
     #[test]
-    fn what_depends_on_the_size_of_a_collection_takes_long() {
+    fn commands_that_scale_with_collection_size_are_marked_long() {
         let is = |command: &str| {
             let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
             match data_commands().find(&args) {

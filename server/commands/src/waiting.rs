@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_outs_are_seconds_with_fractions() {
+    fn timeouts_are_seconds_with_fractions() {
         let ms = |text: &str| {
             let args = [b"blpop".as_slice(), text.as_bytes()];
             seconds(&mut Args::new(&args)).map_err(|error| error.to_string())

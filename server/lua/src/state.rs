@@ -221,7 +221,7 @@ mod tests {
 
     /// Otherwise each run restores the whole state, which takes as long as the rest of a small script.
     #[test]
-    fn scripts_and_libraries_change_little() {
+    fn images_of_scripts_and_libraries_stay_compact() {
         let mut lua = Lua::new();
         let script =
             lua.compile_image(b"local t = {} for i = 1, 9 do t[i] = 'k' .. i end return t");

@@ -247,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn every_function_takes_whatever_it_is_given(arguments in prop::collection::vec(expression(), 0..5)) {
+    fn every_function_survives_arbitrary_arguments(arguments in prop::collection::vec(expression(), 0..5)) {
         let script = format!(
             "local a, b, t, seen = 1, 'x', {{}}, {{}}
             for _, name in ipairs{{'_G', 'string', 'table', 'math', 'bit', 'cjson', 'cmsgpack', 'struct', 'redis', 'coroutine', 'os'}} do

@@ -144,7 +144,7 @@ const TOO_MUCH: &[&str] = &[
 ];
 
 #[test]
-fn what_is_too_much_is_an_error() {
+fn exceeding_a_limit_is_an_error() {
     let mut lua = Lua::new();
     for source in TOO_MUCH {
         let (outcome, reply) = run(&mut lua, source, &mut Server::default());
@@ -157,7 +157,7 @@ fn what_is_too_much_is_an_error() {
 }
 
 #[test]
-fn tables_that_hold_themselves_are_a_reply_with_an_end() {
+fn self_referencing_tables_give_a_finite_reply() {
     let mut lua = Lua::new();
     for source in [
         "local t={} t[1]=t return t",

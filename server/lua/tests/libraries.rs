@@ -177,7 +177,7 @@ const REFUSED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn errors_are_those_of_redis() {
+fn errors_match_redis() {
     for (body, error) in REFUSED {
         let loaded = load(&format!("#!lua name=lib\n{body}"));
         let error = format!("ERR Error registering functions: ERR {error}");

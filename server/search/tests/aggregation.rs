@@ -38,7 +38,7 @@ fn check_expressions(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn operators_have_the_usual_strengths() {
+fn operators_have_the_usual_precedence() {
     check_expressions(&[
         ("1 + 2 * 3", "7"),
         ("(1 + 2) * 3", "9"),
@@ -214,7 +214,7 @@ fn steps_run_in_their_order() {
 
 /// NaN has a sign, which differs between processors.
 #[test]
-fn nan_is_one_value_behind_all_numbers() {
+fn nan_is_one_value_and_sorts_after_all_numbers() {
     let apply = "FILTER exists(@n) APPLY `case(@n == 1, 1, case(@n == 10, 1 / 0, sqrt(-@n)))` AS r";
     assert_eq!(
         outcome("*", &format!("{apply} GROUPBY 1 @r REDUCE COUNT 0 AS c")),

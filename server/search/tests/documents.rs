@@ -7,7 +7,7 @@ use crate::store::{Doc, Item, Store, arguments, blob, keys, table};
 const VECTOR: &str = "VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 
 #[test]
-fn a_malformed_field_keeps_its_key_out_until_it_is_mended() {
+fn a_malformed_field_keeps_its_key_out_until_it_is_fixed() {
     let bytes = |text: &str| Item::Bytes(text.into());
     for (kind, wrong) in [
         ("NUMERIC", bytes("nan")),

@@ -176,7 +176,7 @@ fn vectors_are_found_before_they_are_linked() {
 }
 
 #[test]
-fn results_stay_right_while_the_graph_is_mended() {
+fn results_stay_correct_while_the_graph_is_repaired() {
     let mut clusters = Clusters::linked("L2");
     for round in 0..60 {
         for _ in 0..50 {
@@ -276,7 +276,7 @@ fn vectors_that_their_codes_cannot_tell_apart_are_found() {
 }
 
 #[test]
-fn saved_graphs_spare_all_linking() {
+fn saved_graphs_need_no_relinking() {
     let mut clusters = Clusters::linked("COSINE");
     assert!(clusters.store.index.has_unsaved_graphs(false));
     let saved = clusters.saved();

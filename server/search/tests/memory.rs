@@ -34,7 +34,7 @@ fn filled(field: &str) -> Store {
 }
 
 #[test]
-fn an_index_tells_about_the_memory_that_it_takes() {
+fn an_index_reports_its_approximate_memory_use() {
     for field in FIELDS {
         let index = filled(field).index;
         let (told, taken) = (index.bytes() as f64, bytes_of(index) as f64);

@@ -169,7 +169,7 @@ fn merged_tags_keys_and_counts_are_those_of_one_index() {
 }
 
 #[test]
-fn a_part_keeps_all_kinds_of_values_on_its_way_and_a_cut_one_is_refused() {
+fn partial_results_round_trip_and_truncated_ones_are_refused() {
     let mut twins = Twins::new(&mut Random::new(2), false);
     let steps = "ADDSCORES LOAD 1 @n APPLY split(@tag) AS list APPLY split('') AS none APPLY '' AS empty APPLY NULL AS null";
     let part = twins

@@ -589,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn protected_mode_lets_in_who_is_on_this_machine() {
+    fn protected_mode_accepts_local_clients() {
         let mut settings = Settings::default();
         for near in [
             Some("127.0.0.1"),
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_peers_are_asked_as_by_redis() {
+    fn tcp_keepalive_is_set_as_in_redis() {
         for (seconds, idle, interval) in [(300, 300, 100), (1, 1, 1), (1 << 30, 32767, 10922)] {
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
             socket.set_tcp_keepalive(&keepalive(seconds)).expect("set");

@@ -97,7 +97,7 @@ fn requests_are_answered_one_by_one() {
 }
 
 #[test]
-fn what_cannot_be_executed_is_fatal() {
+fn an_entry_that_cannot_be_executed_is_fatal() {
     let whole = entry(5, vec![request(0, &[&[b"SET", b"k", b"v"]])], &[]);
     let mut cut = request(0, &[&[b"SET", b"k", b"v"]]);
     cut.commands.truncate(cut.commands.len() - 1);
@@ -126,7 +126,7 @@ fn what_cannot_be_executed_is_fatal() {
 }
 
 #[test]
-fn expired_keys_go_only_if_nothing_changed() {
+fn expired_keys_are_removed_only_if_unchanged() {
     let machine = machine();
     let sets: [&[&[u8]]; 4] = [
         &[b"SET", b"due", b"v", b"PXAT", b"100"],

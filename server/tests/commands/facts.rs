@@ -33,17 +33,17 @@ fn assert_as_in_redis(spec: &Spec) {
 }
 
 #[test]
-fn data_commands_tell_what_redis_tells() {
+fn metadata_of_data_commands_matches_redis() {
     specs(commands::FAMILIES).for_each(assert_as_in_redis);
 }
 
 #[test]
-fn session_commands_tell_what_redis_tells() {
+fn metadata_of_session_commands_matches_redis() {
     specs(&client::commands::FAMILIES).for_each(assert_as_in_redis);
 }
 
 #[test]
-fn admin_commands_tell_what_redis_tells() {
+fn metadata_of_admin_commands_matches_redis() {
     let is_ours = |name: &str| name.starts_with("raft.") || name == "slowlog|stages";
     specs(&admin::FAMILIES)
         .filter(|spec| !is_ours(spec.name))

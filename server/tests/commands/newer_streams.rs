@@ -112,7 +112,7 @@ fn changed_replies_wait_for_the_level() {
 
 /// A later entry would stand behind a trimmed one with a greater id, in the same node.
 #[test]
-fn the_last_id_stays_behind_what_acked_has_trimmed_from_the_last_node() {
+fn the_last_id_survives_an_acked_trim_of_the_last_node() {
     let replica = replica(REDIS_8);
     for command in [
         "XREADGROUP GROUP g c NOACK STREAMS s >",

@@ -89,7 +89,7 @@ fn commands() -> Vec<Vec<Vec<u8>>> {
 }
 
 #[test]
-fn payloads_travel_both_ways() {
+fn payloads_are_exchanged_with_redis() {
     let Some(mut redis) = Redis::start() else {
         return;
     };
@@ -142,7 +142,7 @@ fn payloads_travel_both_ways() {
 
 /// Streams and their groups, made on both and taken from each to the other.
 #[test]
-fn streams_travel_both_ways() {
+fn streams_are_exchanged_with_redis() {
     let Some(mut redis) = Redis::start() else {
         return;
     };

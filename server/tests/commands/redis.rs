@@ -92,7 +92,7 @@ fn scripts_answer_as_redis_does() {
 
 /// Element by element from the first to far beyond what the sparse encoding holds, and merged: the same bytes.
 #[test]
-fn hyperloglogs_are_redis_s_byte_for_byte() {
+fn hyperloglogs_match_redis_byte_for_byte() {
     let Some(mut redis) = Redis::start() else {
         return;
     };

@@ -266,7 +266,7 @@ fn entries_of_older_levels_are_executed_as_they_were() {
 }
 
 #[test]
-fn what_was_loaded_changes_its_edition_with_the_level() {
+fn loaded_scripts_change_their_edition_with_the_level() {
     const VERSION: &str = "return redis.REDIS_VERSION";
     let library = |name: &str, check: &str| {
         format!(
@@ -307,7 +307,7 @@ fn what_was_loaded_changes_its_edition_with_the_level() {
 
 /// The replies at the older level are those of the release whose newest level is 8.
 #[test]
-fn what_redis_8_has_added_to_scripts_waits_for_its_level() {
+fn script_features_of_redis_8_wait_for_their_level() {
     let (old, new) = (Replica::at(SAFEGUARDS), Replica::at(REDIS_8));
     let refused = "ERR This Redis command is not allowed from script";
     let unknown = "ERR Unknown Redis command called from script";

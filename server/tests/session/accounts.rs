@@ -65,7 +65,7 @@ fn used(client: &mut Client) -> u64 {
 }
 
 #[test]
-fn what_is_counted_comes_back_to_its_start() {
+fn memory_counters_return_to_their_initial_values() {
     let node = Node::start(&["--checkpoint-interval-ms", "100"]);
     let mut client = node.connect();
     let empty = used(&mut client);

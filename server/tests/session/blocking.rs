@@ -40,7 +40,7 @@ fn wait(node: &Node, command: &'static str) -> thread::JoinHandle<String> {
 }
 
 #[test]
-fn what_is_there_is_taken_at_once() {
+fn an_available_element_is_popped_at_once() {
     let node = node();
     let mut client = node.connect();
     for (command, expected) in [
@@ -84,7 +84,7 @@ fn what_is_there_is_taken_at_once() {
 }
 
 #[test]
-fn a_time_out_answers_null() {
+fn a_timeout_answers_null() {
     let node = node();
     let mut client = node.connect();
     for command in [
@@ -102,7 +102,7 @@ fn a_time_out_answers_null() {
 }
 
 #[test]
-fn who_came_first_is_served_first() {
+fn blocked_clients_are_served_in_arrival_order() {
     let node = node();
     let mut client = node.connect();
     let waiting = [(); 3].map(|()| wait(&node, "BLPOP other l 0"));
@@ -114,7 +114,7 @@ fn who_came_first_is_served_first() {
 }
 
 #[test]
-fn whatever_brings_something_serves() {
+fn any_command_that_adds_elements_unblocks_a_client() {
     let node = node();
     let mut client = node.connect();
     for (waits, brings, expected) in [
@@ -149,7 +149,7 @@ fn whatever_brings_something_serves() {
 }
 
 #[test]
-fn what_one_takes_is_brought_to_the_next() {
+fn a_chain_of_blmove_clients_is_served_atomically() {
     let node = node();
     let mut client = node.connect();
     let waiting = [
@@ -166,7 +166,7 @@ fn what_one_takes_is_brought_to_the_next() {
 }
 
 #[test]
-fn a_consumer_waits_for_news_and_hears_that_its_group_is_gone() {
+fn a_consumer_waits_for_entries_and_learns_that_its_group_is_gone() {
     let node = node();
     let mut client = node.connect();
     assert_eq!(client.text("XGROUP CREATE x g $ MKSTREAM"), "OK");
@@ -228,7 +228,7 @@ fn a_client_that_is_gone_takes_nothing() {
 }
 
 #[test]
-fn others_release_a_client() {
+fn another_client_can_unblock_a_client() {
     let node = node();
     let mut client = node.connect();
     for (how, expected) in [
@@ -252,7 +252,7 @@ fn others_release_a_client() {
 }
 
 #[test]
-fn a_pipeline_waits_at_its_place() {
+fn a_blocking_command_delays_the_rest_of_its_pipeline() {
     let node = node();
     let (mut client, mut other) = (node.connect(), node.connect());
     client.send(b"SET k 1\r\nBLPOP l 0\r\nGET k\r\nRPUSH l b\r\nBLPOP l 0\r\n");
@@ -351,7 +351,7 @@ fn a_pusher_is_answered_when_its_waiters_are_served() {
 }
 
 #[test]
-fn whatever_takes_a_stream_or_its_group_away_ends_the_wait() {
+fn removing_a_stream_or_its_group_unblocks_the_client() {
     let node = node();
     let mut client = node.connect();
     for (ends, error) in [
@@ -376,7 +376,7 @@ fn whatever_takes_a_stream_or_its_group_away_ends_the_wait() {
 }
 
 #[test]
-fn an_element_that_its_waiter_has_passed_over_goes_to_the_next() {
+fn an_element_that_one_client_skips_goes_to_the_next() {
     let node = node();
     let mut client = node.connect();
     let waiting = ["BLPOP z a 0", "BLPOP a 0"].map(|command| wait(&node, command));
@@ -386,7 +386,7 @@ fn an_element_that_its_waiter_has_passed_over_goes_to_the_next() {
 }
 
 #[test]
-fn a_hang_up_is_noticed_behind_more_input_than_the_socket_holds() {
+fn a_disconnect_is_noticed_despite_more_input_than_the_socket_holds() {
     let node = node();
     let (mut client, mut gone) = (node.connect(), node.connect());
     let value = "v".repeat(1 << 20);

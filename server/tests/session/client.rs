@@ -141,7 +141,7 @@ fn watched_keys_and_subscribers_are_counted() {
 }
 
 #[test]
-fn filters_of_kill_hold_together() {
+fn all_filters_of_kill_must_match() {
     let node = Node::start(&[]);
     let (mut one, mut two, mut judge) = (node.connect(), node.connect(), node.connect());
     let (id, other_id) = (one.text("CLIENT ID"), two.text("CLIENT ID"));

@@ -28,7 +28,7 @@ fn evicted(judge: &mut Client) -> u64 {
 }
 
 #[test]
-fn who_says_nothing_is_closed_and_who_waits_is_not() {
+fn idle_clients_time_out_and_blocked_clients_do_not() {
     let node = Node::start(&[]);
     let (mut judge, mut idle, mut waits, mut monitor) = (
         node.connect(),
@@ -71,7 +71,7 @@ fn idle_clients_keep_no_buffers() {
 }
 
 #[test]
-fn the_largest_are_closed_until_there_is_room() {
+fn the_largest_clients_are_evicted_until_there_is_room() {
     let node = Node::start(&[]);
     let mut judge = node.connect();
     let mut clients: Vec<Client> = (0..4).map(|_| node.connect()).collect();
@@ -119,7 +119,7 @@ fn the_largest_are_closed_until_there_is_room() {
 }
 
 #[test]
-fn everything_that_a_client_makes_the_server_keep_counts() {
+fn all_buffers_of_a_client_count_towards_its_memory() {
     let node = Node::start(&["--maxmemory-clients", "1mb"]);
     let mut judge = node.connect();
     let value = vec![b'v'; 200_000];

@@ -187,7 +187,7 @@ fn pipelines_keep_their_order_on_every_node() {
 }
 
 #[test]
-fn a_follower_s_client_keeps_its_settings() {
+fn a_client_of_a_follower_keeps_its_settings() {
     let trio = Trio::start(10_000);
     let expected: Vec<String> = ["OK", "OK", "v", "OK", "(nil)"].map(str::to_owned).to_vec();
     for node in &trio.nodes {

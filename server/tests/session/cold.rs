@@ -58,7 +58,7 @@ fn entry(n: usize) -> String {
 }
 
 #[test]
-fn the_ends_of_lists_are_worked_on_without_the_rest() {
+fn list_ends_are_accessed_without_loading_the_list() {
     let (_node, mut client) = start();
     fill(&mut client, "RPUSH list", |n| format!("element{n}"));
     let before = drop_from_memory(&mut client);
@@ -95,7 +95,7 @@ fn the_ends_of_lists_are_worked_on_without_the_rest() {
 }
 
 #[test]
-fn the_ends_of_streams_are_worked_on_without_the_rest() {
+fn stream_ends_are_accessed_without_loading_the_stream() {
     let (_node, mut client) = start();
     fill_stream(&mut client);
     let before = drop_from_memory(&mut client);
@@ -125,7 +125,7 @@ fn the_ends_of_streams_are_worked_on_without_the_rest() {
 
 /// Members and fields that are named: of hashes, what makes fields expire too.
 #[test]
-fn elements_that_are_named_are_worked_on_without_the_rest() {
+fn named_elements_are_accessed_without_loading_the_collection() {
     let (_node, mut client) = start();
     fill(&mut client, "SADD from", |n| format!("m{n}"));
     fill(&mut client, "SADD to", |n| format!("t{n}"));
@@ -206,7 +206,7 @@ fn fields_expire_and_leave_while_the_hash_is_only_on_disk() {
 
 /// Few are drawn, so few others are read.
 #[test]
-fn members_are_drawn_while_the_set_is_only_on_disk() {
+fn random_members_are_picked_while_the_set_is_only_on_disk() {
     let (_node, mut client) = start();
     fill(&mut client, "SADD set", |n| format!("m{n}"));
     fill(&mut client, "HSET hash", |n| format!("f{n} {n}"));
@@ -233,7 +233,7 @@ fn members_are_drawn_while_the_set_is_only_on_disk() {
 
 /// A sorted set's order is on the disk, too.
 #[test]
-fn members_are_found_by_their_order_without_the_rest() {
+fn members_are_found_by_order_without_loading_the_sorted_set() {
     let (_node, mut client) = start();
     fill(&mut client, "ZADD zset", |n| format!("{n} m{n}"));
     let before = drop_from_memory(&mut client);
@@ -259,7 +259,7 @@ fn members_are_found_by_their_order_without_the_rest() {
 
 /// A key under which something else is stored, unless it is one of those that are read.
 #[test]
-fn what_is_overwritten_is_not_loaded() {
+fn an_overwritten_value_is_not_loaded() {
     let (_node, mut client) = start();
     for key in ["to", "own", "sorted", "renamed"] {
         fill(&mut client, &format!("SADD {key}"), |n| format!("m{n}"));
@@ -289,7 +289,7 @@ impl Drop for Over<'_> {
 
 /// A collection may change while it is read for a client. The reply shows its state at some moment since the request.
 #[test]
-fn a_collection_that_changes_all_the_while_is_read_as_it_was_when_asked() {
+fn a_changing_collection_is_read_as_of_the_request() {
     // So little that neither comes back into memory for good.
     let node = Node::start(&["--enable-debug-command", "local", "--maxmemory", "2mb"]);
     let mut client = node.connect();
@@ -357,7 +357,7 @@ fn a_collection_that_changes_all_the_while_is_read_as_it_was_when_asked() {
 
 /// Commands that need all of a collection, as reads, as writes and within pipelines, by several clients at once.
 #[test]
-fn what_needs_the_whole_gets_it() {
+fn a_command_that_needs_the_whole_collection_loads_it() {
     let (node, mut client) = start();
     fill(&mut client, "RPUSH list", |n| format!("{n}"));
     fill(&mut client, "SADD set", |n| format!("m{n}"));

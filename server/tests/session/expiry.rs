@@ -16,7 +16,7 @@ fn expired(client: &mut Client, keys: &[&str]) {
 }
 
 #[test]
-fn a_key_that_is_asked_for_after_its_time_vanishes() {
+fn reading_an_expired_key_deletes_it() {
     let node = Node::start(&OPTIONS);
     let mut client = node.connect();
     for words in [
@@ -46,7 +46,7 @@ fn a_key_that_is_asked_for_after_its_time_vanishes() {
 }
 
 #[test]
-fn what_counts_in_the_same_pipeline_does_not_count_it() {
+fn key_counts_in_the_same_pipeline_exclude_a_lazily_expired_key() {
     let node = Node::start(&OPTIONS);
     let mut client = node.connect();
     expired(&mut client, &["a", "b"]);
@@ -58,7 +58,7 @@ fn what_counts_in_the_same_pipeline_does_not_count_it() {
 }
 
 #[test]
-fn a_key_that_got_another_time_stays() {
+fn a_key_with_a_new_expiry_stays() {
     let node = Node::start(&OPTIONS);
     let mut client = node.connect();
     for _ in 0..50 {

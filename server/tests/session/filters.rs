@@ -36,7 +36,7 @@ fn two_clients(node: &Node) -> (Client, Client) {
 }
 
 #[test]
-fn each_filter_chooses_and_its_opposite_chooses_the_rest() {
+fn each_filter_matches_and_its_negation_matches_the_rest() {
     let node = Node::start(&[]);
     let (mut me, mut other) = two_clients(&node);
     let (own_id, id) = (me.text("CLIENT ID"), other.text("CLIENT ID"));

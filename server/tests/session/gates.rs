@@ -35,7 +35,7 @@ fn beyond_maxclients_a_connection_is_refused() {
 }
 
 #[test]
-fn a_password_set_at_run_time_is_asked_of_newcomers() {
+fn a_password_set_at_run_time_applies_to_new_connections() {
     let node = Node::start(&[]);
     let mut old = node.connect();
     assert_eq!(old.text("CONFIG SET requirepass p"), "OK");

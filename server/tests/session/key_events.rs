@@ -42,7 +42,7 @@ fn subscribers_hear_what_happens_to_keys() {
 }
 
 #[test]
-fn only_what_is_asked_for_is_published() {
+fn only_enabled_events_are_published() {
     let node = Node::start(&[]);
     let (mut client, mut subscriber) = (node.connect(), node.connect());
     subscriber.send(b"PSUBSCRIBE *\r\n");

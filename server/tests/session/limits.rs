@@ -104,7 +104,7 @@ fn limits_of_requests_can_be_changed_for_connections_that_exist() {
 
 /// However long a pipeline is, only what is incomplete is held.
 #[test]
-fn a_request_that_does_not_end_is_given_up() {
+fn an_endless_request_closes_the_connection() {
     let node = Node::start(&[]);
     let (mut judge, mut long, mut many) = (node.connect(), node.connect(), node.connect());
     assert_eq!(long.text("PING"), "PONG");

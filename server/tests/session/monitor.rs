@@ -45,7 +45,7 @@ fn commands_are_shown_as_redis_shows_them() {
 }
 
 #[test]
-fn commands_of_scripts_are_shown_behind_the_script() {
+fn commands_of_scripts_are_shown_after_the_script() {
     let node = Node::start(&[]);
     let (mut monitor, mut client) = (node.connect(), node.connect());
     assert_eq!(monitor.text("MONITOR"), "OK");
@@ -71,7 +71,7 @@ fn commands_of_scripts_are_shown_behind_the_script() {
 }
 
 #[test]
-fn a_monitor_may_do_little_until_it_ends() {
+fn a_monitor_is_limited_to_few_commands() {
     let node = Node::start(&[]);
     let (mut monitor, mut other) = (node.connect(), node.connect());
     let id = monitor.text("CLIENT ID");

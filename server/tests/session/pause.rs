@@ -152,7 +152,7 @@ fn a_script_waits_unless_it_declares_that_it_does_not_write() {
 }
 
 #[test]
-fn nothing_expires_by_itself_meanwhile() {
+fn active_expiry_stops_during_a_pause() {
     let node = Node::start(&[]);
     let mut client = node.connect();
     for words in ["MULTI", "SET k v PX 1", "CLIENT PAUSE 1000000 WRITE"] {

@@ -94,7 +94,7 @@ fn messages_reach_channels_patterns_and_shard_channels() {
 }
 
 #[test]
-fn with_resp2_a_subscriber_says_little_else() {
+fn a_resp2_subscriber_is_limited_to_few_commands() {
     let node = Node::start(&[]);
     let (mut subscriber, mut other) = (node.connect(), node.connect());
     subscriber.text("SUBSCRIBE c");
@@ -126,7 +126,7 @@ fn with_resp2_a_subscriber_says_little_else() {
 }
 
 #[test]
-fn with_resp3_messages_stand_among_replies() {
+fn resp3_messages_interleave_with_replies() {
     let node = Node::start(&[]);
     let (mut client, mut other) = (node.connect(), node.connect());
     client.call("HELLO 3");
@@ -147,7 +147,7 @@ fn with_resp3_messages_stand_among_replies() {
 }
 
 #[test]
-fn a_transaction_publishes_in_its_place() {
+fn a_transaction_publishes_in_command_order() {
     let node = Node::start(&[]);
     let (mut client, mut subscriber) = (node.connect(), node.connect());
     subscriber.text("SUBSCRIBE c");
@@ -255,7 +255,7 @@ fn clients_of_redis_cluster_subscribe_to_shard_channels_of_one_slot() {
 }
 
 #[test]
-fn a_subscriber_may_be_silent_for_longer_than_others() {
+fn the_idle_timeout_does_not_apply_to_subscribers() {
     let node = Node::start(&["--timeout", "1"]);
     let mut subscriber = node.connect();
     subscriber.text("SUBSCRIBE c");
@@ -267,7 +267,7 @@ fn a_subscriber_may_be_silent_for_longer_than_others() {
 }
 
 #[test]
-fn scripts_publish_what_they_say_once() {
+fn scripts_publish_each_message_once() {
     let node = Node::start(&[]);
     let (mut subscriber, mut client) = (node.connect(), node.connect());
     assert_eq!(subscriber.text("SUBSCRIBE c"), "subscribe c 1");

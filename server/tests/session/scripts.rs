@@ -176,7 +176,7 @@ fn transactions_hold_scripts() {
 
 /// Scripts and functions are data: once loaded, they survive a restart.
 #[test]
-fn what_was_loaded_is_there_after_a_restart() {
+fn loaded_scripts_survive_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");
     let port = crate::common::free_port();
@@ -285,7 +285,7 @@ fn a_script_that_only_reads_is_killed() {
 
 /// With a single thread for all clients, whatever waits for the script would keep SCRIPT KILL from being heard.
 #[test]
-fn an_endless_script_holds_up_neither_operators_nor_the_end() {
+fn an_endless_script_blocks_neither_admin_commands_nor_shutdown() {
     let mut node = Node::start(&["--io-threads", "1", "--busy-reply-threshold", "20"]);
     let (mut runner, mut other) = (node.connect(), node.connect());
     assert_eq!(other.text("SET k 1"), "OK");
@@ -344,7 +344,7 @@ fn a_script_that_writes_ends_after_the_work_that_is_allowed() {
 
 /// Each at a hundredth of its work, under a hundredth of the default limit.
 #[test]
-fn honest_scripts_finish() {
+fn ordinary_scripts_finish_within_the_work_limit() {
     let node = Node::start(&["--script-max-work-ms", "100"]);
     let mut client = node.connect();
     for script in [
@@ -443,7 +443,7 @@ fn long_scripts_inside_multi_get_their_answers() {
 }
 
 #[test]
-fn kept_scripts_are_shown_until_they_make_room() {
+fn cached_scripts_are_shown_until_they_are_evicted() {
     let node = Node::start(&[]);
     let mut client = node.connect();
     let show = "SCRIPT SHOW E0E1F9FABFC9D4800C877A703B823AC0578FF8DB";

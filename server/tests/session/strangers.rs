@@ -5,7 +5,7 @@ use super::node::Node;
 
 /// What a web page can make its visitor's browser send.
 #[test]
-fn http_is_no_way_to_send_commands() {
+fn commands_cannot_be_sent_over_http() {
     let node = Node::start(&[]);
     let mut judge = node.connect();
     for head in [

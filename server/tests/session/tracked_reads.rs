@@ -101,7 +101,7 @@ fn the_examples_cover_all_commands_that_read_keys() {
 }
 
 #[test]
-fn every_read_is_remembered_however_it_runs() {
+fn every_read_is_tracked_however_it_runs() {
     let node = Node::start(&["--appendfsync", "no"]);
     let (mut writer, mut client) = (node.connect(), tracking(&node, ""));
     for (make, reads) in READS {

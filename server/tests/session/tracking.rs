@@ -25,7 +25,7 @@ pub(super) fn tracking(node: &Node, options: &str) -> Client {
 
 /// Every way in which a command may run: alone, behind a write of its pipeline, in a transaction, in a script.
 #[test]
-fn reads_are_remembered_wherever_they_run() {
+fn reads_are_tracked_wherever_they_run() {
     let node = Node::start(&[]);
     let mut writer = node.connect();
     let mut client = tracking(&node, "");
@@ -51,7 +51,7 @@ fn reads_are_remembered_wherever_they_run() {
 }
 
 #[test]
-fn whatever_changes_a_key_is_reported() {
+fn every_change_of_a_key_sends_an_invalidation() {
     let node = Node::start(&[]);
     let mut writer = node.connect();
     let mut client = tracking(&node, "");
@@ -100,7 +100,7 @@ fn a_key_that_expires_is_reported_when_it_is_removed() {
 
 /// CLIENT CACHING is about the next command or transaction, also in a pipeline.
 #[test]
-fn copies_are_chosen_command_by_command() {
+fn tracking_can_be_chosen_per_command() {
     let node = Node::start(&[]);
     let mut writer = node.connect();
     for (options, choice, reported) in [

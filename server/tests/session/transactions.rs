@@ -49,7 +49,7 @@ fn commands_wait_for_exec() {
 }
 
 #[test]
-fn what_is_refused_while_commands_wait_refuses_them_all() {
+fn an_error_while_queueing_aborts_the_transaction() {
     let node = Node::start(&[]);
     let aborted = "EXECABORT Transaction discarded because of previous errors.";
     converse(
@@ -94,7 +94,7 @@ fn what_is_refused_while_commands_wait_refuses_them_all() {
 }
 
 #[test]
-fn select_counts_for_the_commands_behind_it() {
+fn select_applies_to_the_commands_after_it() {
     let node = Node::start(&[]);
     converse(
         &mut node.connect(),
@@ -173,7 +173,7 @@ fn exec_does_nothing_after_a_change_of_a_watched_key() {
 }
 
 #[test]
-fn what_ends_a_watch() {
+fn commands_that_end_a_watch() {
     let node = Node::start(&[]);
     let (mut client, mut other) = (node.connect(), node.connect());
     let ends: [&[&str]; 4] = [

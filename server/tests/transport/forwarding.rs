@@ -78,7 +78,7 @@ async fn answers_may_come_in_any_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_other_store_says_is_carried_back() {
+async fn the_answer_of_the_other_node_is_returned() {
     let (one, two) = pair(|_| ()).await;
     let refused = ForwardError::Refused {
         reason: "the epoch does not match".to_owned(),
@@ -212,7 +212,7 @@ async fn begin<F: Future<Output = ForwardResult>>(mut asking: Pin<&mut F>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_break_tells_apart_what_had_left_and_what_had_not() {
+async fn a_broken_link_distinguishes_sent_from_unsent_requests() {
     let (one, two, proxy) = pair_with_proxy(patient).await;
     let mut small = pin!(one.forward(&two, b"small"));
     begin(small.as_mut()).await;
@@ -294,7 +294,7 @@ async fn a_partial_frame_is_never_executed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_does_not_come_in_time_is_given_up() {
+async fn a_request_without_an_answer_times_out() {
     let (one, two) =
         pair(|config| config.options.forward_timeout = Duration::from_millis(200)).await;
     assert_eq!(
@@ -358,7 +358,7 @@ async fn a_request_that_waits_for_its_turn_too_long_was_not_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beyond_what_may_be_in_flight_requests_wait_and_beyond_the_queue_they_are_not_sent() {
+async fn excess_requests_are_queued_and_a_full_queue_refuses_them() {
     let (one, two) = pair(|config| {
         patient(config);
         config.options.forward_in_flight = 1;

@@ -33,7 +33,7 @@ async fn refusal(raw: &mut Raw) -> (u8, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_contract_page_is_enough_to_connect() {
+async fn the_documented_protocol_is_enough_to_connect() {
     let node = lonely().await;
     let mut raw = Raw::authenticated(&node.address, &Hello::default()).await;
     raw.write(&frame(PING, b"")).await;
@@ -44,7 +44,7 @@ async fn the_contract_page_is_enough_to_connect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_hellos_are_refused_with_what_to_check() {
+async fn wrong_hellos_are_refused_with_advice() {
     let node = lonely().await;
     let truth = Hello::default;
     let cases = [
@@ -171,7 +171,7 @@ async fn stores_with_different_secrets_or_clusters_exchange_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recorded_connection_is_worth_nothing() {
+async fn a_replayed_handshake_is_refused() {
     let mut ports = Ports::bind(2).await;
     let proxy = Proxy::to(&ports.addresses[1]).await;
     ports.addresses[1] = proxy.address.clone();
@@ -294,7 +294,7 @@ async fn damaged_and_oversized_handshakes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_authenticated_peer_is_held_to_the_frames_limits() {
+async fn frame_limits_apply_to_authenticated_peers() {
     let node = lonely().await;
     let header = |kind: u8, length: u32| {
         let mut header = frame(kind, b"");
@@ -337,7 +337,7 @@ async fn an_authenticated_peer_is_held_to_the_frames_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handshake_that_takes_its_time_is_ended() {
+async fn a_slow_handshake_times_out() {
     let mut ports = Ports::bind(2).await;
     ports.close(0);
     let limit = Duration::from_millis(200);
@@ -354,7 +354,7 @@ async fn a_handshake_that_takes_its_time_is_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_of_strangers_keeps_no_peer_out() {
+async fn many_unauthenticated_connections_keep_no_peer_out() {
     let mut ports = Ports::bind(2).await;
     let node = ports
         .start(1, |config| {
@@ -406,7 +406,7 @@ async fn a_newer_connection_of_a_peer_replaces_the_older() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn intruders_do_not_disturb_a_standing_link() {
+async fn intruders_do_not_disturb_an_established_link() {
     let (one, two) = pair(|_| ()).await;
     for number in 0..50 {
         let mut raw = Raw::connect(&two.address).await;

@@ -79,7 +79,7 @@ async fn three_stores_reach_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_in_another_stores_name_or_for_another_store_is_dropped() {
+async fn a_message_with_the_wrong_sender_or_recipient_is_dropped() {
     let (one, two) = pair(|_| ()).await;
     one.transport
         .send(two.id, message(StoreId(3), two.id, 1, b"forged"));
@@ -163,7 +163,7 @@ async fn a_full_queue_drops_and_reports_and_never_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_falls_silent_is_given_up_and_found_again() {
+async fn a_silent_peer_is_disconnected_and_reconnected() {
     let mut ports = Ports::bind(2).await;
     let proxy = Proxy::to(&ports.addresses[1]).await;
     ports.addresses[1] = proxy.address.clone();
@@ -191,7 +191,7 @@ async fn a_peer_that_falls_silent_is_given_up_and_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_queued_at_shutdown_still_leaves() {
+async fn queued_messages_are_still_sent_at_shutdown() {
     let (one, two) = pair(|_| ()).await;
     for number in 0..100 {
         one.send(&two, number, b"last words");
@@ -220,7 +220,7 @@ async fn a_single_node_listens_nowhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_work_is_refused_at_the_start() {
+async fn invalid_options_are_refused_at_the_start() {
     let dir = TempDir::new().expect("a folder");
     let ports = Ports::bind(2).await;
     let good = ports.config(0, &dir);

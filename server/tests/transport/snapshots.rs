@@ -129,7 +129,7 @@ async fn a_snapshot_arrives_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn raft_messages_pass_a_snapshot_that_is_under_way() {
+async fn raft_messages_overtake_a_snapshot_in_transit() {
     let rate = 2_000_000;
     let (one, two) = pair(|config| config.options.snapshot_bytes_per_second = Some(rate)).await;
     let source = source(3_000_000);
@@ -193,7 +193,7 @@ async fn goes_on(rule: Rule) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_damaged_on_the_way_goes_on_where_it_was() {
+async fn a_damaged_stream_resumes_where_it_stopped() {
     goes_on(Rule {
         damage_at: Some(4_000_000),
         ..Rule::default()
@@ -202,7 +202,7 @@ async fn a_stream_damaged_on_the_way_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_breaks_goes_on_where_it_was() {
+async fn a_broken_stream_resumes_where_it_stopped() {
     goes_on(Rule {
         cut_at: Some(4_000_000),
         ..Rule::default()
@@ -346,7 +346,7 @@ async fn stream(node: &Node, chunks: &[SnapshotChunk]) -> Result<(), String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_snapshots_of_several_regions_go_on_and_stop_each_by_itself() {
+async fn snapshots_of_several_regions_resume_and_stop_independently() {
     let (one, two, proxy) = stuck(3_000_000, LONG).await;
     for region in [RegionId(2), RegionId(3)] {
         assert_eq!(two.transport.arrival(region), None);

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_comes_back_as_it_was() {
+    fn a_hello_round_trips() {
         for purpose in [
             LinkPurpose::Raft,
             LinkPurpose::Forward,
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nonce_tells_its_process_and_is_new_each_time() {
+    fn a_nonce_identifies_its_process_and_is_unique() {
         let process = ProcessId::draw().expect("randomness");
         let nonces = [0; 2].map(|_| process.nonce().expect("randomness"));
         assert_ne!(nonces[0], nonces[1]);

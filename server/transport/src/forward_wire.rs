@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_come_back_as_they_were() {
+    fn requests_round_trip() {
         for length in [0, 1, 127, 128, 100_000] {
             let request = Request {
                 db: 15,
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_back_as_they_were() {
+    fn answers_round_trip() {
         let header = ResponseHeader {
             term: 5,
             error: "e".to_owned(),

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_frame_leaves_no_room_behind() {
+    fn the_buffer_shrinks_after_a_long_frame() {
         let long = frame(FrameKind::Raft, &vec![7; 3 * KEEP_BYTES / 2]);
         let mut reader = FrameReader::default();
         reader.space().extend_from_slice(&long);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_that_may_not_come_now_is_refused() {
+    fn an_unexpected_frame_kind_is_refused() {
         let mut reader = FrameReader::default();
         reader
             .space()

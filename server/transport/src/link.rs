@@ -615,7 +615,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_tried_by_turns_and_what_a_store_says_itself_first() {
+    fn addresses_are_tried_in_turn_and_an_announced_one_first() {
         let mut addresses = Addresses::default();
         addresses.set(&["a:1", "b:1"].map(str::to_owned));
         assert_eq!(addresses.current(), "a:1");

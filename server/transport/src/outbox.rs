@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_pushed_comes_out_in_order_however_little_is_taken_at_a_time() {
+    fn bytes_stay_in_order_however_small_the_writes() {
         for step in [1, 7, 100, 8192, 1 << 20] {
             let (mut out, expected) = filled();
             let all = out.remaining();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn vectored_chunks_are_the_whole() {
+    fn vectored_chunks_cover_all_bytes() {
         let (out, expected) = filled();
         let mut slices = [IoSlice::new(&[]); 16];
         let used = out.chunks_vectored(&mut slices);

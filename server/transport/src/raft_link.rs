@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_entry_stays_where_it_has_arrived() {
+    fn a_large_entry_is_not_copied_out_of_the_receive_buffer() {
         for (sizes, is_shared, is_taken) in [
             (&[LARGE_ENTRY_BYTES][..], false, true),
             (&[LARGE_ENTRY_BYTES], true, false),

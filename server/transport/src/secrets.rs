@@ -41,7 +41,7 @@ mod tests {
     use super::Secrets;
 
     #[test]
-    fn one_is_proved_after_the_other() {
+    fn secrets_are_tried_in_turn_after_refusals() {
         let secrets = Secrets::new(vec![b"new".to_vec(), b"old".to_vec()]);
         let proved = |refusals| secrets.to_prove(refusals);
         assert_eq!(

@@ -672,7 +672,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_synced_ahead_and_what_is_written_since_is_all_there() {
+    fn writes_before_and_after_an_early_sync_survive_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let options = LsmOptions {
             unsynced_tail: true,
@@ -691,7 +691,7 @@ mod tests {
     }
 
     #[test]
-    fn much_that_is_alive_does_not_stay_in_memory() {
+    fn a_large_live_memtable_is_flushed() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
         let start = 0u32.to_be_bytes();
@@ -716,7 +716,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_flushed_does_not_stay_in_memory() {
+    fn flushed_data_does_not_stay_in_memory() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
         let start = 0u32.to_be_bytes();
@@ -743,7 +743,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_while_in_memory_is_not_written_to_a_table() {
+    fn pairs_forgotten_in_memory_are_not_written_to_a_table() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
         let start = 0u32.to_be_bytes();

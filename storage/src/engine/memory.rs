@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_loses_what_was_not_synced() {
+    fn a_power_cut_loses_unsynced_writes() {
         let engine = MemoryEngine::new();
         put(&engine, "a", Durability::Synced).unwrap();
         put(&engine, "b", Durability::Buffered).unwrap();
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_synced_write_takes_earlier_ones_along() {
+    fn a_synced_write_also_syncs_earlier_ones() {
         let engine = MemoryEngine::new();
         put(&engine, "a", Durability::Buffered).unwrap();
         put(&engine, "b", Durability::Synced).unwrap();

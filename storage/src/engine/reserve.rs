@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn it_holds_blocks_gives_them_up_in_steps_and_takes_them_back() {
+    fn the_reserve_is_allocated_released_in_steps_and_refilled() {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::with_size(dir.path(), 8 * MB).unwrap();
         assert!(reserve.is_whole() && reserve.headroom_bytes() > 0);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_with_the_data_and_leaves_as_much_as_it_takes() {
+    fn the_reserve_grows_with_the_data_and_leaves_as_much_space_free() {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::with_size(dir.path(), 3 * MB).unwrap();
         let growth = |free: u64| reserve.growth_bytes(free);
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_is_no_reserve() {
+    fn a_sparse_file_does_not_count_as_a_reserve() {
         let dir = tempfile::tempdir().unwrap();
         let file = File::create(dir.path().join(FILE)).unwrap();
         file.set_len(4 * MB).unwrap();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_can_be_reserved_it_is_written() {
+    fn the_reserve_is_written_where_fallocate_is_unsupported() {
         let dir = tempfile::tempdir().unwrap();
         let file = File::create(dir.path().join(FILE)).unwrap();
         write_blocks(&file, 0, MB + 5).unwrap();
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_is_refused_and_others_keep_their_part() {
+    fn an_oversized_claim_is_refused_and_others_keep_their_share() {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::with_size(dir.path(), 8 * MB).unwrap();
         let all = reserve.check().unwrap() + reserve.held_bytes();

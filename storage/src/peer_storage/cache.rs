@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn it_keeps_what_is_not_applied() {
+    fn unapplied_entries_stay_cached() {
         let mut cache = LogCache::default();
         cache.append(&entries(1..=10, 1));
         cache.shrink(LogIndex(4), 100);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_starts_it_anew() {
+    fn a_gap_resets_the_cache() {
         let mut cache = LogCache::default();
         cache.append(&entries(1..=3, 1));
         cache.append(&entries(8..=9, 2));

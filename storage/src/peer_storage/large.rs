@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_has_the_same_value_as_of_any_entry() {
+    fn a_large_entry_is_stored_like_any_other() {
         for context in [&b""[..], b"takes long"] {
             let mut buffer = BytesMut::from(&[7; 60][..]);
             buffer.extend_from_slice(b"data, and more");

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_another_boot_takes_what_was_not_synced() {
+    fn unsynced_entries_count_as_lost_only_after_a_reboot() {
         let (one, other) = (Boot::new(7), Boot::new(8));
         let clean = Marks::default();
         let synced = clean.reopened(one, Durability::Synced, Term(3));

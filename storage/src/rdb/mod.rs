@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_those_of_redis() {
+    fn payloads_match_redis() {
         let mut vectors = 0;
         for line in VECTORS.lines().filter(|line| !line.starts_with('#')) {
             let (value, payload) = line.split_once(' ').unwrap();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_from_bad_format() {
+    fn damage_is_distinguished_from_a_bad_format() {
         let good = dump_string(b"value");
         for cut in 0..good.len() {
             assert_eq!(
@@ -369,14 +369,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_string_comes_back(value in proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), any::<u8>()], 0..600)) {
+        fn every_string_round_trips(value in proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), any::<u8>()], 0..600)) {
             prop_assert_eq!(restore(&dump_string(&value), NEWEST), Ok(Value::String(value)));
         }
 
         /// Bytes of every encoding that were changed, cut or lengthened are read or refused, and nothing else. What is read is
         /// no larger than the bytes can stand for.
         #[test]
-        fn hostile_collections_cost_nothing_but_an_error(
+        fn hostile_collections_only_cause_an_error(
             which in any::<prop::sample::Index>(),
             kind in prop_oneof![4 => Just(None), 1 => (0..=25u8).prop_map(Some)],
             changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..5),
@@ -408,7 +408,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_values_cost_nothing_but_an_error(body in proptest::collection::vec(any::<u8>(), 0..60)) {
+        fn hostile_values_only_cause_an_error(body in proptest::collection::vec(any::<u8>(), 0..60)) {
             let mut payload = [b"\x00\xc3", &body[..], &10u16.to_le_bytes()].concat();
             payload.extend_from_slice(&CRC64.checksum(&payload).to_le_bytes());
             if let Ok(Value::String(value)) = restore(&payload, NEWEST) {
@@ -419,7 +419,7 @@ mod tests {
 
     /// All members refuse them while one member cannot read them.
     #[test]
-    fn newer_payloads_are_read_once_all_members_do() {
+    fn newer_payloads_are_accepted_once_all_members_support_them() {
         let hash = b"\x16\x02\x01f\x01v\x40\x38\x70\x51\x78\x02\x00\x00\x01g\x01w\xff\xff\xff\xff\xff\xff\xff\xff";
         let fields = vec![
             (b"f".to_vec(), b"v".to_vec(), Some(2_715_785_640_000)),

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_over_only_when_another_votes_and_its_peer_is_removed() {
+    fn a_replica_is_retired_only_after_its_successor_votes_and_its_peer_is_removed() {
         let mut map = map();
         assert!(move_replica(&mut map, 1, 7));
         assert!(!move_replica(&mut map, 2, 8), "one at a time");
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_given_up_replaces_nobody() {
+    fn an_abandoned_replica_replaces_no_other() {
         let mut map = map();
         assert!(move_replica(&mut map, 1, 7) && move_replica(&mut map, 7, 0));
         assert!(!map.promote_replica(4), "the report is late");

@@ -169,7 +169,7 @@ mod tests {
     use super::{SlotRange, Slots};
 
     #[test]
-    fn ranges_end_where_they_say_within_and_between_words() {
+    fn ranges_are_exact_within_and_across_bitmap_words() {
         let range = |first, last| SlotRange { first, last };
         let mut slots = Slots::of(&[range(3, 200), range(16383, 20000), range(300, 299)]);
         slots.remove(range(63, 64));

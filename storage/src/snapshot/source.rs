@@ -296,7 +296,7 @@ mod tests {
     use crate::keys;
 
     #[test]
-    fn the_slot_reports_how_far_a_stream_is() {
+    fn progress_is_estimated_from_the_current_slot() {
         let ranges = [
             keys::system_records(FIRST_REGION),
             keys::data_records(0, SLOT_COUNT),

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_those_of_redis() {
+    fn bytes_match_redis() {
         // From DUMP of redis-server 7.0.15: SADD s 3 1 2, and SADD s 70000.
         let mut set = Intset::default();
         assert!([3, 1, 2].into_iter().all(|number| set.insert(number)));

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn encodings_are_redis_s() {
+    fn encodings_match_redis() {
         assert_eq!(Encoding::of(b"12"), Encoding::Int);
         assert_eq!(Encoding::of(b"012"), Encoding::Embstr);
         assert_eq!(Encoding::of(&[b'x'; 44]), Encoding::Embstr);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_come_back_from_their_codes() {
+    fn kinds_round_trip_through_their_codes() {
         for kind in Kind::ALL {
             assert_eq!(Kind::from_code(kind.code()), Some(kind));
         }

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_travel() {
+    fn limits_round_trip() {
         let limits = Limits {
             list_max_listpack_size: -5,
             stream_node_max_bytes: 7,

@@ -587,7 +587,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_a_sequence_and_comes_back_from_its_records(
+        fn behaves_as_a_sequence_and_round_trips_through_records(
             steps in proptest::collection::vec(step(), 0..80), size in prop_oneof![Just(-2i64), Just(-1), Just(5)])
         {
             let limits = Limits { list_max_listpack_size: size, ..Limits::default() };
@@ -613,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn inserting_at_one_place_finds_room_for_ever() {
+    fn repeated_inserts_at_one_position_always_find_room() {
         let limits = Limits::default();
         let (mut list, mut recorder, mut model) =
             (List::default(), TestRecorder::new(), VecDeque::new());
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn becomes_large_when_redis_s_would_and_small_again() {
+    fn changes_its_encoding_both_ways_when_redis_would() {
         let limits = Limits::default();
         let mut recorder = TestRecorder::new();
         recorder.edit(&limits, |edit| {

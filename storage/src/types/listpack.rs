@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_those_of_redis() {
+    fn bytes_match_redis() {
         // From DUMP of redis-server 7.0.15: RPUSH l 1 -1 4095 -4097 8388607 -2147483649 9223372036854775807 a
         let mut listpack = Listpack::new();
         for element in [

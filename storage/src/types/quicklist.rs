@@ -694,7 +694,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deques_fit_what_they_hold() {
+    fn deque_capacity_follows_the_length() {
         let mut deque = VecDeque::new();
         for number in 0..100_000 {
             fit_for_one_more(&mut deque);

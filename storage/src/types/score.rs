@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_those_of_redis() {
+    fn texts_match_redis() {
         for (score, expected) in [
             (0.5, "0.5"),
             (-3.5, "-3.5"),
@@ -101,7 +101,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn scores_come_back(bits in any::<u64>(), whole in any::<i64>()) {
+        fn scores_round_trip(bits in any::<u64>(), whole in any::<i64>()) {
             for score in [f64::from_bits(bits), whole as f64, (whole >> 40) as f64 / 8.0] {
                 if !score.is_nan() && score != 0.0 {
                     let back = with_item(score, of_item);

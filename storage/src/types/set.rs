@@ -559,7 +559,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_a_set_and_comes_back_from_its_records(
+        fn behaves_as_a_set_and_round_trips_through_records(
             steps in proptest::collection::vec((member(), 0u8..4), 0..60), intset in 0usize..8, listpack in 0usize..12)
         {
             let limits = Limits {
@@ -599,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn encodings_are_redis_s() {
+    fn encodings_match_redis() {
         let limits = Limits::default();
         let mut recorder = TestRecorder::new();
         recorder.edit(&limits, |edit| {
@@ -624,7 +624,7 @@ mod tests {
 
     /// SADD announces its number of members before it adds them.
     #[test]
-    fn what_is_expected_decides_as_in_redis() {
+    fn the_size_hint_chooses_the_encoding_as_in_redis() {
         let limits = Limits {
             set_max_intset_entries: 4,
             set_max_listpack_entries: 8,

@@ -682,7 +682,7 @@ mod tests {
     }
 
     #[test]
-    fn extraction_takes_what_it_is_told() {
+    fn extraction_removes_only_the_selected_entries() {
         let hasher = KeyHasher::new(&[7; 16]);
         let mut table = Table::default();
         let mut bytes = 0;
@@ -702,7 +702,7 @@ mod tests {
     }
 
     #[test]
-    fn only_common_cursors_are_the_same_whatever_a_table_once_held() {
+    fn only_common_cursors_are_independent_of_the_history_of_a_table() {
         let hasher = KeyHasher::new(&[7; 16]);
         let walk = |once: u32, cursors| {
             let mut table = Table::default();

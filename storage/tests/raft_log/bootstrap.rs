@@ -28,7 +28,7 @@ fn one_of_several_initial_members_is_not_admitted_at_first() {
 }
 
 #[test]
-fn what_was_saved_survives_a_power_cut() {
+fn saved_state_survives_a_power_cut() {
     let mut disk = bootstrapped(3);
     let mut storage = disk.open().unwrap();
     let mut state = storage.bootstrap_state().clone();
@@ -45,7 +45,7 @@ fn what_was_saved_survives_a_power_cut() {
 }
 
 #[test]
-fn a_store_that_an_earlier_version_made_takes_part_and_so_do_those_that_it_knows() {
+fn a_node_created_by_an_earlier_version_is_admitted_with_its_peers() {
     let disk = bootstrapped(3);
     let mut batch = WriteBatch::new();
     batch.delete(storage::keys::bootstrap_state());

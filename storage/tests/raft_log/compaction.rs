@@ -15,7 +15,7 @@ fn with_entries(count: u64) -> Node {
 }
 
 #[test]
-fn entries_behind_the_checkpoint_are_given_up() {
+fn entries_before_the_checkpoint_are_discarded() {
     let mut node = with_entries(9);
     node.checkpoint();
     node.put("tail", "value");
@@ -47,7 +47,7 @@ fn entries_behind_the_checkpoint_are_given_up() {
 }
 
 #[test]
-fn an_empty_log_goes_on_where_it_ended() {
+fn an_empty_log_continues_where_it_ended() {
     let mut node = with_entries(3);
     node.checkpoint();
     node.compact();

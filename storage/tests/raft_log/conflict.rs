@@ -44,7 +44,7 @@ fn terms(node: &Node) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn the_stale_tail_is_deleted_and_not_only_overwritten() {
+fn the_stale_tail_is_deleted_not_just_overwritten() {
     let mut node = Node::start(Disk::bootstrapped(1, 3));
     receive(&mut node, append(1, 0, 0, &[1, 1, 1, 1, 1, 1], 2));
     assert_eq!(node.disk.stored_indexes(), [1, 2, 3, 4, 5, 6]);

@@ -67,7 +67,7 @@ fn a_log_without_its_kv_directory_is_not_taken_for_a_bootstrap_that_failed() {
 }
 
 #[test]
-fn directories_of_others_are_refused() {
+fn directories_of_other_nodes_or_clusters_are_refused() {
     let disk = Disk::bootstrapped(1, 3);
     let mut other_cluster = ident(1);
     other_cluster.cluster_id = vec![8; 16].into();

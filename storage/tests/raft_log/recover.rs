@@ -61,7 +61,7 @@ fn follower() -> Disk {
 }
 
 #[test]
-fn the_whole_log_counts_and_changes_of_members_do_not() {
+fn recovery_keeps_the_whole_log_but_ignores_membership_changes() {
     let disk = follower();
     recover(&disk.engines(), FIRST_REGION, options(&disk), &NEW_CLUSTER).unwrap();
     let ident = PeerStorage::store_ident(&disk.engines()).unwrap().unwrap();

@@ -95,7 +95,7 @@ fn a_term_is_synced_even_when_entries_are_not() {
 }
 
 #[test]
-fn a_log_knows_that_its_end_may_be_lost_until_it_is_told_otherwise() {
+fn a_log_is_marked_as_possibly_incomplete_until_the_mark_is_cleared() {
     let mut disk = Disk::bootstrapped(1, 1);
     disk.durability = Durability::Buffered;
     let mut node = Node::start(disk);
@@ -122,7 +122,7 @@ fn a_log_knows_that_its_end_may_be_lost_until_it_is_told_otherwise() {
 }
 
 #[test]
-fn nothing_is_missing_after_an_orderly_end() {
+fn nothing_is_missing_after_a_clean_shutdown() {
     let mut disk = Disk::bootstrapped(1, 1);
     disk.durability = Durability::Buffered;
     let mut node = Node::start(disk);
@@ -143,7 +143,7 @@ fn nothing_is_missing_after_an_orderly_end() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_checkpoint_begins_anew_there() {
+fn a_log_that_ends_before_the_checkpoint_restarts_there() {
     let mut disk = Disk::bootstrapped(1, 1);
     disk.durability = Durability::Buffered;
     let mut node = Node::start(disk);
@@ -255,7 +255,7 @@ fn violated_invariants_are_found_when_opening() {
 
 #[test]
 #[should_panic(expected = "commit index 99 is above last index 1")]
-fn what_is_not_in_the_log_cannot_be_applied() {
+fn an_entry_missing_from_the_log_cannot_be_applied() {
     let mut node = Node::start(Disk::bootstrapped(1, 1));
     node.campaign();
     node.store_mut().set_applied(LogIndex(99));

@@ -185,7 +185,7 @@ fn an_installation_that_fails_anywhere_is_finished_at_the_next_start() {
 }
 
 #[test]
-fn a_finish_that_fails_anywhere_is_finished_at_the_start_after() {
+fn a_resumed_installation_that_fails_is_finished_at_the_next_start() {
     for failure in (0..3).map(Failure::Kv).chain([Failure::Raft(0)]) {
         let (cluster, mut node, mut ready) = before_installation();
         node.disk.kv.fail_after(1);
@@ -222,7 +222,7 @@ fn a_full_disk_during_the_installation_can_be_waited_out() {
 }
 
 #[test]
-fn a_file_that_is_damaged_before_its_installation_ends_is_not_taken_for_whole() {
+fn a_file_damaged_during_its_installation_is_detected() {
     let (_, mut node, mut ready) = before_installation();
     node.disk.kv.fail_after(1);
     node.save(&mut ready).unwrap_err();

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_what_one_register_could_have_done() {
+    fn accepts_linearizable_histories() {
         assert!(is_linearizable(&[]));
         assert!(is_linearizable(&[
             event(Op::Write(1), 0, 10),

@@ -63,7 +63,7 @@ def test_subscribers_count_once(masters):
 
 
 @pytest.mark.parametrize(("event", "words"), [("set", "SET {} 1"), ("expired", "SET {} 1 PX 1"), ("keymiss", "GET {}")])
-def test_only_the_master_of_a_key_tells_its_event(masters, event, words):
+def test_only_the_master_of_a_key_publishes_its_event(masters, event, words):
     masters.each("CONFIG SET notify-keyspace-events EAm")
     subscribers = dict(zip(masters.nodes, masters.connect(), strict=True))
     for subscriber in subscribers.values():

@@ -60,7 +60,7 @@ def now() -> str:
 
 
 @pytest.mark.parametrize("kind", ["directory", "s3"])
-def test_any_moment_comes_back(servers: Servers, tmp_path: Path, kind: str) -> None:
+def test_any_moment_can_be_restored(servers: Servers, tmp_path: Path, kind: str) -> None:
     url = f"{tmp_path}/backups"
     if kind == "s3":
         start_s3(servers)

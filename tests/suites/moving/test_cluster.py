@@ -97,7 +97,7 @@ def assert_holds(nodes: list[Server], source: RedisCluster) -> None:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_cluster_moves_in_through_a_failover(servers: Servers, program: str) -> None:
+def test_a_cluster_is_migrated_despite_a_failover(servers: Servers, program: str) -> None:
     source, nodes = RedisCluster(servers, PROGRAMS[program]), servers.tinykv(3, TARGET)
     source.fill()
     nodes[0].wait_for("raft_sharding", "balanced")

@@ -32,7 +32,7 @@ def hashes(server: Server) -> dict[bytes, Any]:
     return found
 
 
-def test_the_way_back_by_a_copy_and_its_stream(servers: Servers, other: Server) -> None:
+def test_migrating_back_by_replication(servers: Servers, other: Server) -> None:
     [node] = servers.tinykv(1)
     fill(other)
     other.call("FUNCTION LOAD", LIBRARY)
@@ -65,7 +65,7 @@ def test_the_way_back_by_a_copy_and_its_stream(servers: Servers, other: Server) 
     assert node.info("sync_full") == "1"
 
 
-def test_the_way_back_by_a_file(servers: Servers, other: Server) -> None:
+def test_migrating_back_by_a_file(servers: Servers, other: Server) -> None:
     [node] = servers.tinykv(1, "--dir .")
     fill(node)
     node.call("BGSAVE VALKEY" if other.info("valkey_version") else "BGSAVE")

@@ -78,7 +78,7 @@ def test_there_and_back_through_failures(servers: Servers, diskless: str) -> Non
     assert node.info("sync_full") == "1"
 
 
-def test_old_data_stays_until_the_copy_is_whole(servers: Servers) -> None:
+def test_old_data_stays_until_the_copy_is_complete(servers: Servers) -> None:
     source, [node] = (
         servers.redis("--repl-diskless-sync yes --rdb-key-save-delay 5000"),
         servers.tinykv(1),
@@ -103,7 +103,7 @@ def test_old_data_stays_until_the_copy_is_whole(servers: Servers) -> None:
     cut_over(source, node)
 
 
-def test_a_key_that_was_prolonged_while_the_link_was_down(servers: Servers) -> None:
+def test_a_key_whose_expiry_was_extended_while_the_link_was_down(servers: Servers) -> None:
     source, [node] = servers.redis(), servers.tinykv(1)
     follow(node, source.port)
     with source.connect() as client:
@@ -171,7 +171,7 @@ def test_a_switch_waits_for_the_sentinels_to_be_retired(servers: Servers, tmp_pa
     cut_over(source, node)
 
 
-def test_a_switch_that_is_taken_back_needs_no_new_copy(servers: Servers) -> None:
+def test_a_rolled_back_switch_needs_no_new_copy(servers: Servers) -> None:
     source, [node] = servers.redis("--replica-read-only no"), servers.tinykv(1)
     fill(source)
     follow(node, source.port)

@@ -64,7 +64,7 @@ def test_newer_commands_options_and_types(servers: Servers) -> None:
     assert "verdict: not ready" in report
 
 
-def test_a_command_that_fails_on_the_source_too_is_no_obstacle(servers: Servers) -> None:
+def test_a_command_that_fails_on_the_source_too_is_not_an_obstacle(servers: Servers) -> None:
     source, [node] = servers.redis(), servers.tinykv(1)
     report = check_while(node, source, ["SET s3cret s3cret EX 0"])
     assert "warning options refused here, and probably on the source too: SET ... EX ..." in report

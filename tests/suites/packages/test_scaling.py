@@ -74,7 +74,7 @@ class StatefulSet(Cluster):
 
 
 @pytest.mark.parametrize(("options", "most", "fewest"), [([], 6, 3), (PLACED, 9, 5)], ids=["plain", "placed"])
-def test_it_grows_and_shrinks_under_writes(engine: Engine, options: list[str], most: int, fewest: int) -> None:
+def test_the_cluster_grows_and_shrinks_under_writes(engine: Engine, options: list[str], most: int, fewest: int) -> None:
     cluster = StatefulSet(engine, 3, options)
     cluster.refusals.clear()
     with cluster.load():
@@ -152,7 +152,7 @@ def test_without_the_api_a_pod_runs_on_while_a_founder_does(engine: Engine) -> N
     cluster.await_end(cluster.nodes)
 
 
-def test_a_slow_removal_outlasts_a_kill_and_a_change_of_mind(engine: Engine) -> None:
+def test_a_slow_removal_survives_a_kill_and_a_change_of_mind(engine: Engine) -> None:
     cluster = StatefulSet(engine, 6, PLACED)
     for number in range(SETS):
         assert ask(cluster.nodes[0], "SET", number, secrets.token_hex(100_000)) == "OK"

@@ -50,7 +50,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_machine_with_the_id_of_a_living_node_is_refused_and_nobody_notices() {
+fn a_duplicate_of_a_running_node_is_refused_without_disturbing_the_cluster() {
     let mut cluster = Cluster::start(&[]);
     let (ports, dir) = (cluster.ports(), tempfile::tempdir().expect("a directory"));
     let twin = (cluster.leader(None) + 1) % 3;
@@ -86,7 +86,7 @@ fn a_machine_with_the_id_of_a_living_node_is_refused_and_nobody_notices() {
 }
 
 #[test]
-fn a_node_that_was_first_started_with_a_wrong_address_heals_with_the_correction() {
+fn a_node_first_started_with_a_wrong_address_recovers_once_it_is_corrected() {
     let dir = tempfile::tempdir().expect("a directory");
     let ports = [free_port(), free_port(), free_port()];
     let start = |id: usize, peers: &str| {
@@ -162,7 +162,7 @@ fn a_node_that_lost_its_disk_comes_back_with_its_own_configuration() {
 }
 
 #[test]
-fn who_cannot_join_is_told_why_at_once() {
+fn a_node_that_cannot_join_reports_why_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let member = Server::start(&dir.path().join("member"), &SECRET);
     let through = format!("127.0.0.1:{}", member.port());

@@ -155,7 +155,7 @@ fn comes_to_tell(node: &Server, line: &str, part: &str) {
 }
 
 #[test]
-fn clients_are_told_what_is_announced_while_nodes_use_their_list() {
+fn clients_get_announced_addresses_while_nodes_use_cluster_peers() {
     // Nothing can be reached there: a name with an empty label does not resolve.
     let options = "--cluster-enabled yes --cluster-announce-ip outer..host --cluster-announce-port 7 --cluster-announce-hostname a..name";
     let mut cluster = Cluster::start(&options.split(' ').collect::<Vec<_>>());
@@ -215,7 +215,7 @@ fn clients_are_told_what_is_announced_while_nodes_use_their_list() {
 }
 
 #[test]
-fn nodes_that_are_in_no_list_announce_too() {
+fn nodes_outside_cluster_peers_announce_their_addresses_too() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = [
         SECRET[0],

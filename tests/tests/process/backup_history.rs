@@ -173,7 +173,7 @@ fn a_gap_shows_until_the_series_before_it_expires() {
 }
 
 #[test]
-fn after_an_upgrade_a_cluster_goes_on_and_deletes_its_earlier_series() {
+fn after_an_upgrade_a_cluster_continues_and_deletes_its_earlier_series() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let data = dir.path().join("data");
@@ -234,7 +234,7 @@ fn a_lost_head_makes_no_gap_and_a_lost_part_of_the_log_shows() {
 }
 
 #[test]
-fn the_history_goes_on_when_a_node_moves_to_another_machine() {
+fn the_history_continues_when_a_node_moves_to_another_machine() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let common = [

@@ -182,7 +182,7 @@ fn a_follower_saves_the_log_while_the_leader_is_locked_out() {
 }
 
 #[test]
-fn what_cannot_be_read_of_earlier_backups_leads_to_a_full_one() {
+fn an_unreadable_earlier_backup_leads_to_a_full_backup() {
     let site = Site::new();
     let server = site.first_node("3600");
     server.client().text(&["SET", "k", "v"]);
@@ -220,7 +220,7 @@ fn backups_that_cannot_be_deleted_are_a_warning_until_they_can() {
 }
 
 #[test]
-fn a_backup_outlasts_an_outage_and_a_stop_does_not_wait_for_it() {
+fn a_backup_survives_an_outage_and_a_stop_does_not_wait_for_it() {
     let site = Site::new();
     let mut server = site.first_node("3600");
     let mut began = None;

@@ -44,7 +44,7 @@ pub(super) fn files(dir: impl AsRef<Path>) -> Vec<PathBuf> {
 }
 
 #[test]
-fn one_node_comes_back_as_three_with_users_and_scripts() {
+fn a_backup_of_one_node_restores_to_three_with_users_and_scripts() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let mut old = start(&dir.path().join("old"), &url);
@@ -218,7 +218,7 @@ fn a_hole_in_the_log_begins_a_new_series_and_the_old_one_expires() {
 }
 
 #[test]
-fn the_series_goes_on_after_a_kill_while_the_head_lags_behind_pruned_objects() {
+fn the_series_continues_after_a_kill_while_the_head_lags_behind_pruned_objects() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let mut server = Server::start(

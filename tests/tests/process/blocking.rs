@@ -23,7 +23,7 @@ fn wait(cluster: &Cluster, node: usize, command: &'static [&str]) -> JoinHandle<
 }
 
 #[test]
-fn who_came_first_is_served_first_whichever_node_he_asks() {
+fn blocked_clients_of_all_nodes_are_served_in_arrival_order() {
     let cluster = Cluster::start(&[]);
     let mut clients: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     for pusher in &mut clients {
@@ -42,7 +42,7 @@ fn who_came_first_is_served_first_whichever_node_he_asks() {
 }
 
 #[test]
-fn who_asks_for_what_cannot_be_is_told_through_any_node() {
+fn a_blocking_command_gets_wrongtype_through_any_node() {
     let cluster = Cluster::start(&[]);
     assert_eq!(cluster.nodes[0].client().text(&["SET", "s", "1"]), "OK");
     for node in &cluster.nodes {
@@ -52,7 +52,7 @@ fn who_asks_for_what_cannot_be_is_told_through_any_node() {
 }
 
 #[test]
-fn time_outs_are_kept_through_any_node() {
+fn timeouts_are_kept_through_any_node() {
     let cluster = Cluster::start(&[]);
     for node in &cluster.nodes {
         let begun = Instant::now();
@@ -64,7 +64,7 @@ fn time_outs_are_kept_through_any_node() {
 }
 
 #[test]
-fn a_client_that_is_gone_takes_nothing_with_it() {
+fn a_disconnected_client_consumes_no_element() {
     let cluster = Cluster::start(&[]);
     for node in &cluster.nodes {
         let mut watcher = node.client();

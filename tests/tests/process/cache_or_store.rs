@@ -66,7 +66,7 @@ fn roomy_cache(dir: &Path, options: &[&str]) -> Server {
 }
 
 #[test]
-fn a_new_leader_evicts_what_came_in_a_snapshot() {
+fn a_new_leader_evicts_keys_that_came_in_a_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let secret = ["--cluster-secret", "only for this test"];
     let old = roomy_cache(&dir.path().join("old"), &secret);
@@ -109,7 +109,7 @@ fn a_cache_evicts_what_it_has_imported_or_copied() {
 }
 
 #[test]
-fn one_mistyped_file_does_not_cut_a_store_down() {
+fn one_mistyped_config_file_does_not_evict_from_a_store() {
     let mut cluster = Cluster::start(&PATIENT);
     restart(
         &mut cluster.nodes[0],
@@ -134,7 +134,7 @@ fn one_mistyped_file_does_not_cut_a_store_down() {
 }
 
 #[test]
-fn one_forgotten_policy_does_not_end_a_cache() {
+fn one_node_without_the_policy_does_not_turn_a_cache_into_a_store() {
     let mut cluster = Cluster::start(&[&CACHE[..], &PATIENT].concat());
     becomes_cache(&cluster.nodes[0], true);
     restart(&mut cluster.nodes[0], &["--maxmemory-policy", "noeviction"]);

@@ -132,7 +132,7 @@ fn a_removed_node_says_so_and_blames_nobody() {
 }
 
 #[test]
-fn probes_answer_options_and_take_the_places_of_idle_connections() {
+fn health_checks_accept_http_options_despite_idle_connections() {
     let (dir, port) = (tempfile::tempdir().expect("a directory"), free_port());
     let _server = Server::start(dir.path(), &["--metrics-port", &port.to_string()]);
     until("it is ready", || is_ready(port).then_some(()));

@@ -85,7 +85,7 @@ fn clients_of_all_nodes_are_listed_and_closed_through_any() {
 }
 
 #[test]
-fn a_client_that_waits_is_released_through_any_node() {
+fn a_blocked_client_is_unblocked_through_any_node() {
     let cluster = Cluster::start(&[]);
     let mut clients = clients(&cluster);
     for waits in 0..3 {
@@ -134,7 +134,7 @@ fn nobody_writes_once_a_pause_is_answered_by_any_node() {
 }
 
 #[test]
-fn a_node_that_stands_still_is_left_out_in_time() {
+fn a_frozen_node_is_skipped_after_a_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let cluster = Cluster::start(&["--logfile", log.to_str().expect("UTF-8")]);
@@ -197,7 +197,7 @@ fn a_pause_holds_for_a_node_that_was_down() {
 }
 
 #[test]
-fn a_pause_of_which_no_leader_hears_is_an_error() {
+fn a_pause_that_reaches_no_leader_is_an_error() {
     let mut cluster = Cluster::start(&[]);
     let mut judge = cluster.nodes[0].client();
     cluster.nodes[1].kill();

@@ -144,7 +144,7 @@ fn waitaof_reports_what_is_synced() {
 
 /// A voter that is gone is not counted, and one that is back is.
 #[test]
-fn waitaof_counts_who_is_there() {
+fn waitaof_counts_only_running_nodes() {
     let mut cluster = Cluster::start(&["--appendfsync", "everysec"]);
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[leader].client();
@@ -385,7 +385,7 @@ fn slow_commands_cost_no_leadership() {
 }
 
 #[test]
-fn a_node_with_another_secret_stays_outside() {
+fn a_node_with_another_secret_is_refused() {
     let mut cluster = Cluster::start(&[]);
     let ports = cluster.ports();
     let leader = cluster.leader(None);

@@ -185,7 +185,7 @@ fn command(random: &mut ChaCha8Rng) -> String {
 }
 
 #[test]
-fn the_order_of_a_sorted_set_on_disk_is_that_in_memory() {
+fn a_sorted_set_has_the_same_order_on_disk_and_in_memory() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     // So little that the sets do not come back however much they are used.
     let [hot, cold] = ["0", "20mb"]

@@ -54,7 +54,7 @@ fn has_four_databases(client: &mut Client) {
 }
 
 #[test]
-fn a_node_has_as_many_databases_as_it_is_told() {
+fn a_node_has_the_configured_number_of_databases() {
     let dir = tempfile::tempdir().expect("a directory");
     for wrong in ["0", "17"] {
         assert!(Server::refused(dir.path(), &["--databases", wrong]).contains("from 1 to 16"));

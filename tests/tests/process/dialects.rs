@@ -55,7 +55,7 @@ fn pipeline(client: &mut Client, commands: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn a_cluster_s_clients_are_sent_to_the_leader() {
+fn cluster_clients_are_redirected_to_the_leader() {
     let mut cluster = Cluster::start(&["--cluster-enabled", "yes"]);
     let leader = cluster.leader(None);
     let ports = cluster.ports();
@@ -230,7 +230,7 @@ fn stale_reads_keep_to_their_bound() {
 }
 
 #[test]
-fn who_can_follow_redirects_gets_them() {
+fn clients_with_capa_redirect_are_redirected() {
     let cluster = Cluster::start(&[]);
     let leader = cluster.leader(None);
     let redirect = format!("REDIRECT 127.0.0.1:{}", cluster.ports()[leader]);
@@ -262,7 +262,7 @@ fn who_can_follow_redirects_gets_them() {
 
 /// The leader's memory decides, through whatever node a command comes.
 #[test]
-fn a_full_leader_refuses_what_is_forwarded() {
+fn a_full_leader_refuses_forwarded_writes() {
     let cluster = Cluster::start(&["--maxmemory", "4mb", "--maxmemory-policy", "volatile-lru"]);
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[follower(leader)].client();

@@ -175,7 +175,7 @@ fn debug_populates_and_reloads() {
 
 /// Streams that differ in any one thing have different digests. Apart from times, a copy has the same digest.
 #[test]
-fn digests_of_streams_report_what_is_in_them() {
+fn stream_digests_reflect_their_content() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
     let mut client = server.client();

@@ -95,7 +95,7 @@ fn a_node_without_the_right_key_neither_writes_nor_deletes() {
 }
 
 #[test]
-fn encryption_is_turned_on_and_the_key_is_changed_while_backups_go_on() {
+fn encryption_is_turned_on_and_the_key_is_changed_while_backups_continue() {
     let mut site = Site::new();
     set_keys(&mut site, &["unencrypted", OLD_KEY]);
     let mut server = site.start(&[]);

@@ -198,7 +198,7 @@ fn keys_that_are_only_on_disk_are_read_by_the_leader() {
 }
 
 #[test]
-fn reads_go_on_when_the_leader_freezes_or_dies() {
+fn reads_continue_when_the_leader_freezes_or_dies() {
     let mut cluster = Cluster::start(&[]);
     for is_killed in [false, true] {
         let (mut leader, mut follower) = connect(&cluster);

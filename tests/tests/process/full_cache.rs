@@ -64,7 +64,7 @@ fn check_all_ways(client: &mut Client) {
 }
 
 #[test]
-fn a_write_finds_the_room_that_was_just_made() {
+fn a_write_can_use_memory_that_was_just_freed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &OPTIONS);
     let mut client = server.client();
@@ -75,7 +75,7 @@ fn a_write_finds_the_room_that_was_just_made() {
 }
 
 #[test]
-fn so_it_does_through_a_follower_and_under_a_new_leader() {
+fn freed_memory_is_usable_through_a_follower_and_under_a_new_leader() {
     let mut cluster = Cluster::start(&OPTIONS);
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[(leader + 1) % 3].client();

@@ -10,7 +10,7 @@ const OLD: &str = "the secret that everybody knows by now";
 const NEW: &str = "the secret that comes in its place";
 
 #[test]
-fn the_log_goes_on_in_a_new_file() {
+fn sighup_reopens_the_log_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let (log, kept) = (dir.path().join("log"), dir.path().join("log.1"));
     let options = ["--logfile", log.to_str().expect("UTF-8")];

@@ -74,7 +74,7 @@ fn a_file_of_somebody_else_is_never_replaced() {
 }
 
 #[test]
-fn a_part_of_an_import_is_not_served_as_the_whole() {
+fn a_partial_import_is_not_served() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     let (whole, mut broken) = (rdb(30), rdb(30));
@@ -101,7 +101,7 @@ fn a_part_of_an_import_is_not_served_as_the_whole() {
 }
 
 #[test]
-fn an_import_that_is_killed_is_not_served_either() {
+fn a_killed_import_is_not_served() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     let pipe = dir.path().join("pipe");
@@ -309,7 +309,7 @@ fn durations_in_an_append_only_file_count_from_the_import() {
 }
 
 #[test]
-fn what_modules_attach_to_keys_is_passed_over() {
+fn module_metadata_of_keys_is_skipped() {
     let file = [
         &b"REDIS0013\xfe\x00\xfc"[..],
         &4_102_444_800_000_u64.to_le_bytes(),
@@ -327,7 +327,7 @@ fn what_modules_attach_to_keys_is_passed_over() {
 }
 
 #[test]
-fn keys_of_an_unfinished_slot_migration_do_not_pass_for_current() {
+fn keys_of_an_unfinished_slot_migration_are_not_taken_as_current() {
     // Slots 15000 to 16000 are on their way. Key a has slot 15495, key b has 3300.
     let mut file = b"VALKEY080\xf3\x03job\x01\x7a\x98\x7e\x80\xfe\x00".to_vec();
     // A list that is read in several slices.
@@ -348,7 +348,7 @@ fn keys_of_an_unfinished_slot_migration_do_not_pass_for_current() {
 }
 
 #[test]
-fn what_cannot_be_executed_is_not_passed_over() {
+fn commands_that_cannot_be_executed_are_not_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     for (command, advice) in [

@@ -137,7 +137,7 @@ fn the_slow_log_has_every_way_of_running_a_command_and_no_secret() {
 }
 
 #[test]
-fn of_a_slow_pipeline_the_command_that_can_take_long_is_logged() {
+fn a_slow_pipeline_logs_its_potentially_slow_command() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "1"]);
     let mut client = server.client();

@@ -95,7 +95,7 @@ fn waiters_leave_a_frozen_leader() {
 }
 
 #[test]
-fn what_is_taken_for_a_client_that_has_hung_up_is_put_back() {
+fn an_element_popped_for_a_disconnected_client_is_put_back() {
     let (cluster, leader, follower) = cluster();
     let list = (
         &["RPUSH", "k", "a", "b", "c"][..],
@@ -142,7 +142,7 @@ fn what_is_taken_for_a_client_that_has_hung_up_is_put_back() {
 }
 
 #[test]
-fn a_client_that_has_closed_its_sending_half_gets_what_is_there() {
+fn a_half_closed_client_gets_an_available_element() {
     let (cluster, leader, _) = cluster();
     let mut producer = cluster.nodes[leader].client();
     assert_eq!(producer.text(&["RPUSH", "jobs", "a", "b"]), "2");

@@ -66,7 +66,7 @@ fn assert_holds(client: &mut Client, key: &str, ours: &Value) {
 }
 
 #[test]
-fn documents_that_do_not_fit_in_memory_outlast_the_leader() {
+fn documents_that_do_not_fit_in_memory_survive_the_leader() {
     let mut cluster = Cluster::start(&["--maxmemory", "1mb", "--checkpoint-size", "1mb"]);
     let (mut documents, mut random): (Vec<_>, _) = (
         (0..DOCUMENTS).map(document).collect(),
@@ -135,7 +135,7 @@ fn documents_are_saved_and_imported() {
 }
 
 #[test]
-fn what_another_server_has_written_into_an_array_of_numbers_is_not_refused() {
+fn imported_changes_to_an_array_of_numbers_are_accepted() {
     let mut log = BytesMut::new();
     for command in [
         "JSON.SET k $ [1,2,3]",

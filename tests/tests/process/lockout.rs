@@ -104,7 +104,7 @@ fn a_reset_that_cannot_be_made_says_why() {
 }
 
 #[test]
-fn replacing_the_users_opens_nothing_and_acts_once() {
+fn acl_replace_grants_no_open_access_and_applies_once() {
     let (files, mut cluster) = (Files::new(), Cluster::start(&[]));
     lock(&cluster.nodes[0]);
     let [node, other, _] = &mut cluster.nodes[..] else {
@@ -129,7 +129,7 @@ fn replacing_the_users_opens_nothing_and_acts_once() {
 }
 
 #[test]
-fn an_order_acts_again_after_a_start_without_it() {
+fn an_option_applies_again_after_a_start_without_it() {
     let files = Files::new();
     let mut node = Server::start(&files.dir.path().join("data"), &[]);
     lock(&node);

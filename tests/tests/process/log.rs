@@ -54,7 +54,7 @@ fn the_last_line_of_a_new_node_reports_where_it_is_ready() {
 }
 
 #[test]
-fn the_start_says_what_ok_means_and_warns_of_less_than_the_default() {
+fn the_startup_log_states_durability_and_warns_of_weaker_modes() {
     for (mode, level) in [
         ("always", " INFO "),
         ("everysec", " WARN "),
@@ -121,7 +121,7 @@ fn a_node_that_is_down_is_reported_once_for_each_cause() {
 }
 
 #[test]
-fn a_script_that_is_begun_twice_logs_once() {
+fn a_restarted_script_logs_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let options = ["--logfile", log.to_str().expect("UTF-8")];

@@ -79,7 +79,7 @@ pub(super) fn is_within_limit(server: &Server, least_percent: u64) {
 }
 
 #[test]
-fn a_cache_keeps_more_than_its_memory_and_what_is_read_at_any_node() {
+fn a_cache_exceeds_its_memory_and_keeps_keys_read_on_any_node() {
     let mut cluster = Cluster::start(&PATIENT);
     ok(&cluster.nodes[0], &format!("RAFT.CLUSTER SET {CACHE}"));
     shows(&cluster.nodes[0], "INFO raft", "raft_is_cache:1");
@@ -187,7 +187,7 @@ fn keys_in_use_outlive_a_limit_that_is_much_higher_and_then_much_lower() {
 }
 
 #[test]
-fn a_full_store_refuses_what_grows_and_takes_deletions() {
+fn a_full_store_refuses_growth_and_accepts_deletions() {
     let cluster = Cluster::start(&[&PATIENT[..], &["--maxdisk", "8mb"]].concat());
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[(leader + 1) % 3].client();
@@ -258,7 +258,7 @@ fn a_store_above_the_limit_is_cut_down_only_with_consent() {
 }
 
 #[test]
-fn writes_go_on_while_a_cache_is_cut_down() {
+fn writes_continue_while_a_cache_is_cut_down() {
     const FILL: &str =
         "for n = 1, 10000 do redis.call('SET', ARGV[1] .. n, string.rep('v', 200), 'EX', 9999) end";
     for policy in ["allkeys-lru", "volatile-ttl"] {

@@ -150,7 +150,7 @@ fn leadership_is_handed_over_under_load() {
 
 /// Clients of a node that stops must connect to another one; all others notice nothing.
 #[test]
-fn all_nodes_are_restarted_by_turns_and_nobody_waits_for_an_election() {
+fn a_rolling_restart_makes_no_client_wait_for_an_election() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
@@ -192,7 +192,7 @@ fn all_nodes_are_restarted_by_turns_and_nobody_waits_for_an_election() {
 }
 
 #[test]
-fn what_would_stop_writes_or_make_no_sense_is_refused() {
+fn unsafe_or_invalid_membership_changes_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let alone = Server::start(&dir.path().join("alone"), &[]);
     let text = error(

@@ -98,7 +98,7 @@ pub(super) fn ask(port: u16, path: &str) -> (bool, String) {
 }
 
 #[test]
-fn load_balancers_are_told_the_truth() {
+fn health_checks_reflect_the_state_of_each_node() {
     let (mut cluster, ports) = start_cluster();
     let leading = || ports.iter().filter(|port| ask(**port, "/leader").0).count();
     until("one of them leads", || (leading() == 1).then_some(()));
@@ -121,7 +121,7 @@ fn load_balancers_are_told_the_truth() {
 }
 
 #[test]
-fn a_question_without_a_body_has_the_same_answer() {
+fn head_gets_the_same_headers_as_get() {
     let (_dir, _server, port) = start_alone();
     until("it leads itself", || ask(port, "/leader").0.then_some(()));
     for path in ["/healthz", "/readyz", "/leader", "/healthz?name[]=a"] {

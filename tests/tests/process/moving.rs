@@ -63,7 +63,7 @@ fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
 }
 
 #[test]
-fn a_copy_is_whole_at_every_log_level() {
+fn a_copy_is_complete_at_every_log_level() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = Server::start(&dir.path().join("source"), &[]);
     say(&mut source.client(), "MSET a 1 b 2 c 3");

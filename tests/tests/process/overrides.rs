@@ -99,7 +99,7 @@ fn the_newest_value_holds_until_its_node_loses_it_or_leaves() {
 }
 
 #[test]
-fn a_node_that_joins_follows_what_the_first_was_told_alone() {
+fn a_joining_node_adopts_an_earlier_config_set_of_the_first_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let secret = ["--cluster-secret", CLUSTER_SECRET];
     let first = Server::start(&dir.path().join("first"), &secret);

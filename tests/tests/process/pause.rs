@@ -92,7 +92,7 @@ fn a_pause_holds_when_all_nodes_restart_and_for_one_that_joins() {
 
 /// Its writes have arrived before it can know of the pause.
 #[test]
-fn a_leader_that_stood_still_takes_no_write_and_hears_of_the_end() {
+fn a_frozen_leader_obeys_a_pause_and_learns_of_its_end() {
     let cluster = cluster(&[]);
     let lost = cluster.leader(None);
     let (node, other) = (&cluster.nodes[lost], &cluster.nodes[(lost + 1) % 3]);
@@ -160,7 +160,7 @@ fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
 }
 
 #[test]
-fn only_the_end_of_a_join_lets_its_node_take_writes() {
+fn a_joining_node_accepts_no_writes_until_the_join_ends() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Server::start(dir.path(), &["--cluster-secret", "only for this test"]);
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -76,7 +76,7 @@ fn the_old_name_of_a_renamed_command_does_not_follow_its_new_one() {
 }
 
 #[test]
-fn pipelines_that_change_nothing_leave_the_log_again_after_a_real_write() {
+fn no_op_pipelines_bypass_the_log_again_after_a_real_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "0"]);
     let mut client = server.client();
@@ -124,7 +124,7 @@ fn a_client_that_closes_its_sending_half_gets_all_replies() {
 }
 
 #[test]
-fn the_tls_port_and_the_sentinel_port_read_on_too() {
+fn the_tls_and_sentinel_ports_also_read_ahead() {
     let dir = tempfile::tempdir().expect("a directory");
     let (authority, port) = (Authority::new(), free_port());
     let mut words = authority.write(&dir.path().join("tls"), "node").options();

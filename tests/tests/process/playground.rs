@@ -264,7 +264,7 @@ fn a_node_whose_port_is_taken_for_a_while_is_started_again() {
 }
 
 #[test]
-fn nothing_stays_behind_after_any_signal_even_of_a_stopped_node() {
+fn any_signal_cleans_up_everything_even_with_a_stopped_node() {
     for end in [Signal::KILL, Signal::TERM, Signal::HUP] {
         let mut playground = Playground::start(1, &[]);
         signal(playground.pid_of(1), Signal::STOP);
@@ -362,7 +362,7 @@ fn a_taken_port_is_named_with_its_option() {
 }
 
 #[test]
-fn wrong_options_end_it_with_a_reason() {
+fn wrong_options_exit_with_a_reason() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("redis.conf");
     fs::write(&file, "pidfile redis.pid\n").expect("a file");

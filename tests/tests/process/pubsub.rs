@@ -68,7 +68,7 @@ fn clients_of_all_nodes_hear_each_other() {
 
 /// Every node executes a script, and tells its own clients what it says. One that is started again says nothing twice.
 #[test]
-fn scripts_are_heard_on_all_nodes() {
+fn messages_of_scripts_reach_all_nodes() {
     let mut cluster = Cluster::start(&[]);
     let follower = (cluster.leader(None) + 1) % 3;
     let script = "redis.call('set', 'k', ARGV[1]) return redis.call('publish', 'c', ARGV[1])";
@@ -105,7 +105,7 @@ fn hold_up(follower: &Server) -> Client {
 }
 
 #[test]
-fn a_node_that_lags_reports_in_order_and_nothing_old() {
+fn a_lagging_node_delivers_in_order_and_nothing_stale() {
     let cluster = Cluster::start(&["--busy-reply-threshold", "1000000"]);
     let leader = cluster.leader(None);
     let (lags, other) = (&cluster.nodes[(leader + 1) % 3], (leader + 2) % 3);
@@ -186,7 +186,7 @@ fn a_restarted_node_reports_nothing_of_its_downtime() {
 
 /// A write that a message announces is visible on every node.
 #[test]
-fn messages_come_in_order_and_behind_the_writes_before_them() {
+fn messages_arrive_in_order_and_after_earlier_writes() {
     const COUNT: usize = 300;
     let cluster = Cluster::start(&[]);
     for from in 0..3 {
@@ -272,7 +272,7 @@ fn a_killed_node_disturbs_no_subscriber() {
 
 /// A paused node looks like one that is cut off: messages from it and to it may be missed.
 #[test]
-fn who_may_have_missed_messages_is_disconnected() {
+fn a_subscriber_that_may_have_missed_messages_is_disconnected() {
     let cluster = Cluster::start(&[]);
     let leader = cluster.leader(None);
     let (here, there) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);
@@ -302,7 +302,7 @@ fn who_may_have_missed_messages_is_disconnected() {
 
 /// A node that is cut off may acknowledge messages, and plans to report them later. If its process ends first, they go unreported.
 #[test]
-fn who_subscribes_while_a_node_is_silent_is_disconnected_when_its_process_ends() {
+fn a_client_that_subscribes_while_a_node_is_silent_is_disconnected_when_that_node_exits() {
     let mut cluster = Cluster::start(&[]);
     let here = cluster.leader(None);
     let there = (here + 1) % 3;

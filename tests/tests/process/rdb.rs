@@ -141,7 +141,7 @@ fn check(file: &Path) {
 }
 
 #[test]
-fn files_travel_both_ways() {
+fn files_are_exchanged_with_redis() {
     let dir = tempfile::tempdir().expect("a directory");
     let (ours_dir, redis_dir) = (dir.path().join("ours"), dir.path().join("redis"));
     std::fs::create_dir(&redis_dir).expect("a directory");
@@ -296,7 +296,7 @@ fn stream(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_server_that_serves_imports_files_of_its_directory() {
+fn a_running_server_imports_files_from_its_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let server = Server::start(&from, &[]);
@@ -375,7 +375,7 @@ fn a_large_value_does_not_replace_a_key_that_appears_during_the_import() {
 }
 
 #[test]
-fn bgsave_writes_beside_and_reports_when_it_is_done() {
+fn bgsave_runs_in_the_background_and_reports_when_it_is_done() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--dbfilename", "backup.rdb"]);
     let mut client = server.client();

@@ -84,17 +84,17 @@ fn leaves_the_disk(command: &[&str], deletion: &[&str]) {
 }
 
 #[test]
-fn flushall_gives_the_disk_back_to_a_server_at_rest() {
+fn flushall_frees_disk_space_on_an_idle_server() {
     leaves_the_disk(&["MSET"], &["FLUSHALL"]);
 }
 
 #[test]
-fn deleting_a_large_hash_gives_the_disk_back() {
+fn deleting_a_large_hash_frees_disk_space() {
     leaves_the_disk(&["HSET", "hash"], &["DEL", "hash"]);
 }
 
 #[test]
-fn overwriting_a_large_hash_gives_the_disk_back() {
+fn overwriting_a_large_hash_frees_disk_space() {
     leaves_the_disk(&["HSET", "stays"], &["SET", "stays", "v"]);
 }
 

@@ -39,7 +39,7 @@ fn wait_for_voters(node: &Server, voters: &str) {
 }
 
 #[test]
-fn the_last_of_three_goes_on_alone_when_it_is_told_to() {
+fn the_last_of_three_nodes_continues_alone_after_raft_recover() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(dir.path(), "first");
     let mut second = join(dir.path(), "second", &first);
@@ -98,7 +98,7 @@ fn the_last_of_three_goes_on_alone_when_it_is_told_to() {
 }
 
 #[test]
-fn an_empty_node_that_runs_joins_by_a_command() {
+fn a_running_empty_node_joins_by_command() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(dir.path(), "first");
     first.client().text(&["SET", "key", "value"]);

@@ -39,7 +39,7 @@ fn many_large_writers_take_less_memory_than_their_requests() {
 }
 
 #[test]
-fn clients_that_stall_block_or_do_not_read_keep_no_room() {
+fn stalled_blocked_or_unreading_clients_reserve_no_memory() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &["--maxmemory", "64mb"]);
     let large = "v".repeat(2 * MB);

@@ -37,7 +37,7 @@ const FILL: &str = "for i = 1, 600 do redis.call('sadd', 'set', 'm' .. i) redis.
                     for i = 1, 21000 do redis.call('zadd', 'sorted', i, 'm' .. i) end";
 
 #[test]
-fn scripts_and_spop_meet_elements_alike_on_a_restarted_node() {
+fn scripts_and_spop_see_the_same_element_order_after_a_restart() {
     let mut cluster = Cluster::start(&[]);
     let ports = cluster.ports().into_iter();
     let addresses: Vec<SocketAddr> = ports

@@ -151,7 +151,7 @@ fn an_older_backup_and_the_log_stand_in_for_a_damaged_one() {
 }
 
 #[test]
-fn a_killed_restore_goes_on_where_it_was_and_answers_probes() {
+fn a_killed_restore_resumes_and_answers_probes() {
     let site = Site::new();
     let old = site.serve("old", &[]);
     let mut random = ChaCha8Rng::seed_from_u64(1);
@@ -212,7 +212,7 @@ fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
 }
 
 #[test]
-fn older_data_never_passes_for_a_series_whose_backups_are_missing() {
+fn older_data_is_never_restored_in_place_of_a_series_with_missing_backups() {
     let site = Site::new();
     stop(site.serve("first", &[]));
     let options = ["--restore", &site.url, "--backup-log-interval", "1"];

@@ -197,7 +197,7 @@ fn a_malformed_endpoint_of_s3_is_refused() {
 }
 
 #[test]
-fn a_restore_outlasts_each_kind_of_passing_failure() {
+fn a_restore_survives_each_kind_of_transient_failure() {
     let site = Site::new();
     site.fill();
     site.set_variables(&format!("{KEYS}AWS_TIMEOUT=1"));
@@ -223,7 +223,7 @@ fn a_restore_outlasts_each_kind_of_passing_failure() {
 }
 
 #[test]
-fn an_object_may_take_longer_than_the_time_limit_while_it_flows() {
+fn a_transfer_may_exceed_the_timeout_while_it_makes_progress() {
     let site = Site::new();
     site.fill();
     site.set_variables(&format!("{KEYS}AWS_TIMEOUT=1s"));
@@ -236,7 +236,7 @@ fn an_object_may_take_longer_than_the_time_limit_while_it_flows() {
 }
 
 #[test]
-fn what_cannot_pass_ends_a_task_at_once_and_says_what_to_do() {
+fn a_permanent_error_ends_a_task_at_once_with_advice() {
     let mut site = Site::new();
     let file = site.file("dump.rdb").display().to_string();
     let export = ["export", &file];
@@ -263,7 +263,7 @@ fn a_failing_bucket_shows_in_the_status_and_does_not_hold_up_a_shutdown() {
 }
 
 #[test]
-fn a_restore_goes_on_with_new_credentials() {
+fn a_restore_continues_with_new_credentials() {
     for (status, code) in [(400, "ExpiredToken"), (403, "InvalidAccessKeyId")] {
         let site = Site::new();
         site.fill();
@@ -324,7 +324,7 @@ fn objects_get_a_checksum_only_where_the_bucket_wants_one() {
 }
 
 #[test]
-fn backups_go_on_where_deletions_are_refused() {
+fn backups_continue_where_deletions_are_refused() {
     let site = Site::new();
     site.bucket
         .set_rule(|request| match request.method == "DELETE" {
@@ -342,7 +342,7 @@ fn backups_go_on_where_deletions_are_refused() {
 }
 
 #[test]
-fn an_archived_object_is_told_from_a_damaged_one_and_leads_to_a_full_backup() {
+fn an_archived_object_is_not_reported_as_damaged_and_leads_to_a_full_backup() {
     let site = Site::new();
     let server = site.start(&[]);
     wait_for(&server, "backup_status", "ok");
@@ -363,7 +363,7 @@ fn an_archived_object_is_told_from_a_damaged_one_and_leads_to_a_full_backup() {
 }
 
 #[test]
-fn a_backup_under_way_outlasts_failures_and_does_not_hold_up_a_shutdown() {
+fn a_backup_under_way_survives_failures_and_does_not_hold_up_a_shutdown() {
     let site = Site::new();
     let mut server = site.start(&[]);
     wait_for(&server, "backup_status", "ok");
@@ -389,7 +389,7 @@ fn a_backup_under_way_outlasts_failures_and_does_not_hold_up_a_shutdown() {
 }
 
 #[test]
-fn one_profile_of_the_file_signs() {
+fn only_one_profile_of_the_credentials_file_is_used() {
     let mut site = Site::new();
     site.fill();
     let profile = |name: &str, id: &str| {

@@ -132,7 +132,7 @@ fn replica_priority_decides_who_leads() {
 }
 
 #[test]
-fn a_leader_of_last_resort_is_reported() {
+fn a_leader_with_replica_priority_zero_is_reported() {
     let cluster = Cluster::start(&["--replica-priority", "0"]);
     let client = &mut cluster.nodes[0].client();
     becomes(client, "SET key 1", "OK");
@@ -144,7 +144,7 @@ fn a_leader_of_last_resort_is_reported() {
 }
 
 #[test]
-fn a_copy_serves_no_stale_data_if_it_is_told_so() {
+fn a_copy_obeys_replica_serve_stale_data_no() {
     let ((mut source, _dir), (copy, _other)) =
         (single(&[]), single(&["--replica-serve-stale-data", "no"]));
     let (client, queuing) = (&mut copy.client(), &mut copy.client());
@@ -208,7 +208,7 @@ fn a_sentinel_neither_ends_a_copy_nor_begins_it_again() {
 }
 
 #[test]
-fn what_cannot_be_met_gets_a_warning_of_its_own() {
+fn each_unsupported_safeguard_gets_its_own_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
     let unmet = [

@@ -8,7 +8,7 @@ const MOVE: &str = "local amount = tonumber(ARGV[1]) redis.call('decrby', KEYS[1
                     redis.call('rpush', 'moves', amount) return amount";
 
 #[test]
-fn what_one_node_was_given_all_have_after_a_failover_too() {
+fn scripts_loaded_on_one_node_are_on_all_even_after_a_failover() {
     let mut cluster = Cluster::start(&[]);
     let library = "#!lua name=l\nredis.register_function('total', function(keys) return redis.call('get', keys[1]) + redis.call('get', keys[2]) end)";
     let mut client = cluster.nodes[0].client();
@@ -127,7 +127,7 @@ fn an_endless_read_inside_multi_is_killed_through_any_node() {
 
 /// The script outlasts the ten seconds for which a follower waits for the leader's answer, and the hold behind them.
 #[test]
-fn a_forwarded_write_behind_a_long_script_gets_its_reply() {
+fn a_forwarded_write_queued_after_a_long_script_gets_its_reply() {
     let cluster = Cluster::start(&["--busy-reply-threshold", "13000"]);
     let leader = cluster.leader(None);
     let [mut reader, mut killer] = [leader; 2].map(|at| cluster.nodes[at].client());

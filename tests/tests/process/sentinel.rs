@@ -357,7 +357,7 @@ fn assert_replies(client: &mut Client, dialogue: &[(&str, &str)]) {
 }
 
 #[test]
-fn failover_takes_a_permission_and_a_replica() {
+fn failover_needs_a_permission_and_a_replica() {
     let (node, _dir) = Node::alone(&[]);
     let user = "ACL SETUSER app on >p +@all -@admin";
     assert_replies(&mut node.server.client(), &[(user, "OK")]);

@@ -114,7 +114,7 @@ fn a_setting_reaches_nodes_that_run_restart_and_join() {
 }
 
 #[test]
-fn the_last_command_wins_and_a_restart_returns_to_the_cluster() {
+fn the_last_command_wins_and_a_restart_restores_the_cluster_value() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &["--maxmemory-samples", "1"]);
     let samples = |server: &Server| value(server, "maxmemory-samples");

@@ -25,7 +25,7 @@ fn kill_at_any_moment_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn a_clean_end_keeps_everything_with_every_appendfsync() {
+fn a_clean_shutdown_keeps_everything_with_every_appendfsync() {
     for appendfsync in ["always", "everysec", "no"] {
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server::start(dir.path(), &["--appendfsync", appendfsync]);
@@ -41,7 +41,7 @@ fn a_clean_end_keeps_everything_with_every_appendfsync() {
 }
 
 #[test]
-fn a_killed_server_with_everysec_keeps_what_the_system_has() {
+fn a_killed_server_with_everysec_keeps_writes_in_the_page_cache() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &["--appendfsync", "everysec"]);
     let load = Load::start(2, &[server.port()], 2);
@@ -130,7 +130,7 @@ fn a_client_that_closes_its_side_gets_all_replies() {
 }
 
 #[test]
-fn clients_that_wait_hear_of_a_stop() {
+fn waiting_clients_are_notified_of_a_shutdown() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &[]);
     let load = Load::start(8, &[server.port()], 3);

@@ -173,7 +173,7 @@ impl Imitation {
 }
 
 #[test]
-fn errors_that_come_from_missing_data_are_no_obstacles() {
+fn errors_that_come_from_missing_data_are_not_obstacles() {
     let sample = monitored(&[
         r#"SET k a\"b\x00\n\\ EX 100"#,
         "RENAME a b",
@@ -257,7 +257,7 @@ fn missing_commands_and_options_are_named_without_their_data() {
 }
 
 #[test]
-fn data_without_a_place_here_is_an_obstacle() {
+fn unsupported_data_is_an_obstacle() {
     let info = "cluster_enabled:1\r\nmaxmemory:5000000\r\nmaxmemory_policy:allkeys-lru\r\ndb20:keys=900000\r\n\
                 used_memory:1000000000000000000\r\nrepl_backlog_size:1048576\r\n";
     let libraries = [
@@ -305,7 +305,7 @@ fn data_without_a_place_here_is_an_obstacle() {
 }
 
 #[test]
-fn bloom_filters_of_both_servers_have_a_place_here() {
+fn bloom_filters_of_redis_and_valkey_are_supported() {
     let (server, _dir) = start(&[]);
     for name in ["MBbloom--", "bloomfltr"] {
         let sample = [

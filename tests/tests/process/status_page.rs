@@ -137,7 +137,7 @@ fn keys_that_were_written_once_are_not_hot() {
 }
 
 #[test]
-fn a_single_node_misses_nobody() {
+fn a_single_node_reports_no_missing_members() {
     let (_dir, server, port) = start_alone();
     add_watcher(&server);
     let shown = until_headline(port, "good", "This node runs alone.");

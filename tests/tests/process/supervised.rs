@@ -75,7 +75,7 @@ fn a_unit_for_redis_server_starts_and_stops_it() {
 }
 
 #[test]
-fn an_import_says_how_far_it_is_and_gets_time() {
+fn an_import_reports_progress_and_extends_the_start_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let (socket, path) = listen(dir.path());
     let file = dir.path().join("appendonly.aof");

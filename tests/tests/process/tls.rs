@@ -93,7 +93,7 @@ fn large_values_and_long_pipelines_pass_whole() {
 }
 
 #[test]
-fn who_does_not_speak_tls_is_hung_up_on() {
+fn a_client_without_tls_is_disconnected() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = TlsServer::start(dir.path(), &Authority::new(), &[]);
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", node.tls_port)).expect("there");
@@ -132,7 +132,7 @@ fn renewed_certificates_are_in_force_without_a_restart() {
 }
 
 #[test]
-fn a_server_does_not_start_with_half_of_what_tls_needs() {
+fn a_server_does_not_start_with_incomplete_tls_settings() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = Authority::new().write(dir.path(), "node").options();
     let refusal = |words: &[&str]| Server::refused(&dir.path().join("data"), words);
@@ -236,7 +236,7 @@ fn a_cluster_is_changed_over_to_tls_node_by_node_under_load() {
 }
 
 #[test]
-fn who_uses_tls_is_sent_to_tls_ports() {
+fn tls_clients_are_redirected_to_tls_ports() {
     let dir = tempfile::tempdir().expect("a directory");
     let authority = Authority::new();
     let sentinel = free_port();

@@ -63,7 +63,7 @@ const SCRIPT: &str = "return redis.call('get', KEYS[1])";
 const WRITING_SCRIPT: &str = "redis.call('incr', 'count') return redis.call('get', KEYS[1])";
 
 #[test]
-fn copies_are_reported_by_every_node() {
+fn every_node_sends_invalidations() {
     let cluster = Cluster::start(&[]);
     let reads: [&[&str]; 3] = [
         &["GET", "k"],
@@ -119,7 +119,7 @@ fn neither_follower_waits_for_a_heartbeat_to_invalidate() {
 
 /// PFCOUNT is a read that goes through the log where it writes its estimate.
 #[test]
-fn a_count_that_may_write_is_remembered_by_every_node() {
+fn pfcount_is_tracked_on_every_node() {
     let cluster = Cluster::start(&[]);
     let mut writer = cluster.nodes[0].client();
     for (nth, node) in cluster.nodes.iter().enumerate() {
@@ -142,7 +142,7 @@ fn a_count_that_may_write_is_remembered_by_every_node() {
 }
 
 #[test]
-fn a_read_that_has_waited_is_remembered_by_every_node() {
+fn a_read_that_has_waited_is_tracked_on_every_node() {
     let cluster = Cluster::start(&[]);
     let mut writer = cluster.nodes[0].client();
     for (nth, node) in cluster.nodes.iter().enumerate() {
@@ -163,7 +163,7 @@ fn a_read_that_has_waited_is_remembered_by_every_node() {
 
 /// Writers on all nodes, caches on all nodes, and the leader is killed meanwhile. In the end every copy is the last value.
 #[test]
-fn no_copy_is_stale_after_the_loss_of_a_leader() {
+fn no_client_cache_is_stale_after_the_loss_of_a_leader() {
     const KEYS: usize = 20;
     let mut cluster = Cluster::start(&[]);
     let leader = cluster.leader(None);
@@ -216,7 +216,7 @@ fn a_client_is_told_of_its_own_write_together_with_the_reply() {
 }
 
 #[test]
-fn a_node_that_is_removed_disconnects_its_caches() {
+fn a_removed_node_disconnects_its_tracking_clients() {
     let cluster = Cluster::start(&[]);
     let leader = cluster.leader(None);
     let removed = (leader + 1) % 3;

@@ -14,7 +14,7 @@ fn last_index(client: &mut Client) -> u64 {
 }
 
 #[test]
-fn options_hold_and_the_value_outlasts_a_crash() {
+fn options_hold_and_the_value_survives_a_crash() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &[]);
     let (mut client, mut watcher) = (server.client(), server.client());

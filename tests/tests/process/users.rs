@@ -240,7 +240,7 @@ fn a_node_joins_a_cluster_whose_default_user_is_off() {
 }
 
 #[test]
-fn configured_users_count_once_and_replicated_ones_last() {
+fn configured_users_apply_once_and_replicated_users_persist() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("users.acl");
     std::fs::write(

@@ -39,7 +39,7 @@ fn say(client: &mut Client, lines: &str) {
 }
 
 #[test]
-fn reads_on_a_follower_count_unless_they_do_not_touch() {
+fn reads_on_a_follower_count_as_accesses_except_with_no_touch() {
     let cluster = Cluster::start(&COUNTING);
     let at = cluster.leader(None);
     let mut leader = cluster.nodes[at].client();
@@ -130,7 +130,7 @@ fn with_lru_the_leader_learns_the_second_of_each_last_use() {
 
 /// Both run on a copy of their keys.
 #[test]
-fn long_reads_and_writes_count() {
+fn long_reads_and_writes_count_as_accesses() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Server::start(dir.path(), &COUNTING);
     let mut client = node.client();

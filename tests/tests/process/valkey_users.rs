@@ -124,7 +124,7 @@ fn a_rule_that_is_not_understood_is_refused() {
 }
 
 #[test]
-fn rules_that_forbid_what_does_not_exist_are_kept() {
+fn rules_that_forbid_unknown_commands_are_kept() {
     const RULES: &str = "+@all -vadd -@timeseries -ft.config|set -get";
     let dir = tempfile::tempdir().expect("a directory");
     let [file, log] = ["users.acl", "log"].map(|name| dir.path().join(name).display().to_string());

@@ -57,7 +57,7 @@ fn a_voter_without_its_disk_elects_nobody_who_lacks_what_it_had_acknowledged() {
 }
 
 #[test]
-fn a_voter_without_its_disk_stops_and_the_others_go_on() {
+fn a_voter_without_its_disk_stops_and_the_others_continue() {
     for seed in 0..20 {
         let (mut world, leader, [lost, _]) = bootstrapped(seed);
         world.write(leader, 1, 7);
@@ -93,7 +93,7 @@ fn two_of_three_bootstrap_a_cluster_and_the_third_is_let_in() {
 }
 
 #[test]
-fn one_alone_bootstraps_nothing() {
+fn one_node_alone_does_not_bootstrap_the_cluster() {
     for seed in 0..10 {
         let mut world = without_the_third(seed);
         world.crash(2);

@@ -132,7 +132,7 @@ fn a_change_of_members_does_not_wait_behind_slowed_writers() {
 }
 
 #[test]
-fn a_snapshot_outlasts_elections() {
+fn a_snapshot_survives_elections() {
     for seed in 0..4 {
         let mut joining = Joining::begin(seed, 20_000);
         // By then the followers would have compacted their logs, if they kept nothing for the new node.
@@ -152,7 +152,7 @@ fn a_snapshot_outlasts_elections() {
 }
 
 #[test]
-fn the_next_leader_sends_its_own_when_the_sender_has_died() {
+fn the_next_leader_sends_its_own_snapshot_when_the_sender_has_died() {
     let mut joining = Joining::begin(2, 600_000);
     joining.world.time_snapshots(1_000);
     joining.world.crash(joining.sender);
@@ -161,7 +161,7 @@ fn the_next_leader_sends_its_own_when_the_sender_has_died() {
 }
 
 #[test]
-fn a_former_leader_stops_when_the_next_one_sends_its_own() {
+fn a_former_leader_stops_its_snapshot_when_the_next_one_sends_its_own() {
     let Joining {
         mut world,
         sender,

@@ -62,7 +62,7 @@ fn one_wrong_clock_of_three_changes_nothing_whoever_leads() {
 }
 
 #[test]
-fn a_majority_of_clocks_that_is_set_right_is_followed() {
+fn corrected_clocks_of_a_majority_are_followed() {
     let mut world = world(&[-HOUR; 3]);
     assert_close(&ahead_under_each(&mut world), -HOUR);
     for store in 1..=3 {
@@ -82,7 +82,7 @@ fn of_two_voters_the_earlier_clock_counts_whoever_leads() {
 }
 
 #[test]
-fn every_store_sees_which_clock_is_apart() {
+fn every_node_sees_which_clock_is_skewed() {
     let mut world = world(&[0, 0, HOUR]);
     world.elect();
     world.run_ms(5_000);

@@ -43,7 +43,7 @@ fn a_leader_whose_data_is_wrong_stops_itself() {
 }
 
 #[test]
-fn replicas_that_agree_are_left_in_peace_and_then_alone() {
+fn matching_replicas_keep_running_and_are_checked_only_after_changes() {
     let (mut world, leader, _) = world();
     world.run_ms(LONG_MS);
     let settled = world.applied(leader);

@@ -31,7 +31,7 @@ fn an_idle_store_has_no_more_traffic_in_a_larger_cluster() {
 }
 
 #[test]
-fn a_leader_at_rest_keeps_its_lease_with_fewer_heartbeats() {
+fn an_idle_leader_keeps_its_lease_with_fewer_heartbeats() {
     let world = resting(4);
     let at_rest = world.measure_idle(1).root_leader.messages;
     for _ in 0..1_000 {
@@ -44,7 +44,7 @@ fn a_leader_at_rest_keeps_its_lease_with_fewer_heartbeats() {
 }
 
 #[test]
-fn a_leader_at_rest_outlasts_a_stall_of_its_followers_at_any_moment() {
+fn an_idle_leader_survives_a_stall_of_its_followers_at_any_moment() {
     let world = resting(4);
     let (leader, term) = (world.leader(ROOT).expect("a leader"), world.term(ROOT));
     let others: Vec<_> = (1..=4).filter(|it| *it != leader).collect();
@@ -68,7 +68,7 @@ fn a_leader_that_freezes_at_rest_is_replaced_within_a_second() {
 }
 
 #[test]
-fn observers_hear_of_a_change_out_of_turn() {
+fn observers_learn_of_a_change_before_their_next_heartbeat() {
     let world = resting(36);
     assert!(world.order(Action::Pause(true)));
     world.run_ms(70);
@@ -106,7 +106,7 @@ fn a_power_cut_at_the_voters_loses_nothing_that_observers_have_executed() {
 }
 
 #[test]
-fn the_root_outlasts_the_loss_of_most_voters_one_after_the_other() {
+fn the_root_survives_the_loss_of_most_voters_one_after_the_other() {
     let world = resting(15);
     for voter in 2..=7 {
         world.lose(voter);

@@ -33,7 +33,7 @@ fn a_silent_leader_is_never_among_the_live_members_of_the_next() {
 }
 
 #[test]
-fn a_node_that_stops_is_struck_off_while_it_still_answers() {
+fn a_stopping_node_leaves_the_live_members_while_it_still_answers() {
     let (mut world, [leader, other, stopping]) = settled(Options::new(1));
     world.begin_to_stop(stopping);
     world.run_ms(SHORT_MS);

@@ -40,7 +40,7 @@ fn no_seed_loses_what_was_acknowledged() {
 }
 
 #[test]
-fn a_follower_that_has_lost_its_end_is_brought_up_to_date_without_an_election() {
+fn a_follower_that_lost_its_log_tail_catches_up_without_an_election() {
     let mut world = world(3, Sabotage::None);
     let (leader, others) = settled(&mut world);
     let term = world.term(leader);
@@ -85,7 +85,7 @@ fn fail_one_after_the_other(sabotage: Sabotage) {
 }
 
 #[test]
-fn one_that_fails_before_the_other_has_caught_up_takes_nothing_along() {
+fn a_lost_write_after_two_successive_failures_is_noticed() {
     assert_noticed(
         fail_one_after_the_other,
         Sabotage::IgnorePowerCuts,
@@ -102,7 +102,7 @@ fn power_cuts_that_nobody_notices_are_noticed_by_the_swarm() {
 
 /// The power fails everywhere. Whatever any disk still has is there afterwards.
 #[test]
-fn all_that_lose_power_together_elect_the_one_that_has_most() {
+fn after_a_total_power_cut_the_node_with_the_newest_log_is_elected() {
     for stores in [2, 3, 5] {
         let mut world = world(stores, Sabotage::None);
         let (leader, others) = settled(&mut world);
@@ -130,7 +130,7 @@ fn all_that_lose_power_together_elect_the_one_that_has_most() {
 }
 
 #[test]
-fn a_majority_that_has_lost_its_end_waits_for_others_but_not_for_ever() {
+fn a_majority_with_lost_log_tails_waits_a_limited_time_for_the_others() {
     let mut world = world(3, Sabotage::None);
     let (leader, others) = settled(&mut world);
     world.write(leader, 1, 1);
@@ -152,7 +152,7 @@ fn a_majority_that_has_lost_its_end_waits_for_others_but_not_for_ever() {
 }
 
 #[test]
-fn one_that_has_led_to_the_end_need_not_wait() {
+fn the_last_leader_is_reelected_without_waiting_for_missing_nodes() {
     let mut world = world(3, Sabotage::None);
     let (leader, others) = settled(&mut world);
     world.kill(others[1]);
@@ -217,7 +217,7 @@ fn an_older_leader_brings_a_new_store_up_to_date() {
 
 /// Two go on without the third, which has executed entries that they have lost. The third must not go on as if nothing had happened.
 #[test]
-fn one_that_has_executed_what_the_others_lost_stops() {
+fn a_node_that_applied_entries_the_others_lost_stops() {
     let mut world = world(3, Sabotage::None);
     let (leader, others) = settled(&mut world);
     world.write(leader, 1, 1);

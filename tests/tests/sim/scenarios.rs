@@ -28,7 +28,7 @@ fn a_leader_is_elected_and_only_one() {
 }
 
 #[test]
-fn nobody_who_answers_is_called_lost() {
+fn no_reachable_node_is_reported_as_lost() {
     let mut world = world();
     let leader = world.elect();
     for _ in 0..LONG_MS / 10 {
@@ -354,7 +354,7 @@ fn a_follower_keeps_only_the_log_that_another_member_lacks() {
 
 /// What it proposed in its former term, and cannot tell the outcome of, is not mixed up with what it proposes now.
 #[test]
-fn a_leader_that_leads_again_answers_for_what_it_proposes_now() {
+fn a_reelected_leader_answers_its_new_proposals() {
     let mut world = world();
     let leader = world.elect();
     world.isolate(leader);
@@ -382,7 +382,7 @@ fn a_leader_that_leads_again_answers_for_what_it_proposes_now() {
 }
 
 #[test]
-fn a_one_way_cut_does_not_stop_the_cluster() {
+fn a_one_way_partition_does_not_stop_the_cluster() {
     let mut world = world();
     let leader = world.elect();
     let deaf = other_than(leader);
@@ -410,7 +410,7 @@ fn a_clock_that_jumps_changes_no_history() {
 
 /// The answer to a read that a node asked for before it crashed may arrive when it asks for another one.
 #[test]
-fn an_answer_to_the_former_process_is_not_taken_for_one_to_the_new() {
+fn a_reply_from_before_a_restart_is_not_matched_to_a_new_request() {
     let mut world = world();
     let leader = world.elect();
     let follower = other_than(leader);
@@ -513,7 +513,7 @@ fn a_leader_whose_disk_fills_up_acknowledges_nothing_and_is_replaced() {
 }
 
 #[test]
-fn all_with_full_disks_go_on_when_there_is_room() {
+fn nodes_with_full_disks_resume_when_there_is_room() {
     let mut world = world();
     let leader = world.elect();
     world.write(leader, 1, 1);
@@ -583,7 +583,7 @@ fn a_leader_with_a_slow_disk_hands_over_to_one_with_a_fast_one() {
 }
 
 #[test]
-fn on_a_long_line_heartbeats_are_so_frequent_that_the_lease_does_not_end() {
+fn on_a_slow_link_heartbeats_are_frequent_enough_to_keep_the_lease() {
     let mut world = world();
     world.set_latency(50);
     let leader = world.elect();

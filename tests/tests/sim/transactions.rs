@@ -44,7 +44,7 @@ pub(super) fn swap_behind(options: Options, between: impl FnOnce(&mut World, u64
 }
 
 #[test]
-fn a_change_that_the_clients_node_has_not_heard_of_counts() {
+fn a_change_unknown_to_the_node_of_the_client_aborts_its_transaction() {
     swap_behind(Options::new(1), |_, _, _| {});
 }
 

@@ -121,7 +121,7 @@ fn a_wrong_rule_changes_nothing() {
 }
 
 #[test]
-fn requirepass_counts_until_default_has_passwords() {
+fn requirepass_applies_until_the_default_user_has_passwords() {
     let accepts = |users: &Users, requirepass: &str, password: &[u8]| {
         let user = users.default_user().with_requirepass(requirepass);
         user.accepts(Some(&PasswordHash::of(password)))

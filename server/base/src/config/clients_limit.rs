@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_and_parts() {
+    fn sizes_and_percentages_are_parsed() {
         for (text, shown) in [
             ("0", "0"),
             ("1mb", "1048576"),
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_follows_maxmemory() {
+    fn a_percentage_follows_maxmemory() {
         let mut settings = Settings {
             maxmemory_clients: ClientsLimit::Percent(7),
             ..Settings::default()

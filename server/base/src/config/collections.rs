@@ -128,7 +128,7 @@ mod tests {
     use crate::config::Settings;
 
     #[test]
-    fn defaults_are_those_of_entries_that_name_none() {
+    fn default_limits_match_the_storage_defaults() {
         assert_eq!(
             Settings::default().limits,
             storage::types::Limits::default()

@@ -180,7 +180,7 @@ mod tests {
     use crate::config::Config;
 
     #[test]
-    fn all_that_is_read_can_be_put_back() {
+    fn config_set_accepts_every_value_from_config_get() {
         let config = Config::default();
         let all = config.get(&[], |_| true);
         let pairs: Vec<_> = all

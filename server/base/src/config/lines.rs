@@ -156,7 +156,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_quoted_reads_back(value in any::<String>()) {
+        fn quoted_words_round_trip(value in any::<String>()) {
             prop_assert_eq!(split(&format!("name {}", quote(&value))), Some(vec!["name".to_owned(), value]));
         }
 

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_from_the_own_cgroup_upwards_counts() {
+    fn the_lowest_limit_of_the_cgroup_and_its_parents_applies() {
         let own = "0::/slice/unit\n";
         assert_eq!(
             limit(
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn version_1_counts_too() {
+    fn cgroup_v1_limits_apply_too() {
         let own = "5:cpu:/other\n4:memory:/task/container\n0::/\n";
         assert_eq!(
             limit(

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_peer_link_port() {
+    fn a_node_finds_its_own_cluster_port() {
         assert_eq!(settings("1@a:6379@7000,2@b:6379", 1).bus_port(), Some(7000));
         assert_eq!(settings("1@a:6379,2@b:6379", 1).bus_port(), Some(16379));
         assert_eq!(Settings::default().bus_port(), Some(16379));

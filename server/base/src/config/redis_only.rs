@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn protection_is_never_passed_over() {
+    fn unsupported_security_directives_are_refused() {
         for line in [
             "TLS-key-file-pass x",
             "tls-auth-clients-user CN",

@@ -156,7 +156,7 @@ fn files_include_files() {
 }
 
 #[test]
-fn a_wildcard_that_leads_in_a_circle_or_to_a_broken_link_is_refused() {
+fn a_wildcard_include_with_a_loop_or_a_broken_link_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let all = format!("{}/*.conf", dir.path().display());
     let link = dir.path().join("secret.conf");
@@ -177,7 +177,7 @@ fn a_wildcard_that_leads_in_a_circle_or_to_a_broken_link_is_refused() {
 }
 
 #[test]
-fn a_refusal_names_the_place() {
+fn an_error_names_its_location() {
     let (_dir, path) = file("port 1\n\nport abc\n");
     assert_eq!(
         refusal(&[&path]),
@@ -231,7 +231,7 @@ fn a_file_written_for_redis_is_read_with_notices() {
 }
 
 #[test]
-fn all_that_is_wrong_is_reported_at_once() {
+fn all_mistakes_are_reported_at_once() {
     let (dir, path) = file("");
     let other = dir.path().join("other.conf");
     fs::write(&other, "nosuch 1\nrequirepass \"secret\n").expect("written");
@@ -308,7 +308,7 @@ fn the_redis_conf_that_comes_with_redis_starts_the_server() {
 
 /// Values in quotes, as Docker Compose and Kubernetes hand them on, and lines that others have left.
 #[test]
-fn files_are_read_as_people_have_them() {
+fn real_world_config_files_are_read() {
     let (dir, path) = file("");
     fs::create_dir(dir.path().join("conf.d")).expect("made");
     fs::write(dir.path().join("conf.d/1.conf"), "timeout 77\n").expect("written");
@@ -493,7 +493,7 @@ fn set_changes_all_or_nothing() {
 }
 
 #[test]
-fn a_hook_that_refuses_undoes_those_before_it() {
+fn a_failing_hook_rolls_back_earlier_hooks() {
     let config = Config::default();
     let seen = Arc::new(AtomicU64::new(0));
     let memory = Arc::clone(&seen);
@@ -519,7 +519,7 @@ fn a_hook_that_refuses_undoes_those_before_it() {
 }
 
 #[test]
-fn rewrite_keeps_comments_order_and_what_is_still_true() {
+fn rewrite_keeps_comments_order_and_unchanged_lines() {
     let before = "# mine\nport 7000\n\nmaxmemory 1gb # not a comment\n";
     let (_dir, path) = file(before);
     assert!(refusal(&[&path]).contains("wrong number of arguments"));
@@ -611,7 +611,7 @@ fn only_modules_that_are_built_in_may_be_named() {
 }
 
 #[test]
-fn a_zone_fits_into_a_line() {
+fn a_zone_name_must_be_short_and_printable() {
     let config = configured(&["--zone", "rack 7, Zürich"]);
     for wrong in ["a\nb", "\x1b[31m", &"z".repeat(256)] {
         config.set(&[("zone", wrong)]).expect_err(wrong);

@@ -49,7 +49,7 @@ mod tests {
     use super::read;
 
     #[test]
-    fn what_people_save_is_read_or_refused_with_the_cause() {
+    fn file_encodings_are_accepted_or_refused_with_the_cause() {
         let marked = read(b"\xef\xbb\xbfport 1\r\n\r\ntimeout 2");
         assert_eq!(marked.expect("read"), "port 1\n\ntimeout 2\n");
         let comment = read(b"port 1\n # f\xfcr\n").expect("read");

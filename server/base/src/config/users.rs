@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_user_who_may_do_everything_is_passed_over() {
+    fn only_an_unrestricted_default_user_line_is_ignored() {
         let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let hash = hash_of("secret");
         assert_eq!(

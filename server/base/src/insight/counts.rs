@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_share_the_time_and_each_waits_for_all_of_it() {
+    fn a_batch_splits_its_time_but_each_command_records_the_full_latency() {
         let counts = CommandCounts::default();
         counts.track_latency(true);
         let batch = BatchTime {

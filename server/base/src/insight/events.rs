@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_second_keeps_its_longest_and_old_seconds_go() {
+    fn each_second_keeps_its_longest_spike_and_old_seconds_are_dropped() {
         let mut spikes = Spikes::default();
         for unix_seconds in 0..200 {
             for ms in [1, 500 - unix_seconds, 2] {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_samples_stand_for_all_positions_alike() {
+    fn sampling_is_sparse_and_unbiased_across_batch_positions() {
         let (mut sampler, mut samples) = (Sampler::default(), Vec::new());
         // Ten seconds of a million commands each.
         for batch in 0..2_500_000 {

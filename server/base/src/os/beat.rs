@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_that_begin_apart_wake_together() {
+    fn tasks_started_at_different_times_wake_together() {
         let ms = Duration::from_millis;
         for (elapsed, period) in [(900, 100), (930, 100), (999, 10), (1, 1000)] {
             assert_eq!(ms(elapsed) + left(ms(elapsed), ms(period)), ms(1000));

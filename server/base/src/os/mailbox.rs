@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_of_another_thread_arrive_each_at_its_connection() {
+    async fn replies_from_another_thread_reach_the_right_connections() {
         run(async |mailbox| {
             let (queue, expected): (Vec<_>, Vec<_>) = (0..100).map(|_| mailbox.expect()).unzip();
             std::thread::spawn(|| {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_letter_that_is_dropped_says_so() {
+    async fn a_dropped_letter_notifies_its_receiver() {
         run(async |mailbox| {
             let (reply_sender, expected) = mailbox.expect();
             drop(reply_sender);

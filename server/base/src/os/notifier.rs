@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn each_notifier_rings_once_when_the_work_has_ended() {
+    fn each_notifier_fires_once_after_the_work_ends() {
         let notifiers: [Arc<Counted>; 2] = Default::default();
         together(|| {
             notify(&notifiers[0]);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_tasks_of_a_turn_share_a_wake_up_although_they_have_ended() {
+    async fn finished_tasks_of_one_turn_share_one_wake_up() {
         let notifiers: [Arc<Counted>; 2] = Default::default();
         let turns = async {
             for turn in 1..=2 {

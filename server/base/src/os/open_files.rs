@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_never_get_the_last_files() {
+    fn some_file_descriptors_are_reserved_from_clients() {
         let others = OTHERS + 2 * PER_IO_THREAD;
         for (limit, maxclients, clients) in [
             (1 << 20, 10_000, 10_000),

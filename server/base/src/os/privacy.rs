@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_an_earlier_release_are_closed_once() {
+    fn directories_of_an_earlier_release_are_made_private_once() {
         let outer = tempfile::tempdir().expect("a directory");
         let dir = outer.path().join("data");
         let settings = of_earlier_release(&dir);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_other_things_in_it_stays_open() {
+    fn a_directory_with_other_content_keeps_its_permissions() {
         let outer = tempfile::tempdir().expect("a directory");
         let dir = outer.path().join("shared");
         let settings = of_earlier_release(&dir);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_as_open_as_their_directory() {
+    fn file_permissions_follow_their_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         for (of_dir, of_file) in [(0o700, 0o600), (0o750, 0o640)] {
             chmod(dir.path(), of_dir);

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_tells_its_store() {
+    fn a_client_id_identifies_its_node() {
         assert_eq!(before_first(StoreId(1)), 0, "a single node counts from 1");
         let stores = [1, 2, 3, 8192].map(StoreId);
         for store in stores {

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_choice_is_about_one_command() {
+    fn optin_and_optout_decide_whether_a_read_is_tracked() {
         let tracks = |mode, has_chosen| ClientTracking {
             mode,
             no_loop: false,

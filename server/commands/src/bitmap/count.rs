@@ -203,7 +203,7 @@ mod tests {
     use super::{Span, StringRef, count_ones, find};
 
     #[test]
-    fn every_range_of_bits_is_as_bit_by_bit() {
+    fn every_bit_range_matches_a_naive_count() {
         let bytes = [0xff, 0x00, 0x5a, 0x81, 0xff, 0xff, 0x00, 0x00, 0x01, 0xfe];
         let bit = |at: usize| bytes[at / 8] >> (7 - at % 8) & 1 == 1;
         for start in 0..80 {
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_beyond_the_string() {
+    fn range_ends_may_lie_beyond_the_string() {
         let span = |start, end| Span {
             start,
             end,

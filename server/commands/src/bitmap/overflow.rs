@@ -78,7 +78,7 @@ mod tests {
     use super::{Overflow, Width};
 
     #[test]
-    fn names() {
+    fn type_names_are_parsed() {
         assert_eq!(
             Width::parse(b"i64"),
             Some(Width {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit() {
+    fn overflow_wraps_saturates_or_fails() {
         let fit = |name: &str, value: i128| {
             let width = Width::parse(name.as_bytes()).expect("a width");
             [Overflow::Wrap, Overflow::Saturate, Overflow::Fail]

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_spread_and_gather() {
+    fn bit_interleaving_round_trips() {
         for number in [0, 1, 0xffff_ffff, 0x1234_5678, 0x8000_0001] {
             assert_eq!(gather(spread(number)), number);
             assert_eq!(gather(spread(number) << 1), 0);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn scores_that_are_no_places_are_taken_somehow() {
+    fn invalid_scores_still_decode_to_a_position() {
         assert_eq!(to_bits(-1.0), u64::MAX);
         assert_eq!(to_bits(f64::NEG_INFINITY), 1 << 63);
         assert_eq!(to_bits(f64::INFINITY), 0);

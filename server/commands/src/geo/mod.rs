@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_store() {
+    fn store_options_are_detected() {
         let args: Vec<&[u8]> = b"georadius k 1 2 3 m asc storedist d"
             .split(|byte| *byte == b' ')
             .collect();

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_and_places() {
+    fn ranges_and_indexes_are_resolved() {
         assert_eq!(index_range(0, -1, 5), Some((0, 5)));
         assert_eq!(index_range(-3, 100, 5), Some((2, 5)));
         assert_eq!(index_range(i64::MIN, i64::MAX, 5), Some((0, 5)));

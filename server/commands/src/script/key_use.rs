@@ -370,7 +370,7 @@ mod tests {
     use super::keeps_to_declared_keys;
 
     #[test]
-    fn scripts_that_keep_to_their_keys_are_recognised() {
+    fn scripts_that_use_only_declared_keys_are_recognised() {
         for script in [
             "return 1",
             "while true do end",
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_that_may_use_other_keys_are_not() {
+    fn scripts_that_may_use_undeclared_keys_are_recognised() {
         for script in [
             "return redis.call('get', 'a')",
             "return redis.call('get', ARGV[1])",

@@ -181,7 +181,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_window_of_what_sorting_all_gives(numbers in proptest::collection::vec(0_u8..20, 0..60),
+        fn a_partial_sort_matches_the_window_of_a_full_sort(numbers in proptest::collection::vec(0_u8..20, 0..60),
                                               start in 0_usize..70, len in 0_usize..70) {
             let weighed: Vec<(u8, Span)> =
                 numbers.iter().enumerate().map(|(at, number)| (*number, at..at + 1)).collect();

@@ -166,7 +166,7 @@ pub(super) fn xidmprecord(
 mod tests {
     /// The names in DUMP of Redis 8.8 after XADD with IDMPAUTO.
     #[test]
-    fn names_of_contents_are_those_of_redis() {
+    fn content_hashes_match_redis() {
         let hash = |fields: &[[&[u8]; 2]]| u128::from_be_bytes(super::content_hash(fields));
         assert_eq!(hash(&[[b"f", b"v"]]), 0x6e95729ee727f0814aedffba55730079);
         let repeated: [[&[u8]; 2]; 3] = [[b"b", b"xyz"], [b"aa", b"1"], [b"b", b"xyz"]];

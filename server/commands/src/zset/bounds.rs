@@ -54,7 +54,7 @@ mod tests {
     use super::{members, scores};
 
     #[test]
-    fn ends_are_read_as_redis_reads_them() {
+    fn range_bounds_are_parsed_as_in_redis() {
         for (text, bound) in [
             ("1", Included(1.0)),
             ("(1.5", Excluded(1.5)),

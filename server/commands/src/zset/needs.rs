@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_may_be_scores_or_members() {
+    fn range_bounds_may_be_scores_or_members() {
         let from_1_below_2 = || RankSpan::Scores(Included(1.0), Excluded(2.0));
         let span = |span, most, backwards| {
             Some(RankSelection::Span {

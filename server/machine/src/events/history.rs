@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reading_has_only_whole_entries() {
+    fn history_is_read_in_whole_entries() {
         let history = EventHistory::default();
         execute(&history, 1, [message(READING_BYTES), message(1)]);
         execute(&history, 2, [message(1)]);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dropped_is_a_gap_only_of_its_own_kind() {
+    fn dropped_records_leave_a_gap_only_for_their_own_kind() {
         let history = EventHistory::default();
         history.want(CHANGES);
         let large = Changed::Key(vec![0; MOST_BYTES / 2].into());

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_pushed_comes_out() {
+    fn framed_commands_round_trip() {
         let mut bytes = BytesMut::new();
         push(&mut bytes, &[b"SET", b"k", b""]);
         push(&mut bytes, &[b"GET", b"k"]);

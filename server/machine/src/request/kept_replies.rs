@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_has_missed_entries_calls_nothing_lost() {
+    fn a_replica_that_missed_entries_reports_no_request_as_lost() {
         let kept = KeptReplies::default();
         let outcome = |seen_after, since| {
             kept.0.lock().seen_after = seen_after;

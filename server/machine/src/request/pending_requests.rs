@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_by_gets_its_own_response() {
+    fn an_applied_request_gets_its_own_response() {
         let store = pending_requests();
         let [mut one, mut two] = [1, 1].map(|term| store.register(Term(term)).expect("not over"));
         let stranger = Origin {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_come_by_when_its_term_ends_is_lost() {
+    fn a_request_not_applied_by_the_end_of_its_term_is_lost() {
         let store = pending_requests();
         let mut early = store.register(Term(4)).expect("not over");
         let mut late = store.register(Term(6)).expect("not over");
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_snapshot_nothing_is_certain() {
+    fn outcomes_are_unknown_after_a_snapshot() {
         let store = pending_requests();
         let mut pending = store.register(Term(1)).expect("not over");
         store.forget();
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_what_was_answered() {
+    fn an_answered_request_is_no_longer_pending() {
         let store = pending_requests();
         let pending = store.register(Term(1)).expect("not over");
         let requests = [request(Some(pending.origin())), request(None)];

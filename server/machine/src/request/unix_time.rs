@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn unix_time_is_reported_in_the_regions() {
+    fn unix_times_are_converted_to_region_time() {
         for (said, expected) in [
             ("SET k v EXAT 1000100", "SET k v PXAT 1003699900"),
             (

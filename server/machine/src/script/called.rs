@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_that_is_passed_on_is_counted_by_who_gets_it() {
+    fn an_error_that_a_script_passes_on_is_not_counted_twice() {
         let all = AllCalled::default();
         let mut called = Called::default();
         called.executed("get", Duration::from_nanos(700), b"$1\r\nx\r\n");

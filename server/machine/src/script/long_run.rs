@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_that_reads_can_be_ended() {
+    fn a_read_only_script_can_be_killed() {
         let runs = LongRun::default();
         let text = |result: CommandResult| result.expect_err("refused").to_string();
         assert!(text(runs.kill(false)).starts_with("NOTBUSY "));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_writes_leaves_the_reading_one_killable() {
+    fn a_writing_script_leaves_a_read_only_script_killable() {
         let runs = LongRun::default();
         let _run = runs.read(None, &[b"EVAL"]);
         runs.writes(None, &[b"EVAL"]);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_ends_also_what_begins_later() {
+    fn a_stop_also_kills_scripts_that_start_later() {
         let runs = LongRun::default();
         runs.stop();
         let _run = runs.read(None, &[b"EVAL"]);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn writers_wait_for_it() {
+    fn writers_wait_for_a_long_read_only_script() {
         let runs = Arc::new(LongRun::default());
         let run = runs.read(None, &[b"EVAL"]);
         let writer = std::thread::spawn({

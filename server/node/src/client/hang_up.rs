@@ -139,7 +139,7 @@ mod tests {
     use super::hang_up;
 
     #[test]
-    fn a_close_is_noticed_behind_unread_input() {
+    fn a_disconnect_is_noticed_despite_unread_input() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()

@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn the_room_of_a_large_request_is_given_back() {
+    fn the_buffer_of_a_large_request_is_freed() {
         for rest in [&b"PING\r\n"[..], b""] {
             let value = vec![b'v'; 1 << 20];
             let mut bytes = b"*2\r\n$4\r\nECHO\r\n$1048576\r\n".to_vec();

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_removed_once_at_a_time() {
+    fn a_key_has_at_most_one_removal_in_flight() {
         let lazy_expiry = Arc::new(LazyExpiry::default());
         let (first, expired) = lazy_expiry.begin(met(&["a", "b"])).expect("new keys");
         assert_eq!(expired, met(&["a", "b"]));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_counts_waits_for_what_was_under_way() {
+    async fn counting_keys_waits_for_removals_in_flight() {
         let lazy_expiry = Arc::new(LazyExpiry::default());
         lazy_expiry.settled().await;
         let (first, _) = lazy_expiry.begin(met(&["a"])).expect("a new key");

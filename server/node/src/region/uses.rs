@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_version_refuses_them() {
+    fn an_older_version_refuses_reports_of_key_accesses() {
         assert!(BatchProperties::of(&request(&GatheredUses::default())).is_err());
     }
 

@@ -610,7 +610,7 @@ mod tests {
     use storage::proto::shard::Owner;
 
     #[test]
-    fn divided_commands_share_a_fan_out_and_a_write_done_in_part_is_uncertain() {
+    fn split_commands_share_a_fan_out_and_a_partial_write_is_uncertain() {
         let (mut commands, node) = (BytesMut::new(), Node::follower());
         // It has `a`, and the Root has `b`.
         node.learn(&[Owner {

@@ -81,7 +81,7 @@ mod tests {
     use resp::{Protocol, Writer};
 
     #[test]
-    fn every_kind_ends_where_it_ends() {
+    fn the_end_of_every_kind_of_reply_is_found() {
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             let kinds: [fn(&mut Writer<'_>); 12] = [
                 |out| out.ok(),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_is_one_reply() {
+    fn truncated_input_counts_as_one_reply() {
         for cut in [
             "+O",
             "$3\r\nab",

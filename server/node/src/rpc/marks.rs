@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_for_clients_comes_from_an_older_version() {
+    fn an_ordinary_client_reply_indicates_an_older_version() {
         for reply in ["-BUSY a script runs\r\n", ""] {
             let opened = open(unframed(reply.into()));
             assert_eq!(opened.map_err(NoAnswer::from), Err(NoAnswer::Older));

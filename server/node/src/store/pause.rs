@@ -277,7 +277,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(1000);
 
     #[test]
-    fn the_later_end_and_the_stricter_mode_count() {
+    fn the_later_deadline_and_the_stricter_mode_win() {
         let pause = ClientPause::default();
         assert_eq!(pause.mode(), None);
         pause.begin(PauseMode::Write, Duration::ZERO, &[], 0);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_that_were_not_told_are_held_back() {
+    fn nodes_that_missed_the_pause_are_blocked() {
         let pause = ClientPause::default();
         pause.begin(PauseMode::Write, LONG, &[], 0);
         assert_eq!(pause.holds_back(StoreId(2)), None, "its own clients wait");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_in_the_log_replaces_what_is_older() {
+    fn a_pause_from_the_log_replaces_older_ones() {
         let pause = ClientPause::default();
         let learn = |version, left| {
             let logged = Logged {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_goes_on_at_the_end() {
+    async fn paused_clients_resume_when_the_pause_ends() {
         let pause = Arc::new(ClientPause::default());
         pause.over(PauseMode::All).await;
         // By itself.

@@ -160,7 +160,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_leader_lists_who_answers() {
+    fn the_leader_lists_reachable_replicas() {
         let status = three();
         let replicas = Replicas::of(&status);
         assert_eq!(replicas.connected, 1);
@@ -176,7 +176,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn another_store_says_what_is_certain() {
+    fn a_follower_counts_only_replicas_it_is_sure_of() {
         let status = three();
         let status = Status {
             role: Role::Follower,

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_noted_is_read() {
+    fn instructions_for_the_next_start_round_trip() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(read(dir.path()).expect("nothing there").is_none());
         note(dir.path(), &NextStart::Recover).expect("written");

@@ -47,7 +47,7 @@ mod tests {
     use super::{MovePace, QUIET_CHECKS};
 
     #[test]
-    fn clients_count_until_several_checks_have_found_no_use() {
+    fn moves_stay_paced_until_several_checks_find_no_clients() {
         let mut pace = MovePace::default();
         pace.note(0, 0);
         assert_eq!(pace.limit(), None);

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_is_to_lead_gets_a_vote() {
+    fn a_preferred_leader_gets_a_vote() {
         let mut cluster = Cluster::new("abca");
         assert_eq!(cluster.settle(3), [1, 2, 3]);
         cluster.store(4).0.priority = 1;

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_to_where_the_file_is_written() {
+    fn symbolic_links_are_followed_to_the_target_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let (settings, dump) = (settings(dir.path()), dir.path().join("dump.rdb"));
         let elsewhere = dir.path().join("elsewhere");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn append_only_files_are_named() {
+    fn unloaded_append_only_files_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::create_dir(dir.path().join("appendonlydir")).expect("made");
         let found = not_loaded(&settings(dir.path()), 7);

@@ -119,7 +119,7 @@ mod tests {
     use super::with_room;
 
     #[test]
-    fn a_job_waits_for_room_or_for_the_end() {
+    fn a_job_waits_for_disk_space_or_for_shutdown() {
         let (running, stopping) = bounded::<()>(0);
         let attempts = Cell::new(0);
         let job = |needed: u32| {

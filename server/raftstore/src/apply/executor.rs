@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_in_a_moment_is_executed_at_once() {
+    fn quick_entries_are_executed_inline() {
         let mut executor = executor();
         executor.execute(task(1, b"value", false));
         let (applied, given) = outcome(&mut executor);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_gets_what_may_take_long_and_all_behind_it() {
+    fn the_worker_gets_slow_entries_and_all_that_follow_them() {
         let mut executor = executor();
         executor.execute(task(1, b"value", true));
         executor.execute(task(2, b"value", false));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_reads_from_the_disk_where_there_are_others() {
+    fn with_several_regions_the_worker_gets_entries_that_may_read_the_disk() {
         let mut executor = executor();
         let machine = executor.machine.clone();
         assert!(machine.may_be_cold(), "nothing is known yet");
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_gets_what_readers_hold_up() {
+    fn the_worker_gets_entries_that_readers_block() {
         let mut executor = executor();
         let machine = executor.machine.clone();
         let reader = machine.dataset().read();
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_gets_all_while_it_holds_entries_back() {
+    fn the_worker_gets_all_entries_while_it_delays_some() {
         let mut executor = executor();
         executor.progress.holds_back.store(true, Ordering::Relaxed);
         executor.execute(task(1, b"value", false));
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_checks_now_and_then() {
+    fn the_worker_gets_an_occasional_task_for_its_checks() {
         let mut executor = executor();
         let value = [0; MAX_BYTES / 2];
         let checks = (1..=8).map(|index| {

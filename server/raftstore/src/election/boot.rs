@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_a_uuid_in_a_line() {
+    fn a_boot_id_is_parsed_from_a_uuid_line() {
         let one = parse("6fd5a44b-35f4-4ad4-a9b9-6b9be13e1fe9\n");
         assert!(one.is_some());
         assert_eq!(one, parse("6fd5a44b-35f4-4ad4-a9b9-6b9be13e1fe9"));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_goes_to_those_who_have_what_was_forgotten() {
+    fn a_vote_goes_only_to_candidates_that_have_the_lost_entries() {
         let mut gap = TailGap::new(5, 77);
         let ordinary = end((5, 100), false);
         assert!(!gap.trusts((5, 100), Some(&ordinary)));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_knows_more_when_all_have_answered_in_one_round() {
+    fn a_gap_is_settled_when_all_voters_answer_in_one_round() {
         let mut gap = TailGap::new(5, 77);
         let others = [2, 3];
         assert!(!gap.on_answer(2, answer(&gap, (5, 1), true), &others));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_that_has_forgotten_nothing_is_no_majority() {
+    fn with_two_voters_one_answer_settles_the_gap() {
         let mut gap = TailGap::new(5, 77);
         assert!(gap.on_answer(2, answer(&gap, (5, 1), false), &[2]));
     }

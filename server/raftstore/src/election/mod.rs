@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_no_long_round_trip() {
+    fn an_outage_does_not_count_as_a_long_round_trip() {
         let mut election = Election::default();
         answer(&mut election, 2, 1, 1..2);
         for sent_ms in (2_000..5_000).step_by(50) {
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_are_more_frequent_on_a_long_line_within_bounds() {
+    fn heartbeats_are_more_frequent_on_a_slow_link_within_bounds() {
         let config = config(1);
         assert_eq!(config.lease_ticks(), 20);
         let after = |round_trip_ms: u64| {

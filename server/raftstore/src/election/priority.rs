@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_highest_priority_above_the_own_is_better() {
+    fn the_highest_priority_above_this_node_wins() {
         let mut priorities = Priorities::default();
         assert_eq!(priorities.better(0, [1, 2, 3].into_iter()), None);
         priorities.record(PeerId(1), 50);

@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_bootstraps_a_cluster_in_a_hurry_without_the_others() {
+    fn a_node_waits_for_the_others_before_it_bootstraps() {
         let mut group = Group::new(3);
         (1..=3).for_each(|id| group.start(id));
         group.ask(1, &[2]);
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_others_know_with_another_birth_does_not_count() {
+    fn a_node_known_with_another_data_directory_does_not_count() {
         let mut group = Group::new(3);
         (1..=3).for_each(|id| group.start(id));
         group.ask(2, &[3]);

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_are_judged_and_do_not_judge() {
+    fn learners_are_checked_but_have_no_vote() {
         let mut reported = Consistency::default();
         let at = LogIndex(9);
         reported.record(PeerId(1), 9, 7);

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_goes_on_after_the_last_cut_or_by_itself() {
+    fn a_leader_resumes_after_the_last_cut_or_a_timeout() {
         let mut stops = Stops::default();
         for stop_ms in [50, 800, 0] {
             stops.note(stop_ms, 0);

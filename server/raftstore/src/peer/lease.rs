@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_from_the_stamp_that_a_majority_has_echoed() {
+    fn the_lease_starts_at_the_timestamp_that_a_majority_echoed() {
         let mut echoes = Echoes::default();
         let voters = [1, 2, 3, 4, 5];
         assert_eq!(echoes.quorum_ns(&voters, PeerId(1), 100), Some(0));

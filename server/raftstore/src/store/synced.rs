@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_voter_counts_what_it_has_of_this_log() {
+    fn the_synced_index_of_a_voter_is_capped_by_its_match_index() {
         let mut synced = Synced::default();
         assert_eq!(synced.of(PeerId(2), LogIndex(8)), LogIndex(0));
         synced.record(PeerId(2), 10);

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn loyalty_lasts_as_long_as_the_lease_assumes_whenever_the_thread_wakes() {
+    fn votes_are_refused_for_the_whole_lease_whenever_the_thread_wakes() {
         let (mut now, mut seed) = (Instant::now(), 1);
         let mut draw = |below: u64| storage::random::next(&mut seed) % below;
         let mut ticks = Timers::new(TICK, now).ticks;

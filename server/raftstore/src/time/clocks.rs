@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_knows_them_from_its_leader() {
+    fn a_follower_learns_clock_offsets_from_its_leader() {
         let mut leads = Clocks::default();
         answer(&mut leads, 2, HOUR, now(10, -50));
         answer(&mut leads, 3, 200, now(10, -50));
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_better_reading_or_one_that_contradicts_counts() {
+    fn a_more_precise_or_contradicting_reading_replaces_the_old_one() {
         let mut clocks = Clocks::default();
         let ahead =
             |clocks: &Clocks, now: Now| clocks.apart(now).next().map(|clock| clock.ahead_ms);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_message_is_no_clock_that_is_behind() {
+    fn a_late_message_is_not_mistaken_for_a_slow_clock() {
         let mut clocks = Clocks::default();
         for (sent_ms, received_ms) in [(0, 300), (400, 5_000)] {
             let at = now(received_ms, 0);
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_apart_are_reported_once() {
+    fn clock_skew_is_reported_once() {
         let mut clocks = Clocks::default();
         let mut news = Vec::new();
         for second in 1..300 {

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn where_little_expires_it_is_looked_seldom() {
+    fn expiry_runs_rarely_when_few_keys_expire() {
         let start = Instant::now();
         let mut pace = ExpiryPace::new(start);
         assert!(pace.is_due(LogIndex(0), start));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_memory_that_is_always_locked_is_waited_for() {
+    fn expiry_waits_for_a_lock_that_is_always_busy() {
         let start = Instant::now();
         let mut pace = ExpiryPace::new(start);
         for missed in 1..=MAX_MISSED {

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_behind_and_is_set_right_is_followed_soon() {
+    fn a_slow_clock_is_followed_soon_after_it_is_corrected() {
         let mut machine = Machine::default();
         assert_eq!(machine.run(SECOND, -(HOUR as i64)), -(HOUR as i64));
         assert_eq!(machine.run(9 * SECOND, 0), -(HOUR as i64));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_while_the_clock_is_behind_until_it_has_caught_up() {
+    fn time_continues_while_the_clock_is_behind_until_it_has_caught_up() {
         let mut machine = Machine::default();
         machine.run(SECOND, 2 * SECOND as i64);
         assert_eq!(machine.run(SLOWER_BY * SECOND, 0), SECOND as i64);
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_the_process_is_no_jump_of_the_clock() {
+    fn a_process_pause_is_not_mistaken_for_a_clock_jump() {
         let mut machine = Machine::default();
         machine.run(SECOND, 0);
         machine.elapsed_ms += 100 * HOUR;
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_store_gave_is_not_undercut() {
+    fn time_never_falls_below_a_timestamp_from_another_node() {
         let mut machine = Machine::default();
         // The time stored with the data, observed at startup.
         machine.time.observe(START + SECOND, machine.now(0));
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_nobody_was_given_is_forgotten() {
+    fn a_clock_jump_is_forgotten_if_no_timestamp_used_it() {
         let mut machine = Machine::default();
         machine.time.steer(machine.now(HOUR as i64));
         machine.elapsed_ms += TICK;
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_clocks_bound_the_own_one() {
+    fn the_clocks_of_other_nodes_bound_the_local_one() {
         let mut machine = Machine::default();
         let right_ms = (START - 77 * HOUR) as i64;
         let bounds = |error_ms: i64| {

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handover_calls_nobody_down() {
+    fn a_handover_reports_no_node_as_down() {
         let [first, second] = [1, 3].map(|leader| view(&[1, 2, 3], Some(leader), &[], None));
         assert_eq!(
             heard(&first, &second, true),

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_a_recovered_and_the_next_journal_have_blocks_ahead() {
+    fn new_recovered_and_rotated_journals_are_preallocated() {
         let dir = tempfile::tempdir().unwrap();
         let options = LsmOptions {
             zeros_ahead: false,

@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn many_runs_behind_a_slow_compaction_are_a_congestion_until_it_ends() {
+    fn runs_that_pile_up_during_a_slow_compaction_count_as_congestion() {
         let dir = tempfile::tempdir().unwrap();
         let gate = Arc::new(std::sync::Mutex::new(()));
         let of_filter = Arc::clone(&gate);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn while_compactions_fail_writes_end_before_the_directory_cannot_be_opened() {
+    fn failing_compactions_stop_writes_while_the_directory_can_still_be_opened() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
         engine.obsolete.fails.store(true, Ordering::Relaxed);

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_waits_for_room_while_the_log_goes_on() {
+    fn a_flush_waits_for_room_while_the_log_continues() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
         let write = |key: &'static str| {

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_another_name_keeps_its_bytes() {
+    fn a_hard_linked_file_keeps_its_bytes() {
         let root = tempfile::tempdir().unwrap();
         let (dir, kept) = (root.path().join("engine"), root.path().join("kept"));
         std::fs::create_dir(&dir).unwrap();

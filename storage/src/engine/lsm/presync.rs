@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_the_newest_journal_or_none() {
+    fn only_the_newest_journal_is_synced() {
         let dir = tempfile::tempdir().unwrap();
         let presync = Presync::new(dir.path());
         presync.run().unwrap();

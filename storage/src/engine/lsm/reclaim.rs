@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn samples_come_nearer_to_the_last_key() {
+    fn samples_are_denser_towards_the_last_key() {
         let starts: Vec<[u8; 8]> = sample_starts(&[0, 2], &[1, 0x3f, 0xff]).collect();
         assert!(starts.is_sorted() && starts.len() == SAMPLES as usize);
         // Between system records and data the gap is wide: most samples are still after it.

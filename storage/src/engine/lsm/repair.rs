@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_byte_takes_a_batch_away() {
+    fn no_corrupted_byte_silently_drops_a_batch() {
         let dir = Dir::new(512);
         assert_eq!(dir.check(&dir.bytes, false), Some(BATCHES));
         let numbers: Vec<_> = dir
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_behind_the_last_batch_takes_nothing_away() {
+    fn a_corrupted_byte_after_the_last_batch_loses_nothing() {
         let dir = Dir::new(2048);
         for at in dir.bytes.len()..dir.bytes.len() + 2048 {
             let mut bytes = dir.bytes.clone();

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_closed_or_is_of_an_earlier_start_of_the_machine_is_not_read_twice() {
+    fn journals_are_not_verified_after_a_clean_close_or_a_reboot() {
         let dir = tempfile::tempdir().unwrap();
         // It cannot be read at all.
         let journals = [dir.path().join("no such journal")];

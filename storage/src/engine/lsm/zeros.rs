@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_stays_and_the_rest_is_filled_to_the_end() {
+    fn written_data_stays_and_the_rest_is_filled_with_zeros() {
         let (_dir, file) = journal(1 << 20, &[7; 10_000]);
         let mut filled = 0;
         loop {

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_has_no_head() {
+    fn an_invalid_file_has_no_header() {
         for bytes in [
             &b""[..],
             b"REDIS",

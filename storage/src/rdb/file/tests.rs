@@ -283,7 +283,7 @@ fn a_newer_version_loads_unless_it_has_a_newer_type() {
 }
 
 #[test]
-fn what_has_no_place_is_refused_by_name() {
+fn unsupported_data_is_refused_by_name() {
     for (kind, what) in [(6u8, "module"), (22, "preview")] {
         let file = [b"REDIS0010", &[kind][..], b"\x04name rest"].concat();
         let error = read_all(&file).err().unwrap().to_string();
@@ -298,7 +298,7 @@ fn what_has_no_place_is_refused_by_name() {
 
 /// Lengths that no file can hold cost no memory.
 #[test]
-fn lengths_are_not_believed() {
+fn lengths_are_not_trusted() {
     for rest in [
         &b"\x00\x01k\x81\xff\xff\xff\xff\xff\xff\xff\xff"[..],
         b"\x00\x81\x7f\xff\xff\xff\xff\xff\xff\xff",
@@ -352,7 +352,7 @@ fn sorted(mut value: Value) -> Value {
 }
 
 #[test]
-fn what_is_saved_is_read_again() {
+fn a_saved_file_reads_back() {
     let (keys, _) = read_all(&saved_by_redis()).unwrap();
     let mut all: Vec<(u8, Vec<u8>, Value, Option<u64>)> = keys
         .iter()
@@ -419,7 +419,7 @@ fn what_is_saved_is_read_again() {
 
 /// Fields that expire need a reader of 7.4: the head says so, and the checksum is still right.
 #[test]
-fn expiring_fields_make_a_newer_file() {
+fn expiring_fields_need_a_newer_rdb_version() {
     let fields = vec![
         (b"f".to_vec(), b"v".to_vec(), None),
         (b"g".to_vec(), b"w".to_vec(), Some(5000)),
@@ -441,7 +441,7 @@ fn expiring_fields_make_a_newer_file() {
 proptest! {
     /// A file that was changed at several places, its checksum made right again, is either read or refused.
     #[test]
-    fn hostile_files_cost_nothing_but_an_error(changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6)) {
+    fn hostile_files_only_cause_an_error(changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6)) {
         let mut file = saved_by_redis();
         let end = file.len() - 8;
         for (at, byte) in changes {

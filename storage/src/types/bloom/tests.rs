@@ -63,7 +63,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn records_hold_what_memory_holds(
+    fn records_match_memory(
         plan in plan(),
         steps in proptest::collection::vec((0u32..400, proptest::option::weighted(0.05, (0usize..300, 0u8..2))), 0..150),
     ) {
@@ -104,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn a_filter_comes_back_from_rdb(plan in plan(), items in 0u32..200) {
+    fn a_filter_round_trips_through_rdb(plan in plan(), items in 0u32..200) {
         let filter = filled(plan, items);
         let bytes = encoded(&filter);
         let back = stored(&decoded(&bytes, MODULES).unwrap(), &mut TestRecorder::new());
@@ -180,7 +180,7 @@ fn false_positives_stay_near_the_error_rate_while_a_filter_grows() {
 
 /// The bitmaps are those of the crate `bloomfilter` 3.0.1, which Valkey uses.
 #[test]
-fn a_filter_of_valkey_has_its_bits() {
+fn a_valkey_filter_has_the_same_bits_as_in_valkey() {
     let valkey = ValkeyOptions {
         tightening: 0.5,
         seed: *b"0123456789abcdefFEDCBA9876543210",

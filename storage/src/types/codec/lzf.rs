@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_and_references_come_back() {
+    fn runs_and_references_round_trip() {
         let mut texts = vec![b"abcabcabcabcabcabcabcabcabc".to_vec(), vec![b'x'; 100_000]];
         texts.push(
             (0..70_000u32)
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_compress_is_given_up() {
+    fn incompressible_input_is_not_compressed() {
         let random: Vec<u8> = (0..500u32)
             .map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8)
             .collect();

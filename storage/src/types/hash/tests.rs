@@ -123,7 +123,7 @@ fn check_records(table: &HashTable, recorder: &TestRecorder) {
 
 proptest! {
     #[test]
-    fn is_a_map_whose_entries_expire_and_comes_back_from_its_records(
+    fn behaves_as_a_map_with_expiries_and_round_trips_through_records(
         steps in proptest::collection::vec((0u8..12, step()), 0..80))
     {
         let limits = Limits { hash_max_listpack_entries: 6, hash_max_listpack_value: 10, ..Limits::default() };
@@ -173,7 +173,7 @@ proptest! {
 }
 
 #[test]
-fn becomes_large_when_redis_s_would() {
+fn changes_its_encoding_when_redis_would() {
     let limits = Limits::default();
     let mut recorder = TestRecorder::new();
     let mut hash = Hash::default();
@@ -196,7 +196,7 @@ fn becomes_large_when_redis_s_would() {
 }
 
 #[test]
-fn fields_that_expire_lie_as_in_redis() {
+fn expiring_fields_are_laid_out_as_in_redis() {
     let limits = Limits::default();
     let mut recorder = TestRecorder::new();
     let mut hash = Hash::default();

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_short_float_has_digits_that_lead_back_to_it() {
+    fn every_short_float_round_trips_through_its_digits() {
         for bits in (0..=u16::MAX).step_by(7) {
             let floats = [
                 (Precision::F16, f16::from_bits(bits).to_f64_const()),
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn digits_are_few() {
+    fn floats_print_with_few_digits() {
         assert_eq!(Precision::Bf16.round(0.123_456), Some(0.1235));
         assert_eq!(Precision::Bf16.round(-6.375), Some(-6.38));
         assert_eq!(Precision::F16.round(32768.0), Some(32768.0));

@@ -169,7 +169,7 @@ proptest! {
     }
 
     #[test]
-    fn floats_come_back_from_their_text(number in any::<f64>().prop_filter("finite", |it| it.is_finite())) {
+    fn floats_round_trip_through_text(number in any::<f64>().prop_filter("finite", |it| it.is_finite())) {
         let value = JsonValue::of(Shape::Number(Number::Float(number)));
         assert_eq!(JsonValue::parse(&text(value.json()), None).unwrap(), value);
     }

@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn comes_back_but_for_when_consumers_were_active() {
+    fn round_trips_except_for_the_active_time_of_consumers() {
         let stream = stream();
         let bytes = written(stream.as_ref());
         let mut input = &bytes[1..];
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_beyond_the_greatest_number_comes_back() {
+    fn a_count_above_the_maximum_round_trips() {
         let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
         let beyond = Some(1 << 63);
         recorder.edit(&Limits::default(), |edit| {
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_what_has_records() {
+    fn a_restored_stream_reloads_from_its_records() {
         let bytes = written(stream().as_ref());
         let log = read(bytes[0], &mut &bytes[1..]).unwrap();
         let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
@@ -549,7 +549,7 @@ mod tests {
     proptest! {
         /// Changed bytes are refused, or give a stream that can be written, and read again.
         #[test]
-        fn hostile_bytes_cost_nothing_but_an_error(
+        fn hostile_bytes_only_cause_an_error(
             changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
             kind in prop_oneof![4 => Just(STREAM_2), 1 => Just(STREAM), 1 => Just(STREAM_3), 4 => Just(STREAM_5)],
         ) {

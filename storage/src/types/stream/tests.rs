@@ -265,7 +265,7 @@ fn check(stream: &Stream, model: &Model, recorder: Option<&TestRecorder>) {
 
 proptest! {
     #[test]
-    fn is_a_log_with_groups_and_comes_back_from_its_records(
+    fn behaves_as_a_log_with_groups_and_round_trips_through_records(
         steps in proptest::collection::vec(step(), 0..80), bytes in prop_oneof![Just(0usize), Just(60)], entries in 0usize..6)
     {
         let limits = Limits { stream_node_max_bytes: bytes, stream_node_max_entries: entries, ..Limits::default() };
@@ -295,7 +295,7 @@ proptest! {
 }
 
 #[test]
-fn nodes_are_those_of_redis() {
+fn nodes_match_redis() {
     // From DUMP of redis-server 7.0.15: XADD s 1-1 f v; XADD s 1-2 f 5; XADD s 2-0 g 1 h 2.
     let (mut stream, mut recorder) = (Stream::default(), TestRecorder::new());
     recorder.edit(&Limits::default(), |edit| {

@@ -70,7 +70,7 @@ fn meta(chunks: &ChunkedString) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn is_a_sequence_of_bytes_and_comes_back_from_its_records(
+    fn behaves_as_a_byte_sequence_and_round_trips_through_records(
         steps in proptest::collection::vec(step(), 0..60), longest in 0usize..100, start in 0usize..400, len in 0usize..80)
     {
         let limits = Limits { string_max_flat_bytes: longest, ..Limits::default() };
@@ -110,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn a_part_is_changed_as_the_whole(
+    fn editing_a_part_matches_editing_the_whole_string(
         before in proptest::collection::vec(any::<u8>(), 100..300), at in 0usize..400, bytes in proptest::collection::vec(any::<u8>(), 1..60))
     {
         let limits = Limits { string_max_flat_bytes: 50, ..Limits::default() };
@@ -148,7 +148,7 @@ proptest! {
 
 #[test]
 #[should_panic(expected = "only at the bytes that it has named")]
-fn a_part_is_not_read_beyond_what_it_knows() {
+fn reading_outside_the_loaded_part_panics() {
     let limits = Limits {
         string_max_flat_bytes: 0,
         ..Limits::default()

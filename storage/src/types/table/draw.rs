@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_drawn_ahead_is_what_is_drawn() {
+    fn predicted_random_picks_match_the_actual_ones() {
         let hasher = KeyHasher::new(&[7; 16]);
         for len in [0u32, 1, 40, 5000] {
             let mut table = Table::default();

@@ -91,7 +91,7 @@ fn score() -> impl Strategy<Value = f64> {
 
 proptest! {
     #[test]
-    fn is_a_sorted_set_and_comes_back_from_its_records(
+    fn behaves_as_a_sorted_set_and_round_trips_through_records(
         steps in proptest::collection::vec((member(), score(), 0u8..8), 0..120), listpack in 0usize..30)
     {
         let limits = Limits {
@@ -172,7 +172,7 @@ proptest! {
 }
 
 #[test]
-fn a_flat_one_has_the_bytes_of_redis() {
+fn a_small_sorted_set_has_the_same_bytes_as_in_redis() {
     // From DUMP of redis-server 7.0.15: ZADD z 1 b 1 a 2.5 5 -3 c
     let limits = Limits::default();
     let mut set = SortedSet::default();
@@ -197,7 +197,7 @@ fn a_flat_one_has_the_bytes_of_redis() {
 }
 
 #[test]
-fn memory_is_that_of_its_parts() {
+fn memory_use_is_the_sum_of_the_parts() {
     let limits = Limits {
         zset_max_listpack_entries: 0,
         ..Limits::default()

@@ -92,7 +92,7 @@ fn writes_that_need_all_of_a_collection_larger_than_memory() {
 
 /// The first elements tell nothing of the rest.
 #[test]
-fn few_long_elements_behind_short_ones() {
+fn few_long_elements_after_short_ones() {
     on_capped_node(|client| {
         Works("RPUSH l <1000|% >").run(client);
         (0..300).for_each(|_| Works("RPUSH l <1000000|x>").run(client));

@@ -121,7 +121,7 @@ fn all_masters_are_copied_and_all_nodes_are_fenced() {
 }
 
 #[test]
-fn the_copy_goes_on_through_failovers_on_both_sides() {
+fn the_copy_continues_through_failovers_on_both_sides() {
     let (source, (mut cluster, mut client)) = (source(), sharded(&[]));
     let copy = &mut client;
     follow(copy, &source[0]);
@@ -243,7 +243,7 @@ fn a_source_that_lacks_slots_changes_nothing() {
 }
 
 #[test]
-fn stale_own_addresses_and_names_that_do_not_resolve_are_passed_over() {
+fn stale_own_addresses_and_unresolvable_names_are_skipped() {
     let (source, (_cluster, mut client)) = (source(), sharded(&[]));
     // No resolver is asked about a name with an empty label.
     for node in &source {

@@ -101,7 +101,7 @@ fn half_a_transaction_is_reported() {
 }
 
 #[test]
-fn what_the_copy_cannot_take_stops_the_link_and_leaves_the_old_data() {
+fn unsupported_data_stops_the_link_and_keeps_the_old_data() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     let copy = &mut node.client();
     say(copy, "SET old 1");
@@ -141,7 +141,7 @@ fn a_primary_without_psync_and_replconf_is_copied() {
 }
 
 #[test]
-fn without_sync_either_the_error_names_the_other_way() {
+fn without_psync_and_sync_the_error_suggests_an_import() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     let copy = &mut node.client();
     primary.state().refuses = vec!["PSYNC", "SYNC"];

@@ -112,7 +112,7 @@ fn the_pause_is_lifted_when_the_client_leaves() {
 }
 
 #[test]
-fn a_switch_outlasts_the_leader_and_admits_no_second_one() {
+fn a_switch_survives_the_leader_and_excludes_a_second_switch() {
     let primary = Primary::start();
     let mut cluster = Cluster::start(&["--election-hold-ms", "30000"]);
     let leader = cluster.leader(None);

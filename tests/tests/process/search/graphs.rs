@@ -61,7 +61,7 @@ fn start_again(server: &mut Server) -> String {
 }
 
 #[test]
-fn a_graph_outlives_a_kill_and_goes_with_its_index() {
+fn a_graph_survives_a_kill_and_is_deleted_with_its_index() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = start(dir.path());
     // All of it is only in the log.

@@ -135,7 +135,7 @@ fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
 }
 
 #[test]
-fn a_copy_goes_on_without_indexes_if_its_source_takes_no_second_connection() {
+fn a_copy_continues_without_indexes_if_its_source_takes_no_second_connection() {
     let (_source_dir, source, mut there) = start(3, &[]);
     let (_dir, _copy, mut here) = start(0, &[]);
     until("the source has one client", || {

@@ -156,7 +156,7 @@ fn while_slots_move<T: Send>(server: &Server, work: impl FnOnce() -> T + Send) -
 }
 
 #[test]
-fn no_restored_write_lacks_its_cause_through_on_moves_a_failover_and_off() {
+fn restores_are_causally_consistent_through_sharding_moves_and_a_failover() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let mut old = Cluster::start(&saving(&url, "1"));
@@ -206,7 +206,7 @@ fn no_restored_write_lacks_its_cause_through_on_moves_a_failover_and_off() {
 }
 
 #[test]
-fn one_sharded_node_comes_back_as_three_and_as_one_file() {
+fn a_backup_of_one_sharded_node_restores_to_three_nodes_and_exports_to_one_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let [url, file] = ["backups", "all.rdb"].map(|name| format!("{}/{name}", dir.path().display()));
     let mut old = [Server::start(&dir.path().join("old"), &saving(&url, "3"))];
@@ -248,7 +248,7 @@ fn one_sharded_node_comes_back_as_three_and_as_one_file() {
 }
 
 #[test]
-fn the_history_goes_on_when_a_sharded_node_moves_to_another_machine() {
+fn the_history_continues_when_a_sharded_node_moves_to_another_machine() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let more = [

@@ -206,7 +206,7 @@ fn track(node: &Server, options: &str) -> Client {
 }
 
 #[test]
-fn writes_in_any_region_invalidate_copies_and_a_move_only_those_of_its_slots() {
+fn writes_in_any_region_invalidate_keys_and_a_move_only_those_of_its_slots() {
     let (cluster, _, mut writer) = start_sharded(&[]);
     let mut trackers: Vec<_> = cluster.nodes.iter().map(|node| track(node, "ON")).collect();
     for (change, key) in [

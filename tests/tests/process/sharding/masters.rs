@@ -86,7 +86,7 @@ fn a_watch_begins_at_the_master_and_keeps_its_client() {
 }
 
 #[test]
-fn shard_subscribers_are_sent_after_their_slot() {
+fn shard_subscribers_are_redirected_when_their_slot_moves() {
     let cluster = three_masters(&[]);
     let (mut clients, old) = (connect(&cluster), master(&cluster, "b"));
     let new = (old + 1) % 3;
@@ -246,7 +246,7 @@ fn nobody_is_sent_to_a_dead_leader_during_a_slow_election() {
 }
 
 #[test]
-fn a_node_that_hears_nobody_sends_its_clients_to_the_others() {
+fn an_isolated_node_redirects_its_clients_to_the_others() {
     let cluster = three_masters(&[]);
     let (client, ports) = (&mut cluster.nodes[0].client(), cluster.ports());
     assert_eq!(say(client, "CONFIG SET election-hold-ms 100"), "OK");

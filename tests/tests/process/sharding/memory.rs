@@ -107,7 +107,7 @@ fn a_full_cache_is_sharded_and_its_leaders_keep_one_limit() {
 
 /// Sharded nodes hand Regions over by themselves. The Root is the one for which a test can ask.
 #[test]
-fn a_leader_goes_on_evicting_after_a_transfer_has_failed() {
+fn a_leader_keeps_evicting_after_a_transfer_has_failed() {
     let cluster = Cluster::start(&[LIMIT, LRU].concat());
     let mut client = until("a transfer to a frozen node is tried", || {
         let leader = cluster.leader(None);

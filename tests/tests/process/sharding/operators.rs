@@ -72,7 +72,7 @@ fn until_all_lead(cluster: &Cluster) {
 }
 
 #[test]
-fn figures_and_digests_cover_all_regions() {
+fn statistics_and_digests_cover_all_regions() {
     let (_dir, nodes) = alone(&[]);
     let client = &mut nodes[0].client();
     fill(client);
@@ -117,7 +117,7 @@ fn figures_and_digests_cover_all_regions() {
 }
 
 #[test]
-fn what_regions_have_counted_outlasts_them() {
+fn counters_survive_the_removal_of_their_regions() {
     let (dir, nodes) = alone(&[]);
     let client = &mut nodes[0].client();
     shard(&nodes, "ON");
@@ -147,7 +147,7 @@ fn a_digest_waits_for_elections() {
 }
 
 #[test]
-fn every_node_knows_an_order_when_it_is_answered() {
+fn every_node_knows_a_raft_shard_command_once_it_is_acknowledged() {
     let cluster = Cluster::start(&["--regions-per-node", "1"]);
     shard(&cluster.nodes, "ON");
     let client = &mut cluster.nodes[(cluster.leader(None) + 1) % 3].client();
@@ -174,7 +174,7 @@ fn every_node_knows_an_order_when_it_is_answered() {
 }
 
 #[test]
-fn orders_that_cannot_be_followed_are_refused() {
+fn impossible_raft_shard_commands_are_refused() {
     let (_dir, nodes) = alone(&[]);
     let client = &mut nodes[0].client();
     for order in ["PAUSE", "RESUME", "MOVE 1 1"] {

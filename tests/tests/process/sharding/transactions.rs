@@ -290,7 +290,7 @@ fn an_endless_script_ends_after_one_long_run() {
 }
 
 #[test]
-fn a_script_that_keeps_to_one_slot_does_not_fail_at_the_limits_of_crossing() {
+fn cross_region_limits_do_not_apply_to_a_script_in_one_slot() {
     let cluster = three_regions(&["--script-max-work-ms", "100", "--command-max-memory", "3mb"]);
     let value = "x".repeat(600_000);
     for (node, key) in cluster.nodes.iter().zip(["a", "b", "c"]) {

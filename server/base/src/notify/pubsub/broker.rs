@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscriber_hears_no_entry_before_a_message_that_it_has_missed() {
+    fn a_subscriber_gets_no_entry_older_than_a_message_it_missed() {
         let broker = Broker::default();
         let start = SubscriptionStart::after(LogIndex(5), FIRST_REGION);
         // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.

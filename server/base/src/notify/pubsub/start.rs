@@ -225,14 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn a_region_that_has_ended_is_old_and_a_later_one_is_new() {
+    fn messages_of_a_removed_region_are_old_and_those_of_a_later_region_new() {
         let mut start = SubscriptionStart::after(LogIndex(100), RegionId(3));
         start.set(RegionId(3), StartSpan::after(LogIndex(6)));
         assert_eq!(ages(&start), [Age::Old, Age::Old, Age::New, Age::New]);
     }
 
     #[test]
-    fn each_leader_closes_the_start_in_its_region() {
+    fn each_leader_settles_where_a_subscription_starts_in_its_region() {
         let start = SubscriptionStart::somewhere_after(LogIndex(3));
         assert_eq!(ages(&start), [Age::Unsure; 4]);
         let mut later = SubscriptionStart::after(LogIndex(5), RegionId(3));

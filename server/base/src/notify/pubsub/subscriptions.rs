@@ -209,7 +209,7 @@ mod tests {
     };
 
     #[test]
-    fn a_message_reaches_channels_and_patterns_until_they_are_left() {
+    fn a_message_reaches_channels_and_patterns_until_they_are_unsubscribed() {
         let broker = Arc::new(Broker::default());
         let publish = |space, channel: &str, text: &str| {
             let message = PubSubMessage {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_newer_than_a_subscription_is_heard() {
+    fn only_messages_newer_than_the_subscription_are_delivered() {
         let broker = Arc::new(Broker::default());
         let publish = |origin| {
             let message = PubSubMessage {

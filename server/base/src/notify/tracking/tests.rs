@@ -47,7 +47,7 @@ fn read(tracking: &Tracking, client: u64, keys: &[&str]) {
 }
 
 #[test]
-fn a_client_is_told_once_of_what_it_has_read() {
+fn a_client_gets_one_invalidation_for_a_key_it_has_read() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
     tracking.begin(1, one.options(TrackingMode::Reads));
@@ -71,7 +71,7 @@ fn a_client_is_told_once_of_what_it_has_read() {
 
 /// Redis stops tracking a key for the client that wrote it, so that client's copy stays stale forever.
 #[test]
-fn a_writer_without_loop_hears_of_the_next_write_of_another() {
+fn a_noloop_writer_is_notified_of_the_next_write_by_another_client() {
     let tracking = Tracking::default();
     let one = Heard::new(1);
     let options = TrackingOptions {
@@ -118,7 +118,7 @@ fn prefixes_are_reported_together_at_the_end_of_a_request() {
 }
 
 #[test]
-fn beyond_the_limit_copies_are_forgotten_until_it_holds() {
+fn tracked_keys_are_dropped_until_the_table_fits_its_limit() {
     let tracking = Tracking::default();
     let one = Heard::new(1);
     tracking.begin(1, one.options(TrackingMode::Reads));
@@ -135,7 +135,7 @@ fn beyond_the_limit_copies_are_forgotten_until_it_holds() {
 }
 
 #[test]
-fn another_client_is_told_in_its_place_until_it_is_gone() {
+fn invalidations_are_redirected_until_the_target_disconnects() {
     let tracking = Tracking::default();
     let (one, other) = (Heard::new(1), Heard::new(2));
     other.0.note_push_support(PushSupport::Messages);
@@ -159,7 +159,7 @@ fn another_client_is_told_in_its_place_until_it_is_gone() {
 }
 
 #[test]
-fn a_writer_without_loop_hears_what_another_region_changes_meanwhile() {
+fn a_noloop_writer_is_notified_of_concurrent_changes_in_another_region() {
     let tracking = Tracking::default();
     let one = Heard::new(1);
     tracking.begin(

@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_knows_that_they_are_refused() {
+    fn the_kernel_reports_huge_pages_as_disabled() {
         refuse().expect("the system has them");
         // SAFETY: reads a flag.
         let is_refused = unsafe { libc::prctl(libc::PR_GET_THP_DISABLE, 0, 0, 0, 0) };

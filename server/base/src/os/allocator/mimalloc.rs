@@ -212,7 +212,7 @@ mod tests {
 
     #[expect(unsafe_code, reason = "it is what is tested")]
     #[test]
-    fn what_is_made_smaller_moves_and_keeps_its_bytes() {
+    fn a_shrunk_block_moves_and_keeps_its_bytes() {
         for align in [1, 8, 64] {
             let layout = Layout::from_size_align(1200, align).expect("it is valid");
             let small = Layout::from_size_align(1012, align).expect("it is valid");

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_says_what_is_resident() {
+    fn the_resident_size_is_read_from_the_system() {
         assert!(bytes().is_some_and(|bytes| bytes > 100_000));
     }
 }

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_hides_what_is_below_it_and_can_change() {
+    fn the_log_level_filters_messages_and_can_change() {
         let text = logged(LogLevel::Notice, |handle| {
             tracing::info!("one");
             tracing::debug!("two");

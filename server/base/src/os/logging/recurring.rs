@@ -96,7 +96,7 @@ mod tests {
     static TROUBLES: Recurring = Recurring::new();
 
     #[test]
-    fn a_flood_is_reported_when_it_begins_goes_on_and_ends() {
+    fn a_flood_is_reported_when_it_begins_continues_and_ends() {
         // Without a runtime, only the test runs the checks.
         let text = logged(LogLevel::Notice, |_| {
             for port in 1..=70 {

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_with_its_time() {
+    fn a_session_expires_after_its_timeout() {
         let sessions = Sessions::new(10, Duration::from_millis(500));
         let stored = [&100_u64.to_le_bytes()[..], b"session"].concat();
         assert_eq!(

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_suite_has_a_name_and_names_choose() {
+    fn every_suite_has_a_name_and_can_be_selected_by_it() {
         let every = provider(&TlsSettings::default()).expect("all");
         assert_eq!(
             every.cipher_suites.len(),

@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn each_way_leads_to_its_match(text in texts()) {
+    fn each_location_resolves_to_its_match(text in texts()) {
         let document = document(DOCUMENT);
         let Ok(path) = parse(text.as_bytes()) else {
             return Ok(());
@@ -73,7 +73,7 @@ proptest! {
     }
 
     #[test]
-    fn the_older_form_has_the_same_steps(text in texts()) {
+    fn legacy_paths_parse_to_the_same_steps(text in texts()) {
         if let Some(older) = text.strip_prefix('$').filter(|it| it.len() > 1 && it.starts_with(['.', '['])) {
             let steps = |text| parse(text).ok().map(|path| path.steps);
             assert_eq!(steps(older.as_bytes()), steps(text.as_bytes()));

@@ -177,7 +177,7 @@ fn a_read_goes_to_the_successor_at_once() {
 }
 
 #[test]
-fn a_blocked_client_is_lost_only_behind_a_dismissal_and_a_barrier() {
+fn a_blocked_client_is_lost_only_after_a_dismissal_and_a_barrier() {
     let node = Node::follower();
     let (_, mut attempt) = node.forward("BLPOP a 0");
     for event in [
@@ -209,7 +209,7 @@ fn a_blocked_client_is_lost_only_behind_a_dismissal_and_a_barrier() {
 }
 
 #[test]
-fn a_request_waits_for_a_leader_for_the_election_hold() {
+fn a_request_waits_for_a_leader_up_to_election_hold_ms() {
     let node = Node::follower();
     node.leader.set(None);
     let mut sender = node.sender("SET a 1", Destination::Unsharded);

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_tell_whom_to_ask() {
+    fn client_ids_select_the_nodes_to_ask() {
         let second = ((1_u64 << 40) + 7).to_string();
         let filter = ids(&[b"5", second.as_bytes(), b"-1"]);
         let asked = [1, 2, 3].map(|store| filter.may_choose_of(StoreId(store)));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_process_can_tell_of_a_long_silence() {
+    fn a_long_silence_disconnects_subscribers_unless_the_same_process_returns() {
         let first = new_process();
         let ends_with =
             |link_event| disconnects(&[(0, first), (5000, TIMED_OUT), (5001, link_event)]);
@@ -146,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn a_store_may_restart_behind_a_cut_that_its_link_survives() {
+    fn a_restart_during_an_unnoticed_partition_disconnects_subscribers() {
         let first = new_process();
         assert!(disconnects(&[(0, first), (5000, new_process())]));
         assert!(!disconnects(&[(0, first), (5000, first)]));
     }
 
     #[test]
-    fn a_store_may_start_behind_a_cut() {
+    fn a_node_that_starts_during_a_partition_disconnects_subscribers() {
         assert!(disconnects(&[
             (0, LinkEvent::Dialed),
             (1500, new_process())
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_whose_link_stands_is_not_silent() {
+    fn a_node_with_a_live_link_is_not_silent() {
         assert!(!disconnects(&[
             (0, new_process()),
             (1, LinkEvent::Dialed),

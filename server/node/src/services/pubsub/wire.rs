@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn spaces_come_back() {
+    fn channel_spaces_round_trip() {
         for space in Space::ALL {
             assert_eq!(super::space(&[space as u8]), Some(space));
         }

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_lost_serves_no_slot() {
+    fn a_lost_node_serves_no_slot() {
         let mut reply = BytesMut::new();
         slots(
             &ClusterLayout::of_one_region(members()),

@@ -177,7 +177,7 @@ fn lists_with_and_without_a_filter() {
 }
 
 #[test]
-fn keys_and_what_is_done_with_them() {
+fn keys_are_reported_with_their_flags() {
     let keys =
         |words_of: &[&str]| call(Protocol::Resp3, getkeys, words_of).map(|reply| words(&reply));
     assert_eq!(

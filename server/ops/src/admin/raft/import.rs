@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_of_the_data_directory() {
+    fn only_files_in_the_data_directory_are_accepted() {
         let dir = tempfile::tempdir().unwrap();
         let inner = dir.path().join("data");
         std::fs::create_dir(&inner).unwrap();

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn majorities_before_and_after() {
+    fn majorities_are_described_before_and_after_a_removal() {
         let three = outlook(&[(1, true), (2, true), (3, false)]);
         assert!(three.goes_on());
         assert_eq!(

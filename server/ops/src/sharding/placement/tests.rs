@@ -220,7 +220,7 @@ fn six_new_stores_get_their_share_and_no_more_is_copied() {
 }
 
 #[test]
-fn it_is_even_after_each_join_and_removal() {
+fn placement_is_even_after_each_join_and_removal() {
     let (mut world, mut seed) = (World::new(&[""; 3]), 7);
     for _ in 0..40 {
         let nth = random::next(&mut seed) as usize % (2 * world.nodes.len());
@@ -327,7 +327,7 @@ fn a_pause_stops_all_but_repairs() {
 }
 
 #[test]
-fn a_hundred_stores_come_to_rest() {
+fn placement_converges_with_a_hundred_nodes() {
     let mut world = World::new(&["a", "b", "c"]);
     world.join(&["a", "b", "c"].repeat(33));
     world.come_to_rest();

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_needs_a_zone() {
+    fn a_restore_time_needs_a_time_zone() {
         for text in [
             "1772375400",
             "2026-03-01 15:30:00+01:00",

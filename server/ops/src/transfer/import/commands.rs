@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_notes_and_a_cut_tail() {
+    fn commands_annotations_and_a_truncated_tail_are_read() {
         let ping = || NextInput::Command;
         let text = b"*1\r\n$4\r\nPING\r\n#TS:1628217470\r\n*1\r\n$4\r\nPING\r\n";
         assert_eq!(all(text).expect("whole"), [ping(), ping()]);

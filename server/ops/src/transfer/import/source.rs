@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_what_people_name() {
+    fn a_source_is_found_from_a_file_or_a_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);
         let refused = |path: &Path| ImportSource::find(path).expect_err("refused").to_string();

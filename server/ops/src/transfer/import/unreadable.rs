@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_counted_by_what_they_hold() {
+    fn unreadable_keys_are_counted_by_type() {
         for leave_out in [false, true] {
             let mut unreadable = Unreadable::new(leave_out);
             assert!(!unreadable.ends_import());

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_position_is_never_inside_a_transaction_or_behind_an_unknown_command() {
+    fn the_position_is_never_inside_a_transaction_or_after_an_unknown_command() {
         let splitter = &mut Splitter::new(StreamPosition::default());
         let begun = feed(splitter, &["PING", "DEL a", "MULTI", "SELECT 3", "DEL b"]);
         assert_eq!(begun.ok(), Some((1, 34, 0)));

@@ -153,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_links_are_refused_or_can_be_walked(heights in prop::collection::vec(0..2_u32, 0..5), links in prop::collection::vec(0..3_u32, 0..30)) {
+        fn arbitrary_links_are_refused_or_safe_to_traverse(heights in prop::collection::vec(0..2_u32, 0..5), links in prop::collection::vec(0..3_u32, 0..30)) {
             let (metric, mut nodes) = (Metric::L2, Nodes::new(1));
             let mut graph = Hnsw::new(Graph { links: 2, ef_construction: 4, ef_runtime: 4 }, metric);
             for document in 0..3 {

@@ -117,7 +117,7 @@ fn refuses_another_share(dir: &Path, options: &[&str]) {
 
 /// With one copy, the replica that leaves is the only one with the older entries.
 #[test]
-fn the_history_goes_on_while_regions_change_their_nodes() {
+fn the_history_continues_while_regions_change_their_nodes() {
     restores_every_moment("1", |cluster, note| {
         cluster.join(&[]);
         cluster.remove(2);
@@ -128,7 +128,7 @@ fn the_history_goes_on_while_regions_change_their_nodes() {
 }
 
 #[test]
-fn the_history_goes_on_without_the_node_that_has_saved_it() {
+fn the_history_continues_without_the_node_that_has_saved_it() {
     restores_every_moment("3", |cluster, note| {
         say(&mut cluster.client(2), "RAFT.TRANSFER_LEADER 2");
         note(cluster);

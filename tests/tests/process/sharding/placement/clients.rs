@@ -96,7 +96,7 @@ fn a_watch_holds_through_many_writes_and_sees_a_change() {
 }
 
 #[test]
-fn a_blocked_client_waits_on_when_the_leader_is_killed_or_freezes() {
+fn a_blocked_client_keeps_waiting_when_the_leader_is_killed_or_freezes() {
     let mut cluster = Placed::start(4, &[]);
     let (lacking, region, tag) = cluster.remote();
     let (mut worker, mut producer) = (cluster.client(lacking), cluster.client(lacking));

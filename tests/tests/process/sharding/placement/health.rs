@@ -16,7 +16,7 @@ fn turn_on(cluster: &Placed) {
 }
 
 #[test]
-fn the_page_reports_where_copies_lie_and_which_are_missing() {
+fn the_page_shows_where_replicas_are_and_which_are_missing() {
     let mut cluster = Placed::unsharded(4, &[]);
     let port = open_page(cluster.node(1));
     turn_on(&cluster);

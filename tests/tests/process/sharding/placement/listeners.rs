@@ -83,7 +83,7 @@ fn the_messages_of_one_client_keep_their_order_while_the_cluster_grows() {
 }
 
 #[test]
-fn copies_are_invalidated_through_a_failover() {
+fn tracked_keys_are_invalidated_through_a_failover() {
     let mut cluster = Placed::start(4, &[]);
     let (lacking, region, tag) = cluster.remote();
     let [mut reader, mut prefixes, mut writer] = [lacking; 3].map(|id| cluster.client(id));
@@ -104,7 +104,7 @@ fn copies_are_invalidated_through_a_failover() {
 
 /// Its replica may not have executed the last writes. The slots stay, so nothing else invalidates the copies.
 #[test]
-fn copies_are_invalidated_when_a_region_leaves_the_node() {
+fn tracked_keys_are_invalidated_when_a_region_leaves_the_node() {
     let cluster = Placed::start(4, &[]);
     let regions_of = |id| {
         cluster

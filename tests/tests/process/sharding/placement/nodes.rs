@@ -93,7 +93,7 @@ fn all_nodes_are_killed_while_regions_move() {
 }
 
 #[test]
-fn a_region_without_a_majority_keeps_no_client_from_the_others() {
+fn a_region_without_a_majority_does_not_block_the_other_regions() {
     let mut cluster = Placed::start(5, &["--cluster-enabled", "yes"]);
     let regions = cluster.until_balanced();
     let (stopped, port) = (&regions[0].nodes, free_port());
@@ -321,7 +321,7 @@ fn a_region_that_cannot_evict_does_not_let_the_others_fill_the_node() {
 }
 
 #[test]
-fn a_node_stays_while_a_region_of_it_has_no_majority() {
+fn a_node_is_not_removed_while_one_of_its_regions_has_no_majority() {
     let mut cluster = Placed::start(3, &["--shard-replicas", "1"]);
     cluster.node(3).kill();
     let mut client = cluster.client(1);

@@ -147,7 +147,7 @@ fn an_empty_node_does_not_get_the_id_of_an_observer_that_a_new_leader_has_not_he
 }
 
 #[test]
-fn all_nodes_vote_again_without_sharding_also_one_that_was_down() {
+fn without_sharding_all_nodes_vote_again_including_one_that_was_down() {
     let mut cluster = start(&[]);
     let id = observer(&cluster);
     let voter = members(&mut cluster.client(1), true)[0];

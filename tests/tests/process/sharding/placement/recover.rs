@@ -45,7 +45,7 @@ fn recover(client: &mut Client, region: &Region) -> [String; 2] {
 }
 
 #[test]
-fn the_last_copy_goes_on_and_so_do_the_backups() {
+fn a_region_is_recovered_from_its_last_replica_and_backups_continue() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let mut cluster = Placed::start(
@@ -168,7 +168,7 @@ fn a_region_without_a_copy_begins_empty_also_during_a_move() {
 }
 
 #[test]
-fn a_node_with_all_regions_goes_on_alone() {
+fn a_node_with_all_regions_continues_alone() {
     let mut cluster = Placed::start(3, &["--election-hold-ms", "30000"]);
     let before = cluster.until_balanced();
     let keys = fill(&mut cluster.client(1), &before);
