@@ -135,7 +135,7 @@ pub(super) const GETBIT: &Doc = &Doc::new("getbit", "2.2.0", "Reads one bit of a
 pub(super) const SETBIT: &Doc = &Doc::new(
     "setbit",
     "2.2.0",
-    "Sets or clears one bit of a string, and answers what it was.",
+    "Sets or clears one bit of a string, and returns its old value.",
 )
 .complexity("O(1)")
 .arguments(&[KEY, OFFSET, Argument::integer("value")]);

@@ -34,7 +34,7 @@ pub(super) const DEBUG: &Doc = &Doc::new(
 pub(super) const EXISTS: &Doc = &Doc::new(
     "bf.exists",
     "1.0.0",
-    "Tells whether an item was probably added to a Bloom filter.",
+    "Checks whether an item was probably added to a Bloom filter.",
 )
 .complexity(ONE_ITEM)
 .arguments(&[KEY, ITEM]);
@@ -42,7 +42,7 @@ pub(super) const EXISTS: &Doc = &Doc::new(
 pub(super) const INFO: &Doc = &Doc::new(
     "bf.info",
     "1.0.0",
-    "Tells the capacity, size and counts of a Bloom filter.",
+    "Returns the capacity, size and counts of a Bloom filter.",
 )
 .complexity("O(F) for F sub-filters")
 .arguments(&[
@@ -103,7 +103,7 @@ pub(super) const MADD: &Doc = &Doc::new(
 pub(super) const MEXISTS: &Doc = &Doc::new(
     "bf.mexists",
     "1.0.0",
-    "Tells for each item whether it was probably added to a Bloom filter.",
+    "Checks for each item whether it was probably added to a Bloom filter.",
 )
 .complexity(EACH_ITEM)
 .arguments(&[KEY, ITEM.multiple()]);

@@ -27,7 +27,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "acl|dryrun",
         "7.0.0",
-        "Tells whether a user may run a command, without running it.",
+        "Checks whether a user may run a command, without running it.",
     )
     .complexity("O(N) where N is the number of rules")
     .arguments(&[

@@ -19,7 +19,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "cluster",
         "3.0.0",
-        "Tells about the cluster, as Redis Cluster does.",
+        "Describes the cluster, as Redis Cluster does.",
     )
     .complexity("As its subcommands"),
     Doc::new(
@@ -42,17 +42,17 @@ pub(super) static DOCS: &[Doc] = &[
         .tips(NONDETERMINISTIC)
         .arguments(&[Argument::integer("slot"), Argument::integer("count")]),
     Doc::new("cluster|help", "5.0.0", "Lists the subcommands.").complexity("O(1)"),
-    Doc::new("cluster|info", "3.0.0", "Tells the state of the cluster.")
+    Doc::new("cluster|info", "3.0.0", "Returns the state of the cluster.")
         .complexity("O(1)")
         .tips(NONDETERMINISTIC),
-    Doc::new("cluster|keyslot", "3.0.0", "Tells the slot of a key.")
+    Doc::new("cluster|keyslot", "3.0.0", "Returns the slot of a key.")
         .complexity("O(N) where N is the length of the key")
         .arguments(&[Argument::string("key")]),
-    Doc::new("cluster|myid", "3.0.0", "Tells the id of the node.").complexity("O(1)"),
+    Doc::new("cluster|myid", "3.0.0", "Returns the id of the node.").complexity("O(1)"),
     Doc::new(
         "cluster|myshardid",
         "7.2.0",
-        "Tells the id of the node's shard.",
+        "Returns the id of the node's shard.",
     )
     .complexity("O(1)")
     .tips(NONDETERMINISTIC),
@@ -74,7 +74,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "cluster|shards",
         "7.0.0",
-        "Tells which nodes serve which slots, by shard.",
+        "Reports which nodes serve which slots, by shard.",
     )
     .complexity("O(N) where N is the number of nodes")
     .tips(NONDETERMINISTIC),
@@ -120,7 +120,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "cluster|slots",
         "3.0.0",
-        "Tells which nodes serve which slots.",
+        "Reports which nodes serve which slots.",
     )
     .complexity("O(N) where N is the number of nodes")
     .deprecated("7.0.0", "`CLUSTER SHARDS`")
@@ -148,7 +148,7 @@ pub fn instead_of(container: &str, subcommand: &[u8]) -> Option<&'static str> {
             "TinyKV places slots itself: RAFT.SHARD ON spreads them, and RAFT.SHARD MOVE moves some."
         }
         b"meet" | b"replicate" | b"set-config-epoch" => {
-            "To add a node, start it with --join. To found a cluster, use cluster-peers."
+            "To add a node, start it with --join. To bootstrap a cluster, use cluster-peers."
         }
         b"forget" | b"reset" => "RAFT.NODE REMOVE removes a node.",
         b"failover" => "RAFT.TRANSFER_LEADER lets another node lead.",

@@ -63,17 +63,13 @@ pub(super) static DOCS: &[Doc] = &[
             Argument::string("username").since("6.0.0").optional(),
             Argument::string("password"),
         ]),
-    Doc::new(
-        "client",
-        "2.4.0",
-        "Tells and changes what concerns connections.",
-    )
-    .complexity("As its subcommands"),
+    Doc::new("client", "2.4.0", "Manages client connections.").complexity("As its subcommands"),
     Doc::new(
         "client|caching",
         "6.0.0",
-        "Decides whether copies are kept of what the next command reads.",
-    ).known_from(CLIENTS)
+        "Turns tracking on or off for the next command.",
+    )
+    .known_from(CLIENTS)
     .complexity("O(1)")
     .categories(&["@connection"])
     .arguments(&[Argument::oneof(
@@ -83,7 +79,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|capa",
         "7.2.0",
-        "Tells what the client can do; of all capabilities, redirect is known.",
+        "Declares the client's capabilities; only redirect has an effect.",
     )
     .complexity("O(1)")
     .categories(&["@connection"])
@@ -91,27 +87,32 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|getname",
         "2.6.9",
-        "Tells the name of the connection.",
+        "Returns the name of the connection.",
     )
     .complexity("O(1)")
     .categories(&["@connection"]),
     Doc::new(
         "client|getredir",
         "6.0.0",
-        "Tells who hears in place of the connection which copies are stale.",
-    ).known_from(CLIENTS)
+        "Returns the id of the client that receives the connection's invalidations.",
+    )
+    .known_from(CLIENTS)
     .complexity("O(1)")
     .categories(&["@connection"]),
     Doc::new("client|help", "5.0.0", "Lists the subcommands.")
         .complexity("O(1)")
         .categories(&["@connection"]),
-    Doc::new("client|id", "5.0.0", "Tells the number of the connection.")
+    Doc::new("client|id", "5.0.0", "Returns the id of the connection.")
         .complexity("O(1)")
         .categories(&["@connection"]),
-    Doc::new("client|info", "6.2.0", "Tells the state of the connection.")
-        .complexity("O(1)")
-        .categories(&["@connection"])
-        .tips(&["nondeterministic_output"]),
+    Doc::new(
+        "client|info",
+        "6.2.0",
+        "Returns the state of the connection.",
+    )
+    .complexity("O(1)")
+    .categories(&["@connection"])
+    .tips(&["nondeterministic_output"]),
     Doc::new("client|kill", "2.4.0", "Closes connections.")
         .complexity("O(N) where N is the number of connections")
         .categories(&["@connection"])
@@ -127,7 +128,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|list",
         "2.4.0",
-        "Tells the state of all or some connections.",
+        "Returns the state of all or some connections.",
     )
     .complexity("O(N) where N is the number of connections")
     .categories(&["@connection"])
@@ -152,7 +153,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|pause",
         "3.0.0",
-        "Lets the commands of all connections wait for a while.",
+        "Suspends the commands of all connections for a while.",
     )
     .complexity("O(1)")
     .categories(&["@connection"])
@@ -186,7 +187,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|setinfo",
         "7.2.0",
-        "Notes the name or version of the client library.",
+        "Sets the name or version of the client library.",
     )
     .complexity("O(1)")
     .categories(&["@connection"])
@@ -206,7 +207,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|staleness",
         "7.2.0",
-        "Lets the connection's node answer reads from its own memory, up to so many milliseconds old.",
+        "Lets the connection's node answer reads from its own memory, within a staleness bound.",
     )
     .complexity("O(1)")
     .categories(&["@connection"])
@@ -220,8 +221,9 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|tracking",
         "6.0.0",
-        "Tells the connection when keys change of which it keeps copies.",
-    ).known_from(CLIENTS)
+        "Turns invalidations for client-side caching on or off.",
+    )
+    .known_from(CLIENTS)
     .complexity("O(1). Some options may introduce additional complexity.")
     .categories(&["@connection"])
     .arguments(&[
@@ -243,39 +245,36 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "client|trackinginfo",
         "6.2.0",
-        "Tells what CLIENT TRACKING has set for the connection.",
-    ).known_from(CLIENTS)
+        "Reports what CLIENT TRACKING has set for the connection.",
+    )
+    .known_from(CLIENTS)
     .complexity("O(1)")
     .categories(&["@connection"]),
-    Doc::new(
-        "client|unblock",
-        "5.0.0",
-        "Ends the wait of a client in a command.",
-    )
-    .complexity("O(log N) where N is the number of clients")
-    .categories(&["@connection"])
-    .arguments(&[
-        Argument::integer("client-id"),
-        Argument::oneof(
-            "unblock-type",
-            &[
-                Argument::token("timeout", "TIMEOUT"),
-                Argument::token("error", "ERROR"),
-            ],
-        )
-        .optional(),
-    ]),
+    Doc::new("client|unblock", "5.0.0", "Unblocks a blocked client.")
+        .complexity("O(log N) where N is the number of clients")
+        .categories(&["@connection"])
+        .arguments(&[
+            Argument::integer("client-id"),
+            Argument::oneof(
+                "unblock-type",
+                &[
+                    Argument::token("timeout", "TIMEOUT"),
+                    Argument::token("error", "ERROR"),
+                ],
+            )
+            .optional(),
+        ]),
     Doc::new("client|unpause", "6.2.0", "Ends the pause.")
         .complexity("O(N) where N is the number of paused connections")
         .categories(&["@connection"]),
-    Doc::new("echo", "1.0.0", "Answers the given text.")
+    Doc::new("echo", "1.0.0", "Returns the given text.")
         .complexity("O(1)")
         .categories(&["@connection"])
         .arguments(&[Argument::string("message")]),
     Doc::new(
         "hello",
         "6.0.0",
-        "Opens the conversation: protocol version, authentication and name in one.",
+        "Sets the protocol version, and can authenticate and name the connection.",
     )
     .complexity("O(1)")
     .categories(&["@connection"])
@@ -293,7 +292,7 @@ pub(super) static DOCS: &[Doc] = &[
         ],
     )
     .optional()]),
-    Doc::new("ping", "1.0.0", "Answers PONG, or the given text.")
+    Doc::new("ping", "1.0.0", "Returns PONG, or the given text.")
         .complexity("O(1)")
         .categories(&["@connection"])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
@@ -305,7 +304,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "reset",
         "6.2.0",
-        "Sets the connection back to how it began.",
+        "Resets the connection to its initial state.",
     )
     .complexity("O(1)")
     .categories(&["@connection"]),

@@ -19,7 +19,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "commandlog",
         "8.1.0",
-        "Tells which commands were slow, or had a large request or reply.",
+        "Reports which commands were slow, or had a large request or reply.",
     )
     .known_from(REDIS_8)
     .complexity("As its subcommands"),
@@ -54,7 +54,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "hotkeys|get",
         "8.6.0",
-        "Tells the heaviest keys: of a recording, or of all nodes in the last minute.",
+        "Returns the heaviest keys: of a recording, or of all nodes in the last minute.",
     )
     .complexity("O(N) where N is the number of nodes")
     .tips(&[
@@ -99,7 +99,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new("hotkeys|stop", "8.6.0", "Ends the recording.")
         .complexity("O(1)")
         .tips(&["request_policy:special"]),
-    Doc::new("latency", "2.8.13", "Tells what has taken long.")
+    Doc::new("latency", "2.8.13", "Reports latency spikes.")
         .known_from(INSIGHT)
         .complexity("As its subcommands"),
     Doc::new(
@@ -125,7 +125,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "latency|histogram",
         "7.0.0",
-        "Tells how the latencies of commands are distributed.",
+        "Reports how the latencies of commands are distributed.",
     )
     .complexity("O(N) where N is the number of commands")
     .tips(&[
@@ -145,7 +145,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "latency|latest",
         "2.8.13",
-        "Tells the last and the longest spike of each event.",
+        "Returns the last and the longest spike of each event.",
     )
     .complexity("O(1)")
     .tips(&[
@@ -192,7 +192,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "memory|stats",
         "4.0.0",
-        "Tells what the memory is used for.",
+        "Reports what the memory is used for.",
     )
     .known_from(INSIGHT)
     .complexity("O(N) where N is the number of clients")
@@ -204,7 +204,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "module",
         "4.0.0",
-        "Tells which modules of Redis are built in.",
+        "Reports which modules of Redis are built in.",
     )
     .known_from(INSIGHT)
     .complexity("As its subcommands"),
@@ -221,7 +221,7 @@ pub(super) static DOCS: &[Doc] = &[
         .complexity("O(1)")
         .categories(&["@hyperloglog"])
         .system(),
-    Doc::new("slowlog", "2.2.12", "Tells which commands were slow.")
+    Doc::new("slowlog", "2.2.12", "Reports which commands were slow.")
         .known_from(INSIGHT)
         .complexity("As its subcommands"),
     Doc::new(

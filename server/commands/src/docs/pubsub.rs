@@ -18,12 +18,11 @@ pub(super) static DOCS: &[Doc] = &[
     )
     .complexity("O(N+M) where N is the number of subscribers and M the number of patterns")
     .arguments(&[Argument::string("channel"), Argument::string("message")]),
-    Doc::new("pubsub", "2.8.0", "Tells what is subscribed to.")
-        .complexity("Depends on the subcommand."),
+    Doc::new("pubsub", "2.8.0", "Inspects subscriptions.").complexity("Depends on the subcommand."),
     Doc::new(
         "pubsub|channels",
         "2.8.0",
-        "Tells the channels that have subscribers.",
+        "Returns the channels that have subscribers.",
     )
     .complexity("O(N) where N is the number of channels with subscribers")
     .arguments(&[Argument::pattern("pattern").optional()]),
@@ -31,27 +30,27 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "pubsub|numpat",
         "2.8.0",
-        "Tells how many patterns have subscribers.",
+        "Reports how many patterns have subscribers.",
     )
     .complexity("O(N) where N is the number of patterns"),
     Doc::new(
         "pubsub|numsub",
         "2.8.0",
-        "Tells how many have subscribed to each channel.",
+        "Counts the subscribers of each channel.",
     )
     .complexity("O(N) where N is the number of channels that are given")
     .arguments(&[Argument::string("channel").optional().multiple()]),
     Doc::new(
         "pubsub|shardchannels",
         "7.0.0",
-        "Tells the shard channels that have subscribers.",
+        "Returns the shard channels that have subscribers.",
     )
     .complexity("O(N) where N is the number of shard channels with subscribers")
     .arguments(&[Argument::pattern("pattern").optional()]),
     Doc::new(
         "pubsub|shardnumsub",
         "7.0.0",
-        "Tells how many have subscribed to each shard channel.",
+        "Counts the subscribers of each shard channel.",
     )
     .complexity("O(N) where N is the number of shard channels that are given")
     .arguments(&[Argument::string("shardchannel").optional().multiple()]),

@@ -12,14 +12,14 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.backup",
         "7.2.0",
-        "Makes a backup now, and tells its time.",
+        "Makes a backup now, and returns its time.",
     )
     .known_from(REPLICATION)
     .complexity("O(N) where N is the size of the data"),
     Doc::new(
         "raft.cluster",
         "7.2.0",
-        "Sets or reads the cluster's settings, tells its id, or lets an empty node join it.",
+        "Sets or reads the cluster's settings, returns its id, or lets an empty node join it.",
     )
     .complexity("O(1)")
     .arguments(&[
@@ -78,7 +78,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.recover",
         "7.2.0",
-        "Tells what is lost if this node or a Region goes on without the lost majority, or does it.",
+        "Recovers this node or a Region after the loss of a majority, or shows what that would lose.",
     )
     .complexity("O(N) where N is the number of entries since the last checkpoint")
     .arguments(&[Argument::integer("region").after("REGION").optional(), Argument::oneof(
@@ -126,7 +126,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.source",
         "7.2.0",
-        "Tells whether the cluster can copy a Redis server and replace it.",
+        "Checks whether the cluster can copy a Redis server and replace it.",
     )
     .known_from(EXACT_LINK)
     .complexity("O(1)")

@@ -15,7 +15,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "function|stats",
         "7.0.0",
-        "Tells the function that runs, and how many there are.",
+        "Returns the function that runs, and how many there are.",
     )
     .complexity("O(1)")
     .categories(&["@scripting"])

@@ -129,7 +129,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "lastsave",
         "1.0.0",
-        "Tells the Unix time of the last RDB file that was written.",
+        "Returns the Unix time of the last RDB file that was written.",
     )
     .complexity("O(1)")
     .categories(&["@admin", "@dangerous"])
@@ -141,24 +141,20 @@ pub(super) static DOCS: &[Doc] = &[
         "1.0.0",
         "Shows what the node executes for its clients.",
     ),
-    Doc::new(
-        "replconf",
-        "3.0.0",
-        "Tells what the connection that will send SYNC can do.",
-    )
-    .system()
-    .complexity("O(1)"),
+    Doc::new("replconf", "3.0.0", "Configures a replica's connection.")
+        .system()
+        .complexity("O(1)"),
     Doc::new(
         "role",
         "2.8.12",
-        "Tells the role of the node, and who follows it.",
+        "Returns the role of the node, and who follows it.",
     )
     .complexity("O(1)")
     .categories(&["@admin", "@dangerous"]),
     Doc::new(
         "save",
         "1.0.0",
-        "Writes all data to an RDB file, and answers when it is there.",
+        "Writes all data to an RDB file, and replies when it is complete.",
     )
     .complexity("O(N) where N is the number of keys in all databases"),
     Doc::new("shutdown", "1.0.0", "Stops the server.")
@@ -181,7 +177,7 @@ pub(super) static DOCS: &[Doc] = &[
         "1.0.0",
         "Sends all data as an RDB file, then every write.",
     ),
-    Doc::new("time", "2.6.0", "Tells the time of the server.")
+    Doc::new("time", "2.6.0", "Returns the time of the server.")
         .complexity("O(1)")
         .tips(&["nondeterministic_output"]),
 ];

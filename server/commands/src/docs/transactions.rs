@@ -31,7 +31,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "watch",
         "2.2.0",
-        "Lets the next EXEC do nothing if one of these keys has changed until then.",
+        "Aborts the next EXEC if one of these keys changes before it.",
     )
     .complexity("O(1) for each key")
     .categories(&["@transaction"])

@@ -88,7 +88,7 @@ pub(super) const GEOADD: &Doc = &Doc::new(
 ]);
 
 pub(super) const GEODIST: &Doc =
-    &Doc::new("geodist", "3.2.0", "Tells how far apart two places are.")
+    &Doc::new("geodist", "3.2.0", "Reports how far apart two places are.")
         .complexity("O(1)")
         .arguments(&[
             KEY,
@@ -97,11 +97,11 @@ pub(super) const GEODIST: &Doc =
             UNIT.optional(),
         ]);
 
-pub(super) const GEOHASH: &Doc = &Doc::new("geohash", "3.2.0", "Tells the geohashes of places.")
+pub(super) const GEOHASH: &Doc = &Doc::new("geohash", "3.2.0", "Returns the geohashes of places.")
     .complexity("O(1)")
     .arguments(&[KEY, Argument::string("member").optional().multiple()]);
 
-pub(super) const GEOPOS: &Doc = &Doc::new("geopos", "3.2.0", "Tells where places are.")
+pub(super) const GEOPOS: &Doc = &Doc::new("geopos", "3.2.0", "Reports where places are.")
     .complexity("O(1)")
     .arguments(&[KEY, Argument::string("member").optional().multiple()]);
 

@@ -24,9 +24,10 @@ pub(super) const HDEL: &Doc = &Doc::new(
 .complexity("O(N)")
 .arguments(&[KEY, Argument::string("field").multiple()]);
 
-pub(super) const HEXISTS: &Doc = &Doc::new("hexists", "2.0.0", "Tells whether a hash has a field.")
-    .complexity("O(1)")
-    .arguments(&[KEY, Argument::string("field")]);
+pub(super) const HEXISTS: &Doc =
+    &Doc::new("hexists", "2.0.0", "Checks whether a hash has a field.")
+        .complexity("O(1)")
+        .arguments(&[KEY, Argument::string("field")]);
 
 pub(super) const HEXPIRE: &Doc = &Doc::new(
     "hexpire",
@@ -52,7 +53,7 @@ pub(super) const HEXPIREAT: &Doc = &Doc::new(
 pub(super) const HEXPIRETIME: &Doc = &Doc::new(
     "hexpiretime",
     "7.4.0",
-    "Tells at which Unix time in seconds fields of a hash expire.",
+    "Reports at which Unix time in seconds fields of a hash expire.",
 )
 .complexity("O(N)")
 .arguments(&[KEY, FIELDS]);
@@ -165,7 +166,7 @@ pub(super) const HPEXPIREAT: &Doc = &Doc::new(
 pub(super) const HPEXPIRETIME: &Doc = &Doc::new(
     "hpexpiretime",
     "7.4.0",
-    "Tells at which Unix time in milliseconds fields of a hash expire.",
+    "Reports at which Unix time in milliseconds fields of a hash expire.",
 )
 .complexity("O(N)")
 .arguments(&[KEY, FIELDS]);
@@ -173,7 +174,7 @@ pub(super) const HPEXPIRETIME: &Doc = &Doc::new(
 pub(super) const HPTTL: &Doc = &Doc::new(
     "hpttl",
     "7.4.0",
-    "Tells in how many milliseconds fields of a hash expire.",
+    "Reports in how many milliseconds fields of a hash expire.",
 )
 .complexity("O(N)")
 .arguments(&[KEY, FIELDS]);
@@ -197,7 +198,7 @@ pub(super) const HRANDFIELD: &Doc =
 pub(super) const HSCAN: &Doc = &Doc::new(
     "hscan",
     "2.8.0",
-    "Walks over the fields of a hash, some at a time.",
+    "Iterates over the fields of a hash, some at a time.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -256,7 +257,7 @@ pub(super) const HSETNX: &Doc = &Doc::new(
 pub(super) const HSTRLEN: &Doc = &Doc::new(
     "hstrlen",
     "3.2.0",
-    "Tells how long the value of a field is.",
+    "Reports how long the value of a field is.",
 )
 .complexity("O(1)")
 .arguments(&[KEY, Argument::string("field")]);
@@ -264,7 +265,7 @@ pub(super) const HSTRLEN: &Doc = &Doc::new(
 pub(super) const HTTL: &Doc = &Doc::new(
     "httl",
     "7.4.0",
-    "Tells in how many seconds fields of a hash expire.",
+    "Reports in how many seconds fields of a hash expire.",
 )
 .complexity("O(N)")
 .arguments(&[KEY, FIELDS]);

@@ -48,7 +48,7 @@ pub(super) const ARRINSERT: &Doc = &Doc::new(
 pub(super) const ARRLEN: &Doc = &Doc::new(
     "json.arrlen",
     "1.0.0",
-    "Tells the lengths of the arrays at a path.",
+    "Returns the lengths of the arrays at a path.",
 )
 .complexity("O(1) for each match, besides the path")
 .arguments(&[KEY, PATH.optional()]);
@@ -88,7 +88,7 @@ pub(super) const CLEAR: &Doc = &Doc::new(
 pub(super) const DEBUG: &Doc = &Doc::new(
     "json.debug",
     "1.0.0",
-    "Tells how many bytes the values at a path take.",
+    "Reports how many bytes the values at a path take.",
 )
 .complexity("O(N) in the size of the matches, besides the path")
 .arguments(&[Argument::oneof(
@@ -182,7 +182,7 @@ pub(super) const OBJKEYS: &Doc = &Doc::new(
 pub(super) const OBJLEN: &Doc = &Doc::new(
     "json.objlen",
     "1.0.0",
-    "Tells how many members the objects at a path have.",
+    "Reports how many members the objects at a path have.",
 )
 .complexity("O(1) for each match, besides the path")
 .arguments(&[KEY, PATH.optional()]);
@@ -231,7 +231,7 @@ pub(super) const STRAPPEND: &Doc = &Doc::new(
 pub(super) const STRLEN: &Doc = &Doc::new(
     "json.strlen",
     "1.0.0",
-    "Tells the lengths of the strings at a path, in bytes.",
+    "Returns the lengths of the strings at a path, in bytes.",
 )
 .complexity("O(1) for each match, besides the path")
 .arguments(&[KEY, PATH.optional()]);
@@ -244,7 +244,7 @@ pub(super) const TOGGLE: &Doc =
 pub(super) const TYPE: &Doc = &Doc::new(
     "json.type",
     "1.0.0",
-    "Tells the types of the values at a path.",
+    "Returns the types of the values at a path.",
 )
 .complexity("O(1) for each match, besides the path")
 .arguments(&[KEY, PATH.optional()]);

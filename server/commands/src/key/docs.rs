@@ -90,7 +90,7 @@ pub(super) const EXPIREAT: &Doc = &Doc::new(
 pub(super) const EXPIRETIME: &Doc = &Doc::new(
     "expiretime",
     "7.0.0",
-    "Tells when a key expires, as a Unix time in seconds.",
+    "Reports when a key expires, as a Unix time in seconds.",
 )
 .complexity("O(1)")
 .arguments(&[KEY]);
@@ -118,9 +118,12 @@ pub(super) const KEYS: &Doc = &Doc::new(
 .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
 .arguments(&[Argument::pattern("pattern")]);
 
-pub(super) const MEMORY: &Doc =
-    &Doc::new("memory", "4.0.0", "Tells how much memory something takes.")
-        .complexity("As its subcommands");
+pub(super) const MEMORY: &Doc = &Doc::new(
+    "memory",
+    "4.0.0",
+    "Reports how much memory something takes.",
+)
+.complexity("As its subcommands");
 
 pub(super) const MEMORY_HELP: &Doc =
     &Doc::new("memory|help", "4.0.0", "Lists the subcommands.").complexity("O(1)");
@@ -138,7 +141,7 @@ pub(super) const MOVE: &Doc = &Doc::new("move", "1.0.0", "Moves a key to another
     .arguments(&[KEY, Argument::integer("db")]);
 
 pub(super) const OBJECT: &Doc =
-    &Doc::new("object", "2.2.3", "Tells how a value is stored and used.")
+    &Doc::new("object", "2.2.3", "Reports how a value is stored and used.")
         .complexity("As its subcommands")
         .categories(&[]);
 
@@ -154,7 +157,7 @@ pub(super) const OBJECT_ENCODING: &Doc = &Doc::new(
 pub(super) const OBJECT_FREQ: &Doc = &Doc::new(
     "object|freq",
     "4.0.0",
-    "Tells how often a key is used, on a logarithmic scale.",
+    "Reports how often a key is used, on a logarithmic scale.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -166,7 +169,7 @@ pub(super) const OBJECT_HELP: &Doc =
 pub(super) const OBJECT_IDLETIME: &Doc = &Doc::new(
     "object|idletime",
     "2.2.3",
-    "Tells how many seconds ago a key was last used.",
+    "Reports how many seconds ago a key was last used.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -175,7 +178,7 @@ pub(super) const OBJECT_IDLETIME: &Doc = &Doc::new(
 pub(super) const OBJECT_REFCOUNT: &Doc = &Doc::new(
     "object|refcount",
     "2.2.3",
-    "Tells how many references there are to a value.",
+    "Reports how many references there are to a value.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -208,7 +211,7 @@ pub(super) const PEXPIREAT: &Doc = &Doc::new(
 pub(super) const PEXPIRETIME: &Doc = &Doc::new(
     "pexpiretime",
     "7.0.0",
-    "Tells when a key expires, as a Unix time in milliseconds.",
+    "Reports when a key expires, as a Unix time in milliseconds.",
 )
 .complexity("O(1)")
 .arguments(&[KEY]);
@@ -216,7 +219,7 @@ pub(super) const PEXPIRETIME: &Doc = &Doc::new(
 pub(super) const PTTL: &Doc = &Doc::new(
     "pttl",
     "2.6.0",
-    "Tells how many milliseconds are left until a key expires.",
+    "Reports how many milliseconds are left until a key expires.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -265,7 +268,7 @@ pub(super) const RESTORE_ASKING: &Doc = &Doc::new(
 pub(super) const SCAN: &Doc = &Doc::new(
     "scan",
     "2.8.0",
-    "Walks over the names of the keys in steps.",
+    "Iterates over the names of the keys in steps.",
 )
 .complexity("O(1) per call, O(N) for a whole walk over N keys")
 .tips(&[
@@ -300,7 +303,7 @@ pub(super) const TOUCH: &Doc = &Doc::new(
 pub(super) const TTL: &Doc = &Doc::new(
     "ttl",
     "1.0.0",
-    "Tells how many seconds are left until a key expires.",
+    "Reports how many seconds are left until a key expires.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])

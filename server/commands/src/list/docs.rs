@@ -14,7 +14,7 @@ const TIMEOUT: Argument = Argument::double("timeout");
 pub(super) const BLMOVE: &Doc = &Doc::new(
     "blmove",
     "6.2.0",
-    "Takes an element from an end of a list, adds it to an end of another, and tells it. \
+    "Takes an element from an end of a list, adds it to an end of another, and returns it. \
      Waits until there is one.",
 )
 .complexity("O(1)")
@@ -59,7 +59,7 @@ pub(super) const BRPOP: &Doc = &Doc::new(
 pub(super) const BRPOPLPUSH: &Doc = &Doc::new(
     "brpoplpush",
     "2.2.0",
-    "Takes the last element of a list, adds it at the head of another, and tells it. Waits \
+    "Takes the last element of a list, adds it at the head of another, and returns it. Waits \
      until there is one.",
 )
 .complexity("O(1)")
@@ -70,7 +70,7 @@ pub(super) const BRPOPLPUSH: &Doc = &Doc::new(
     TIMEOUT,
 ]);
 
-pub(super) const LINDEX: &Doc = &Doc::new("lindex", "1.0.0", "Tells the element at a position.")
+pub(super) const LINDEX: &Doc = &Doc::new("lindex", "1.0.0", "Returns the element at a position.")
     .complexity("O(N) where N is the distance from the nearer end")
     .arguments(&[KEY, Argument::integer("index")]);
 
@@ -90,14 +90,14 @@ pub(super) const LINSERT: &Doc =
             ELEMENT,
         ]);
 
-pub(super) const LLEN: &Doc = &Doc::new("llen", "1.0.0", "Tells how many elements a list has.")
+pub(super) const LLEN: &Doc = &Doc::new("llen", "1.0.0", "Reports how many elements a list has.")
     .complexity("O(1)")
     .arguments(&[KEY]);
 
 pub(super) const LMOVE: &Doc = &Doc::new(
     "lmove",
     "6.2.0",
-    "Takes an element from an end of a list, adds it to an end of another, and tells it.",
+    "Takes an element from an end of a list, adds it to an end of another, and returns it.",
 )
 .complexity("O(1)")
 .arguments(&[
@@ -124,15 +124,16 @@ pub(super) const LPOP: &Doc = &Doc::new("lpop", "1.0.0", "Takes elements from th
     .complexity("O(N) where N is the number of elements")
     .arguments(&[KEY, COUNT.since("6.2.0")]);
 
-pub(super) const LPOS: &Doc = &Doc::new("lpos", "6.0.6", "Tells the positions of equal elements.")
-    .complexity("O(N)")
-    .arguments(&[
-        KEY,
-        ELEMENT,
-        Argument::integer("rank").after("RANK").optional(),
-        Argument::integer("num-matches").after("COUNT").optional(),
-        Argument::integer("len").after("MAXLEN").optional(),
-    ]);
+pub(super) const LPOS: &Doc =
+    &Doc::new("lpos", "6.0.6", "Returns the positions of equal elements.")
+        .complexity("O(N)")
+        .arguments(&[
+            KEY,
+            ELEMENT,
+            Argument::integer("rank").after("RANK").optional(),
+            Argument::integer("num-matches").after("COUNT").optional(),
+            Argument::integer("len").after("MAXLEN").optional(),
+        ]);
 
 pub(super) const LPUSH: &Doc = &Doc::new("lpush", "1.0.0", "Adds elements at the head of a list.")
     .complexity("O(1) for each element")
@@ -146,7 +147,7 @@ pub(super) const LPUSHX: &Doc = &Doc::new(
 .complexity("O(1) for each element")
 .arguments(&[KEY, ELEMENT.multiple()]);
 
-pub(super) const LRANGE: &Doc = &Doc::new("lrange", "1.0.0", "Tells the elements of a range.")
+pub(super) const LRANGE: &Doc = &Doc::new("lrange", "1.0.0", "Returns the elements of a range.")
     .complexity("O(S+N) where S is the distance from the nearer end and N the number of elements")
     .arguments(&[KEY, Argument::integer("start"), Argument::integer("stop")]);
 
@@ -169,7 +170,7 @@ pub(super) const RPOP: &Doc = &Doc::new("rpop", "1.0.0", "Takes elements from th
 pub(super) const RPOPLPUSH: &Doc = &Doc::new(
     "rpoplpush",
     "1.2.0",
-    "Takes the last element of a list, adds it at the head of another, and tells it.",
+    "Takes the last element of a list, adds it at the head of another, and returns it.",
 )
 .complexity("O(1)")
 .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")

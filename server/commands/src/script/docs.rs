@@ -63,7 +63,7 @@ pub(super) const FCALL_RO: &Doc = &Doc::new(
 pub(super) const FUNCTION: &Doc = &Doc::new(
     "function",
     "7.0.0",
-    "Keeps and deletes libraries of functions.",
+    "Loads and deletes libraries of functions.",
 )
 .complexity("As its subcommands")
 .categories(&[]);
@@ -77,7 +77,7 @@ pub(super) const FUNCTION_DELETE: &Doc =
 pub(super) const FUNCTION_DUMP: &Doc = &Doc::new(
     "function|dump",
     "7.0.0",
-    "Tells all libraries as one payload.",
+    "Returns all libraries as one payload.",
 )
 .complexity("O(N) where N is the number of libraries");
 
@@ -93,7 +93,7 @@ pub(super) const FUNCTION_HELP: &Doc =
 pub(super) const FUNCTION_LIST: &Doc = &Doc::new(
     "function|list",
     "7.0.0",
-    "Tells the libraries and their functions.",
+    "Returns the libraries and their functions.",
 )
 .complexity("O(N) where N is the number of functions")
 .tips(&["nondeterministic_output_order"])
@@ -104,7 +104,7 @@ pub(super) const FUNCTION_LIST: &Doc = &Doc::new(
     Argument::token("withcode", "WITHCODE").optional(),
 ]);
 
-pub(super) const FUNCTION_LOAD: &Doc = &Doc::new("function|load", "7.0.0", "Keeps a library.")
+pub(super) const FUNCTION_LOAD: &Doc = &Doc::new("function|load", "7.0.0", "Loads a library.")
     .complexity("O(1)")
     .tips(ON_ALL_SHARDS)
     .arguments(&[
@@ -115,7 +115,7 @@ pub(super) const FUNCTION_LOAD: &Doc = &Doc::new("function|load", "7.0.0", "Keep
 pub(super) const FUNCTION_RESTORE: &Doc = &Doc::new(
     "function|restore",
     "7.0.0",
-    "Keeps the libraries of a payload.",
+    "Restores the libraries of a payload.",
 )
 .complexity("O(N) where N is the number of libraries in the payload")
 .tips(ON_ALL_SHARDS)
@@ -132,7 +132,7 @@ pub(super) const FUNCTION_RESTORE: &Doc = &Doc::new(
     .optional(),
 ]);
 
-pub(super) const SCRIPT: &Doc = &Doc::new("script", "2.6.0", "Keeps and forgets scripts.")
+pub(super) const SCRIPT: &Doc = &Doc::new("script", "2.6.0", "Manages the script cache.")
     .complexity("As its subcommands")
     .categories(&[]);
 
@@ -149,7 +149,7 @@ pub(super) const SCRIPT_DEBUG: &Doc =
         )]);
 
 pub(super) const SCRIPT_EXISTS: &Doc =
-    &Doc::new("script|exists", "2.6.0", "Tells which scripts are known.")
+    &Doc::new("script|exists", "2.6.0", "Reports which scripts are known.")
         .complexity("O(N) where N is the number of scripts asked for")
         .tips(&[
             "request_policy:all_shards",
@@ -166,7 +166,7 @@ pub(super) const SCRIPT_HELP: &Doc =
     &Doc::new("script|help", "5.0.0", "Lists the subcommands.").complexity("O(1)");
 
 pub(super) const SCRIPT_LOAD: &Doc =
-    &Doc::new("script|load", "2.6.0", "Keeps a script without running it.")
+    &Doc::new("script|load", "2.6.0", "Loads a script without running it.")
         .complexity("O(N) where N is the length of the script")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .arguments(&[Argument::string("script")]);

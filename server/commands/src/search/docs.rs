@@ -237,7 +237,7 @@ pub(super) const ALIASDEL: &Doc =
 pub(super) const ALIASUPDATE: &Doc = &Doc::new(
     "ft.aliasupdate",
     "1.0.0",
-    "Lets an alias stand for an index, whichever it stood for.",
+    "Points a new or existing alias at an index.",
 )
 .complexity(CONSTANT)
 .arguments(&[ALIAS, INDEX]);
@@ -245,7 +245,7 @@ pub(super) const ALIASUPDATE: &Doc = &Doc::new(
 pub(super) const ALTER: &Doc = &Doc::new(
     "ft.alter",
     "1.0.0",
-    "Adds fields to an index, which is then built anew.",
+    "Adds fields to an index, which is then rebuilt.",
 )
 .complexity(IN_BACKGROUND)
 .arguments(OF_ALTER);

@@ -25,7 +25,7 @@ pub(super) const SCARD: &Doc = &Doc::new("scard", "1.0.0", "Counts the members o
 pub(super) const SDIFF: &Doc = &Doc::new(
     "sdiff",
     "1.0.0",
-    "Finds what the first of several sets has alone.",
+    "Finds the difference between the first set and the others.",
 )
 .complexity("O(N)")
 .tips(&["nondeterministic_output_order"])
@@ -34,7 +34,7 @@ pub(super) const SDIFF: &Doc = &Doc::new(
 pub(super) const SDIFFSTORE: &Doc = &Doc::new(
     "sdiffstore",
     "1.0.0",
-    "Stores what the first of several sets has alone.",
+    "Stores the difference between the first set and the others.",
 )
 .complexity("O(N)")
 .arguments(STORED);
@@ -68,7 +68,7 @@ pub(super) const SINTERSTORE: &Doc = &Doc::new(
 pub(super) const SISMEMBER: &Doc = &Doc::new(
     "sismember",
     "1.0.0",
-    "Tells whether something is a member of a set.",
+    "Checks whether something is a member of a set.",
 )
 .complexity("O(1)")
 .arguments(&[KEY, Argument::string("member")]);
@@ -81,7 +81,7 @@ pub(super) const SMEMBERS: &Doc = &Doc::new("smembers", "1.0.0", "Lists the memb
 pub(super) const SMISMEMBER: &Doc = &Doc::new(
     "smismember",
     "6.2.0",
-    "Tells of several things whether they are members of a set.",
+    "Checks whether several values are members of a set.",
 )
 .complexity("O(N)")
 .arguments(&[KEY, Argument::string("member").multiple()]);
@@ -117,13 +117,13 @@ pub(super) const SREM: &Doc = &Doc::new(
 pub(super) const SSCAN: &Doc = &Doc::new(
     "sscan",
     "2.8.0",
-    "Walks over the members of a set, some at a time.",
+    "Iterates over the members of a set, some at a time.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
 .arguments(&[KEY, Argument::integer("cursor"), PATTERN, COUNT]);
 
-pub(super) const SUNION: &Doc = &Doc::new("sunion", "1.0.0", "Unites several sets.")
+pub(super) const SUNION: &Doc = &Doc::new("sunion", "1.0.0", "Returns the union of several sets.")
     .complexity("O(N)")
     .tips(&["nondeterministic_output_order"])
     .arguments(&[KEY.multiple()]);

@@ -40,7 +40,7 @@ pub(super) const SORT: &Doc = &Doc::new(
 pub(super) const SORT_RO: &Doc = &Doc::new(
     "sort_ro",
     "7.0.0",
-    "Answers the elements of a list, a set or a sorted set in order.",
+    "Returns the elements of a list, a set or a sorted set in order.",
 )
 .complexity(COMPLEXITY)
 .categories(CATEGORIES)

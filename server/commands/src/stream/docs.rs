@@ -62,13 +62,9 @@ const STREAMS: Argument = Argument::block(
 )
 .after("STREAMS");
 
-pub(super) const XACK: &Doc = &Doc::new(
-    "xack",
-    "5.0.0",
-    "Says that a consumer of a group is done with entries.",
-)
-.complexity("O(1) for each id")
-.arguments(&[KEY, GROUP, Argument::string("id").multiple()]);
+pub(super) const XACK: &Doc = &Doc::new("xack", "5.0.0", "Acknowledges entries for a group.")
+    .complexity("O(1) for each id")
+    .arguments(&[KEY, GROUP, Argument::string("id").multiple()]);
 
 pub(super) const XACKDEL: &Doc = &Doc::new(
     "xackdel",
@@ -107,7 +103,7 @@ pub(super) const XADD: &Doc = &Doc::new("xadd", "5.0.0", "Adds an entry to a str
 pub(super) const XAUTOCLAIM: &Doc = &Doc::new(
     "xautoclaim",
     "6.2.0",
-    "Takes over what was delivered long ago and not acknowledged.",
+    "Claims pending entries that have been idle for some time.",
 )
 .complexity("O(1) with a small COUNT")
 .tips(&["nondeterministic_output"])
@@ -214,7 +210,7 @@ pub(super) const XGROUP_HELP: &Doc =
 pub(super) const XGROUP_SETID: &Doc = &Doc::new(
     "xgroup|setid",
     "5.0.0",
-    "Sets behind which entry a group goes on.",
+    "Sets the last delivered id of a group.",
 )
 .complexity("O(1)")
 .arguments(&[KEY, GROUP, ID_OR_NEW, ENTRIES_READ]);
@@ -248,15 +244,14 @@ pub(super) const XINFO_GROUPS: &Doc =
 pub(super) const XINFO_HELP: &Doc =
     &Doc::new("xinfo|help", "5.0.0", "Explains the subcommands.").complexity("O(1)");
 
-pub(super) const XINFO_STREAM: &Doc =
-    &Doc::new("xinfo|stream", "5.0.0", "Tells what a stream is made of.")
-        .complexity("O(1)")
-        .arguments(&[
-            KEY,
-            Argument::block("full-block", &[Argument::token("full", "FULL"), COUNT]).optional(),
-        ]);
+pub(super) const XINFO_STREAM: &Doc = &Doc::new("xinfo|stream", "5.0.0", "Describes a stream.")
+    .complexity("O(1)")
+    .arguments(&[
+        KEY,
+        Argument::block("full-block", &[Argument::token("full", "FULL"), COUNT]).optional(),
+    ]);
 
-pub(super) const XLEN: &Doc = &Doc::new("xlen", "5.0.0", "Tells how many entries a stream has.")
+pub(super) const XLEN: &Doc = &Doc::new("xlen", "5.0.0", "Reports how many entries a stream has.")
     .complexity("O(1)")
     .arguments(&[KEY]);
 
@@ -282,34 +277,31 @@ pub(super) const XNACK: &Doc = &Doc::new(
     Argument::token("force", "FORCE").optional(),
 ]);
 
-pub(super) const XPENDING: &Doc = &Doc::new(
-    "xpending",
-    "5.0.0",
-    "Tells what was delivered and not acknowledged.",
-)
-.complexity("O(N) with N entries that are told")
-.tips(&["nondeterministic_output"])
-.arguments(&[
-    KEY,
-    GROUP,
-    Argument::block(
-        "filters",
-        &[
-            Argument::integer("min-idle-time")
-                .after("IDLE")
-                .since("6.2.0")
-                .optional(),
-            Argument::string("start"),
-            Argument::string("end"),
-            Argument::integer("count"),
-            CONSUMER.optional(),
-        ],
-    )
-    .optional(),
-]);
+pub(super) const XPENDING: &Doc =
+    &Doc::new("xpending", "5.0.0", "Lists the pending entries of a group.")
+        .complexity("O(N) with N entries that are told")
+        .tips(&["nondeterministic_output"])
+        .arguments(&[
+            KEY,
+            GROUP,
+            Argument::block(
+                "filters",
+                &[
+                    Argument::integer("min-idle-time")
+                        .after("IDLE")
+                        .since("6.2.0")
+                        .optional(),
+                    Argument::string("start"),
+                    Argument::string("end"),
+                    Argument::integer("count"),
+                    CONSUMER.optional(),
+                ],
+            )
+            .optional(),
+        ]);
 
 pub(super) const XRANGE: &Doc =
-    &Doc::new("xrange", "5.0.0", "Tells the entries of a range of ids.")
+    &Doc::new("xrange", "5.0.0", "Returns the entries of a range of ids.")
         .complexity("O(N) with N entries that are told")
         .arguments(&[
             KEY,
@@ -318,14 +310,14 @@ pub(super) const XRANGE: &Doc =
             COUNT,
         ]);
 
-pub(super) const XREAD: &Doc = &Doc::new("xread", "5.0.0", "Tells what is new in streams.")
+pub(super) const XREAD: &Doc = &Doc::new("xread", "5.0.0", "Reads new entries of streams.")
     .complexity("O(N) with N entries that are told")
     .arguments(&[COUNT, BLOCK, STREAMS]);
 
 pub(super) const XREADGROUP: &Doc = &Doc::new(
     "xreadgroup",
     "5.0.0",
-    "Delivers what is new in streams to a consumer of a group.",
+    "Delivers new entries of streams to a consumer of a group.",
 )
 .complexity("O(M) with M entries that are told")
 .arguments(&[
@@ -340,7 +332,7 @@ pub(super) const XREADGROUP: &Doc = &Doc::new(
 pub(super) const XREVRANGE: &Doc = &Doc::new(
     "xrevrange",
     "5.0.0",
-    "Tells the entries of a range of ids from the last one on.",
+    "Returns the entries of a range of ids, in reverse order.",
 )
 .complexity("O(N) with N entries that are told")
 .arguments(&[

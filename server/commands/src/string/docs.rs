@@ -61,7 +61,7 @@ pub(super) const DELIFEQ: &Doc =
 pub(super) const DIGEST: &Doc = &Doc::new(
     "digest",
     "8.4.0",
-    "Tells the XXH3 hash of a string, in 16 hexadecimal digits.",
+    "Returns the XXH3 hash of a string, in 16 hexadecimal digits.",
 )
 .complexity("O(N) where N is the length of the string")
 .arguments(&[KEY]);
@@ -89,7 +89,7 @@ pub(super) const GETRANGE: &Doc = &Doc::new("getrange", "2.4.0", "Reads a part o
 pub(super) const GETSET: &Doc = &Doc::new(
     "getset",
     "1.0.0",
-    "Stores a string and answers the one that it replaces.",
+    "Stores a string and returns the one that it replaces.",
 )
 .complexity("O(1)")
 .deprecated("6.2.0", "`SET` with the `GET` option")

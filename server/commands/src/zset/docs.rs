@@ -128,7 +128,7 @@ pub(super) const ZCOUNT: &Doc = &Doc::new(
 pub(super) const ZDIFF: &Doc = &Doc::new(
     "zdiff",
     "6.2.0",
-    "Finds what the first of several sorted sets has alone.",
+    "Finds the difference between the first sorted set and the others.",
 )
 .complexity("O(L + (N-K)log(N))")
 .arguments(&[Argument::integer("numkeys"), KEY.multiple(), WITHSCORES]);
@@ -136,7 +136,7 @@ pub(super) const ZDIFF: &Doc = &Doc::new(
 pub(super) const ZDIFFSTORE: &Doc = &Doc::new(
     "zdiffstore",
     "6.2.0",
-    "Stores what the first of several sorted sets has alone.",
+    "Stores the difference between the first sorted set and the others.",
 )
 .complexity("O(L + (N-K)log(N))")
 .arguments(&[
@@ -184,7 +184,7 @@ pub(super) const ZINTERSTORE: &Doc = &Doc::new(
 pub(super) const ZLEXCOUNT: &Doc = &Doc::new(
     "zlexcount",
     "2.8.9",
-    "Counts the members that lie between two others.",
+    "Counts the members in a lexicographical range.",
 )
 .complexity("O(log(N))")
 .arguments(&[KEY, Argument::string("min"), Argument::string("max")]);
@@ -203,7 +203,7 @@ pub(super) const ZMPOP: &Doc = &Doc::new(
 ]);
 
 pub(super) const ZMSCORE: &Doc =
-    &Doc::new("zmscore", "6.2.0", "Tells the scores of several members.")
+    &Doc::new("zmscore", "6.2.0", "Returns the scores of several members.")
         .complexity("O(N)")
         .arguments(&[KEY, Argument::string("member").multiple()]);
 
@@ -254,7 +254,7 @@ pub(super) const ZRANGE: &Doc = &Doc::new(
 pub(super) const ZRANGEBYLEX: &Doc = &Doc::new(
     "zrangebylex",
     "2.8.9",
-    "Lists the members that lie between two others.",
+    "Lists the members in a lexicographical range.",
 )
 .complexity("O(log(N)+M)")
 .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
@@ -293,10 +293,13 @@ pub(super) const ZRANGESTORE: &Doc = &Doc::new(
     LIMIT,
 ]);
 
-pub(super) const ZRANK: &Doc =
-    &Doc::new("zrank", "2.0.0", "Tells how many members stand before one.")
-        .complexity("O(log(N))")
-        .arguments(RANKED);
+pub(super) const ZRANK: &Doc = &Doc::new(
+    "zrank",
+    "2.0.0",
+    "Returns the rank of a member, from the lowest score.",
+)
+.complexity("O(log(N))")
+.arguments(RANKED);
 
 pub(super) const ZREM: &Doc = &Doc::new("zrem", "1.2.0", "Removes members from a sorted set.")
     .complexity("O(M*log(N))")
@@ -305,7 +308,7 @@ pub(super) const ZREM: &Doc = &Doc::new("zrem", "1.2.0", "Removes members from a
 pub(super) const ZREMRANGEBYLEX: &Doc = &Doc::new(
     "zremrangebylex",
     "2.8.9",
-    "Removes the members that lie between two others.",
+    "Removes the members in a lexicographical range.",
 )
 .complexity("O(log(N)+M)")
 .arguments(&[KEY, Argument::string("min"), Argument::string("max")]);
@@ -329,7 +332,7 @@ pub(super) const ZREMRANGEBYSCORE: &Doc = &Doc::new(
 pub(super) const ZREVRANGE: &Doc = &Doc::new(
     "zrevrange",
     "1.2.0",
-    "Lists a range of members by rank, from the last on.",
+    "Lists a range of members by rank, in reverse order.",
 )
 .complexity("O(log(N)+M)")
 .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
@@ -343,7 +346,7 @@ pub(super) const ZREVRANGE: &Doc = &Doc::new(
 pub(super) const ZREVRANGEBYLEX: &Doc = &Doc::new(
     "zrevrangebylex",
     "2.8.9",
-    "Lists the members that lie between two others, from the last on.",
+    "Lists the members in a lexicographical range, in reverse order.",
 )
 .complexity("O(log(N)+M)")
 .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
@@ -352,7 +355,7 @@ pub(super) const ZREVRANGEBYLEX: &Doc = &Doc::new(
 pub(super) const ZREVRANGEBYSCORE: &Doc = &Doc::new(
     "zrevrangebyscore",
     "2.2.0",
-    "Lists the members whose scores lie in a range, from the last on.",
+    "Lists the members whose scores lie in a range, in reverse order.",
 )
 .complexity("O(log(N)+M)")
 .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
@@ -367,7 +370,7 @@ pub(super) const ZREVRANGEBYSCORE: &Doc = &Doc::new(
 pub(super) const ZREVRANK: &Doc = &Doc::new(
     "zrevrank",
     "2.0.0",
-    "Tells how many members stand behind one.",
+    "Returns the rank of a member, from the highest score.",
 )
 .complexity("O(log(N))")
 .arguments(RANKED);
@@ -375,7 +378,7 @@ pub(super) const ZREVRANK: &Doc = &Doc::new(
 pub(super) const ZSCAN: &Doc = &Doc::new(
     "zscan",
     "2.8.0",
-    "Walks over the members of a sorted set, some at a time.",
+    "Iterates over the members of a sorted set, some at a time.",
 )
 .complexity("O(1)")
 .tips(&["nondeterministic_output"])
@@ -389,13 +392,17 @@ pub(super) const ZSCAN: &Doc = &Doc::new(
         .optional(),
 ]);
 
-pub(super) const ZSCORE: &Doc = &Doc::new("zscore", "1.2.0", "Tells the score of a member.")
+pub(super) const ZSCORE: &Doc = &Doc::new("zscore", "1.2.0", "Returns the score of a member.")
     .complexity("O(1)")
     .arguments(&[KEY, Argument::string("member")]);
 
-pub(super) const ZUNION: &Doc = &Doc::new("zunion", "6.2.0", "Unites several sorted sets.")
-    .complexity("O(N)+O(M*log(M))")
-    .arguments(COMBINED);
+pub(super) const ZUNION: &Doc = &Doc::new(
+    "zunion",
+    "6.2.0",
+    "Returns the union of several sorted sets.",
+)
+.complexity("O(N)+O(M*log(M))")
+.arguments(COMBINED);
 
 pub(super) const ZUNIONSTORE: &Doc = &Doc::new(
     "zunionstore",

@@ -1,4 +1,7 @@
-//! The Root's leader measures the slots of a placed cluster at rest, for [`weights`].
+//! Finds the *heavy* slots of a placed cluster: those that are large or hot.
+//!
+//! While no slots move, the Root's leader periodically asks all nodes for the sizes and request rates of their slots. That is a *survey*.
+//! [`weights`] then decides whether moving slots would even out the Regions.
 //!
 //! The results are only in memory. A new leader starts from scratch, and the weights in the map stay valid meanwhile.
 
@@ -12,7 +15,7 @@ use storage::shard::Shard;
 
 use super::weights::{self, Amounts, Measured};
 
-/// This many surveys in a row must ask for moves. A burst of load is over before its slots would have moved.
+/// Slots move only after this many surveys in a row have found the Regions uneven, so that a short burst of load moves nothing.
 const SURVEYS: u32 = 3;
 /// The timeout for the reports. A node may have to scan all its keys.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,21 +23,21 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Runs the periodic surveys.
 pub(super) struct Surveyor {
     last: Instant,
-    /// The surveys in a row that have asked for moves.
-    in_favour: u32,
+    /// How many surveys in a row have found the Regions uneven.
+    uneven_surveys: u32,
 }
 
 impl Default for Surveyor {
     fn default() -> Self {
         Self {
             last: Instant::now(),
-            in_favour: 0,
+            uneven_surveys: 0,
         }
     }
 }
 
 impl Surveyor {
-    /// A new list of heavy slots for the map, if one is due.
+    /// Runs a survey if one is due. Returns the new list of heavy slots if the map should change. Turning surveys off empties that list.
     pub(super) async fn check(
         &mut self,
         shared: &Shared,
@@ -52,16 +55,16 @@ impl Surveyor {
         let better =
             measured(&reports, regions).and_then(|it| weights::improve(root, regions, &it));
         self.last = Instant::now();
-        self.in_favour = if better.is_some() {
-            self.in_favour + 1
+        self.uneven_surveys = if better.is_some() {
+            self.uneven_surveys + 1
         } else {
             0
         };
-        better.filter(|_| self.in_favour >= SURVEYS)
+        better.filter(|_| self.uneven_surveys >= SURVEYS)
     }
 }
 
-/// `None` if the report of a node or a Region is missing.
+/// Combines the reports into sizes and request rates. `None` if the report of a node or a Region is missing.
 fn measured(reports: &Reports, regions: &[RegionId]) -> Option<Measured> {
     let mut bytes = Amounts::default();
     for region in regions {

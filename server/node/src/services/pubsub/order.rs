@@ -1,13 +1,18 @@
 //! Delivers the messages of PUBLISH after the messages of earlier entries.
 //!
-//! A script's message reaches a node when that node executes the script. The same client's next PUBLISH may arrive sooner. So a message
-//! names the last entry that had events when it was published. A node that has not delivered that entry's events holds the message, and all
-//! later ones. The publisher does not wait for that. Its next script is a later entry, so it stays in order.
+//! Messages take two paths. Keyspace events and the messages of scripts travel in the log: each node delivers them when it applies their
+//! entry. PUBLISH goes straight to the other nodes, so it could overtake the same client's earlier script. To prevent that, it carries a
+//! [`DeliveryCondition`]: for each Region, the newest entry with events. The receiving node delays the message until it has delivered them.
 //!
-//! In a sharded cluster a message names an entry of each Region. Each node's messages then have their own queue: another node's may
-//! wait for a Region that the publisher's next script does not wait for.
+//! # Invariants
 //!
-//! If no entry has events, nothing is held.
+//! 1. A message is delivered after the events of the entries in its condition. An entry is ignored if all receivers subscribed after it.
+//! 2. Messages from one node keep their order: while one is delayed, later ones queue after it.
+//! 3. A Region's progress never falls. It rises only under the lock of the queues, after the messages that became due were delivered. So
+//!    the publisher need not wait for the delivery: its next script is a later entry.
+//! 4. With sharding, each publishing node has its own queue. In a shared one, a message could wait for a Region that only another node's
+//!    message needs, and its publisher's next script would overtake it. The queue from before sharding drains first.
+//! 5. No message is lost silently. If the queues overflow, or a Region ends before an awaited entry arrives, subscribers are disconnected.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +26,7 @@ use tokio::sync::watch;
 use super::{deliver, liveness};
 use crate::services::Shared;
 
-/// The most bytes of held messages. Beyond it they are dropped, and subscribers are disconnected.
+/// The most bytes of delayed messages. Beyond it they are dropped, and subscribers are disconnected.
 const MOST_HELD_BYTES: usize = 64 << 20;
 
 /// Why subscribers are disconnected.
@@ -48,13 +53,13 @@ pub(super) struct DeliveryProgress {
     pub(super) awaited: LogIndex,
 }
 
-/// The held messages, and the progress of each Region's events.
+/// The delayed messages, and the progress of each Region's events.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryOrder {
     /// Indexes change only under the lock of `held`. Regions that have ended stay, for the events that depend on them.
     pub(super) progress: watch::Sender<BTreeMap<RegionId, DeliveryProgress>>,
     held: Mutex<HeldMessages>,
-    /// Whether any message is held. It can be read without the lock.
+    /// Whether any message is delayed. It can be read without the lock.
     holds: AtomicBool,
 }
 
@@ -263,7 +268,7 @@ pub(super) fn deliver_in_order(
     receivers
 }
 
-/// Records that subscribers have a Region's events up to `index`. Delivers the held messages that are now due.
+/// Records that subscribers have a Region's events up to `index`. Delivers the delayed messages that are now due.
 pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
     let order = &shared.pubsub.order;
     let is_undelivered = |&(of, entry): &(RegionId, LogIndex)| {
