@@ -76,12 +76,12 @@ pub(super) fn members_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<K
 }
 
 /// key number member
-pub(super) fn member_behind_number<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+pub(super) fn member_after_number<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     members(args, |rest| rest.iter().skip(1).take(1).copied().collect())
 }
 
 /// key [flag ...] (before … member) …: `take_flag` takes one flag, if there is any.
-pub(super) fn members_behind_flags<'a>(
+pub(super) fn members_after_flags<'a>(
     args: &[&'a [u8]],
     mut take_flag: impl FnMut(&mut Args<'_>) -> bool,
     before: usize,
@@ -108,7 +108,7 @@ pub(super) fn member_of_two<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeed
 /// key … FIELDS numfields field [field ...]
 pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
-        Some(Selection::Elements(behind_fields(rest)?.collect()))
+        Some(Selection::Elements(after_fields(rest)?.collect()))
     })
 }
 
@@ -116,13 +116,13 @@ pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> 
 pub(super) fn fields_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
         Some(Selection::Elements(
-            behind_fields(rest)?.step_by(2).collect(),
+            after_fields(rest)?.step_by(2).collect(),
         ))
     })
 }
 
 /// The arguments after `FIELDS numfields`.
-fn behind_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>> {
+fn after_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>> {
     let at = rest
         .iter()
         .position(|arg| arg.eq_ignore_ascii_case(b"FIELDS"))?;

@@ -21,7 +21,7 @@ use super::spec::{Command, Flags};
 pub(super) const BEFORE_TIMEOUT: &[KeySpec] = &[TAKE.range(1, -2, 1)];
 
 /// The keys of BLMPOP and BZMPOP.
-pub(super) const BEHIND_TIMEOUT: &[KeySpec] = &[TAKE.counted(2)];
+pub(super) const AFTER_TIMEOUT: &[KeySpec] = &[TAKE.counted(2)];
 
 /// What a command finds at the keys that it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

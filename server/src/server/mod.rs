@@ -151,7 +151,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
         opener.limits.clone(),
         opener.priority.clone(),
     );
-    let keeper = RegionManager::open(&shared, opener, kv, engines)?;
+    let region_manager = RegionManager::open(&shared, opener, kv, engines)?;
     hooks::install(&shared, limits, priority);
     settings::adopt(&shared);
     open_files::enforce_maxclients(&config);
@@ -164,7 +164,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
         .transpose()?;
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
-        tokio::spawn(keeper.clone().follow_map(Arc::clone(&shared)));
+        tokio::spawn(region_manager.clone().follow_map(Arc::clone(&shared)));
         listeners.serve_http(&shared)?;
         if let Some(thread) = &link_thread {
             thread.connect(&shared, router, &identity, &links).await?;
@@ -191,7 +191,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
     }
     drop(link_thread);
     threads.stop();
-    keeper.stop();
+    region_manager.stop();
     tracing::info!("bye");
     Ok(end)
 }
@@ -242,7 +242,7 @@ async fn serve(
     }
     let addresses = listeners.addresses();
     let imports = !settings.import.is_empty() && !import::unfinished::is_done(settings);
-    shared.imports.hold_clients(imports);
+    shared.imports.block_clients(imports);
     let mut stop = shared.store.stop.subscribe();
     let accept = async {
         until_level_is_in_force(shared).await;
@@ -342,7 +342,7 @@ async fn become_ready(
             imported = import::run(shared, order, importing) => imported?,
             never = supervisor::starting(settings, || shared.imports.progress()) => match never {},
         };
-        shared.imports.hold_clients(false);
+        shared.imports.block_clients(false);
     }
     until_level_is_in_force(shared).await;
     let socket = Some(settings.unixsocket.clone()).filter(|path| !path.is_empty());

@@ -122,9 +122,13 @@ impl RegionManager {
                 }
                 continue;
             }
-            let keeper = self.clone();
+            let region_manager = self.clone();
             let adjusted = tokio::task::spawn_blocking(move || {
-                keeper.0.lock().as_mut().is_none_or(ManagedRegions::adjust)
+                region_manager
+                    .0
+                    .lock()
+                    .as_mut()
+                    .is_none_or(ManagedRegions::adjust)
             });
             match adjusted.await {
                 Ok(true) => followed = regions,

@@ -137,7 +137,7 @@ pub enum LinkEvent {
     /// The link on which the peer forwards requests is up. An old version does not identify its process.
     Met(Option<ProcessId>),
     /// That link has ended, and the peer has not opened another.
-    Parted {
+    Disconnected {
         /// How long the link had been silent, at its end or shortly before. Zero if no pings were missing.
         silent_for: Duration,
     },

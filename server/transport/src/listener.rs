@@ -213,7 +213,7 @@ impl Gate {
             let silent_for = connection.recent_silence();
             self.context
                 .handler
-                .on_link_event(peer, LinkEvent::Parted { silent_for });
+                .on_link_event(peer, LinkEvent::Disconnected { silent_for });
         }
         match end {
             // The peer broke the protocol, which deserves a warning.

@@ -306,13 +306,13 @@ async fn receive(
     connection: &mut Connection,
 ) -> Result<(), LinkError> {
     let message = begin(context, connection).await?;
-    let mut patient = ResumableTransfer(TransferGuard::take(context, message, connection)?);
-    let Some(hold) = &patient.0 else {
+    let mut resumable = ResumableTransfer(TransferGuard::take(context, message, connection)?);
+    let Some(hold) = &resumable.0 else {
         return Ok(());
     };
     let result = hold.receive(connection).await;
     if !result.as_ref().is_err_and(is_break) {
-        patient.0 = None;
+        resumable.0 = None;
     }
     result
 }

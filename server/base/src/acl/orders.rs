@@ -94,7 +94,7 @@ impl CompletedOrders {
 
 impl Users {
     /// Whether this order has acted.
-    pub fn has_obeyed(&self, order: &StartupOrder<'_>) -> bool {
+    pub fn has_applied(&self, order: &StartupOrder<'_>) -> bool {
         let name = order.name();
         self.done.0.iter().any(|(_, done)| *done == name)
     }
@@ -124,9 +124,13 @@ impl Users {
     }
 
     /// The users after carrying out the `orders` that have not acted yet. The error says what to do.
-    pub fn obeying(&self, orders: &[StartupOrder<'_>], requirepass: &str) -> Result<Self, String> {
+    pub fn with_orders_applied(
+        &self,
+        orders: &[StartupOrder<'_>],
+        requirepass: &str,
+    ) -> Result<Self, String> {
         let (mut users, mut may_open) = (self.clone(), false);
-        for order in orders.iter().filter(|order| !self.has_obeyed(order)) {
+        for order in orders.iter().filter(|order| !self.has_applied(order)) {
             match order {
                 StartupOrder::Replace {
                     configured,

@@ -84,13 +84,13 @@ impl<'a> Outbound<'a> {
         // Completes the handshake of TLS.
         stream.flush()?;
         socket.set_read_timeout(Some(TICK))?;
-        let patient = TimeoutReader {
+        let timed_reader = TimeoutReader {
             stream,
             timeout,
             is_wanted,
             waits: true,
         };
-        let input = BufReader::with_capacity(BUFFER_BYTES, patient);
+        let input = BufReader::with_capacity(BUFFER_BYTES, timed_reader);
         Ok(Self { input, socket })
     }
 

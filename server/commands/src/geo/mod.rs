@@ -37,18 +37,18 @@ use cell::Point;
 const GEO: Group = Group::Geo;
 
 /// Where GEORADIUS has its destination key.
-static BEHIND_CENTRE: Words = Words {
+static AFTER_CENTRE: Words = Words {
     from: 6,
     before_key: &["STORE", "STOREDIST"],
     before_others: &[],
 };
 /// Where GEORADIUSBYMEMBER has its destination key.
-static BEHIND_MEMBER: Words = Words {
+static AFTER_MEMBER: Words = Words {
     from: 5,
-    ..BEHIND_CENTRE
+    ..AFTER_CENTRE
 };
-const AROUND_CENTRE: &[KeySpec] = &[READ, OVERWRITE.behind(&BEHIND_CENTRE)];
-const AROUND_MEMBER: &[KeySpec] = &[READ, OVERWRITE.behind(&BEHIND_MEMBER)];
+const AROUND_CENTRE: &[KeySpec] = &[READ, OVERWRITE.behind(&AFTER_CENTRE)];
+const AROUND_MEMBER: &[KeySpec] = &[READ, OVERWRITE.behind(&AFTER_MEMBER)];
 
 /// The geo commands.
 pub static COMMANDS: &[DataCommand] = &[
@@ -116,8 +116,8 @@ pub static COMMANDS: &[DataCommand] = &[
 
 /// Whether a GEORADIUS may store its result.
 fn stores(args: &[&[u8]]) -> bool {
-    let mut options = args.iter().skip(BEHIND_MEMBER.from);
-    options.any(|arg| is_one_of(arg, BEHIND_CENTRE.before_key))
+    let mut options = args.iter().skip(AFTER_MEMBER.from);
+    options.any(|arg| is_one_of(arg, AFTER_CENTRE.before_key))
 }
 
 /// Takes a longitude and a latitude.

@@ -10,7 +10,7 @@ use storage::dataset::{ElementNames, KeyNeed, RankSelection, Search, Searched, S
 use storage::types::Limits;
 
 use super::super::args::Args;
-use super::super::needs::{KeyNeeds, members_behind_flags};
+use super::super::needs::{KeyNeeds, members_after_flags};
 use super::super::zset::add::Rules;
 use super::cell;
 use super::options::{Command, Options, Within};
@@ -55,7 +55,7 @@ impl Search for Near {
 /// GEOADD
 pub(super) fn added<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let mut rules = Rules::default();
-    members_behind_flags(args, |args| rules.take_basic(args), 2)
+    members_after_flags(args, |args| rules.take_basic(args), 2)
 }
 
 /// GEOSEARCH

@@ -18,14 +18,14 @@ const WORDS: &[&str] = &[
 pub(super) const NEWER_EXPIRE: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 7,
-    is_used: |args| is_one_of(args[4], WORDS) || has_option_behind::<1>(args),
+    is_used: |args| is_one_of(args[4], WORDS) || has_option_after::<1>(args),
 };
 
 /// HGETEX with an option after the fields.
 pub(super) const NEWER_GET: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 6,
-    is_used: has_option_behind::<1>,
+    is_used: has_option_after::<1>,
 };
 
 /// HSETEX with NX or XX, or with an option after the fields.
@@ -34,7 +34,7 @@ pub(super) const NEWER_SET: NewerForm = NewerForm {
     least_args: 7,
     is_used: |args| {
         let mut before = args[2..].iter().take_while(|arg| !is_fields(arg));
-        before.any(|arg| is_one_of(arg, &["NX", "XX"])) || has_option_behind::<2>(args)
+        before.any(|arg| is_one_of(arg, &["NX", "XX"])) || has_option_after::<2>(args)
     },
 };
 
@@ -55,7 +55,7 @@ fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
     count.map_or(args.len(), |count| 2 + STEP * count)
 }
 
-fn has_option_behind<const STEP: usize>(args: &[&[u8]]) -> bool {
+fn has_option_after<const STEP: usize>(args: &[&[u8]]) -> bool {
     let list = (2..args.len()).find(|&at| is_fields(args[at]));
     let behind = list.and_then(|at| args.get(at + data_len::<STEP>(args, at)));
     behind.is_some_and(|arg| is_one_of(arg, WORDS))

@@ -22,7 +22,7 @@ use super::needs::{index_span, key_itself};
 use super::spec::{DataCommand, Group};
 use super::traits::Time;
 use super::unchanged;
-use super::waiting::{self, BEFORE_TIMEOUT, BEHIND_TIMEOUT};
+use super::waiting::{self, AFTER_TIMEOUT, BEFORE_TIMEOUT};
 use super::work::{self, Work};
 
 const LIST: Group = Group::List;
@@ -92,9 +92,9 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .waits(blocking::FOR_TAIL)
         .since(WAITS),
-    DataCommand::write(docs::BLMPOP, -5, LIST, BEHIND_TIMEOUT, blocking::blmpop)
+    DataCommand::write(docs::BLMPOP, -5, LIST, AFTER_TIMEOUT, blocking::blmpop)
         .effects(rules::popped)
-        .selecting(needs::ends_behind_timeout)
+        .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
         .since(WAITS),
     DataCommand::write(docs::LSET, 4, LIST, &[UPDATE], position::lset)

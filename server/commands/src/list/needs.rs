@@ -78,7 +78,7 @@ fn of_each<'a>(args: &[&'a [u8]], from_head: bool) -> Option<KeyNeeds<'a>> {
 }
 
 /// BLMPOP
-pub(super) fn ends_behind_timeout<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
+pub(super) fn ends_after_timeout<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
     ends(args.get(1..)?, limits)
 }
 

@@ -194,7 +194,7 @@ impl<'s> Script<'s> {
             [Name(name), index @ ..]
                 if of(name) == Value::Keys
                     && index[0] == Sign(b"[")
-                    && behind_brackets(index).is_empty() =>
+                    && after_brackets(index).is_empty() =>
             {
                 Value::Key
             }
@@ -250,7 +250,7 @@ impl<'s> Script<'s> {
         let (keys, traits) = (command.spec.keys, &command.traits);
         let is_all_keys = |argument: &[Token<'_>]| match argument {
             [Name(b"unpack"), Sign(b"("), table, Sign(b")" | b","), ..] => {
-                self.value(&[*table]) == Value::Keys && behind_brackets(&argument[1..]).is_empty()
+                self.value(&[*table]) == Value::Keys && after_brackets(&argument[1..]).is_empty()
             }
             _ => false,
         };
@@ -299,7 +299,7 @@ fn is_assigned(mut behind: &[Token<'_>]) -> bool {
     loop {
         behind = match behind {
             [Sign(b"," | b"." | b":"), Name(_), rest @ ..] | [Sign(b","), rest @ ..] => rest,
-            [Sign(b"[" | b"("), ..] => behind_brackets(behind),
+            [Sign(b"[" | b"("), ..] => after_brackets(behind),
             _ => return behind.starts_with(&[Sign(b"=")]),
         }
     }
@@ -325,7 +325,7 @@ fn is_before_callback(tokens: &[Token<'_>]) -> bool {
 }
 
 /// The tokens behind the bracket that closes the first one. Empty if it is not closed.
-fn behind_brackets<'t, 's>(tokens: &'t [Token<'s>]) -> &'t [Token<'s>] {
+fn after_brackets<'t, 's>(tokens: &'t [Token<'s>]) -> &'t [Token<'s>] {
     let mut depth = 0;
     let closes = |token: &Token<'_>| {
         depth += nesting(token);

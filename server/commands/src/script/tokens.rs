@@ -17,7 +17,7 @@ const LONG_SIGNS: [&[u8]; 6] = [b"...", b"..", b"==", b"~=", b"<=", b">="];
 /// The tokens of a script or library.
 pub(super) fn of(source: &[u8]) -> Vec<Token<'_>> {
     let mut rest = match source.starts_with(b"#!") {
-        true => behind_line(source),
+        true => after_line(source),
         false => source,
     };
     let mut tokens = Vec::new();
@@ -33,7 +33,7 @@ fn next(text: &[u8]) -> Option<(Option<Token<'_>>, &[u8])> {
     let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let (token, rest) = match *text.first()? {
         b'-' if text.starts_with(b"--") => {
-            let rest = long_string(&text[2..]).map_or_else(|| behind_line(text), |(_, rest)| rest);
+            let rest = long_string(&text[2..]).map_or_else(|| after_line(text), |(_, rest)| rest);
             return Some((None, rest));
         }
         b'\'' | b'"' => quoted(text),
@@ -58,7 +58,7 @@ fn leading(text: &[u8], belongs: impl Fn(&u8) -> bool) -> (&[u8], &[u8]) {
     text.split_at(text.iter().take_while(|byte| belongs(byte)).count())
 }
 
-fn behind_line(text: &[u8]) -> &[u8] {
+fn after_line(text: &[u8]) -> &[u8] {
     leading(text, |byte| !matches!(byte, b'\n' | b'\r')).1
 }
 

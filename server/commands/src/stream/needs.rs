@@ -86,8 +86,8 @@ fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<El
 
 /// `None` if the trim needs the groups.
 fn kept<'a>(args: &[&'a [u8]], is_add: bool, limits: &Limits) -> Option<KeyNeeds<'a>> {
-    let mut behind_key = Args::behind(args, 1);
-    let options = parse::options(&mut behind_key, Syntax::widest(is_add), limits);
+    let mut after_key = Args::behind(args, 1);
+    let options = parse::options(&mut after_key, Syntax::widest(is_add), limits);
     if options.as_ref().is_ok_and(AddOptions::looks_at_groups) {
         return None;
     }
@@ -96,7 +96,7 @@ fn kept<'a>(args: &[&'a [u8]], is_add: bool, limits: &Limits) -> Option<KeyNeeds
         Ok(match options.message {
             Some(message) => Selection::Message {
                 producer: message.producer.into(),
-                name: message.name(behind_key.rest()).into(),
+                name: message.name(after_key.rest()).into(),
                 entries: Box::new(ends(&options)),
             },
             None => ends(&options),

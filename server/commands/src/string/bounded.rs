@@ -124,7 +124,7 @@ struct Bounds<N> {
 impl<N: PartialOrd> Bounds<N> {
     /// The new value for a sum; `None` if the key stays as it is. An `Err` is a sum that overflowed, and so lies beyond any bound. It holds
     /// true if the sum lies above.
-    fn admit(self, sum: Result<N, bool>) -> Option<N> {
+    fn apply_bounds(self, sum: Result<N, bool>) -> Option<N> {
         let is_above = match sum {
             Ok(sum) if self.lower <= sum && sum <= self.upper => return Some(sum),
             Ok(sum) => sum > self.upper,
@@ -167,7 +167,7 @@ impl Step {
         match self {
             Self::Integer(by, bounds) => {
                 let old = integer(old, "value")?;
-                let sum = bounds.admit(old.checked_add(by).ok_or(by > 0));
+                let sum = bounds.apply_bounds(old.checked_add(by).ok_or(by > 0));
                 let new = sum.unwrap_or(old);
                 let overflow = CommandError::reply("ERR applied increment would overflow");
                 let applied = new.checked_sub(old).ok_or(overflow)?;
@@ -179,7 +179,7 @@ impl Step {
             Self::Float(by, bounds) => {
                 let old = finite(float(old, "value")?, "value")?;
                 let sum = old.add(&by).map(Parsed::Finite);
-                let sum = bounds.admit(sum.ok_or(by > LongDouble::zero()));
+                let sum = bounds.apply_bounds(sum.ok_or(by > LongDouble::zero()));
                 let infinite = || CommandError::reply("ERR applied increment would be Infinity");
                 let new = match &sum {
                     None => &old,

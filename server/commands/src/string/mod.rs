@@ -97,7 +97,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .since(REDIS_8)
         .deny_oom()
-        .unix_time(&set::TIME_BEHIND_PAIRS),
+        .unix_time(&set::TIME_AFTER_PAIRS),
     DataCommand::write(docs::DELEX, -2, STRING, &[compare::DELETED], compare::delex)
         .effects(rules::first_key)
         .cost(Cost::Of(cost::compared_digest::<2>))

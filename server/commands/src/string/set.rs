@@ -36,7 +36,7 @@ pub(super) const TIME: UnixTime = UnixTime::Among(|args, at| match at {
 });
 
 /// Where MSETEX has a Unix time. Its options follow the pairs.
-pub(super) const TIME_BEHIND_PAIRS: UnixTime = UnixTime::Among(|args, at| match at {
+pub(super) const TIME_AFTER_PAIRS: UnixTime = UnixTime::Among(|args, at| match at {
     1 => parse_count(args[1]).map_or(args.len(), |count| 1 + 2 * count),
     _ => 0,
 });

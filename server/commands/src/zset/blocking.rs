@@ -22,7 +22,7 @@ pub(super) const FOR_KEYS: Blocking = Blocking {
 
 /// Waits for any of the keys of `timeout numkeys key...`.
 pub(super) const FOR_COUNTED: Blocking = Blocking {
-    keys: Keys::of(waiting::BEHIND_TIMEOUT),
+    keys: Keys::of(waiting::AFTER_TIMEOUT),
     timeout_ms: |args| {
         let (_, timeout_ms) = Wanted::parse_blocking(&mut Args::new(args), end).ok()?;
         Some(timeout_ms)

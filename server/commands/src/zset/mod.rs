@@ -25,13 +25,13 @@ use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, TAKE, UPDATE};
 use super::needs::{
-    all_members, key_itself, member_behind_number, one_member, shown_at_random, walked,
+    all_members, key_itself, member_after_number, one_member, shown_at_random, walked,
 };
 use super::reply::write_item;
 use super::spec::{DataCommand, Group};
 use super::traits::Time;
 use super::unchanged;
-use super::waiting::{BEFORE_TIMEOUT, BEHIND_TIMEOUT};
+use super::waiting::{AFTER_TIMEOUT, BEFORE_TIMEOUT};
 use super::work::{self, Work};
 
 const ZSET: Group = Group::SortedSet;
@@ -111,7 +111,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::ZINCRBY, 4, ZSET, &[MODIFY], add::zincrby)
         .effects(rules::same)
         .brings(add::count_members)
-        .selecting(member_behind_number)
+        .selecting(member_after_number)
         .deny_oom()
         .fast(),
     DataCommand::write(docs::ZREM, -3, ZSET, &[DELETE], remove::zrem)
@@ -184,9 +184,9 @@ pub static COMMANDS: &[DataCommand] = &[
         .waits(blocking::FOR_KEYS)
         .since(WAITS)
         .fast(),
-    DataCommand::write(docs::BZMPOP, -5, ZSET, BEHIND_TIMEOUT, blocking::bzmpop)
+    DataCommand::write(docs::BZMPOP, -5, ZSET, AFTER_TIMEOUT, blocking::bzmpop)
         .effects(rules::popped)
-        .selecting(needs::ends_behind_timeout)
+        .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
         .since(WAITS),
     DataCommand::write(

@@ -6,7 +6,7 @@ use storage::dataset::{ElementNames, RankSelection, RankSpan, Selection};
 use storage::types::{Limits, MemberBound};
 
 use super::super::args::Args;
-use super::super::needs::{self, KeyNeeds, at_each, members_behind_flags};
+use super::super::needs::{self, KeyNeeds, at_each, members_after_flags};
 use super::super::number::{parse_i64, parse_usize};
 use super::add::Rules;
 use super::query::{Form, Query};
@@ -22,7 +22,7 @@ fn at_key<'a>(
 /// ZADD
 pub(super) fn added<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let mut rules = Rules::default();
-    members_behind_flags(args, |args| rules.take(args), 1)
+    members_after_flags(args, |args| rules.take(args), 1)
 }
 
 /// ZRANK, ZREVRANK
@@ -83,7 +83,7 @@ fn of_each<'a>(args: &[&'a [u8]], from_lowest: bool) -> Option<KeyNeeds<'a>> {
 }
 
 /// BZMPOP
-pub(super) fn ends_behind_timeout<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
+pub(super) fn ends_after_timeout<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
     ends(args.get(1..)?, limits)
 }
 

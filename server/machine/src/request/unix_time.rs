@@ -71,10 +71,10 @@ fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<ChangedArguments> {
             changes.push((0, name.into()));
         }
         UnixTime::Option(from, words) => {
-            changes = behind_words(args, words, |at| from.saturating_sub(at), time)?;
+            changes = after_words(args, words, |at| from.saturating_sub(at), time)?;
         }
         UnixTime::Among(data_len) => {
-            changes = behind_words(args, UnixTime::AT, |at| data_len(args, at), time)?;
+            changes = after_words(args, UnixTime::AT, |at| data_len(args, at), time)?;
         }
         UnixTime::Restore => {
             let is_absolute = args
@@ -88,7 +88,7 @@ fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<ChangedArguments> {
 }
 
 /// The changes for the times that follow these option words. `data_len` returns how many arguments from a position on are not options.
-fn behind_words(
+fn after_words(
     args: &[&[u8]],
     words: &[(&str, i64, &str)],
     data_len: impl Fn(usize) -> usize,

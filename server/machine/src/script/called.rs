@@ -15,7 +15,7 @@ use storage::ids::DbIndex;
 /// The most refusals of one run that reach ACL LOG. Further ones are dropped.
 const MAX_DENIED: usize = 128;
 
-/// The most bytes of `redis.log` lines that one run holds back. Beyond it they are written at once, and a rerun repeats them.
+/// The most bytes of `redis.log` lines that one run buffers. Beyond it they are written at once, and a rerun repeats them.
 const MAX_HELD_LOG_BYTES: usize = 256 << 10;
 
 /// Counters of one command.
@@ -125,7 +125,7 @@ impl Called {
         }
     }
 
-    /// Holds back a line of `redis.log`, because this run may be abandoned and restarted.
+    /// Buffers a line of `redis.log`, because this run may be abandoned and restarted.
     pub(crate) fn hold_log(&mut self, level: LogLevel, text: &[u8]) {
         self.held_log.push((level, text.to_vec()));
         self.held_log_bytes += size_of::<(LogLevel, Vec<u8>)>() + text.len();
@@ -134,7 +134,7 @@ impl Called {
         }
     }
 
-    /// Writes the held lines. Called when the run is final, or was killed.
+    /// Writes the buffered lines. Called when the run is final, or was killed.
     pub(crate) fn write_held_log(&mut self) {
         for (level, text) in self.held_log.drain(..) {
             write_log(level, &text);

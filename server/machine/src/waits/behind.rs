@@ -31,7 +31,7 @@ pub struct FollowingPops {
 #[cold]
 pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
     if let Some(Step::Release(changes)) = step_of(request) {
-        return behind_release(queue, changes);
+        return after_release(queue, changes);
     }
     let mut behind = FollowingPops::default();
     let (mut spare, mut bytes) = (SPARE_GUESSES, 0);
@@ -79,7 +79,7 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
 }
 
 /// One client for each line at a changed key. Further ones follow the entry.
-fn behind_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
+fn after_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
     let (mut behind, mut bytes) = (FollowingPops::default(), 0);
     for moved in changes.keys.iter().filter(|it| it.payload.is_some()) {
         for line in queue.lines_of_blocked_clients(&moved.key, Some(moved.db)) {

@@ -32,7 +32,7 @@ const TIME_TO_TAKE_MS: u64 = 50;
 /// Sends the response to a request.
 pub type Responder = Box<dyn FnOnce() + Send>;
 
-/// The held responses of one entry. They are sent when the last waiter that holds them lets go.
+/// The delayed responses of one entry. They are sent when the last waiter that delays them is done.
 pub(super) struct HeldAnswers(Mutex<Vec<Responder>>);
 
 impl Drop for HeldAnswers {
@@ -121,7 +121,7 @@ pub(super) struct WaitQueue {
     pub(super) needs_check: bool,
     pub(super) alarms: Alarms,
     due: Vec<QueuePosition>,
-    /// The held responses of the entry that is being executed.
+    /// The delayed responses of the entry that is being executed.
     pub(super) held: Vec<Responder>,
     /// To be dropped without the lock.
     pub(super) released: Vec<Arc<HeldAnswers>>,
@@ -368,7 +368,7 @@ impl WaitQueue {
         Ok(())
     }
 
-    /// Makes as many waiters due as the touched keys have elements for. These waiters hold back the entry's responses.
+    /// Makes as many waiters due as the touched keys have elements for. These waiters delay the entry's responses.
     pub(super) fn wake_blocked_clients(
         &mut self,
         dataset: &Dataset,

@@ -38,7 +38,7 @@ use crate::services::{Shared, users};
 
 /// The fraction of its timeout after which a client gets the null reply. Client libraries give up at the full timeout: redis-py after 5 s,
 /// which is the timeout that Django Channels asks for.
-const PUNCTUALITY: f64 = 0.999;
+const TIMEOUT_FRACTION: f64 = 0.999;
 
 /// How long to wait for a TCP reset after a reply to a half-closed client: more than a round trip within a continent.
 const RESET_TIMEOUT: Duration = Duration::from_millis(100);
@@ -47,7 +47,7 @@ const RESET_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     /// The node stops, or the client has closed its end. It may still read a reply.
-    Gently,
+    Gracefully,
     /// This node closes the connection.
     Abruptly,
 }
@@ -149,7 +149,7 @@ impl WaitingConnection<'_> {
                 biased;
                 outcome = &mut outcome => return outcome,
                 gently = client.until_done() => {
-                    break if gently { Ending::Gently } else { Ending::Abruptly };
+                    break if gently { Ending::Gracefully } else { Ending::Abruptly };
                 }
                 ending = self.read_to_end(stream) => break ending,
                 () = until(|| !self.follow_users(first)) => break Ending::Abruptly,
@@ -185,7 +185,7 @@ impl WaitingConnection<'_> {
     /// Buffers the client's further input, until the client hangs up or has sent too much.
     async fn read_to_end(&self, stream: &mut dyn ClientStream) -> Ending {
         if let InputEnd::HungUp = poll_fn(|context| stream.poll_end(context)).await {
-            return Ending::Gently;
+            return Ending::Gracefully;
         }
         // If the command is served meanwhile, the client stays.
         sleep(CLOSE_AFTER).await;
@@ -287,7 +287,7 @@ impl WaitingConnection<'_> {
             batch = batch_of(&args);
         }
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
-        let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
+        let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(TIMEOUT_FRACTION));
         let client = &self.session.client;
         let released = async || {
             tokio::select! {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 pub struct Imports {
     facts: Mutex<ImportsFacts>,
     /// Clients wait for the end of the import.
-    holds_clients: AtomicBool,
+    blocks_clients: AtomicBool,
 }
 
 /// The status of imports, for INFO.
@@ -73,14 +73,14 @@ impl Imports {
     }
 
     /// Sets whether clients must wait for the import under way: see [`Self::progress`].
-    pub fn hold_clients(&self, held: bool) {
-        self.holds_clients.store(held, Ordering::Relaxed);
+    pub fn block_clients(&self, held: bool) {
+        self.blocks_clients.store(held, Ordering::Relaxed);
     }
 
     /// The message for clients that must wait for an import; `None` if they need not wait.
     #[inline]
     pub fn progress(&self) -> Option<String> {
-        let is_held = self.holds_clients.load(Ordering::Relaxed);
+        let is_held = self.blocks_clients.load(Ordering::Relaxed);
         is_held.then(|| {
             let progress = self.facts().current.unwrap_or_default();
             let percent = 100 * progress.loaded_bytes / progress.total_bytes.max(1);

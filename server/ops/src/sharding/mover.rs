@@ -151,7 +151,7 @@ impl Mover {
     pub fn answer(&mut self, outcome: Option<&ShardCommandResult>, now_ns: u64) {
         self.answered_ns = now_ns;
         if let Some(outcome) = outcome {
-            self.stage = self.stage_behind(outcome, now_ns);
+            self.stage = self.stage_after(outcome, now_ns);
         }
         if self.timeout(now_ns) == Some(Duration::ZERO) {
             self.stage = self.abort("the target did not accept the last changes in time");
@@ -189,7 +189,7 @@ impl Mover {
         MoveStage::Abort
     }
 
-    fn stage_behind(&mut self, outcome: &ShardCommandResult, now_ns: u64) -> MoveStage {
+    fn stage_after(&mut self, outcome: &ShardCommandResult, now_ns: u64) -> MoveStage {
         match (&self.stage, outcome.took_effect) {
             (MoveStage::Begin | MoveStage::Purge, true) => MoveStage::Purge,
             (MoveStage::Purge, false) => MoveStage::Expect,

@@ -19,7 +19,7 @@ const APPEND_ONLY: [&str; 2] = ["appendonly.aof", "appendonlydir"];
 pub fn place(settings: &Settings, writer: u64) -> Result<PathBuf, String> {
     let path = settings.dir.join(&settings.dbfilename);
     let shown = path.display();
-    let real = behind_links(&path).map_err(|error| format!("{shown}: {error}"))?;
+    let real = follow_symlinks(&path).map_err(|error| format!("{shown}: {error}"))?;
     if is_free(&real, writer) {
         return Ok(real);
     }
@@ -41,7 +41,7 @@ fn is_free(path: &Path, writer: u64) -> bool {
     }
 }
 
-fn behind_links(path: &Path) -> io::Result<PathBuf> {
+fn follow_symlinks(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..MAX_LINKS {
         match fs::read_link(&path) {

@@ -61,7 +61,7 @@ const POSTPONED_MAX_BYTES: usize = 16 << 10;
 pub(crate) struct ApplyProgress {
     /// Bytes of entries that either of them has executed since the last checkpoint began.
     pub(crate) bytes: Arc<AtomicUsize>,
-    /// The worker holds entries back until a checkpoint is durable.
+    /// The worker delays entries until a checkpoint is durable.
     pub(crate) holds_back: Arc<AtomicBool>,
 }
 

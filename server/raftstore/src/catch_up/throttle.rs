@@ -40,7 +40,7 @@ pub(crate) struct Throttle {
     end_offset: u64,
     /// The time of the last tick.
     minded_ns: u64,
-    /// When each held proposal began to wait, in queue order.
+    /// When each pending proposal began to wait, in queue order.
     waiting_ns: VecDeque<u64>,
     /// When a proposal last had to wait.
     waited_ns: Option<u64>,
@@ -105,21 +105,21 @@ impl Peer {
         self.throttle.bytes_per_second.is_some()
     }
 
-    /// Returns how many of the held proposals are released now. The caller must take them.
+    /// Returns how many of the pending proposals are released now. The caller must take them.
     #[inline]
     pub(crate) fn released_by_throttle(&mut self, now: Now) -> usize {
         match self.throttle.bytes_per_second {
             Some(rate) if self.is_leader() => self.release_at(rate, now.monotonic_ns),
             _ => {
                 self.throttle.waiting_ns.clear();
-                self.held.sizes().len()
+                self.pending_proposals.sizes().len()
             }
         }
     }
 
     fn release_at(&mut self, rate: u64, now_ns: u64) -> usize {
         let mut offset = self.log_end_offset();
-        let (throttle, sizes) = (&mut self.throttle, self.held.sizes());
+        let (throttle, sizes) = (&mut self.throttle, self.pending_proposals.sizes());
         throttle.waiting_ns.resize(sizes.len(), now_ns);
         let may_go = |(bytes, since_ns): &(usize, &u64)| {
             let has_room = offset < throttle.end_offset;
@@ -127,7 +127,7 @@ impl Peer {
             has_room || now_ns >= *since_ns + MAX_DELAY_SECONDS * SECOND_NS
         };
         let due = sizes.zip(&throttle.waiting_ns).take_while(may_go).count();
-        let last_own = self.held.sizes().rposition(|bytes| bytes == 0);
+        let last_own = self.pending_proposals.sizes().rposition(|bytes| bytes == 0);
         let released = due.max(last_own.map_or(0, |at| at + 1));
         throttle.waiting_ns.drain(..released);
         if !throttle.waiting_ns.is_empty() && throttle.waited_ns.replace(now_ns).is_none() {

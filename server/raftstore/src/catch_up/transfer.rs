@@ -6,7 +6,7 @@
 //! 1. A member reports in its responses which snapshot it is receiving.
 //! 2. A new leader whose log can continue from that snapshot waits for it, and lists it in its heartbeats (`catch_up`).
 //! 3. The former leader goes on sending as long as the snapshot is listed.
-//! 4. The member holds the finished file until a heartbeat lists it. Then it treats the file as the new leader's snapshot.
+//! 4. The member keeps the finished file until a heartbeat lists it. Then it treats the file as the new leader's snapshot.
 //!
 //! If the sender has died, or one of the three nodes runs an older version, the new leader sends its own snapshot.
 
@@ -38,7 +38,7 @@ pub(crate) struct Transfers {
     useless: Vec<StoreId>,
     /// The transfer to this node.
     arriving: Option<SnapshotArrival>,
-    held: Option<HeldSnapshot>,
+    pending: Option<PendingSnapshot>,
 }
 
 struct OutgoingSnapshot {
@@ -48,7 +48,7 @@ struct OutgoingSnapshot {
 }
 
 /// A completely received snapshot that Raft has not seen: it is of an earlier term, or came while another one was to be installed.
-struct HeldSnapshot {
+struct PendingSnapshot {
     message: Message,
     file: ReceivedSnapshot,
     arrival: SnapshotArrival,
@@ -72,8 +72,8 @@ impl Transfers {
 
     /// The report on the incoming snapshot that a message of this kind carries.
     pub(crate) fn reported(&self, kind: MessageType) -> Option<SnapshotArrival> {
-        let held = self.held.as_ref().map(|held| held.arrival);
-        self.arriving.or(held).filter(|_| is_answer(kind))
+        let pending = self.pending.as_ref().map(|pending| pending.arrival);
+        self.arriving.or(pending).filter(|_| is_answer(kind))
     }
 }
 
@@ -227,10 +227,10 @@ impl Peer {
     ) -> Option<Message> {
         // Files of the same index have the same name.
         let accepted = self.raw.snap().map(|it| LogIndex(it.get_metadata().index));
-        if let Some(held) = self.transfers.held.take()
-            && ![Some(file.index()), accepted].contains(&Some(held.file.index()))
+        if let Some(pending) = self.transfers.pending.take()
+            && ![Some(file.index()), accepted].contains(&Some(pending.file.index()))
         {
-            held.file.discard();
+            pending.file.discard();
         }
         self.transfers.arriving = None;
         // The file of a snapshot that Raft has accepted must stay until the next Ready installs it.
@@ -245,7 +245,7 @@ impl Peer {
             percent: 100,
             ..SnapshotArrival::default()
         };
-        self.transfers.held = Some(HeldSnapshot {
+        self.transfers.pending = Some(PendingSnapshot {
             message,
             file,
             arrival,
@@ -253,8 +253,8 @@ impl Peer {
         None
     }
 
-    /// Called after the leader's heartbeat: steps the held snapshot, if the leader has listed it.
-    pub(crate) fn step_held_snapshot(&mut self, now: Now) {
+    /// Called after the leader's heartbeat: steps the pending snapshot, if the leader has listed it.
+    pub(crate) fn step_pending_snapshot(&mut self, now: Now) {
         let listed = self
             .catch_ups
             .get(&self.config.store)
@@ -262,12 +262,12 @@ impl Peer {
         let Some(listed) = listed.filter(|_| !self.installs()) else {
             return;
         };
-        let is_listed = |held: &mut HeldSnapshot| {
-            (held.arrival.index, held.arrival.term) == (listed.index, listed.term)
+        let is_listed = |pending: &mut PendingSnapshot| {
+            (pending.arrival.index, pending.arrival.term) == (listed.index, listed.term)
         };
-        let Some(HeldSnapshot {
+        let Some(PendingSnapshot {
             mut message, file, ..
-        }) = self.transfers.held.take_if(is_listed)
+        }) = self.transfers.pending.take_if(is_listed)
         else {
             return;
         };
@@ -305,14 +305,14 @@ impl Peer {
             }
         }
         let (applied, arriving) = (self.applied, self.transfers.arriving);
-        let is_useless = |held: &mut HeldSnapshot| {
-            held.file.index() <= applied
-                || arriving.is_some_and(|it| it.index != held.arrival.index)
+        let is_useless = |pending: &mut PendingSnapshot| {
+            pending.file.index() <= applied
+                || arriving.is_some_and(|it| it.index != pending.arrival.index)
         };
         if !self.installs()
-            && let Some(held) = self.transfers.held.take_if(is_useless)
+            && let Some(pending) = self.transfers.pending.take_if(is_useless)
         {
-            held.file.discard();
+            pending.file.discard();
         }
     }
 }

@@ -5,7 +5,7 @@
 //! | the leader | until it has applied the entry |
 //! |---|---|
 //! | has committed an entry that other nodes act on | notifies them at once, and suspends its lease |
-//! | answers a follower's ReadIndex | holds the answer |
+//! | answers a follower's ReadIndex | delays the answer |
 //! | is asked for its read index under the lease | names the entry only once it holds the lock for it, so that its own reads wait |
 //! | sends any other message | names at most its applied index as the commit index |
 //!
@@ -22,8 +22,8 @@ use storage::ids::PeerId;
 use crate::peer::Peer;
 use crate::time::clock::Now;
 
-/// The most answers to ReadIndex that are held. Further ones are lost, and the follower asks again.
-const MAX_HELD_ANSWERS: usize = 1024;
+/// The most answers to ReadIndex that are delayed. Further ones are lost, and the follower asks again.
+const MAX_DELAYED_ANSWERS: usize = 1024;
 
 /// The state of commit notifications to followers.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(crate) struct CommitNotices {
     /// The newest entry whose commit is announced even before it is applied.
     urgent: u64,
     /// ReadIndex responses that wait until their index is applied.
-    held: Vec<Message>,
+    delayed: Vec<Message>,
 }
 
 impl CommitNotices {
@@ -55,7 +55,7 @@ impl Peer {
         self.notices.has_listeners = are_here;
     }
 
-    /// Caps the commit index of an outgoing message. Returns `None` if the message is held.
+    /// Caps the commit index of an outgoing message. Returns `None` if the message is delayed.
     pub(crate) fn limit_to_applied(&mut self, mut message: Message) -> Option<Message> {
         if !self.is_leader() {
             return Some(message);
@@ -70,8 +70,8 @@ impl Peer {
             }
             // A lower index would not do: the apply worker answers clients before it reports to this Peer.
             MessageType::MsgReadIndexResp if message.index > applied => {
-                if notices.held.len() < MAX_HELD_ANSWERS {
-                    notices.held.push(message);
+                if notices.delayed.len() < MAX_DELAYED_ANSWERS {
+                    notices.delayed.push(message);
                 }
                 return None;
             }
@@ -80,10 +80,13 @@ impl Peer {
         Some(message)
     }
 
-    /// Hands the held answers whose index is applied back to Raft.
+    /// Hands the delayed answers whose index is applied back to Raft.
     pub(crate) fn release_answers(&mut self) {
         let applied = self.applied.get();
-        let due = self.notices.held.extract_if(.., |it| it.index <= applied);
+        let due = self
+            .notices
+            .delayed
+            .extract_if(.., |it| it.index <= applied);
         self.raw.raft.msgs.extend(due);
     }
 

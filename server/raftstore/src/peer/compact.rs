@@ -55,9 +55,9 @@ impl Peer {
         let limit = self.log_retention().saturating_mul(CATCH_UP_FACTOR);
         let has_room =
             self.raw.store().log_bytes() <= limit && self.disks.own_room == DiskRoom::Enough;
-        let hold = self.log_hold.as_ref().filter(|_| has_room);
-        LogIndex(hold.map_or(u64::MAX, |hold| {
-            hold.0.load(Ordering::Relaxed).saturating_sub(1)
+        let pin = self.log_hold.as_ref().filter(|_| has_room);
+        LogIndex(pin.map_or(u64::MAX, |pin| {
+            pin.0.load(Ordering::Relaxed).saturating_sub(1)
         }))
     }
 

@@ -128,13 +128,13 @@ impl Peer {
         self.consistency.record(me, own.index.get(), own.digest);
         self.consistency.waited += 1;
         let learners = [&self.roles.joining[..], &self.roles.observers].concat();
-        let patient = self.consistency.waited < TIMEOUT_INTERVALS;
+        let may_wait = self.consistency.waited < TIMEOUT_INTERVALS;
         match self
             .consistency
             .compare(proposed, &self.roles.voters, &learners)
         {
             ConsistencyResult::Same => {}
-            ConsistencyResult::Incomplete | ConsistencyResult::Majority(..) if patient => {
+            ConsistencyResult::Incomplete | ConsistencyResult::Majority(..) if may_wait => {
                 return false;
             }
             ConsistencyResult::Incomplete => {}

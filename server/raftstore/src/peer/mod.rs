@@ -55,7 +55,7 @@ use crate::peer::large::InFlightLargeEntry;
 use crate::peer::lease::{Echoes, Lease};
 use crate::peer::levels::Levels;
 use crate::peer::parked::Parked;
-use crate::peer::propose::HeldProposals;
+use crate::peer::propose::PendingProposals;
 use crate::peer::read::PendingReads;
 use crate::peer::timeline::{Timeline, WritingTime};
 use crate::store::synced::Synced;
@@ -108,7 +108,7 @@ pub struct Peer {
     /// Names the Region in log lines.
     pub(crate) span: Span,
     pub(crate) raw: RawNode<PeerStorage>,
-    pub(crate) held: HeldProposals,
+    pub(crate) pending_proposals: PendingProposals,
     pub(crate) parked: Parked,
     pub(crate) stops: Stops,
     pub(crate) pending: VecDeque<UncommittedEntry>,
@@ -187,7 +187,7 @@ impl Peer {
             votes_refused_until_ns: now.monotonic_ns + config.loyalty_ns(),
             span: region_span(config.region),
             raw,
-            held: HeldProposals::default(),
+            pending_proposals: PendingProposals::default(),
             parked: Parked::default(),
             stops: Stops::default(),
             pending: VecDeque::new(),
@@ -337,7 +337,7 @@ impl Peer {
     pub fn stop(&mut self) {
         self.stopped = true;
         self.lease.set(0);
-        self.held.refuse(&Error::Stopped);
+        self.pending_proposals.refuse(&Error::Stopped);
         self.parked.refuse(&Error::Stopped);
         for callback in self.pending.drain(..).flat_map(|pending| pending.callbacks) {
             callback(Err(Error::StaleCommand));
@@ -494,7 +494,7 @@ impl Peer {
             if kind == MessageType::MsgHeartbeat {
                 self.on_all_synced(message.all_synced_index);
                 self.on_catch_ups(&message.catch_ups, now);
-                self.step_held_snapshot(now);
+                self.step_pending_snapshot(now);
             }
         }
         if self.own_echo_ns(message.probe_echo_ns, term) > 0 {

@@ -70,7 +70,7 @@ impl Proposal {
 }
 
 /// Wraps a callback, so that it runs after the blocked clients that its entry can serve: see [`Waits::hold`].
-fn answered_behind_pops(callback: Callback, waits: &Arc<Waits>) -> Callback {
+fn answered_after_pops(callback: Callback, waits: &Arc<Waits>) -> Callback {
     let waits = Arc::clone(waits);
     Box::new(move |result| match result {
         Ok(_) => waits.hold(Box::new(move || callback(result))),
@@ -97,21 +97,21 @@ pub enum Upkeep {
     RaiseLevel(Level),
 }
 
-/// With this many uncommitted entries, proposals are held back to share the next entry. Two are enough: one makes its round trip while the
+/// With this many uncommitted entries, proposals wait to share the next entry. Two are enough: one makes its round trip while the
 /// other gathers. A single node is never delayed by this, because its entries are committed when its own fsync returns.
 const MAX_GROUPS_IN_FLIGHT: u64 = 2;
 
-/// Once this many bytes are held, they are proposed without waiting for a commit.
+/// Once this many bytes are pending, they are proposed without waiting for a commit.
 const GROUP_BYTES: usize = 64 << 10;
 
 /// Proposals that wait for a commit of an entry in flight, for the throttle, or for a backup's [cut](super::cut).
 #[derive(Default)]
-pub(crate) struct HeldProposals {
+pub(crate) struct PendingProposals {
     proposals: Vec<Proposal>,
     bytes: usize,
 }
 
-impl HeldProposals {
+impl PendingProposals {
     /// The size of each proposal's commands, in order.
     pub(crate) fn sizes(&self) -> impl ExactSizeIterator<Item = usize> + DoubleEndedIterator {
         self.proposals.iter().map(|it| it.request.commands.len())
@@ -125,7 +125,7 @@ impl HeldProposals {
         self.proposals.drain(..count).collect()
     }
 
-    /// Refuses all held proposals. None of them was appended.
+    /// Refuses all pending proposals. None of them was appended.
     pub(crate) fn refuse(&mut self, error: &Error) {
         for proposal in std::mem::take(self).proposals {
             (proposal.callback)(Err(error.clone()));
@@ -156,31 +156,34 @@ impl Peer {
                 .collect();
             self.propose_now(removals, now);
         }
-        self.held.bytes += proposals
+        self.pending_proposals.bytes += proposals
             .iter()
             .map(|proposal| proposal.request.commands.len())
             .sum::<usize>();
-        if self.held.proposals.is_empty() {
-            self.held.proposals = proposals;
+        if self.pending_proposals.proposals.is_empty() {
+            self.pending_proposals.proposals = proposals;
         } else {
-            self.held.proposals.extend(proposals);
+            self.pending_proposals.proposals.extend(proposals);
         }
-        self.propose_held(now);
+        self.propose_pending(now);
     }
 
-    /// Proposes the held requests, unless they should wait for more.
-    pub(crate) fn propose_held(&mut self, now: Now) {
-        if self.held.proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
+    /// Proposes the pending requests, unless they should wait for more.
+    pub(crate) fn propose_pending(&mut self, now: Now) {
+        if self.pending_proposals.proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
             return;
         }
         let log = &self.raw.raft.raft_log;
         let in_flight = log.last_index() - log.committed;
-        if self.is_leader() && in_flight >= MAX_GROUPS_IN_FLIGHT && self.held.bytes < GROUP_BYTES {
+        if self.is_leader()
+            && in_flight >= MAX_GROUPS_IN_FLIGHT
+            && self.pending_proposals.bytes < GROUP_BYTES
+        {
             return;
         }
         let released = self.released_by_throttle(now);
         if released > 0 {
-            let proposals = self.held.take_first(released);
+            let proposals = self.pending_proposals.take_first(released);
             self.propose_now(proposals, now);
         }
     }
@@ -193,7 +196,7 @@ impl Peer {
             ..Coalesced::default()
         };
         for proposal in proposals {
-            self.gather_with_followers(proposal, &mut coalesced, now);
+            self.gather_with_dependents(proposal, &mut coalesced, now);
         }
         self.propose_entry(coalesced, None, now);
         self.parked
@@ -202,7 +205,7 @@ impl Peer {
 
     /// Adds a proposal to the next entry, unless it meets a hold. The blocked clients and the parked proposals that wait for it follow.
     #[inline]
-    fn gather_with_followers(
+    fn gather_with_dependents(
         &mut self,
         mut proposal: Proposal,
         coalesced: &mut Coalesced,
@@ -218,7 +221,7 @@ impl Peer {
             .then(|| self.parked.note_step(&proposal.request));
         let behind = self.waits.behind(&proposal.request);
         if behind.may_serve_others {
-            proposal.callback = answered_behind_pops(proposal.callback, &self.waits);
+            proposal.callback = answered_after_pops(proposal.callback, &self.waits);
         }
         self.gather(proposal, true, coalesced, now);
         // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
@@ -231,7 +234,7 @@ impl Peer {
             }
         }
         for proposal in unparked.into_iter().flatten() {
-            self.gather_with_followers(proposal, coalesced, now);
+            self.gather_with_dependents(proposal, coalesced, now);
         }
     }
 

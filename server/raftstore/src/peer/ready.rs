@@ -206,7 +206,7 @@ impl Peer {
         }
         self.send_log_ends(out);
         self.transfers.stop_useless(out);
-        self.propose_held(now);
+        self.propose_pending(now);
         if self.waits_for_room() || !self.raw.has_ready() {
             return Ok(None);
         }

@@ -155,7 +155,7 @@ impl Peer {
     fn has_nothing_under_way(&self) -> bool {
         self.leader_store().is_some()
             && self.applied == self.storage().last_index()
-            && self.held.sizes().len() == 0
+            && self.pending_proposals.sizes().len() == 0
             && self.parked.is_empty()
             && self.reads.is_empty()
             && self.catch_ups.is_empty()

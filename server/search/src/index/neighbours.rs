@@ -10,7 +10,7 @@ use super::{Column, DocId, FieldId, ordered, values};
 use crate::error::{Error, Result};
 use crate::query::{Name, Nearest};
 use crate::schema::{Metric, VectorSpec};
-use crate::vector::{Candidate, Filter, Vectors, prefetch};
+use crate::vector::{Candidate, Filter, Vectors, warm_cache};
 
 /// The keys that are announced to the source at a time.
 const READ_AHEAD: usize = 16;
@@ -36,7 +36,7 @@ impl<'m> Matcher<'m, '_> {
             .iter()
             .take(READ_AHEAD)
             .map(|it| &self.index.docs[it.document]);
-        let keys = Vec::from_iter(docs.map(|it| &*it.key).inspect(|it| prefetch(*it)));
+        let keys = Vec::from_iter(docs.map(|it| &*it.key).inspect(|it| warm_cache(*it)));
         self.meter
             .source
             .expect(&keys, &self.index.schema.fields[usize::from(field)].path);

@@ -111,7 +111,7 @@ impl Probe {
     }
 
     /// Whether the error of a code is large beside its distance, as if all vectors share a large offset.
-    pub(super) fn is_blurred(&self, code: Code<'_>) -> bool {
+    pub(super) fn is_imprecise(&self, code: Code<'_>) -> bool {
         4.0 * f64::from(code.error) > self.estimate(code, Metric::L2).max(0.0).sqrt()
     }
 

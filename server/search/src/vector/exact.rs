@@ -2,7 +2,7 @@
 
 use half::{bf16, f16};
 
-use super::processor::{prefetch_all, vectorized};
+use super::processor::{vectorized, warm_all};
 use crate::schema::{Metric, VectorSpec, VectorType};
 
 /// For the cosine, a vector with a smaller sum of squares counts as zeros. The product of two such sums would lose its precision.
@@ -38,7 +38,7 @@ impl VectorSpec {
             blob: &[u8],
             decode: impl Fn([u8; N]) -> T,
         ) -> Vec<f64> {
-            prefetch_all(blob);
+            warm_all(blob);
             blob.as_chunks()
                 .0
                 .iter()

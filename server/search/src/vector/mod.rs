@@ -17,7 +17,7 @@ use self::code::{Code, Probe};
 pub(crate) use self::graph::SavedGraph;
 use self::graph::{Hnsw, Scored};
 use self::nodes::{Node, Nodes};
-pub(crate) use self::processor::prefetch;
+pub(crate) use self::processor::warm_cache;
 use crate::error::Result;
 use crate::index::DocId;
 use crate::schema::VectorSpec;
@@ -240,8 +240,8 @@ impl Vectors {
         let found = graph.search(&self.nodes, probe, ef, is_match, matches, |visits| {
             meter.spend(visits, 2 * self.comparison_ns())
         })?;
-        let is_sharp = |it: &Scored| !probe.is_blurred(self.nodes.get(it.1).code);
-        let found = found.filter(|it| it.len() >= count && it.iter().any(is_sharp));
+        let is_precise = |it: &Scored| !probe.is_imprecise(self.nodes.get(it.1).code);
+        let found = found.filter(|it| it.len() >= count && it.iter().any(is_precise));
         Ok(found.map(|it| (graph, it)))
     }
 

@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::NodeId;
 use super::code::{Code, Probe};
-use super::processor::{prefetch, prefetch_all};
+use super::processor::{warm_all, warm_cache};
 use crate::index::DocId;
 use crate::index::slab::Slab;
 use crate::schema::Metric;
@@ -126,14 +126,14 @@ impl Nodes {
             .zip(ids.last())
             .is_some_and(|(a, b)| a.abs_diff(*b) as usize > 4 * ids.len())
         {
-            ids.iter().for_each(|it| prefetch(self.record(*it)));
+            ids.iter().for_each(|it| warm_cache(self.record(*it)));
         }
         ids.iter()
             .take(AHEAD)
-            .for_each(|it| prefetch_all(self.record(*it)));
+            .for_each(|it| warm_all(self.record(*it)));
         for (nth, &id) in ids.iter().enumerate() {
             if let Some(ahead) = ids.get(nth + AHEAD) {
-                prefetch_all(self.record(*ahead));
+                warm_all(self.record(*ahead));
             }
             let node = self.get(id);
             visit(id, node, probe.estimate(node.code, metric));

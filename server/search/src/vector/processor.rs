@@ -73,7 +73,7 @@ fn product_with_avx2(a: &[i16], b: &[u8]) -> i32 {
 /// Begins to load the start of a value into the processor's cache.
 #[inline(always)]
 #[allow(unsafe_code, reason = "the standard library has no safe prefetch")]
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+pub(crate) fn warm_cache<T: ?Sized>(value: &T) {
     let _at = std::ptr::from_ref(value).cast::<i8>();
     #[cfg(target_arch = "x86_64")]
     // SAFETY: a prefetch has no effect but on time, and every x86-64 processor has it.
@@ -89,11 +89,11 @@ pub(crate) fn prefetch<T: ?Sized>(value: &T) {
 
 /// Begins to load all of these.
 #[inline(always)]
-pub(super) fn prefetch_all<T>(items: &[T]) {
+pub(super) fn warm_all<T>(items: &[T]) {
     let lines = items.chunks(LINE_BYTES / size_of::<T>()).take(MOST_LINES);
-    lines.for_each(prefetch);
+    lines.for_each(warm_cache);
     // They may begin anywhere in a line, and so reach into one more.
-    items.last().into_iter().for_each(prefetch);
+    items.last().into_iter().for_each(warm_cache);
 }
 
 #[cfg(test)]

@@ -73,9 +73,9 @@ pub(crate) fn write_length(out: &mut Vec<u8>, length: usize) {
 pub(crate) fn read(input: &mut &[u8]) -> Option<Vec<u8>> {
     let &first = input.first()?;
     let number = match first {
-        INT_8 => i64::from(i8::from_le_bytes(take_behind(input)?)),
-        INT_16 => i64::from(i16::from_le_bytes(take_behind(input)?)),
-        INT_32 => i64::from(i32::from_le_bytes(take_behind(input)?)),
+        INT_8 => i64::from(i8::from_le_bytes(take_after_tag(input)?)),
+        INT_16 => i64::from(i16::from_le_bytes(take_after_tag(input)?)),
+        INT_32 => i64::from(i32::from_le_bytes(take_after_tag(input)?)),
         COMPRESSED => {
             input.split_off_first()?;
             let compressed_len = read_length(input)?;
@@ -112,7 +112,7 @@ pub(crate) fn number_bytes(first: u8) -> Option<u64> {
 }
 
 /// Takes the first byte and `N` more.
-fn take_behind<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
+fn take_after_tag<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     input.split_off_first()?;
     input.split_off(..N)?.first_chunk().copied()
 }
@@ -129,8 +129,8 @@ pub(crate) fn read_length(input: &mut &[u8]) -> Option<usize> {
             let &[high, low] = input.split_off(..2)?.first_chunk()?;
             u64::from(u16::from_be_bytes([high & 0x3f, low]))
         }
-        LENGTH_32 => u64::from(u32::from_be_bytes(take_behind(input)?)),
-        LENGTH_64 => u64::from_be_bytes(take_behind(input)?),
+        LENGTH_32 => u64::from(u32::from_be_bytes(take_after_tag(input)?)),
+        LENGTH_64 => u64::from_be_bytes(take_after_tag(input)?),
         _ => return None,
     };
     usize::try_from(length).ok()

@@ -24,7 +24,7 @@ pub struct Broker {
     spaces: RwLock<[SubscribedNames; 3]>,
     /// Notified when a subscription is made whose start in the log is not known.
     has_open_start: Notify,
-    /// The log positions from [`Self::note_message_behind`].
+    /// The log positions from [`Self::note_message_after`].
     passed: Mutex<LogPositions>,
 }
 
@@ -100,7 +100,7 @@ impl Broker {
     /// Call before offering a message that follows these entries. Later subscribers miss the message, so they must not get the messages of
     /// these entries either. That would leave a hole among the messages of one client.
     #[inline]
-    pub fn note_message_behind(&self, entries: &LogPositions) {
+    pub fn note_message_after(&self, entries: &LogPositions) {
         if !entries.is_empty() {
             let mut passed = self.passed.lock();
             entries
@@ -279,7 +279,7 @@ mod tests {
         // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.
         let mut behind = LogPositions::default();
         behind.raise(FIRST_REGION, LogIndex(6));
-        broker.note_message_behind(&behind);
+        broker.note_message_after(&behind);
         broker.add(
             Space::Channels,
             b"c",

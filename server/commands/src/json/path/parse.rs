@@ -64,7 +64,7 @@ impl<'a> Path<'a> {
             b"." => return Ok(Self { steps, is_legacy }),
             [b'$', rest @ ..] if !is_legacy => parser.rest = rest,
             [b'.', ..] => {}
-            _ => steps.push(parser.behind_dot()?),
+            _ => steps.push(parser.after_dot()?),
         }
         parser.steps(&mut steps)?;
         match parser.peek() {
@@ -153,11 +153,11 @@ impl<'a> Parser<'a> {
             } else if !self.takes(".") && self.peek() != Some(b'[') {
                 return Ok(());
             }
-            steps.push(self.behind_dot()?);
+            steps.push(self.after_dot()?);
         }
     }
 
-    fn behind_dot(&mut self) -> CommandResult<Step<'a>> {
+    fn after_dot(&mut self) -> CommandResult<Step<'a>> {
         if self.takes("[") {
             let step = self.in_brackets()?;
             return self.take("]").map(|()| step);
@@ -332,7 +332,7 @@ impl<'a> Parser<'a> {
             .peek()
             .is_some_and(|byte| byte == b'*' || is_in_name(byte))
         {
-            steps.push(self.behind_dot()?);
+            steps.push(self.after_dot()?);
         }
         self.steps(&mut steps).map(|()| steps.into_boxed_slice())
     }

@@ -25,7 +25,7 @@ use storage::shard::{Owners, Slots};
 
 use super::member::{Member, try_later};
 use super::node::{CoordinatorNode, result_of, step_request};
-use super::{Coordinator, PATIENCE, Running};
+use super::{Coordinator, MIN_GRANT_TIMEOUT, Running};
 use crate::region::batch::response_of;
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::route::sender::NodeView;
@@ -40,9 +40,9 @@ const RUNS_WITH_NEW_TIME: usize = 2;
 /// After this many runs, a transaction gets all slots.
 const MOST_RUNS: usize = 8;
 
-/// A participant may take this many times as long for a hold as for its last release, up to [`MOST_PATIENCE`]. Its disk may be slow.
-const PATIENCE_FACTOR: u32 = 4;
-const MOST_PATIENCE: Duration = Duration::from_secs(2);
+/// A participant may take this many times as long for a hold as for its last release, up to [`MAX_GRANT_TIMEOUT`]. Its disk may be slow.
+const GRANT_TIMEOUT_FACTOR: u32 = 4;
+const MAX_GRANT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The delay after a failed attempt to begin a generation.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -378,7 +378,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
 
     /// Asks a participant for a hold, and prepares the reads of its slots.
     async fn ask(&self, region: RegionId, demand: &Demand) -> StepResult {
-        let patience = {
+        let grant_timeout = {
             let state = self.coordinator.state.lock();
             let usual = state
                 .release_times
@@ -386,9 +386,9 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 .copied()
                 .unwrap_or_default();
             (!state.silent.contains(&region))
-                .then(|| (usual * PATIENCE_FACTOR).clamp(PATIENCE, MOST_PATIENCE))
+                .then(|| (usual * GRANT_TIMEOUT_FACTOR).clamp(MIN_GRANT_TIMEOUT, MAX_GRANT_TIMEOUT))
         };
-        let Some(patience) = patience else {
+        let Some(grant_timeout) = grant_timeout else {
             return StepResult::default();
         };
         let hold = Hold {
@@ -399,7 +399,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         let response = tokio::select! {
             biased;
             response = self.node.send(step_request(region, demand.slots.clone(), Step::Hold(hold))) => response.ok(),
-            () = self.node.sleep(patience) => None,
+            () = self.node.sleep(grant_timeout) => None,
         };
         let Some(result) = response.map(|it| result_of(&it, self.node)) else {
             self.coordinator.state.lock().silent.insert(region);

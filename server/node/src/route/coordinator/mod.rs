@@ -60,7 +60,7 @@ const BATCH_KEYS: usize = 1024;
 const COUNTED_KEYS: usize = 16;
 
 /// How long a participant may take to grant a hold, at least. The other participants hold their slots meanwhile.
-const PATIENCE: Duration = Duration::from_millis(100);
+const MIN_GRANT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The longest wait for the clients of a batch to send again, and the number of requests that end it in any case.
 const LONGEST_GATHERING: Duration = Duration::from_millis(4);

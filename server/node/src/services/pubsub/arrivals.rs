@@ -33,7 +33,8 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     }
     let (arrivals, now) = (&shared.pubsub.arrivals, Instant::now());
     // No request may overtake another.
-    let is_idle = arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.holds();
+    let is_idle =
+        arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.has_delayed();
     if is_idle && shared.clients.len() <= BRIEF_UP_TO_CLIENTS {
         return reply(Ok(wire::run_here(shared, &request, now)));
     }

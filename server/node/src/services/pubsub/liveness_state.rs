@@ -57,7 +57,7 @@ impl PeerLivenessState {
                     action
                 }
             }
-            LinkEvent::Parted { silent_for } => {
+            LinkEvent::Disconnected { silent_for } => {
                 self.is_linked = false;
                 // The refusal may come before the end of the link.
                 if silent_for.is_zero() && self.refused_at.is_some_and(|at| now < at + RETURN_LIMIT)
@@ -92,10 +92,10 @@ impl PeerLivenessState {
 mod tests {
     use super::*;
 
-    const CLOSED: LinkEvent = LinkEvent::Parted {
+    const CLOSED: LinkEvent = LinkEvent::Disconnected {
         silent_for: Duration::ZERO,
     };
-    const TIMED_OUT: LinkEvent = LinkEvent::Parted {
+    const TIMED_OUT: LinkEvent = LinkEvent::Disconnected {
         silent_for: Duration::from_secs(3),
     };
 

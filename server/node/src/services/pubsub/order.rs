@@ -27,7 +27,7 @@ use super::{deliver, liveness};
 use crate::services::Shared;
 
 /// The most bytes of delayed messages. Beyond it they are dropped, and subscribers are disconnected.
-const MOST_HELD_BYTES: usize = 64 << 20;
+const MAX_DELAYED_BYTES: usize = 64 << 20;
 
 /// Why subscribers are disconnected.
 pub(super) const TOO_FAR_BEHIND: &str = "this node is too far behind in the log";
@@ -56,22 +56,22 @@ pub(super) struct DeliveryProgress {
 /// The delayed messages, and the progress of each Region's events.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryOrder {
-    /// Indexes change only under the lock of `held`. Regions that have ended stay, for the events that depend on them.
+    /// Indexes change only under the lock of `delayed`. Regions that have ended stay, for the events that depend on them.
     pub(super) progress: watch::Sender<BTreeMap<RegionId, DeliveryProgress>>,
-    held: Mutex<HeldMessages>,
+    delayed: Mutex<DelayedMessages>,
     /// Whether any message is delayed. It can be read without the lock.
-    holds: AtomicBool,
+    has_delayed: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct HeldMessages {
+struct DelayedMessages {
     /// The queues, by [`DeliveryCondition::origin`]. Empty queues are removed.
-    queues: BTreeMap<Option<StoreId>, VecDeque<HeldMessage>>,
+    queues: BTreeMap<Option<StoreId>, VecDeque<DelayedMessage>>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct HeldMessage {
+struct DelayedMessage {
     behind: LogPositions,
     space: Space,
     channel: Box<[u8]>,
@@ -79,7 +79,7 @@ struct HeldMessage {
     origin: MessageOrigin,
 }
 
-impl HeldMessage {
+impl DelayedMessage {
     fn new(message: &PubSubMessage<'_>, behind: LogPositions) -> Self {
         Self {
             behind,
@@ -109,8 +109,8 @@ impl HeldMessage {
 
 impl DeliveryOrder {
     /// Whether messages wait for entries.
-    pub(super) fn holds(&self) -> bool {
-        self.holds.load(Ordering::Acquire)
+    pub(super) fn has_delayed(&self) -> bool {
+        self.has_delayed.load(Ordering::Acquire)
     }
 
     pub(super) fn progress(&self, region: RegionId) -> DeliveryProgress {
@@ -128,9 +128,9 @@ impl DeliveryOrder {
     }
 }
 
-impl HeldMessages {
+impl DelayedMessages {
     /// Takes the first message of a queue, if it `is_due`. Messages from before sharding go first.
-    fn take(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> Option<HeldMessage> {
+    fn take(&mut self, is_due: impl Fn(&DelayedMessage) -> bool) -> Option<DelayedMessage> {
         let queues = if self.queues.contains_key(&None) {
             1
         } else {
@@ -221,17 +221,17 @@ pub(super) fn deliver_in_order(
     behind: &DeliveryCondition,
 ) -> u64 {
     let (order, broker) = (&shared.pubsub.order, &shared.pubsub.broker);
-    broker.note_message_behind(&behind.entries);
+    broker.note_message_after(&behind.entries);
     let undelivered = || {
         behind
             .entries
             .iter()
             .filter(|(region, index)| order.progress(*region).index < *index)
     };
-    if undelivered().next().is_none() && !order.holds() {
+    if undelivered().next().is_none() && !order.has_delayed() {
         return deliver(shared, message);
     }
-    let mut held = order.held.lock();
+    let mut delayed = order.delayed.lock();
     let receivers = broker.receivers(message);
     if receivers == 0 {
         return 0;
@@ -247,24 +247,25 @@ pub(super) fn deliver_in_order(
         }
     }
     if awaited.is_empty()
-        && !held.queues.contains_key(&None)
-        && !held.queues.contains_key(&behind.origin)
+        && !delayed.queues.contains_key(&None)
+        && !delayed.queues.contains_key(&behind.origin)
     {
         return deliver(shared, message);
     }
-    if held.bytes > MOST_HELD_BYTES {
-        *held = HeldMessages::default();
-        order.holds.store(false, Ordering::Release);
+    if delayed.bytes > MAX_DELAYED_BYTES {
+        *delayed = DelayedMessages::default();
+        order.has_delayed.store(false, Ordering::Release);
         liveness::have_missed(shared, MessageOrigin::Now, TOO_FAR_BEHIND);
         return 0;
     }
-    let message = HeldMessage::new(message, awaited);
-    held.bytes += message.bytes();
-    held.queues
+    let message = DelayedMessage::new(message, awaited);
+    delayed.bytes += message.bytes();
+    delayed
+        .queues
         .entry(behind.origin)
         .or_default()
         .push_back(message);
-    order.holds.store(true, Ordering::Release);
+    order.has_delayed.store(true, Ordering::Release);
     receivers
 }
 
@@ -276,8 +277,8 @@ pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex
     };
     loop {
         // Lock for one message at a time, because publishers wait for this lock.
-        let mut held = order.held.lock();
-        let Some(next) = held.take(|it| {
+        let mut delayed = order.delayed.lock();
+        let Some(next) = delayed.take(|it| {
             it.behind
                 .iter()
                 .filter(is_undelivered)
@@ -291,8 +292,8 @@ pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex
             liveness::have_missed(shared, MessageOrigin::InEntry(of, entry), HAS_ENDED);
         }
         deliver(shared, &next.message());
-        if held.queues.is_empty() {
-            order.holds.store(false, Ordering::Release);
+        if delayed.queues.is_empty() {
+            order.has_delayed.store(false, Ordering::Release);
         }
     }
 }

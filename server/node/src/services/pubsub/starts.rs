@@ -90,9 +90,9 @@ impl Newest {
 pub async fn start(shared: &Shared) -> SubscriptionStart {
     feeds::prepare(shared, Some(FeedListener::Subscriber)).await;
     let was_open = &shared.pubsub.last_start_is_open;
-    let is_patient = !was_open.load(Ordering::Relaxed);
+    let may_wait = !was_open.load(Ordering::Relaxed);
     let committed = |region: &Region| region.status().commit_index;
-    let (mut start, regions) = match find(shared, FIRST_REGION, is_patient).await {
+    let (mut start, regions) = match find(shared, FIRST_REGION, may_wait).await {
         Some(root) => (
             SubscriptionStart::after(root.entry, root.last_region),
             root.regions,
@@ -112,7 +112,7 @@ pub async fn start(shared: &Shared) -> SubscriptionStart {
     };
     let asked = regions
         .into_iter()
-        .map(|id| async move { (id, find(shared, id, is_patient).await) });
+        .map(|id| async move { (id, find(shared, id, may_wait).await) });
     for (id, newest) in futures_util::future::join_all(asked).await {
         let open = || {
             StartSpan::somewhere_after(match shared.regions.target(id) {
@@ -155,8 +155,8 @@ pub async fn close_starts(shared: Arc<Shared>) {
     }
 }
 
-/// Asks the leader of a Region, for [`TIMEOUT`] at most. Waits for an election only if it `is_patient`.
-async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest> {
+/// Asks the leader of a Region, for [`TIMEOUT`] at most. Waits for an election only if it `may_wait`.
+async fn find(shared: &Shared, id: RegionId, may_wait: bool) -> Option<Newest> {
     let deadline = (Instant::now() + TIMEOUT).into();
     let asked = async {
         loop {
@@ -168,7 +168,7 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
                 return Some(newest);
             }
             target.inspect(|target| shared.regions.find_leader(target));
-            if leader.is_none() && !is_patient {
+            if leader.is_none() && !may_wait {
                 return None;
             }
             if shared.regions.was_removed() || order::is_over(shared, id) {

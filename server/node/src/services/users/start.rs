@@ -68,7 +68,7 @@ fn read_password(file: &str) -> Result<Vec<u8>, String> {
 
 /// Tries until the users are replicated, with the effect and the marks of these orders.
 async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Settings) {
-    let edit = |users: &mut Users| Ok(obey(shared, users, orders, settings));
+    let edit = |users: &mut Users| Ok(apply_orders(shared, users, orders, settings));
     let mut last_error = String::new();
     let outcome = loop {
         let error = match change(shared, edit).await {
@@ -93,17 +93,17 @@ async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Sett
 }
 
 /// Applies the orders to `users`, and returns the lines to log once that is replicated. After an error the users are unchanged.
-fn obey(
+fn apply_orders(
     shared: &Shared,
     users: &mut Users,
     orders: &[StartupOrder<'_>],
     settings: &Settings,
 ) -> Result<Vec<String>, String> {
-    let mut after = users.obeying(orders, settings.requirepass.expose())?;
+    let mut after = users.with_orders_applied(orders, settings.requirepass.expose())?;
     let mut lines = Vec::new();
     for order in orders {
         let directive = order.directive();
-        if users.has_obeyed(order) {
+        if users.has_applied(order) {
             lines.push(format!(
                 "{directive} is ignored, because it was already applied. To use it again, first remove it from every node that \
                  has it, and restart those nodes"

@@ -19,7 +19,7 @@ pub(crate) use self::saved::SavedGraph;
 use super::NodeId;
 use super::code::Probe;
 use super::nodes::{Node, Nodes};
-use super::processor::prefetch_all;
+use super::processor::warm_all;
 use crate::error::Result;
 use crate::schema::{Graph, Metric};
 
@@ -224,7 +224,7 @@ impl Hnsw {
             nodes.compare(probe, self.metric, &new, |id, node, estimate| {
                 // Equal vectors must not keep the walk going.
                 if best.len() < ef || best.peek().is_some_and(|worst| estimate < worst.0) {
-                    prefetch_all(&self.base[id as usize * self.stride()..][..self.stride()]);
+                    warm_all(&self.base[id as usize * self.stride()..][..self.stride()]);
                     open.push(Reverse(Scored(estimate, id)));
                     best.extend(is_kept(id, node).then_some(Scored(estimate, id)));
                     if best.len() > ef {
@@ -396,7 +396,7 @@ impl Hnsw {
         if step.is_empty() {
             return self.free(&pass.condemned, nodes);
         }
-        let mut mended = 0;
+        let mut repaired = 0;
         for node in step {
             for layer in (0..=self.height(node)).filter(|_| !pass.condemned.contains(node)) {
                 if self
@@ -404,12 +404,12 @@ impl Hnsw {
                     .iter()
                     .any(|it| pass.condemned.contains(*it))
                 {
-                    self.mend(nodes, node, layer);
-                    mended += 1;
+                    self.repair(nodes, node, layer);
+                    repaired += 1;
                 }
             }
             pass.next = node + 1;
-            if mended >= MENDED_IN_STEP {
+            if repaired >= MENDED_IN_STEP {
                 break;
             }
         }
@@ -417,7 +417,7 @@ impl Hnsw {
     }
 
     /// Replaces a node's links to dead nodes by links to their neighbours.
-    fn mend(&mut self, nodes: &Nodes, node: NodeId, layer: usize) {
+    fn repair(&mut self, nodes: &Nodes, node: NodeId, layer: usize) {
         let (dead, kept): (Vec<NodeId>, Vec<NodeId>) = self
             .links(node, layer)
             .iter()

@@ -60,7 +60,7 @@ struct Usage {
     /// How many of the keys that were read at a place are left.
     hot: Vec<(usize, u64)>,
     /// The answer at a place to a write behind the DEL that made room.
-    behind_del: Vec<(usize, Result<(), String>)>,
+    after_del: Vec<(usize, Result<(), String>)>,
 }
 
 struct Cache {
@@ -180,7 +180,7 @@ impl Cache {
                 other => other.map(|_| Ok(())),
             }
         })?;
-        self.usage.lock().behind_del.push((place, answer));
+        self.usage.lock().after_del.push((place, answer));
         Ok(())
     }
 }
@@ -236,7 +236,7 @@ impl Usage {
     }
 
     fn still_full(&self) -> Option<String> {
-        self.behind_del.iter().find_map(|(place, answer)| {
+        self.after_del.iter().find_map(|(place, answer)| {
             let error = answer.as_ref().err()?;
             Some(format!(
                 "behind the DEL that made room at node {}, {error}",
@@ -265,7 +265,7 @@ impl History for Usage {
             Some(())
         }),
         ("behind the DEL", |usage| {
-            usage.behind_del.last_mut()?.1 = Err("OOM".to_owned());
+            usage.after_del.last_mut()?.1 = Err("OOM".to_owned());
             Some(())
         }),
     ];

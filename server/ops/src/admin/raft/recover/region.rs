@@ -140,10 +140,10 @@ impl<'a> RegionRecovery<'a> {
         let Some(plan) = &self.plan else {
             return Ok(None);
         };
-        self.state_behind(plan.source, Action::Abort(plan.id))
+        self.state_after(plan.source, Action::Abort(plan.id))
             .await?;
         let decision = self.decision().await?;
-        self.state_behind(plan.target, Action::Release(decision.unwrap_or_default()))
+        self.state_after(plan.target, Action::Release(decision.unwrap_or_default()))
             .await?;
         Ok(decision)
     }
@@ -154,10 +154,10 @@ impl<'a> RegionRecovery<'a> {
             return Ok(None);
         };
         let source = self
-            .state_behind(plan.source, Action::GetState(Empty {}))
+            .state_after(plan.source, Action::GetState(Empty {}))
             .await?;
         let target = self
-            .state_behind(plan.target, Action::GetState(Empty {}))
+            .state_after(plan.target, Action::GetState(Empty {}))
             .await?;
         Ok(Some(Decision {
             id: plan.id,
@@ -167,7 +167,7 @@ impl<'a> RegionRecovery<'a> {
     }
 
     /// The state of a Region after a shard command. A lost Region executes none: its state is that of its best replica.
-    async fn state_behind(&self, region: u64, command: Action) -> CommandResult<Shard> {
+    async fn state_after(&self, region: u64, command: Action) -> CommandResult<Shard> {
         let region = RegionId(region);
         if let Some(loss) = self.losses.iter().find(|it| it.region == region) {
             return Ok(loss.shard());

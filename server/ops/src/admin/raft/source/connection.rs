@@ -59,7 +59,7 @@ impl SourceError {
     }
 
     /// The error for a reply that is not in Redis's format.
-    pub(super) fn strange(command: &str) -> Self {
+    pub(super) fn unexpected_reply(command: &str) -> Self {
         Self::Other(format!("the source's reply to {command} is not understood"))
     }
 
@@ -116,7 +116,7 @@ impl Info {
 
     pub(super) fn number(&self, name: &str) -> SourceResult<u64> {
         let number = self.text(name)?.parse();
-        number.map_err(|_| SourceError::strange("INFO"))
+        number.map_err(|_| SourceError::unexpected_reply("INFO"))
     }
 }
 
@@ -254,7 +254,7 @@ impl<'a> SourceConnection<'a> {
     pub(super) fn list(&mut self, command: &[&str]) -> SourceResult<Vec<Frame>> {
         match self.ask(command)? {
             Frame::Array(items) => Ok(items),
-            _ => Err(SourceError::strange(&name_of(command))),
+            _ => Err(SourceError::unexpected_reply(&name_of(command))),
         }
     }
 
@@ -262,7 +262,7 @@ impl<'a> SourceConnection<'a> {
     pub(super) fn info(&mut self, command: &[&str]) -> SourceResult<Info> {
         let reply = self.ask(command)?;
         let text = reply.as_bytes();
-        let text = text.ok_or_else(|| SourceError::strange(&name_of(command)))?;
+        let text = text.ok_or_else(|| SourceError::unexpected_reply(&name_of(command)))?;
         Ok(Info {
             text: String::from_utf8_lossy(text).into_owned(),
         })

@@ -164,7 +164,7 @@ fn count_types(
     for _ in 0..most.div_ceil(SCAN_COUNT) {
         let reply = source.list(&["SCAN", &cursor, "COUNT", &SCAN_COUNT.to_string()])?;
         let [Frame::Bulk(next), Frame::Array(keys)] = &reply[..] else {
-            return Err(SourceError::strange("SCAN"));
+            return Err(SourceError::unexpected_reply("SCAN"));
         };
         let keys = keys.iter().filter_map(Frame::as_bytes);
         let questions: Vec<_> = keys.map(|key| vec![b"TYPE", key]).collect();
@@ -333,7 +333,7 @@ pub(super) fn functions(check: &mut Check<'_>) -> SourceResult<()> {
     }
     let payload = check.source.ask(&["FUNCTION", "DUMP"])?;
     let libraries = rdb::restore_functions(payload.as_bytes().unwrap_or_default(), level::NEWEST)
-        .map_err(|_| SourceError::strange("FUNCTION DUMP"))?;
+        .map_err(|_| SourceError::unexpected_reply("FUNCTION DUMP"))?;
     let (support, mut refused) = (SupportCheck::new(check.shared)?, Vec::new());
     for code in &libraries {
         check.source.has_time()?;

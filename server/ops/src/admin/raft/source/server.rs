@@ -27,7 +27,7 @@ const AS_CLUSTER: &str =
 pub(super) fn major_version(info: &Info) -> SourceResult<u32> {
     let major = info.text("redis_version")?.split('.').next();
     let major = major.and_then(|major| major.parse().ok());
-    major.ok_or_else(|| SourceError::strange("INFO"))
+    major.ok_or_else(|| SourceError::unexpected_reply("INFO"))
 }
 
 /// Fails for a Sentinel, which has no data. The error names the servers that it watches.
@@ -96,7 +96,7 @@ pub(super) fn masters(check: &mut Check<'_>, address: &Address) -> Vec<Address> 
 fn nodes(check: &mut Check<'_>, address: &Address) -> SourceResult<RedisNodes> {
     let reply = check.source.ask(&["CLUSTER", "NODES"])?;
     RedisNodes::parse(reply.as_str().unwrap_or_default(), address)
-        .map_err(|_| SourceError::strange("CLUSTER NODES"))
+        .map_err(|_| SourceError::unexpected_reply("CLUSTER NODES"))
 }
 
 /// The step [`mode`] for a master of a Redis Cluster that is copied as a whole.
@@ -162,7 +162,7 @@ fn probe(check: &mut Check<'_>, wrong: &[&str]) -> SourceResult<SourceResult<()>
         Err(SourceError::Arguments(_)) => Ok(Ok(())),
         Err(why @ SourceError::Other(_)) => Err(why),
         Err(why) => Ok(Err(why)),
-        Ok(_) => Err(SourceError::strange(wrong[0])),
+        Ok(_) => Err(SourceError::unexpected_reply(wrong[0])),
     }
 }
 
@@ -246,7 +246,7 @@ pub(super) fn pause(check: &mut Check<'_>) -> SourceResult<()> {
 pub(super) fn sentinels(check: &mut Check<'_>) -> SourceResult<()> {
     let reply = check.source.list(COUNT_SENTINELS)?;
     match reply.get(1).and_then(Frame::as_integer) {
-        None => return Err(SourceError::strange("PUBSUB NUMSUB")),
+        None => return Err(SourceError::unexpected_reply("PUBSUB NUMSUB")),
         Some(0) => check.report.fine("no Sentinel watches the source"),
         Some(count) => check.report.warning(
             format!("Sentinels watch the source: {count}"),

@@ -143,7 +143,7 @@ pub(super) fn events(check: &mut Check<'_>) -> SourceResult<()> {
     const NAME: &str = "notify-keyspace-events";
     let reply = check.source.list(&["CONFIG", "GET", NAME])?;
     let theirs = reply.get(1).and_then(|value| value.as_str());
-    let theirs = shown(theirs.ok_or_else(|| SourceError::strange("CONFIG GET"))?);
+    let theirs = shown(theirs.ok_or_else(|| SourceError::unexpected_reply("CONFIG GET"))?);
     let ours = check.own_setting(NAME);
     // `A` includes neither the channel flags nor the classes of missed, new, overwritten and retyped keys.
     let is_here =

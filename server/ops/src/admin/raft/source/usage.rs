@@ -170,7 +170,7 @@ fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> SourceResult<(
     let mut support = SupportCheck::new(check.shared)?;
     for sampled in sample::commands(lines).take(MAX_SAMPLED) {
         check.source.has_time()?;
-        let sampled = sampled.ok_or_else(|| SourceError::strange("MONITOR"))?;
+        let sampled = sampled.ok_or_else(|| SourceError::unexpected_reply("MONITOR"))?;
         judged.highest_db = judged.highest_db.max(sampled.db);
         let args = sampled.args();
         let Lookup::Command(entry, _) = check.shared.registry.find(&args) else {

@@ -94,7 +94,7 @@ impl Packer {
             self.check_name(name, &written_as)?;
             lz4_flex::decompress_size_prepended(&packed)
         } else {
-            self.admit_clear(&keys, name, hash)?;
+            self.check_unencrypted_allowed(&keys, name, hash)?;
             lz4_flex::decompress_size_prepended(rest)
         };
         Ok(content.map_err(|_| corrupt())?.into())
@@ -111,7 +111,12 @@ impl Packer {
     }
 
     /// Anyone who can write to the storage can make an unencrypted object, so the key file must allow them.
-    fn admit_clear(&self, keys: &EncryptionKeys, name: &str, hash: u64) -> anyhow::Result<()> {
+    fn check_unencrypted_allowed(
+        &self,
+        keys: &EncryptionKeys,
+        name: &str,
+        hash: u64,
+    ) -> anyhow::Result<()> {
         ensure!(
             keys.has(None),
             "{name} is not encrypted. Give every node backup-key-file. To read backups from before the key, add the line \
