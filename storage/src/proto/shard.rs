@@ -481,7 +481,7 @@ pub struct MovedKey {
     pub goes_on: bool,
     #[prost(message, repeated, tag = "8")]
     pub elements: ::prost::alloc::vec::Vec<MovedElement>,
-    /// of a whole collection in a change set: each a MovedElement behind its length
+    /// of a whole collection in a change set: each a MovedElement after its length
     #[prost(bytes = "bytes", tag = "9")]
     pub packed_elements: ::prost::bytes::Bytes,
 }

@@ -305,7 +305,7 @@ fn is_assigned(mut behind: &[Token<'_>]) -> bool {
     }
 }
 
-/// Whether the expression behind these tokens is the callback of `redis.register_function`.
+/// Whether the expression after these tokens is the callback of `redis.register_function`.
 fn is_before_callback(tokens: &[Token<'_>]) -> bool {
     const REGISTER: Token<'_> = Name(b"register_function");
     let [fields @ .., Name(b"callback"), Sign(b"=")] = tokens else {
@@ -324,7 +324,7 @@ fn is_before_callback(tokens: &[Token<'_>]) -> bool {
             .is_some_and(|at| matches!(fields[..at], [.., REGISTER] | [.., REGISTER, Sign(b"(")]))
 }
 
-/// The tokens behind the bracket that closes the first one. Empty if it is not closed.
+/// The tokens after the bracket that closes the first one. Empty if it is not closed.
 fn after_brackets<'t, 's>(tokens: &'t [Token<'s>]) -> &'t [Token<'s>] {
     let mut depth = 0;
     let closes = |token: &Token<'_>| {

@@ -28,7 +28,7 @@ pub(super) fn of(source: &[u8]) -> Vec<Token<'_>> {
     tokens
 }
 
-/// The first token or comment, and the text behind it.
+/// The first token or comment, and the text after it.
 fn next(text: &[u8]) -> Option<(Option<Token<'_>>, &[u8])> {
     let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let (token, rest) = match *text.first()? {

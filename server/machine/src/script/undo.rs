@@ -1,8 +1,8 @@
 //! Makes a script whole or absent in a sharded cluster.
 //!
-//! Only its run shows which keys a script uses. So it runs behind a savepoint, together with its MULTI if it has one. If it needs another
+//! Only its run shows which keys a script uses. So it runs after a savepoint, together with its MULTI if it has one. If it needs another
 //! slot, its writes, events and messages are undone, and its reply is [`UNDONE`]. The client's node then sends it to the coordinator.
-//! The rest of its batch is left unexecuted, and is sent again behind it.
+//! The rest of its batch is left unexecuted, and is sent again after it.
 //! A script that has written is also undone if it fails at a command that a sharded cluster refuses.
 
 use resp::{Protocol, Writer};
@@ -24,7 +24,7 @@ pub fn is_undone(reply: &[u8]) -> bool {
         == Some(UNDONE.as_bytes())
 }
 
-/// Whether scripts run behind a savepoint. In the copy of a primary they only read.
+/// Whether scripts run after a savepoint. In the copy of a primary they only read.
 #[inline]
 pub(crate) fn applies_to(dataset: &Dataset) -> bool {
     (dataset.shard().is_sharded() || dataset.missing_slots().is_some())

@@ -69,7 +69,7 @@ pub struct ReadAhead<S> {
     pub is_authenticated: bool,
     stall: Option<WriteStall>,
     backlog: ReceiveBuffer,
-    /// The end of the input, or its error, which comes behind the backlog.
+    /// The end of the input, or its error, which comes after the backlog.
     end: Option<io::Result<()>>,
 }
 

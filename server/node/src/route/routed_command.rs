@@ -202,7 +202,7 @@ pub(super) fn all(batch: &CommandBatch, node: &impl NodeView) -> Vec<RoutedComma
 }
 
 /// How many leading commands may run in parallel; at least one. If the pipeline `is_ordered`, a divided command runs alone. A divided read
-/// that `may_repeat` has no write behind it.
+/// that `may_repeat` has no write after it.
 pub(super) fn fan_out_len(
     routed_commands: &[RoutedCommand],
     is_ordered: bool,

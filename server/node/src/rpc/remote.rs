@@ -13,7 +13,7 @@ use storage::proto::store::SnapshotHeader;
 use super::{Method, Rpc, marks};
 
 /// Makes a function for the caller from each row, and a variant for the node that answers. The variant holds the [`Method`] that encodes
-/// the answer. The field behind `..` is a nested `oneof`.
+/// the answer. The field after `..` is a nested `oneof`.
 macro_rules! questions {
     ($name:ident from $oneof:ident in $wrap:expr, {
         $($field:ident => $function:ident($query:ty) -> $answer:ty,)* $(..$nested:ident)?

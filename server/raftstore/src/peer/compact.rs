@@ -1,4 +1,4 @@
-//! Truncates the log behind a durable checkpoint.
+//! Truncates the log up to a durable checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

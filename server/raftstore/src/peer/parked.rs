@@ -1,6 +1,6 @@
 //! Proposals that wait for the release of held slots: see [`storage::shard::commit`].
 //!
-//! The leader knows which holds it has proposed. It parks the proposals that would meet one, and proposes them right behind its release,
+//! The leader knows which holds it has proposed. It parks the proposals that would meet one, and proposes them right after its release,
 //! before the next hold. So they wait for one batch, however busy the slot is.
 //!
 //! Expiry and eviction take their turn in the same way. After a short wait they go on without the held keys, so that a long hold does not

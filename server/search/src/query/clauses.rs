@@ -1,4 +1,4 @@
-//! The clauses that name a field, and the attributes behind `=>`.
+//! The clauses that name a field, and the attributes after `=>`.
 
 use std::borrow::Cow;
 use std::ops::Bound;

@@ -116,7 +116,7 @@ fn leave<'n>(
 ) {
     for name in names {
         session.subscriptions.remove(space, name);
-        // With RESP2 a message behind the last confirmation would be taken for the reply to the next command.
+        // With RESP2 a message after the last confirmation would be taken for the reply to the next command.
         let mut messages = BytesMut::new();
         session
             .subscriptions

@@ -93,6 +93,6 @@ pub trait Route: Clone {
     /// `None` if the route is a replica.
     fn remote(&self) -> Option<&Arc<RemoteRegion>>;
 
-    /// Records a response, so that later requests and messages are ordered behind its entry.
+    /// Records a response, so that later requests and messages are ordered after its entry.
     fn note_answer(&self, response: &RaftCmdResponse);
 }

@@ -4,7 +4,7 @@
 //! Both ends notice it.
 //!
 //! - **The publisher's node** gets no answer to a message. It stops sending to that node, and tries to send a notice that messages were
-//!   missed. Sending resumes with that attempt, behind the notice. If the notice or a message again gets no answer, another attempt
+//!   missed. Sending resumes with that attempt, after the notice. If the notice or a message again gets no answer, another attempt
 //!   follows. Publishers wait only until the other end would notice by itself: the notice is lost if this node dies before that.
 //! - **The subscriber's node** hears nothing from another node until the link times out. Its clients may have missed messages and would
 //!   miss more. By reconnecting they may find a node that is not cut off. Later subscribers stay until the silence ends. If the same
