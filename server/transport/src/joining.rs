@@ -16,9 +16,9 @@ pub const WRONG_SECRET: &str = "wrong cluster secret";
 pub fn prove(secret: &[u8], address: &str) -> Result<String, getrandom::Error> {
     let mut nonce = [0; NONCE_BYTES];
     getrandom::fill(&mut nonce)?;
-    let nonce = hex(&nonce);
+    let nonce = hex::encode(nonce);
     let proof = mac(secret, &nonce, address).finalize().into_bytes();
-    Ok(format!("{nonce}:{}", hex(&proof)))
+    Ok(format!("{nonce}:{}", hex::encode(proof)))
 }
 
 /// Whether the proof was made with `secret`. Compares in constant time.
@@ -26,7 +26,7 @@ pub fn verify(secret: &[u8], address: &str, proof: &str) -> bool {
     let Some((nonce, code)) = proof.split_once(':') else {
         return false;
     };
-    let code = bytes(code);
+    let code = hex::decode(code).ok();
     code.is_some_and(|code| mac(secret, nonce, address).verify_slice(&code).is_ok())
 }
 
@@ -37,19 +37,6 @@ fn mac(secret: &[u8], nonce: &str, address: &str) -> Hmac<Sha256> {
     mac.update(nonce.as_bytes());
     mac.update(address.as_bytes());
     mac
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn bytes(hex: &str) -> Option<Vec<u8>> {
-    if !hex.len().is_multiple_of(2) {
-        return None;
-    }
-    let pairs = hex.as_bytes().chunks(2);
-    let parse = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    pairs.map(parse).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Reports the server's state to systemd (`supervised`). A unit with `Type=notify` counts as started when the server reports it. systemd
 //! stops and restarts the unit if that report is late. A unit with `WatchdogSec` expects regular reports. The protocol is sd_notify(3): a
-//! datagram of lines, sent to the socket in `NOTIFY_SOCKET`.
+//! datagram of lines, sent to the socket in `NOTIFY_SOCKET`. The crate `sd-notify` cannot reach a socket with an abstract name.
 
 use std::convert::Infallible;
 use std::env;

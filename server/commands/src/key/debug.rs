@@ -1,7 +1,5 @@
 //! The subcommands of DEBUG that read data. DEBUG itself is an admin command, which calls them.
 
-use std::fmt::Write as _;
-
 use resp::Writer;
 use sha2::{Digest, Sha256};
 use storage::dataset::Object;
@@ -55,11 +53,7 @@ fn digest_value(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>
             .view
             .peek(key)?
             .map_or_else(ValueDigest::default, |object| digest(&object));
-        let mut hex = String::with_capacity(2 * digest.len());
-        for byte in digest {
-            let _ = write!(hex, "{byte:02x}");
-        }
-        out.simple(&hex);
+        out.simple(&hex::encode(digest));
     }
     Ok(())
 }

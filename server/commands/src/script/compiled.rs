@@ -73,10 +73,7 @@ impl Compiled {
     /// Compiles a source.
     pub fn new(source: &[u8], edition: Edition) -> CommandResult<Self> {
         let declared = declared(source)?;
-        let name: String = digest(source)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let name = hex::encode(digest(source));
         let script = with_lua(edition, |lua| lua.compile(source, &name))
             .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))?;
         Ok(Self { script, declared })

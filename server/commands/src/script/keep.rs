@@ -61,8 +61,7 @@ fn load(
     if let Some(compiled) = compiled {
         compiled.keep_in(&program);
     }
-    let text: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    out.bulk(text.as_bytes());
+    out.bulk(hex::encode(digest).as_bytes());
     Ok(())
 }
 

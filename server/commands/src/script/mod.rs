@@ -153,16 +153,7 @@ impl<'a> Given<'a> {
 
 /// Parses a hexadecimal digest, ignoring case.
 pub fn parse_digest(text: &[u8]) -> Option<Digest> {
-    let digits: [u8; 40] = text.try_into().ok()?;
-    if !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    let mut digest = Digest::default();
-    for (byte, pair) in digest.iter_mut().zip(digits.chunks(2)) {
-        let pair = std::str::from_utf8(pair).ok()?;
-        *byte = u8::from_str_radix(pair, 16).ok()?;
-    }
-    Some(digest)
+    hex::FromHex::from_hex(text).ok()
 }
 
 #[cfg(test)]

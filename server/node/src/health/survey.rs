@@ -251,9 +251,7 @@ impl SurveyCounts {
         let script = match call.command.spec.name {
             "eval" | "eval_ro" => format!(
                 "script {}",
-                commands::script::digest(script[1])
-                    .map(|byte| format!("{byte:02x}"))
-                    .concat()
+                hex::encode(commands::script::digest(script[1]))
             ),
             "fcall" | "fcall_ro" => format!("function {}", script[1].escape_ascii()),
             _ => format!("script {}", script[1].escape_ascii()),

@@ -122,9 +122,7 @@ impl Regions {
 
     /// Checks a script that only a remote Region has.
     pub(super) fn note_script(&self, source: &[u8]) {
-        let name = script::digest(source)
-            .map(|byte| format!("{byte:02x}"))
-            .concat();
+        let name = hex::encode(script::digest(source));
         self.verdicts.of_texts.check(
             self.hash_of(NamedBy::Digest, name.as_bytes()),
             source,

@@ -257,9 +257,7 @@ pub fn name(shared: &Shared, kind: &str, id: u64) -> String {
     hash.update(shared.store.cluster_id);
     hash.update(kind);
     hash.update(id.to_be_bytes());
-    let digest = hash.finalize();
-    let bytes = digest.iter().take(20);
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.finalize()[..20])
 }
 
 /// `host:port` of a node for clients, as redirects have it: no brackets around an IPv6 address.

@@ -372,12 +372,7 @@ pub fn random_u64() -> anyhow::Result<u64> {
 
 /// Forty random hexadecimal digits.
 pub fn random_hex() -> anyhow::Result<String> {
-    Ok(hex(&random::<20>()?))
-}
-
-/// Two hexadecimal digits for each byte.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Ok(hex::encode(random::<20>()?))
 }
 
 #[cfg(test)]

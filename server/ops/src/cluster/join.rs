@@ -159,20 +159,11 @@ fn parse(reply: &Frame) -> anyhow::Result<Joined> {
     let members = peers::parse(&texts.with_context(unexpected)?).map_err(anyhow::Error::msg)?;
     Ok(Joined {
         store: StoreId(id.with_context(unexpected)?),
-        cluster_id: hex::<16>(cluster).with_context(unexpected)?,
+        cluster_id: hex::FromHex::from_hex(cluster)
+            .ok()
+            .with_context(unexpected)?,
         members: members.iter().map(Into::into).collect(),
     })
-}
-
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    if text.len() != 2 * N || !text.is_ascii() {
-        return None;
-    }
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(bytes)
 }
 
 /// Sends RAFT.NODE ADD with a proof of the secret. Otherwise a node with a wrong secret could join, and no member would talk to it.
@@ -224,17 +215,4 @@ fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, JoinError> {
 fn is_passing(text: &str) -> bool {
     let codes = ["CLUSTERDOWN", "TRYAGAIN", "UNCERTAIN", "LOADING"];
     codes.iter().any(|code| text.starts_with(code)) || text.contains("try again")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::hex;
-
-    #[test]
-    fn ids_are_read_whole_or_not_at_all() {
-        assert_eq!(hex::<2>("00ff"), Some([0, 255]));
-        assert_eq!(hex::<2>("00f"), None);
-        assert_eq!(hex::<2>("00fg"), None);
-        assert_eq!(hex::<2>("00ff0"), None);
-    }
 }

@@ -102,12 +102,7 @@ fn describe(request: &Request) -> Option<String> {
         DataHandler::Program(program) => match program.named_by {
             NamedBy::Function => format!("function {}", shown(args[1])),
             NamedBy::Digest => format!("script {}", shown(args[1])),
-            NamedBy::Source => format!(
-                "script {}",
-                script::digest(args[1])
-                    .map(|it| format!("{it:02x}"))
-                    .concat()
-            ),
+            NamedBy::Source => format!("script {}", hex::encode(script::digest(args[1]))),
         },
         _ => call.command.spec.name.to_uppercase(),
     };

@@ -2,7 +2,7 @@
 //!
 //! Most values exist for INFO and LATENCY anyway, and are read when Prometheus asks. So they add no cost to a command, and a gauge ends
 //! with the member that it describes. The transport and the Raft threads count the rest with the `metrics` crate, into `recorder`.
-//! `text` writes both.
+//! `text` writes both. `metrics-exporter-prometheus` takes no finished histograms, and cannot drop the series of a removed node.
 
 mod recorder;
 mod text;

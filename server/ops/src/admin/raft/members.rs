@@ -23,7 +23,6 @@ use transport::joining;
 use super::super::answer::{self, encode};
 use super::{ReplyFormat, hand_over, node_id, outlook, recover, successor, text_reply};
 use crate::cluster::announce::membership_request;
-use crate::cluster::identity::hex;
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
 
@@ -115,7 +114,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut>
     introduce_this_node(call).await?;
     let store = change(call, MemberAction::AddLearner, address).await?;
     let members = call.shared.regions.root().members();
-    let cluster_id = hex(&call.shared.store.cluster_id);
+    let cluster_id = hex::encode(call.shared.store.cluster_id);
     let members = listed(&members);
     encode(call, |out| {
         out.array(3);
@@ -335,7 +334,7 @@ fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
     if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
-    let id = hex(&call.shared.store.cluster_id);
+    let id = hex::encode(call.shared.store.cluster_id);
     match wanted {
         Some(wanted) if wanted.len() != id.len() => Err(CommandError::reply(format!(
             "ERR cluster id must be {} characters",

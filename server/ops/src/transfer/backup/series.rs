@@ -13,7 +13,6 @@ use storage::proto::backup::{Cut, Head, Lineage, Manifest};
 
 use super::repository::{Damaged, Repository, readable};
 use super::{of_region, time};
-use crate::cluster::identity::hex;
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
 #[derive(Clone)]
@@ -86,7 +85,7 @@ impl<'r> Series<'r> {
         random: u64,
     ) -> Self {
         let start = time::show(unix_ms).replace(['-', ':', 'Z'], "");
-        let name = format!("{start}{:06}Z-{}", random % 1_000_000, hex(&cluster));
+        let name = format!("{start}{:06}Z-{}", random % 1_000_000, hex::encode(cluster));
         Self { repository, name }
     }
 
@@ -124,7 +123,7 @@ impl<'r> Series<'r> {
     }
 
     pub(super) fn has_id(&self, cluster: [u8; 16]) -> bool {
-        self.id() == hex(&cluster)
+        self.id() == hex::encode(cluster)
     }
 
     /// The cluster id in the name.

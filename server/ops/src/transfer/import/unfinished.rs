@@ -11,8 +11,6 @@ use anyhow::{Context, bail};
 use base::config::Settings;
 use base::os::folders::write_durably;
 
-use crate::cluster::identity::hex;
-
 /// The mark: the trigger, the file's fingerprint, and its name.
 const FILE: &str = "import-unfinished";
 
@@ -100,7 +98,7 @@ fn print(file: &Path) -> String {
         opened.seek(SeekFrom::Start(found.len().saturating_sub(TAIL_BYTES)))?;
         let mut tail = Vec::new();
         opened.take(TAIL_BYTES).read_to_end(&mut tail)?;
-        Ok(format!("{} {}", found.len(), hex(&tail)))
+        Ok(format!("{} {}", found.len(), hex::encode(tail)))
     };
     known().unwrap_or_else(|_| UNKNOWN.to_owned())
 }

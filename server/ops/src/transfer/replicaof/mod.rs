@@ -57,7 +57,6 @@ use storage::level::REDIS_8;
 use storage::proto::shard::Master;
 use storage::proto::store::{JsonModule, Primary, StreamPosition};
 
-use crate::cluster::identity::hex;
 use entries::EntryProposer;
 use locator::Locator;
 use stream::KeepAlive;
@@ -93,7 +92,7 @@ pub(crate) const READS_REDIS_8: &str = "tinykv-redis-8";
 
 /// The `REPLCONF capa` value that names this cluster, so that a node can refuse a link from its own cluster. Redis ignores it.
 pub(crate) fn own_capability(shared: &Shared) -> String {
-    format!("tinykv-{}", hex(&shared.store.cluster_id))
+    format!("tinykv-{}", hex::encode(shared.store.cluster_id))
 }
 
 /// This node's threads: a link for each Region that it leads, and one that rolls back an interrupted switch.

@@ -98,9 +98,7 @@ impl EncryptionKeys {
 
 impl EncryptionKey {
     fn parse(line: &str) -> Option<Self> {
-        let digits: Option<Vec<_>> = line.chars().map(|c| c.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len() == 2 * KEY_BYTES)?;
-        let secret = std::array::from_fn(|at| (digits[2 * at] * 16 + digits[2 * at + 1]) as u8);
+        let secret: [u8; KEY_BYTES] = hex::FromHex::from_hex(line).ok()?;
         let tag = hmac::sign(
             &hmac::Key::new(hmac::HMAC_SHA256, &secret),
             b"TinyKV backup key id",
