@@ -8,8 +8,8 @@
 use std::num::NonZero;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::time::{Duration, Instant};
 
 /// The rate under full load. Clients hardly notice it.
@@ -40,19 +40,8 @@ struct PaceState {
     limit: Option<u64>,
     next: Instant,
     load: f64,
-    check: Option<LoadSample>,
-}
-
-/// Running totals at one moment.
-#[derive(Clone, Copy, Debug)]
-struct LoadSample {
-    at: Instant,
-    cpu_ns: u64,
-    writing_ns: u64,
-}
-
-fn cpu_ns(clock: ClockId) -> u64 {
-    Duration::try_from(clock_gettime(clock)).map_or(0, |time| time.as_nanos() as u64)
+    /// For the CPU time, and for the time in which writes wait.
+    gauges: Option<(LoadGauge, LoadGauge)>,
 }
 
 impl SnapshotPace {
@@ -66,7 +55,7 @@ impl SnapshotPace {
                 limit,
                 next: Instant::now(),
                 load: 1.0,
-                check: None,
+                gauges: None,
             }),
         }
     }
@@ -78,9 +67,9 @@ impl SnapshotPace {
 
     /// Does work for a snapshot, whose CPU time must not count as load.
     pub(crate) fn work<T>(&self, work: impl FnOnce() -> T) -> T {
-        let before_ns = cpu_ns(ClockId::ThreadCPUTime);
+        let before = thread_cpu();
         let result = work();
-        let took_ns = cpu_ns(ClockId::ThreadCPUTime).saturating_sub(before_ns);
+        let took_ns = thread_cpu().saturating_sub(before).as_nanos() as u64;
         self.own_cpu_ns.fetch_add(took_ns, Ordering::Relaxed);
         result
     }
@@ -97,10 +86,8 @@ impl SnapshotPace {
             Some(0) => return now,
             Some(limit) => limit as f64,
             None => {
-                if state
-                    .check
-                    .is_none_or(|last| now - last.at >= POLL_INTERVAL)
-                {
+                let since = state.gauges.map(|(cpu, _)| Instant::from_std(cpu.since));
+                if since.is_none_or(|since| now - since >= POLL_INTERVAL) {
                     self.measure(&mut state, now, writing_ns());
                 }
                 LOADED_BYTES_PER_SECOND / state.load.powi(2)
@@ -112,18 +99,14 @@ impl SnapshotPace {
     }
 
     fn measure(&self, state: &mut PaceState, at: Instant, writing_ns: u64) {
-        let own_ns = self.own_cpu_ns.load(Ordering::Relaxed);
-        let check = LoadSample {
-            at,
-            cpu_ns: cpu_ns(ClockId::ProcessCPUTime).saturating_sub(own_ns),
-            writing_ns,
-        };
-        let Some(last) = state.check.replace(check) else {
+        let own = Duration::from_nanos(self.own_cpu_ns.load(Ordering::Relaxed));
+        let (at, cpu) = (at.into_std(), process_cpu().saturating_sub(own));
+        let writing = Duration::from_nanos(writing_ns);
+        let Some((of_cpu, of_writing)) = &mut state.gauges else {
+            state.gauges = Some((LoadGauge::new(at, cpu), LoadGauge::new(at, writing)));
             return;
         };
-        let cpu_ns = check.cpu_ns.saturating_sub(last.cpu_ns) as f64 / self.cores;
-        let writing_ns = check.writing_ns.saturating_sub(last.writing_ns) as f64;
-        let load = cpu_ns.max(writing_ns) / (at - last.at).as_nanos() as f64;
+        let load = (of_cpu.read(at, cpu) / self.cores).max(of_writing.read(at, writing));
         // Average with the old load, so that a pause between two bursts of writes is not taken for idleness.
         state.load = f64::midpoint(state.load, load).clamp(LEAST_LOAD, 1.0);
     }

@@ -3,6 +3,7 @@
 pub mod allocator;
 pub mod beat;
 pub mod bootstrap;
+pub mod cpu;
 pub mod folders;
 pub mod logging;
 pub mod mailbox;

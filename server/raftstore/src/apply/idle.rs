@@ -6,6 +6,8 @@
 
 use std::time::{Duration, Instant};
 
+use base::os::cpu::LoadGauge;
+
 /// This much time without a write counts as a pause.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -15,44 +17,11 @@ const TRICKLE_BYTES: usize = 4 << 10;
 /// In a pause, the size that triggers a checkpoint is divided by this number.
 const CHECKPOINT_PARTS: usize = 16;
 
-/// The process is busy if it uses more than `1 / BUSY_PARTS` of a core.
-const BUSY_PARTS: u32 = 4;
+/// The process is busy if it uses more than this share of a core.
+pub(crate) const BUSY_LOAD: f64 = 0.25;
 
 /// After this many bytes of entries, it is worth asking all threads to give freed memory back.
 const TIDY_BYTES: usize = 1 << 20;
-
-/// The CPU time that all threads of this process have taken.
-pub(crate) fn process_cpu() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-}
-
-/// Detects whether the process was busy between two checks.
-pub(crate) struct BusyWatch {
-    checked: Instant,
-    cpu: Duration,
-}
-
-impl BusyWatch {
-    pub(crate) fn new() -> Self {
-        Self {
-            checked: Instant::now(),
-            cpu: process_cpu(),
-        }
-    }
-
-    pub(crate) fn check(&mut self) -> bool {
-        let before = std::mem::replace(self, Self::new());
-        is_busy(
-            self.cpu.saturating_sub(before.cpu),
-            self.checked - before.checked,
-        )
-    }
-}
-
-fn is_busy(cpu: Duration, within: Duration) -> bool {
-    cpu * BUSY_PARTS > within
-}
 
 /// The idle work that is due now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,12 +81,11 @@ impl IdleWatch {
             return IdleWork::None;
         }
         let before = *self.cpu.get_or_insert_with(&cpu);
-        let paused = now.duration_since(self.since);
-        if paused < PAUSE {
+        if now - self.since < PAUSE {
             return IdleWork::None;
         }
         if changed_bytes > 0 && applied_bytes.max(changed_bytes) >= limit_bytes / CHECKPOINT_PARTS {
-            let is_busy = is_busy(cpu().saturating_sub(before), paused);
+            let is_busy = LoadGauge::new(self.since, before).read(now, cpu()) > BUSY_LOAD;
             self.go_on(now);
             return match is_busy {
                 true => IdleWork::None,

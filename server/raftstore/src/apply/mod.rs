@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use base::os::cpu::process_cpu;
 use base::os::{allocator, beat};
 use crossbeam_channel::Sender;
 use machine::{FULL_BYTES, Machine};
@@ -27,7 +28,7 @@ use storage::sum::SumShare;
 use crate::apply::budget::RegionBudget;
 use crate::apply::checkpoint::CheckpointJob;
 use crate::apply::executor::ApplyProgress;
-use crate::apply::idle::{IdleWatch, IdleWork, process_cpu};
+use crate::apply::idle::{IdleWatch, IdleWork};
 use crate::apply::loader::Loader;
 use crate::error::Result;
 use crate::membership::{self, Configuration};

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::os::allocator;
+use base::os::cpu::{LoadGauge, process_cpu};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
 
 use crate::apply::executor::DriverThread;
-use crate::apply::idle::BusyWatch;
+use crate::apply::idle::BUSY_LOAD;
 use crate::election::disk::DiskWatch;
 use crate::peer::large::SharedRoundTrip;
 use crate::peer::propose::Proposal;
@@ -156,7 +157,7 @@ pub(crate) struct StoreLoop {
     raft: Arc<dyn Engine>,
     timers: Timers,
     disk: DiskWatch,
-    busy: BusyWatch,
+    load: LoadGauge,
     shared_round_trip: SharedRoundTrip,
     sync_interval: Option<Duration>,
     /// When the sync that is under way in the background began.
@@ -178,7 +179,7 @@ impl StoreLoop {
             raft,
             timers: Timers::new(tick, Instant::now()),
             disk: DiskWatch::new(reserve),
-            busy: BusyWatch::new(),
+            load: LoadGauge::new(Instant::now(), process_cpu()),
             shared_round_trip: SharedRoundTrip::default(),
             sync_interval,
             syncing_since_ns: None,
@@ -249,7 +250,7 @@ impl StoreLoop {
             self.timers.disk = instant + DISK_INTERVAL;
             self.disk.check(self.raft.as_ref(), drivers);
             // Reads change nothing, but they delay heartbeats, and a resting leader's lease has little to spare.
-            if self.busy.check() {
+            if self.load.read(Instant::now(), process_cpu()) > BUSY_LOAD {
                 drivers.iter_mut().for_each(|it| it.peer.stay_awake());
             }
         }

@@ -10,6 +10,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::os::cpu::thread_cpu;
+
 /// After a collection, a thread pauses for this multiple of the time that it took. Requests during the pause are served afterwards.
 const PAUSE_PER_CHECK: u32 = 100;
 
@@ -74,12 +76,6 @@ pub fn collect_if_asked() {
 /// Collects without a request, for a thread that waits long after much work.
 pub fn collect_own() {
     collect_at(Instant::now(), ASKED.load(Ordering::Relaxed));
-}
-
-/// The CPU time that the calling thread has taken.
-fn thread_cpu() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 fn collect_at(started: Instant, asked: u64) {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::time::{ClockId, clock_gettime};
+use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
 use storage::ids::SLOT_COUNT;
 use storage::keys;
 
@@ -12,8 +12,8 @@ const SLICE_BYTES: usize = 256 << 10;
 /// For each unit of CPU time that this thread takes, a busy process gets this many without it.
 const REST_FACTOR: u32 = 24;
 
-/// The process is busy if its other threads use more than 1/`BUSY_PARTS` of a core.
-const BUSY_PARTS: u32 = 6;
+/// The process is busy if its other threads use more than this share of a core.
+const BUSY_LOAD: f64 = 1.0 / 6.0;
 
 /// In a shorter time, threads that this one has displaced would look idle.
 const JUDGING_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,17 +27,15 @@ pub(super) struct BackupPace {
     bytes: usize,
     /// The CPU time of this thread when the slice began.
     slice_start: Duration,
-    /// When the process was last judged, and the CPU time of its other threads then.
-    judged: (Instant, Duration),
+    other_threads: LoadGauge,
     is_busy: bool,
     shown: Instant,
 }
 
 /// The CPU time of this thread, and of all others.
 fn cpu_times() -> (Duration, Duration) {
-    let cpu = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
-    let own = cpu(ClockId::ThreadCPUTime);
-    (own, cpu(ClockId::ProcessCPUTime).saturating_sub(own))
+    let own = thread_cpu();
+    (own, process_cpu().saturating_sub(own))
 }
 
 impl BackupPace {
@@ -49,7 +47,7 @@ impl BackupPace {
             yields: false,
             bytes: 0,
             slice_start: own,
-            judged: (Instant::now(), others),
+            other_threads: LoadGauge::new(Instant::now(), others),
             is_busy: true,
             shown: Instant::now(),
         }
@@ -71,10 +69,8 @@ impl BackupPace {
         }
         self.bytes = 0;
         let (now, (own, others)) = (Instant::now(), cpu_times());
-        if now - self.judged.0 >= JUDGING_INTERVAL {
-            self.is_busy =
-                others.saturating_sub(self.judged.1) > (now - self.judged.0) / BUSY_PARTS;
-            self.judged = (now, others);
+        if now - self.other_threads.since >= JUDGING_INTERVAL {
+            self.is_busy = self.other_threads.read(now, others) > BUSY_LOAD;
         }
         if self.yields && self.is_busy {
             std::thread::sleep((own - self.slice_start) * REST_FACTOR);
