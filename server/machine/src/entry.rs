@@ -29,6 +29,19 @@ const REPLIES_BYTES: usize = 1 << 10;
 /// The most requests to preallocate for when an entry is decoded.
 const MOST_ROOM: usize = 64;
 
+/// Decodes the data of an entry. `None` for the empty entry that opens a term.
+#[inline]
+pub fn decode_entry(data: &Bytes) -> storage::Result<Option<RaftCmdRequest>> {
+    let mut entry = RaftCmdRequest {
+        requests: Vec::with_capacity(MOST_ROOM.min(data.len() / REQUEST_BYTES)),
+        ..RaftCmdRequest::default()
+    };
+    entry
+        .merge(data.clone())
+        .map_err(|error| storage::Error::corrupt("Raft entry", error.to_string()))?;
+    Ok((!data.is_empty()).then_some(entry))
+}
+
 impl Machine {
     /// Executes the entry at `index`. With `answer`, returns one response for each of its requests. If no client needs the replies, work
     /// that only builds them is skipped.
@@ -43,7 +56,7 @@ impl Machine {
         let mut responses = Vec::new();
         let mut keep = |response| responses.push(response);
         let answer = answer.then_some(&mut keep as &mut dyn FnMut(_));
-        self.apply_answering(dataset, index, term, data, answer)?;
+        self.apply_answering(dataset, index, term, decode_entry(data)?.as_ref(), answer)?;
         Ok(responses)
     }
 
@@ -53,25 +66,18 @@ impl Machine {
         dataset: &mut Dataset,
         index: LogIndex,
         term: Term,
-        data: &Bytes,
+        entry: Option<&RaftCmdRequest>,
         answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
     ) -> storage::Result<()> {
         *self.last_begun.lock() = (index, term);
         self.pending_requests.enter(term);
-        if data.is_empty() {
+        let Some(entry) = entry else {
             // The entry that opens a term.
             let now_ms = dataset.now_ms();
             dataset.begin(index, term, now_ms, 0);
             return Ok(());
-        }
-        let mut entry = RaftCmdRequest {
-            requests: Vec::with_capacity(MOST_ROOM.min(data.len() / REQUEST_BYTES)),
-            ..RaftCmdRequest::default()
         };
-        entry
-            .merge(data.clone())
-            .map_err(|error| storage::Error::corrupt("Raft entry", error.to_string()))?;
-        self.execute(dataset, index, term, &entry, answer)
+        self.execute(dataset, index, term, entry, answer)
     }
 
     /// Executes a decoded entry.

@@ -65,6 +65,7 @@ pub use admin::pause::counts_as_write;
 pub use admin::primary::Replicated;
 pub use call::{ApplyContext, Call, Ran, ReadEffects};
 pub use cross_region::run::{PrivateEffects, PrivateOutcome, PrivateRun, RunEffects};
+pub use entry::decode_entry;
 pub use events::history::{
     EventHistory, HistoryPage, HistoryRecord, RETENTION_LASTS, RetentionOptions,
 };

@@ -10,7 +10,6 @@ use commands::context::{ReadContext, WriteContext};
 use commands::error::CommandError;
 use commands::spec::DataHandler;
 use commands::work;
-use prost::Message;
 use resp::{Protocol, Writer};
 use storage::dataset::{Dataset, SpeculativeResult, Txn, View};
 use storage::proto::command::{RaftCmdRequest, Request};
@@ -120,17 +119,12 @@ impl Machine {
         Ok(())
     }
 
-    /// Computes the results for the next entry. A malformed entry gives no results: its execution reports the error.
-    pub fn prepare_entry(&self, data: &Bytes) -> storage::Result<Prepared> {
+    /// Computes the results for the next entry.
+    pub fn prepare_entry(&self, entry: &RaftCmdRequest) -> storage::Result<Prepared> {
         let mut prepared = Prepared::default();
-        if (self.large_slots.is_any() || data.len() >= LARGE_PAYLOAD_BYTES)
-            && let Ok(entry) = RaftCmdRequest::decode(data.clone())
-        {
-            let header = entry.header.unwrap_or_default();
-            let limits = Limits::of(&header);
-            for request in entry.requests.iter().filter(|it| self.may_prepare(it)) {
-                self.prepare(request, (limits, header.seed), &mut prepared)?;
-            }
+        let header = entry.header.unwrap_or_default();
+        for request in entry.requests.iter().filter(|it| self.may_prepare(it)) {
+            self.prepare(request, (Limits::of(&header), header.seed), &mut prepared)?;
         }
         Ok(prepared)
     }

@@ -11,9 +11,18 @@ use crate::request::framing;
 use crate::{Machine, database};
 
 impl Machine {
-    /// Reads the records that the entry in `data` needs, then runs `execute` under the exclusive lock.
-    pub fn change_for_entry<R>(&self, data: &Bytes, execute: impl FnOnce(&mut Dataset) -> R) -> R {
-        let early = self.read_early(data);
+    /// Reads the records that `entry` needs, then runs `execute` under the exclusive lock.
+    pub fn change_for_entry<R>(
+        &self,
+        entry: Option<&RaftCmdRequest>,
+        execute: impl FnOnce(&mut Dataset) -> R,
+    ) -> R {
+        let early = entry.filter(|_| self.may_be_cold()).and_then(|entry| {
+            let dataset = self.dataset.read();
+            let early = dataset.early_reads();
+            // Errors are ignored: the entry meets the same error if it needs that record.
+            read_entry(&dataset, &early, entry).is_ok().then_some(early)
+        });
         self.change().with_early_reads(early, execute)
     }
 
@@ -31,19 +40,6 @@ impl Machine {
             !request.evicted.is_empty() || Call::any(request, |call| call.keys().any(is_cold))
         };
         entry.delete_expired.is_some() || entry.requests.iter().any(names_cold_key)
-    }
-
-    /// `None` while all keys are in memory, and for an entry without commands.
-    fn read_early(&self, data: &Bytes) -> Option<EarlyReads> {
-        if !self.may_be_cold() {
-            return None;
-        }
-        let entry = RaftCmdRequest::decode(data.clone()).ok()?;
-        let dataset = self.dataset.read();
-        let early = dataset.early_reads();
-        // Errors are ignored: the entry meets the same error if it needs that record.
-        read_entry(&dataset, &early, &entry).ok()?;
-        Some(early)
     }
 }
 

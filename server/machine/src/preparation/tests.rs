@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use parking_lot::RwLock;
+use prost::Message;
 use storage::dataset::{DatasetOptions, KeyEvent, KeyFingerprint};
 use storage::engine::Engine;
 use storage::engine::memory::MemoryEngine;
@@ -134,6 +135,10 @@ struct Pair {
     seed: u64,
 }
 
+fn decoded(entry: &[u8]) -> RaftCmdRequest {
+    RaftCmdRequest::decode(entry).expect("an entry")
+}
+
 impl Pair {
     fn new(seed: u64) -> Self {
         Self {
@@ -230,7 +235,7 @@ impl Pair {
     /// True if a speculative result was used.
     fn speculate(&mut self, pattern: &str, meanwhile: impl FnOnce(&mut Self)) -> bool {
         let entry = self.entry(pattern);
-        let prepared = self.speculates.machine.prepare_entry(&entry);
+        let prepared = self.speculates.machine.prepare_entry(&decoded(&entry));
         let prepared = prepared.expect("it is rehearsed");
         meanwhile(self);
         self.apply(&entry, pattern);
@@ -363,7 +368,7 @@ fn a_large_payload_is_executed_speculatively_with_the_same_effects() {
             let mut commands = BytesMut::new();
             framing::push(&mut commands, &args);
             let entry = pair.entry_of(commands);
-            let prepared = pair.speculates.machine.prepare_entry(&entry);
+            let prepared = pair.speculates.machine.prepare_entry(&decoded(&entry));
             let prepared = prepared.expect("it is rehearsed");
             let what = format!("{}: {before}; {ttl} {options}", &fill[..4]);
             pair.apply(&entry, &what);
@@ -379,13 +384,13 @@ fn a_large_payload_is_executed_speculatively_with_the_same_effects() {
 fn few_results_are_held_at_once() {
     let mut pair = Pair::new(1);
     pair.run(&format!("sadd big{}", " mN".repeat(600)));
-    let one = RaftCmdRequest::decode(pair.entry("sunionstore result big")).expect("an entry");
+    let one = decoded(&pair.entry("sunionstore result big"));
     let many = RaftCmdRequest {
         requests: vec![one.requests[0].clone(); MOST_SPECULATED + 1],
         ..one
     };
     let entry = many.encode_to_vec().into();
-    let prepared = pair.speculates.machine.prepare_entry(&entry);
+    let prepared = pair.speculates.machine.prepare_entry(&decoded(&entry));
     let prepared = prepared.expect("they are rehearsed");
     assert_eq!(prepared.0.len(), MOST_SPECULATED);
     pair.apply(&entry, "the last one is not rehearsed");

@@ -22,7 +22,7 @@ use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage};
 use storage::engine::DeadPart;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
-use storage::proto::command::{RaftCmdResponse, ResponseHeader};
+use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, ResponseHeader};
 use storage::sum::SumShare;
 
 use crate::apply::budget::RegionBudget;
@@ -90,9 +90,23 @@ impl CommittedEntry {
         !self.entry.context.is_empty()
     }
 
+    /// `None` for an entry without commands.
+    #[inline]
+    fn decode(&self) -> storage::Result<Option<RaftCmdRequest>> {
+        match self.configuration {
+            Some(_) => Ok(None),
+            None => machine::decode_entry(&self.entry.data),
+        }
+    }
+
     /// Executes the entry. Each request is answered at once, before the later ones are executed. An error is fatal: a replica must not skip
     /// an entry.
-    fn execute(self, dataset: &mut Dataset, machine: &Machine) -> storage::Result<Applied> {
+    fn execute(
+        self,
+        decoded: Option<&RaftCmdRequest>,
+        dataset: &mut Dataset,
+        machine: &Machine,
+    ) -> storage::Result<Applied> {
         let takes_long = self.takes_long();
         let Self {
             entry,
@@ -122,7 +136,7 @@ impl CommittedEntry {
             }
             None => {
                 let answer = (asked > 0).then_some(&mut answer as &mut dyn FnMut(_));
-                machine.apply_answering(dataset, index, term, &entry.data, answer)?;
+                machine.apply_answering(dataset, index, term, decoded, answer)?;
             }
         }
         if answered != asked {
@@ -197,15 +211,14 @@ impl ApplyTask {
         while goes_on()
             && let Some(entry) = entries.next()
         {
+            let decoded = entry.decode()?;
+            let decoded = decoded.as_ref();
             // The leader has prepared its own entries.
-            let _prepared = match entry.takes_long() && entry.callbacks.is_empty() {
-                true => Some(machine.prepare_entry(&entry.entry.data)?),
-                false => None,
-            };
+            let unprepared = decoded.filter(|_| entry.takes_long() && entry.callbacks.is_empty());
+            let _prepared = unprepared.map(|it| machine.prepare_entry(it)).transpose()?;
             // The lock is released after each entry, so that readers can run.
-            let data = entry.entry.data.clone();
-            let execute = |dataset: &mut Dataset| entry.execute(dataset, machine);
-            applied = Some(machine.change_for_entry(&data, execute)?);
+            let execute = |dataset: &mut Dataset| entry.execute(decoded, dataset, machine);
+            applied = Some(machine.change_for_entry(decoded, execute)?);
         }
         self.entries.extend(entries);
         Ok(applied)
@@ -222,7 +235,8 @@ impl ApplyTask {
         };
         let mut applied = None;
         for entry in self.entries {
-            applied = Some(entry.execute(&mut dataset, machine)?);
+            let decoded = entry.decode()?;
+            applied = Some(entry.execute(decoded.as_ref(), &mut dataset, machine)?);
         }
         Ok(Ok(applied))
     }
@@ -725,7 +739,7 @@ mod tests {
     use storage::engine::memory::MemoryEngine;
     use storage::engine::reserve::Reserve;
     use storage::ids::FIRST_REGION;
-    use storage::proto::command::{RaftCmdRequest, Request};
+    use storage::proto::command::Request;
 
     use super::*;
     use crate::apply::budget::ApplyBudget;

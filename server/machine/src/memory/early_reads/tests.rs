@@ -77,7 +77,7 @@ impl Replica {
             ..RaftCmdRequest::default()
         };
         let data = entry.encode_to_vec().into();
-        self.machine.change_for_entry(&data, |dataset| {
+        self.machine.change_for_entry(Some(&entry), |dataset| {
             let reads = self.engine.reads();
             let index = LogIndex(dataset.apply_state().applied_index).next();
             let applied = self.machine.apply(dataset, index, Term(1), &data, true);
