@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use machine::framing;
-use storage::level::{self, Level, SCRIPTS, TRANSACTIONS};
+use storage::level::{self, SCRIPTS, TRANSACTIONS};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction};
 
 use super::accounts::{Accounts, push_scripted_transfer, push_transfer};
@@ -17,7 +17,7 @@ use super::watching::WatchReply;
 pub enum Client {
     /// SET.
     Write(u64),
-    /// SET, with a command that the first release does not know.
+    /// SET, in a request that needs the newest level.
     WriteAsNewest(u64),
     /// GET.
     Read,
@@ -235,7 +235,7 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
     let (mut needs_level, mut transaction) = (level::FIRST, None);
     match action {
         Client::WriteAsNewest(value) => {
-            needs_level = Level(1);
+            needs_level = level::NEWEST;
             let text = value.to_string();
             framing::push(&mut commands, &[b"PFADD", b"estimate", text.as_bytes()]);
             framing::push(&mut commands, &[b"PFDEBUG", b"TODENSE", b"estimate"]);

@@ -2,7 +2,7 @@
 
 use rand::Rng;
 use storage::engine::Durability;
-use storage::level;
+use storage::level::{self, Level};
 use storage::proto::command::MemberAction;
 
 use super::accounts::ACCOUNTS;
@@ -50,6 +50,14 @@ pub fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
     })
 }
 
+/// One run that begins with an older version. Each node that starts again is upgraded.
+pub fn run_upgrade(seed: u64, executes: Level) -> Summary {
+    run_with(Options {
+        executes,
+        ..Options::new(seed)
+    })
+}
+
 fn run_with(options: Options) -> Summary {
     let seed = options.seed;
     let stores = if seed.is_multiple_of(4) { 5 } else { 3 };
@@ -63,10 +71,10 @@ fn run_with(options: Options) -> Summary {
         faults: NetworkFaults::LOSSY,
         log_retention_bytes,
         // Some worlds begin with the first release, and each node that starts again is upgraded.
-        executes: if seed % 3 == 2 {
+        executes: if seed % 3 == 2 && options.executes == level::NEWEST {
             level::FIRST
         } else {
-            level::NEWEST
+            options.executes
         },
         ..options
     };

@@ -1,13 +1,21 @@
 //! Nodes of two versions in one cluster: nothing that the older one does not execute reaches it.
 
 use storage::level::{self, Level};
-use tests::sim::{Client, Options, Outcome, World};
+use tests::sim::{Client, Options, Outcome, World, sharded, swarm};
 
-fn released(seed: u64) -> World {
-    World::new(Options {
-        executes: level::FIRST,
+/// The levels of the released versions: see CHANGELOG.md.
+const RELEASED: [Level; 4] = [level::FIRST, Level(6), Level(14), Level(15)];
+
+/// A cluster of an older version, whose level is in force.
+fn released(seed: u64, executes: Level) -> World {
+    let mut world = World::new(Options {
+        executes,
         ..Options::new(seed)
-    })
+    });
+    world.run_until(10_000, "the released level", |world| {
+        (1..=3).all(|store| world.level(store) == executes)
+    });
+    world
 }
 
 /// Restarts a node with this version.
@@ -29,8 +37,8 @@ fn executes_the_newest(world: &mut World, value: u64) -> bool {
 
 #[test]
 fn new_commands_wait_until_the_last_node_is_upgraded() {
-    for seed in 0..20 {
-        let mut world = released(seed);
+    for (seed, old) in (0..24).zip(RELEASED.into_iter().cycle()) {
+        let mut world = released(seed, old);
         let first = world.elect();
         world.write(first, 1, 1);
         let mut order = vec![1, 2, 3];
@@ -75,23 +83,46 @@ fn a_level_in_force_needs_nobody_any_more() {
 
 #[test]
 fn a_node_that_is_down_keeps_the_next_level_waiting() {
-    let mut world = released(6);
-    world.elect();
-    world.crash(3);
-    for store in [1, 2] {
-        upgrade(&mut world, store);
+    for old in RELEASED {
+        let mut world = released(6, old);
         world.elect();
+        world.crash(3);
+        for store in [1, 2] {
+            upgrade(&mut world, store);
+            world.elect();
+        }
+        world.run_ms(3_000);
+        let leader = world.elect();
+        assert_eq!(world.level(leader), old);
+        assert!(!executes_the_newest(&mut world, 1));
+        // The old version may come back, and reads the log.
+        world.restart(3);
+        world.run_ms(1_000);
+        assert!(!executes_the_newest(&mut world, 2));
+        upgrade(&mut world, 3);
+        world.run_ms(1_000);
+        assert!(executes_the_newest(&mut world, 3));
+        world.converge();
     }
-    world.run_ms(3_000);
-    let leader = world.elect();
-    assert_eq!(world.level(leader), Level(0));
-    assert!(!executes_the_newest(&mut world, 1));
-    // The old version may come back, and reads the log.
-    world.restart(3);
-    world.run_ms(1_000);
-    assert!(!executes_the_newest(&mut world, 2));
-    upgrade(&mut world, 3);
-    world.run_ms(1_000);
-    assert!(executes_the_newest(&mut world, 3));
-    world.converge();
+}
+
+#[test]
+fn an_upgrade_survives_random_faults() {
+    for (seed, old) in (0..).zip(RELEASED.into_iter().flat_map(|old| [old; 2])) {
+        let summary = swarm::run_upgrade(seed, old);
+        assert!(summary.acknowledged > 0, "seed {seed}: {summary:?}");
+    }
+}
+
+#[test]
+fn a_sharded_upgrade_survives_random_faults() {
+    for old in RELEASED.into_iter().filter(|old| *old >= level::SHARDING) {
+        let sum: sharded::Summary = (0..2)
+            .map(|seed| sharded::swarm::run_upgrade(seed, old))
+            .sum();
+        assert!(
+            sum.acknowledged > 0 && sum.moved > 0,
+            "level {old}: {sum:?}"
+        );
+    }
 }

@@ -134,6 +134,7 @@ impl Scene {
             self.options.durability,
             &mut self.rng.borrow_mut(),
         );
+        node.executes = self.options.executes;
         if self.has_right_clocks() {
             node.clock.wall_offset_ms = 0;
         }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
+use storage::level::{self, Level};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving, Owner};
 
@@ -31,11 +32,33 @@ const STORES_RANGE: RangeInclusive<usize> = 3..=9;
 pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
     let options = options(seed, STORES[seed as usize % STORES.len()], sabotage);
     let mut swarm = Swarm::begin(ShardedWorld::new(options));
-    for _ in 0..ROUNDS {
-        let mover = swarm.run_to_any_step();
-        swarm.operate();
-        swarm.trouble(mover.unwrap_or(swarm.any_store()));
+    swarm.run_rounds(ROUNDS);
+    swarm.world.finish()
+}
+
+/// One run of three nodes that begin with an older version, and are upgraded one by one.
+pub fn run_upgrade(seed: u64, executes: Level) -> Summary {
+    let mut swarm = Swarm::begin(ShardedWorld::new(Options {
+        executes,
+        ..options(seed, 3, Sabotage::None)
+    }));
+    for id in swarm.world.scene.ids() {
+        swarm.run_rounds(ROUNDS / 4);
+        assert!(
+            swarm.levels().iter().all(|it| *it <= executes),
+            "the level rose before node {id} was upgraded"
+        );
+        swarm.fail(id);
+        swarm.world.scene.node(id).borrow_mut().executes = level::NEWEST;
+        swarm.world.restart_all();
     }
+    swarm.run_rounds(ROUNDS / 4);
+    swarm.world.come_to_rest();
+    swarm
+        .world
+        .run_until("the newest level in all Regions", || {
+            swarm.levels() == [level::NEWEST].into()
+        });
     swarm.world.finish()
 }
 
@@ -106,6 +129,24 @@ impl Swarm {
         swarm.world.start_load();
         swarm.world.order(swarm.turn_on());
         swarm
+    }
+
+    fn run_rounds(&mut self, rounds: u32) {
+        for _ in 0..rounds {
+            let mover = self.run_to_any_step();
+            self.operate();
+            self.trouble(mover.unwrap_or(self.any_store()));
+        }
+    }
+
+    /// The levels that are in force on the replicas that run.
+    fn levels(&self) -> BTreeSet<Level> {
+        let mut levels = BTreeSet::new();
+        for store in self.world.scene.running() {
+            let replicas = store.replicas.borrow();
+            levels.extend(replicas.values().map(|it| it.machine.level()));
+        }
+        levels
     }
 
     fn any_store(&self) -> StoreId {
