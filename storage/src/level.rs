@@ -6,6 +6,8 @@
 //! force from that entry on, so at the same log index on every replica. It is stored with the applied index, travels with snapshots and
 //! never falls.
 //!
+//! Only the levels of releases come into force, and none lies between 0 and 6. So code that only scripts reach need not test a level up to 6.
+//!
 //! | level | what it allows |
 //! |---|---|
 //! | 0 | what the first release executes, which has no levels |

@@ -1,6 +1,6 @@
 //! The cursor and the options that SCAN, HSCAN, SSCAN and ZSCAN share.
 
-use storage::level::{Level, READS_OF_7_4, REDIS_8};
+use storage::level::{Level, REDIS_8};
 
 use super::args::Args;
 use super::budget::Budget;
@@ -84,7 +84,7 @@ impl<'a> Options<'a> {
         let is_newer = ctx.may_answer_as(REDIS_8);
         let words: &[&str] = match over {
             Over::Keys => &["TYPE"],
-            Over::Fields if ctx.may_answer_as(READS_OF_7_4) => &["NOVALUES"],
+            Over::Fields => &["NOVALUES"],
             Over::Scored if is_newer => &["NOSCORES"],
             _ => &[],
         };

@@ -2,7 +2,7 @@
 
 use resp::Writer;
 use storage::dataset::Object;
-use storage::level::{INSIGHT, REDIS_8};
+use storage::level::REDIS_8;
 use storage::types::{Encoding, parse_int};
 
 use crate::args::Args;
@@ -159,14 +159,10 @@ pub(super) fn object_help(
 
 /// MEMORY HELP
 pub(super) fn memory_help(
-    ctx: &ReadContext<'_>,
+    _: &ReadContext<'_>,
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    const USAGE: (&str, &str) = (
-        "USAGE <key> [SAMPLES <count>]",
-        "Bytes of memory that the key and its value take.",
-    );
     const ALL: &[(&str, &str)] = &[
         (
             "DOCTOR",
@@ -175,13 +171,11 @@ pub(super) fn memory_help(
         ("MALLOC-STATS", "The statistics of the allocator."),
         ("PURGE", "Give free memory back to the system."),
         ("STATS", "What the memory of this node is used for."),
-        USAGE,
+        (
+            "USAGE <key> [SAMPLES <count>]",
+            "Bytes of memory that the key and its value take.",
+        ),
     ];
-    let known = if ctx.may_answer_as(INSIGHT) {
-        ALL
-    } else {
-        &[USAGE]
-    };
-    help_lines("MEMORY", known, out);
+    help_lines("MEMORY", ALL, out);
     Ok(())
 }

@@ -9,7 +9,6 @@ mod source;
 use resp::Writer;
 use storage::dataset::{Object, View, slot_of};
 use storage::ids::Slot;
-use storage::level::SORT_IN_SCRIPTS;
 use storage::skew::ClockSkew;
 use storage::types::{End, Kind};
 
@@ -182,7 +181,7 @@ fn answer(
         .as_ref()
         .is_some_and(|object| object.kind() == Kind::Set);
     // Redis does this for its replicas, and scripts rely on it.
-    if is_set && !options.sorts && ctx.in_script && ctx.may_answer_as(SORT_IN_SCRIPTS) {
+    if is_set && !options.sorts && ctx.in_script {
         options.sort_texts();
     }
     let options = &options;

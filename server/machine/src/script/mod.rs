@@ -32,9 +32,7 @@ use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
 use storage::dataset::{Program, Txn, View};
 use storage::ids::DbIndex;
-use storage::level::{
-    Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS,
-};
+use storage::level::{Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS};
 use storage::proto::command::Lack;
 use storage::random;
 use storage::skew::ClockSkew;
@@ -314,8 +312,8 @@ impl RunContext {
             ConnectionCommands::Select
             | ConnectionCommands::Ping
             | ConnectionCommands::Echo
-            | ConnectionCommands::Time => true,
-            ConnectionCommands::Publish(_) => self.level >= PUBLISHING_SCRIPTS,
+            | ConnectionCommands::Time
+            | ConnectionCommands::Publish(_) => true,
             ConnectionCommands::Wait | ConnectionCommands::WaitAof => self.level >= REDIS_8,
         }
     }
@@ -621,7 +619,7 @@ impl Host for Applying<'_, '_> {
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
             // A replay of the log may not have built the index yet.
             let has_other_runs = around.has_other_members || call.is_search();
-            if call.command.traits.is_local && has_other_runs && txn.level() >= NO_LOCAL_FIGURES {
+            if call.command.traits.is_local && has_other_runs {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
             txn.dataset()
