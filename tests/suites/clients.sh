@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Client libraries in their newest versions: redis-py, ioredis and node-redis, against one node and a follower of three,
+# Client libraries: redis-py, ioredis and node-redis, against one node and a follower of three,
 # through a restart of the server; their transactions, scripts, locks and Pub/Sub through all nodes at once.
 . "$(dirname "$0")/lib.sh"
 

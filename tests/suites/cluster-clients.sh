@@ -10,9 +10,7 @@
 need_newer_servers
 export REDIS8
 need_redis_py pytest valkey-glide-sync
-need_npm frameworks socket.io socket.io-client @socket.io/redis-adapter ioredis
 need_node_clients
-NODE_PATH=$NODE_PATH:$CACHE/frameworks/node_modules
 left_out=()
 if [ -n "${JEDIS:-}" ]; then
     need javac default-jdk-headless

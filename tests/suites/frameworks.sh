@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Frameworks that live on Redis, unmodified and in their newest versions (Sidekiq in Debian's), on three nodes whose leader is killed in
+# Frameworks that live on Redis, unmodified, on three nodes whose leader is killed in
 # the middle of the work. The programs are in tests/suites/frameworks; they use the two nodes that survive.
 #
 #   tests/suites/frameworks.sh [NAME...]
@@ -18,9 +18,9 @@ need redis-cli redis-tools
 need_redis_py
 for name in "${NAMES[@]}"; do
     case $name in
-        bullmq) need_npm frameworks bullmq ioredis ;;
-        socketio) need_npm frameworks socket.io socket.io-client @socket.io/redis-adapter ioredis ;;
-        celery) need_redis_py 'celery[redis]' ;;
+        bullmq | socketio) need_node_clients ;;
+        # Celery needs older versions of some packages, so it has an environment of its own.
+        celery) (need_pypi celery) ;;
         dramatiq | rq) need_redis_py "$name" ;;
         channels) need_redis_py channels_redis ;;
         sidekiq) need sidekiq ruby-sidekiq ;;
@@ -35,7 +35,8 @@ run_program() {
     shift
     case $name in
         bullmq | socketio) node "$PROGRAMS/$name.js" "$@" ;;
-        celery | dramatiq | rq) "$PYTHON" "$PROGRAMS/${name}_jobs.py" "$@" ;;
+        celery) "$CACHE/celery/bin/python" "$PROGRAMS/celery_jobs.py" "$@" ;;
+        dramatiq | rq) "$PYTHON" "$PROGRAMS/${name}_jobs.py" "$@" ;;
         channels) "$PYTHON" "$PROGRAMS/channels_layer.py" "$@" ;;
         sidekiq) run_sidekiq "$@" ;;
     esac

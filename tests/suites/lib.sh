@@ -4,6 +4,7 @@
 #
 #   SUITES=short     runs the short form of the suite, as the gate does; default: the full form
 #   INSTALL_ONLY=1   ends the suite at begin_tests
+#   VERSIONS=newest  installs the newest versions of others' programs; default: those pinned in tests/suites/versions
 #   TINYKV_BIN       the server to test; default: a release build of this tree
 #   REDIS8, VALKEY9  the programs of Redis 8.8 and Valkey 9.1; default: those of conda-forge
 #   TINYKV_TRIALS    the program `trials`; default: a release build of this tree
@@ -13,6 +14,7 @@ set -euo pipefail
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 CACHE=$(realpath -m "$ROOT/target/suites")
 mkdir -p "$CACHE"
+PINS=$ROOT/tests/suites/versions
 WORK=$(mktemp -d)
 PIDS=()
 # A node also listens 10000 higher. Both ports stay below 32768, where the ports of outgoing connections begin.
@@ -59,6 +61,7 @@ short_form() {
 }
 
 [[ ${SUITES:-full} =~ ^(short|full)$ ]] || fail "SUITES=$SUITES: give short or full"
+[[ ${VERSIONS:-pinned} =~ ^(pinned|newest)$ ]] || fail "VERSIONS=$VERSIONS: give pinned or newest"
 
 # ---- Installing ----
 
@@ -85,7 +88,7 @@ need() {
     command -v "$1" >/dev/null || fail "the package $2 has no $1"
 }
 
-# once FOLDER COMMAND...: runs the command unless it has already succeeded for this folder. Delete the folder to get newer versions.
+# once FOLDER COMMAND...: runs the command unless it has already succeeded for this folder.
 once() {
     local folder=$1
     shift
@@ -93,32 +96,49 @@ once() {
     mkdir -p "$folder" && "$@" && echo "$*" >>"$folder/installed"
 }
 
-# need_pypi NAME PACKAGE...: installs them in the virtual environment $CACHE/NAME; sets PYTHON to its interpreter.
-need_pypi() {
-    local venv=$CACHE/$1
-    shift
+# reset_folder FOLDER PINS: empties the folder unless it was installed from these pins. It keeps a copy of them.
+reset_folder() {
+    cmp -s "$2" "$1/${2##*/}" || { rm -rf "$1" && mkdir -p "$1" && cp "$2" "$1"; }
+}
+
+# pin FOLDER FILE: puts this file of $PINS into the folder. With VERSIONS=newest it is a renewed copy, which stays in $CACHE/newest.
+pin() {
+    local pins=$PINS/$2
+    if [ "${VERSIONS:-}" = newest ]; then
+        pins=$CACHE/newest/$2
+        if [ ! -e "$pins" ]; then
+            cp "$PINS/$2" "$WORK"
+            quietly "$PINS/renew" "$WORK/$2"
+            locked install -D -m 644 "$WORK/$2" "$pins"
+        fi
+    fi
+    quietly locked reset_folder "$1" "$pins"
+}
+
+need_python() {
     need python3 python3
     python3 -c 'import ensurepip' 2>/dev/null || install_package python3-venv
+}
+
+# need_pypi NAME [PACKAGE...]: installs all of versions/NAME.pypi, or only these of its wanted packages, in the virtual environment
+# $CACHE/NAME. Sets PYTHON to its interpreter.
+need_pypi() {
+    local venv=$CACHE/$1 file=$1.pypi package
+    shift
+    for package; do
+        [[ "$(head -1 "$PINS/$file") " == *" $package "* ]] || fail "add $package to the first line of $PINS/$file, and renew that file"
+    done
+    [ $# -gt 0 ] || set -- --requirement "$venv/$file"
+    need_python
+    pin "$venv" "$file"
     PYTHON=$venv/bin/python
     quietly locked once "$venv" python3 -m venv "$venv"
-    quietly locked once "$venv" "$PYTHON" -m pip install --disable-pip-version-check "$@"
+    quietly locked once "$venv" "$PYTHON" -m pip install --disable-pip-version-check --constraint "$venv/$file" "$@"
 }
 
-# need_pypi_list NAME FILE: the same for the packages in a requirements.txt.
-need_pypi_list() {
-    local packages
-    mapfile -t packages < <(grep '^[^#]' "$2")
-    need_pypi "$1" "${packages[@]}"
-}
-
-# need_npm NAME PACKAGE...: installs them in $CACHE/NAME, and makes node look there.
-need_npm() {
-    local folder=$CACHE/$1
-    shift
-    need node nodejs
-    need npm npm
-    quietly locked once "$folder" npm install --prefix "$folder" --no-audit --no-fund "$@"
-    export NODE_PATH=$folder/node_modules
+# pypi_version NAME PACKAGE: prints the version that need_pypi has installed.
+pypi_version() {
+    sed -n "s/^$2==//p" "$CACHE/$1/$1.pypi"
 }
 
 # need_redis_py [PACKAGE...]: installs redis-py and the packages; sets PYTHON.
@@ -127,12 +147,15 @@ need_redis_py() {
     need_pypi python redis "$@"
 }
 
-# need_conda NAME PACKAGE...: installs programs from conda-forge in $CACHE/NAME/env/bin. It needs micromamba, which Debian does not have.
+# need_conda NAME PACKAGE: installs a program from conda-forge in $CACHE/NAME/env/bin. It needs micromamba, which Debian does not have.
+# A package that versions/programs.conda lacks must name its version.
 need_conda() {
-    local folder=$CACHE/$1
-    shift
-    command -v micromamba >/dev/null || fail "micromamba is missing: it installs $* from conda-forge"
-    quietly locked once "$folder" micromamba create --yes --prefix "$folder/env" --override-channels --channel conda-forge "$@"
+    local folder=$CACHE/$1 package
+    command -v micromamba >/dev/null || fail "micromamba is missing: it installs $2 from conda-forge"
+    pin "$folder" programs.conda
+    package=$(grep "^${2}[=.]" "$folder/programs.conda") || package=$2
+    [[ $package == *=* ]] || fail "add $2 to the first line of $PINS/programs.conda, and renew that file"
+    quietly locked once "$folder" micromamba create --yes --prefix "$folder/env" --override-channels --channel conda-forge "$package"
 }
 
 # need_newer_servers: sets REDIS8 and VALKEY9 to the programs of Redis 8.8 and Valkey 9.1, unless they are set.
@@ -143,8 +166,15 @@ need_newer_servers() {
     VALKEY9=${VALKEY9:-$CACHE/valkey9/env/bin/valkey-server}
 }
 
+# need_node_clients: installs the packages of versions/package.json, and makes node look there.
 need_node_clients() {
-    need_npm node ioredis redis redlock
+    local folder=$CACHE/node
+    need node nodejs
+    need npm npm
+    pin "$folder" package-lock.json
+    locked cp "$PINS/package.json" "$folder"
+    quietly locked once "$folder" npm ci --prefix "$folder" --no-audit --no-fund
+    export NODE_PATH=$folder/node_modules
 }
 
 # download_redis_source FOLDER [RELEASE]: Debian's source package of redis, into FOLDER/source. RELEASE is one of Debian, by default

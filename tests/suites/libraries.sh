@@ -32,11 +32,11 @@ export OPERATOR_PYTHON=$PYTHON
 mkdir -p "$STORE"
 export PYTHONDONTWRITEBYTECODE=1
 
-# prepare_python PACKAGE: installs pytest, and unpacks the version that requirements.txt names. Sets SOURCE and PYTHON.
+# prepare_python PACKAGE: installs pytest, and unpacks the source of the installed version. Sets SOURCE and PYTHON.
 prepare_python() {
     local version
-    need_pypi_list libraries/python "$HERE/requirements.txt"
-    version=$(sed -n "s/^$1==//p" "$HERE/requirements.txt")
+    need_pypi libraries-python
+    version=$(pypi_version libraries-python "$1")
     SOURCE=$STORE/$1-$version
     [ -e "$SOURCE.tar.gz" ] ||
         quietly "$PYTHON" -m pip download --no-deps --no-binary "$1" --dest "$STORE" "$1==$version"

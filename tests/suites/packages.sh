@@ -42,7 +42,7 @@ install_tools() {
     for tool in python3 objdump:binutils "${tools[@]}"; do
         need "${tool%:*}" "${tool#*:}"
     done
-    [[ $1 != lint && $1 != containers ]] || need_pypi_list packages-python "$HERE/requirements.txt"
+    [[ $1 != lint && $1 != containers ]] || need_pypi packages-python
 }
 
 # The package, and the unpacked archive. The part `system` also needs an older revision to upgrade from.

@@ -22,15 +22,14 @@ TIMEOUT_S=1800
 # The programs work until this many batches of slots have moved.
 MOVES=3
 
-# prepare_tests NAME: unpacks the source package of the version that requirements/om.txt names. Sets PYTHON and SOURCES[NAME].
+# prepare_tests NAME: unpacks the source package of the installed version. Sets PYTHON and SOURCES[NAME].
 prepare_tests() {
     local package=${PACKAGES[$1]} version source
     need ip iproute2
     need mount mount
     need unshare util-linux
-    need_pypi_list search/om "$HERE/requirements/om.txt"
-    need_pypi_list search/om "$HERE/requirements/tests.txt"
-    version=$(sed -n "s/^$package==//p" "$HERE/requirements/om.txt")
+    need_pypi search-om
+    version=$(pypi_version search-om "$package")
     source=$STORE/${package/-/_}-$version
     [ -e "$source.tar.gz" ] || quietly "$PYTHON" -m pip download --no-deps --no-binary "$package" --dest "$STORE" "$package==$version"
     tar -xf "$source.tar.gz" -C "$STORE"
@@ -46,7 +45,7 @@ declare -A PYTHONS SOURCES
 PROGRAMS=() TESTED=()
 for name in "${NAMES[@]}"; do
     if [ -n "${REQUIREMENTS[$name]:-}" ]; then
-        need_pypi_list "search/${REQUIREMENTS[$name]}" "$HERE/requirements/${REQUIREMENTS[$name]}.txt"
+        need_pypi "search-${REQUIREMENTS[$name]}"
         PROGRAMS+=("$name")
     elif [ -n "${PACKAGES[$name]:-}" ]; then
         prepare_tests "$name"

@@ -7,9 +7,7 @@
 
 need redis-benchmark redis-tools
 need_redis_py
-need_npm frameworks bullmq ioredis
 need_node_clients
-NODE_PATH=$CACHE/frameworks/node_modules:$NODE_PATH
 options=(--kills "${1:-1}")
 if ! short_form "redis-rs, and with one kill instead of nine"; then
     cargo build --locked --quiet --manifest-path "$ROOT/tests/suites/clients/redis-rs/Cargo.toml" --target-dir "$CACHE/redis-rs"
