@@ -10,8 +10,6 @@
 
 # The release of Redis that redis-tcl.left-out and adapt_tests are written for.
 KNOWN_RELEASE=8.6
-# A newer release has tests for features that nobody here has looked at. This share of each unit must still pass.
-NEWER_RELEASE_PERCENT=80
 SHORT_UNITS=(unit/type/{stream-cgroups,string,incr} unit/{introspection,protocol,functions,multi,pubsub,pubsubshard,tracking,keyspace})
 SHORT_UNITS+=(unit/{acl,acl-v2})
 # Tests of these units that take seconds, or that count on the milliseconds between two commands.
@@ -168,7 +166,7 @@ judge_unit() {
         echo "    the unit did not come to its end, or ran no test; see $log"
         return 1
     fi
-    [ $((100 * passed)) -ge $((REQUIRED_PERCENT * (passed + unexpected))) ]
+    [ "$unexpected" -eq 0 ]
 }
 
 # test_unit UNIT PORT: writes its lines of the table to the file `table` in its folder.
@@ -187,11 +185,9 @@ quietly locked once "$DOWNLOAD" download_tests "$KNOWN_RELEASE"
 begin_tests
 
 VERSION=$(downloaded_version)
-REQUIRED_PERCENT=100
 echo "the tests of Redis $VERSION"
 if [[ $VERSION. != "$KNOWN_RELEASE".* ]]; then
-    REQUIRED_PERCENT=$NEWER_RELEASE_PERCENT
-    echo "WARNING: this suite is written for Redis $KNOWN_RELEASE, so only $REQUIRED_PERCENT per cent of each unit must pass."
+    echo "WARNING: this suite is written for Redis $KNOWN_RELEASE."
     echo "Mend each test that fails, or add it to redis-tcl.left-out. Then raise KNOWN_RELEASE in $0."
 fi
 prepare_tests

@@ -74,7 +74,10 @@ fn every_process_answers_alike() {
         let mut other = std::process::Command::new(std::env::current_exe().unwrap());
         other.args(["every_process_answers_alike", "--nocapture"]);
         other.env(ANSWER, answer());
-        assert!(other.status().unwrap().success());
+        let output = other.output().unwrap();
+        // A name that selects no test would succeed too.
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains(" 1 passed;"), "{output:?}");
     }
 }
 

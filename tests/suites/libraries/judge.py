@@ -56,8 +56,6 @@ def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> I
 def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
     for name in sorted(having("failed", ours) & having("failed", theirs)):
         yield f"fails on both servers: {name}"
-    for name in sorted(having("skipped", ours) & having("passed", theirs)):
-        yield f"skipped on tinykv-server only: {name}"
     passed = having("passed", ours)
     good = {without_parameters(ours[name].test) for name in passed}
     good -= {without_parameters(ours[name].test) for name in having("failed", ours)}
@@ -69,6 +67,8 @@ def main() -> int:
     library, logs, *options = sys.argv[1:]
     ours = summarize(Path(logs, "tinykv-server"))
     theirs = summarize(Path(logs, "redis-server"))
+    for name in sorted(having("skipped", ours) & having("passed", theirs)):
+        print(f"not tested: {name}, which skips itself on tinykv-server only")
     for remark in remarks(library, ours, theirs):
         print(f"  {remark}")
     found = list(problems(library, ours, theirs, "--sample" in options))

@@ -57,11 +57,9 @@ proptest! {
     }
 
     #[test]
-    fn each_location_resolves_to_its_match(text in texts()) {
+    fn each_location_resolves_to_its_match(text in texts().prop_filter("a path", |it| parse(it.as_bytes()).is_ok())) {
         let document = document(DOCUMENT);
-        let Ok(path) = parse(text.as_bytes()) else {
-            return Ok(());
-        };
+        let path = parse(text.as_bytes()).expect("a path");
         let mut count = 0;
         let _ = path.select(document.json(), &Rules::default(), &mut |value, way| {
             count += 1;
