@@ -215,6 +215,7 @@ impl<'a> Call<'a> {
                 answer(out, |out| handler(&context, &mut cursor, out))?;
                 if let Some(unread) = context.view.take_unread() {
                     out.truncate(mark);
+                    context.view.forget_lookups();
                     return Ok(Ran::Needs(unread));
                 }
                 if context.view.has_refused_load() {

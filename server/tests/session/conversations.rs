@@ -47,6 +47,11 @@ const OPEN: &[(&str, &str)] = &[
         "+RESET\r\n+PONG\r\n+OK\r\n",
     ),
     ("CLIENT REPLY SKIP\r\nQUIT\r\n", ""),
+    // These writes are first tried as reads.
+    (
+        "CLIENT REPLY SKIP\r\nSETNX skipped 1\r\nPING\r\nCLIENT REPLY SKIP\r\nEVAL \"return redis.call('del', 'skipped')\" 0\r\nQUIT\r\n",
+        "+PONG\r\n+OK\r\n",
+    ),
     // Databases and protocols change within a pipeline.
     (
         "SELECT 3\r\nSET d 3\r\nSELECT 0\r\nGET d\r\nSELECT 3\r\nGET d\r\nDEL d\r\nSELECT 16\r\nSELECT x\r\nQUIT\r\n",

@@ -3,9 +3,11 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use machine::{Machine, PendingRequests};
+use node::region::replica::Turns;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use raft::eraftpb::EntryType;
@@ -121,6 +123,7 @@ pub(super) struct Running {
     pub(super) replica_id: u64,
     pub(super) machine: Machine,
     pub(super) lease: Arc<Lease>,
+    pub(super) turns: Rc<Turns>,
     pub(super) tasks: VecDeque<ApplyTask>,
     pub(super) checkpoint: Option<Checkpoint>,
     kv: Arc<MemoryEngine>,
@@ -396,6 +399,7 @@ impl Node {
             replica_id,
             machine,
             lease,
+            turns: Rc::default(),
             tasks: VecDeque::new(),
             checkpoint: None,
             kv,
@@ -581,7 +585,7 @@ pub(super) fn draw_anew(task: &mut ApplyTask, store: StoreId) {
 }
 
 /// Small limits, so that a collection of a few elements counts as large.
-fn limits() -> Limits {
+pub(super) fn limits() -> Limits {
     Limits {
         hash_max_listpack_entries: 8,
         set_max_intset_entries: 6,

@@ -127,6 +127,10 @@ fn no_seed_breaks_a_promise() {
         "few jobs, locks or flushes: {sum:?}"
     );
     assert!(
+        sum.loads > 0 && sum.long_reads > SEEDS && sum.long_writes > SEEDS,
+        "few obstacles: {sum:?}"
+    );
+    assert!(
         sum.moved > SEEDS * 3 && sum.planned > sum.moved && sum.ended > 0 && sum.snapshots > 0,
         "little happened: {sum:?}"
     );

@@ -1,55 +1,106 @@
 //! The leading reads of a pipeline. They run on the leader, and their replies go straight into the connection's buffer.
+//!
+//! The first command that meets an [`Obstacle`] here is handed over as a batch.
+
+use std::sync::Arc;
 
 use base::insight::BatchKind;
 use base::notify::tracking::TrackingClient;
 use base::session::ReplyMode;
-use bytes::BytesMut;
 use machine::{Caller, Ran, Reach};
 use resp::Writer;
-use smallvec::smallvec;
-use storage::dataset::{ColdKeys, UnreadKey, WARM_KEYS};
+use storage::dataset::WARM_KEYS;
 
 use super::dispatch::{Passed, Row};
 use super::runner::{FLUSH_BYTES, PipelineRunner};
-use crate::region::{CommandReader, OnDisk, ReadProof, Region};
+use crate::region::obstacle::Obstacle;
+use crate::region::replica::Replica;
+use crate::region::{CommandReader, OnDisk, ReadProof, Region, prefetch};
 use crate::store::unreadable;
 
 /// Commands that run under one acquisition of the shared lock.
 const READS_PER_LOCK: usize = 32;
 
-/// The result of [`PipelineRunner::run_reads`].
-pub(super) struct ReadProgress<'r, 'p> {
-    /// The number of reads that were answered.
-    pub(super) reads: usize,
-    /// Left for `run_batch`: all of them if the proof has failed, or else those from the first real write on.
-    pub(super) rest: Row<'r, 'p>,
-    /// The next command needs all of this large collection, which is only on disk.
-    pub(super) cold: Option<Box<UnreadKey>>,
-    /// The first command of `rest` is a long read.
-    pub(super) takes_long: bool,
-}
+/// From this pipeline length on, a write may get no *probe*: the check whether it would change anything.
+const LONG_PIPELINE: usize = 8;
 
-/// The result of running reads, besides their replies.
-#[derive(Default)]
-struct RanReads {
-    count: usize,
-    /// The next one is a write that has something to change, takes long, or belongs to another Region.
-    met_write: bool,
-    /// The next one takes long.
-    takes_long: bool,
-    /// The position and text of each error reply.
-    errors: Vec<(usize, Vec<u8>)>,
-    /// The collection on disk that the next command needs.
-    cold: Option<Box<UnreadKey>>,
-}
+/// When the probes of a long pipeline have met a real write, this many long pipelines of the connection get none.
+const UNPROBED_PIPELINES: u8 = 15;
+
+/// The position and text of each error reply.
+type Errors = Vec<(usize, Vec<u8>)>;
 
 impl<'c> PipelineRunner<'c> {
+    /// Runs `first`, which is at `at` and may only read, and the reads after it. The runner has begun at `from`. Returns the next position.
+    #[inline]
+    pub(super) async fn run_reads(
+        &mut self,
+        from: usize,
+        mut at: usize,
+        first: Passed<'c, 'c>,
+    ) -> usize {
+        let (shared, mut reads): (_, Row<'c, 'c>) = (self.shared, Row::from_buf([first]));
+        let Some(region) = shared.regions.of_call(reads[0].call()) else {
+            return self.run_batch(at, &reads).await;
+        };
+        let region = &*region;
+        if reads[0].counts_keys() {
+            region.until_counts_are_exact().await;
+        }
+        let proof = match shared.store.read_leases.are_on() {
+            true => ReadProof::Lease,
+            false => Box::pin(self.proof_without_lease(region, &reads[0])).await,
+        };
+        if region.may_be_cold() && region.has_slow_disk() && proof.holds(region) {
+            self.add_reads(&mut reads, at);
+            let calls = reads.iter().map(Passed::call);
+            let cold = prefetch::keys(region.machine(), self.session.db, calls);
+            reads.truncate(1);
+            Box::pin(prefetch::run(region, cold)).await;
+        }
+        let is_long_probe = self.begins_long_probe(&reads[0], at);
+        let (answered, obstacle) = self.read_at_once(region, proof, &mut reads, at);
+        at += answered;
+        match obstacle {
+            None => at,
+            Some(Obstacle::NoLease | Obstacle::Elsewhere | Obstacle::NeedsEntry) => {
+                if is_long_probe {
+                    self.session.unprobed_pipelines = UNPROBED_PIPELINES;
+                }
+                self.run_batch(at, &reads[answered..]).await
+            }
+            Some(_) if at > from && self.flushes_first() => at,
+            Some(_) => Box::pin(self.run_alone(at, &reads[answered])).await,
+        }
+    }
+
+    /// Whether the request at `at` is a write with a probe, and begins a long pipeline. One real write among them needs an entry anyway.
+    #[inline]
+    fn begins_long_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
+        self.pipeline.len() - at >= LONG_PIPELINE && first.call().probe().is_some()
+    }
+
+    /// Whether a write goes to the log without its probe, because that has lately been in vain, or would block this thread with the disk.
+    #[inline]
+    pub(super) fn skips_probe(&mut self, first: &Passed<'_, '_>, at: usize) -> bool {
+        if !self.begins_long_probe(first, at) {
+            return false;
+        }
+        if self.session.unprobed_pipelines > 0 {
+            self.session.unprobed_pipelines -= 1;
+            return true;
+        }
+        let (regions, call) = (&self.shared.regions, first.call());
+        let is_cold = |key| {
+            regions
+                .of_call(call)
+                .is_some_and(|region| region.memory().is_cold(self.session.db, key))
+        };
+        regions.any(Region::may_be_cold) && call.keys().any(is_cold)
+    }
+
     /// The proof for [`Self::run_reads`] with `read-leases no`. [`ReadProof::Lease`] then fails, unless this node is the only voter.
-    pub(super) async fn proof_without_lease(
-        &self,
-        region: &Region,
-        first: &Passed<'_, '_>,
-    ) -> ReadProof {
+    async fn proof_without_lease(&self, region: &Region, first: &Passed<'_, '_>) -> ReadProof {
         if region.has_lease() || !region.has_leader_duties() {
             return ReadProof::Lease;
         }
@@ -63,67 +114,40 @@ impl<'c> PipelineRunner<'c> {
         }
     }
 
-    /// Runs `first`, which is at `from`, and the reads behind it.
-    pub(super) fn run_reads(
+    /// Adds to the read at `from` those after it, and runs them. Returns how many are answered, and the obstacle of the next one.
+    fn read_at_once(
         &mut self,
-        region: &Region,
+        region: &Arc<Region>,
         proof: ReadProof,
-        first: Passed<'c, 'c>,
+        reads: &mut Row<'c, 'c>,
         from: usize,
-        on_disk: OnDisk<'_>,
-    ) -> ReadProgress<'c, 'c> {
-        let (mark, mut reads) = (self.out.len(), smallvec![first]);
-        let proven = region.with_proof(proof, || {
-            self.add_reads(&mut reads, from);
-            let mut reader = self.reader(region, self.session.no_touch(), on_disk);
-            (self.read_memory(region, &mut reader, &reads), reader)
+    ) -> (usize, Option<Obstacle>) {
+        let (mark, mut errors) = (self.out.len(), Errors::new());
+        let proven = proof.around(region, || {
+            self.add_reads(reads, from);
+            let mut reader = self.reader(region);
+            let ran = self.read_memory(region, &mut reader, reads, &mut errors);
+            (ran, reader)
         });
-        let Some((ran, reader)) = proven else {
+        let Some(((answered, obstacle), reader)) = proven else {
             self.out.truncate(mark);
             self.batch_stats.clear();
-            return ReadProgress {
-                reads: 0,
-                rest: reads,
-                cold: None,
-                takes_long: false,
-            };
+            return (0, Some(Obstacle::NoLease));
         };
-        let mut rest = Row::new();
-        if ran.met_write {
-            rest.extend(reads.drain(ran.count..));
-        }
-        reads.truncate(ran.count);
-        for read in &reads {
+        for read in &reads[..answered] {
             self.show(read.entry, &read.args);
         }
-        reader.finish();
-        for (nth, error) in ran.errors {
-            let id = reads.get(nth).map(|read| read.entry.id);
-            self.shared.store.stats.add_error(id, false, &error);
+        reader.finish(region);
+        for (nth, error) in errors {
+            let id = reads[nth].entry.id;
+            self.shared.store.stats.add_error(Some(id), false, &error);
         }
-        if !reads.is_empty() {
+        if answered > 0 {
             let batch = self.batch_stats.stop_clock(BatchKind::Read);
             self.count_from(&batch, from);
+            self.settle_reply(mark);
         }
-        self.settle_reply(mark);
-        ReadProgress {
-            reads: reads.len(),
-            rest,
-            cold: ran.cold,
-            takes_long: ran.takes_long,
-        }
-    }
-
-    /// The keys on disk that [`Self::run_reads`] will read.
-    pub(super) fn cold_keys(
-        &self,
-        region: &Region,
-        first: &Passed<'c, 'c>,
-        from: usize,
-    ) -> ColdKeys {
-        let mut reads = smallvec![first.clone()];
-        self.add_reads(&mut reads, from);
-        region.cold_keys(self.session.db, reads.iter().map(Passed::call))
+        (answered, obstacle)
     }
 
     /// `reads` holds the read at `from`. Adds those after it, as many as run under one lock, and writes that may turn out to change nothing.
@@ -152,24 +176,21 @@ impl<'c> PipelineRunner<'c> {
     }
 
     #[inline]
-    fn reader<'r>(
-        &self,
-        region: &'r Region,
-        no_touch: bool,
-        on_disk: OnDisk<'r>,
-    ) -> CommandReader<'r> {
-        let mut reader = CommandReader::new(region, self.session.db, no_touch, on_disk);
+    fn reader(&self, region: &Region) -> CommandReader<'static> {
+        let (db, no_touch) = (self.session.db, self.session.no_touch());
+        let mut reader = CommandReader::new(region, db, no_touch, OnDisk::REFUSED);
         reader.effects.caller = Caller::new(&self.shared.store.users, &self.session.login.user);
         reader
     }
 
-    /// Runs reads on the Region's memory as it stands, until the replies should be sent or a write has something to change.
+    /// Runs reads on the Region's memory as it stands, until the replies should be sent or one meets an obstacle.
     fn read_memory(
         &mut self,
         region: &Region,
         reader: &mut CommandReader<'_>,
         reads: &[Passed<'_, '_>],
-    ) -> RanReads {
+        errors: &mut Errors,
+    ) -> (usize, Option<Obstacle>) {
         let shared = self.shared;
         reader.effects.may_defer = true;
         if self.session.tracks.keeps_copies() {
@@ -177,55 +198,40 @@ impl<'c> PipelineRunner<'c> {
                 TrackingClient::new(&shared.store.tracking, self.session.client.id);
         }
         let dataset = region.memory();
-        let mut ran = RanReads::default();
         for (nth, read) in reads.iter().enumerate() {
             if nth % WARM_KEYS == 0 {
                 reader.warm(&dataset, reads[nth..].iter().map(|read| &read.args[..]));
             }
             let before = self.out.len();
             if before >= FLUSH_BYTES {
-                break;
+                return (nth, None);
             }
             if dataset.shard().is_sharded() {
                 // A script must be tried as a read in its own Region. The caller ensures that only for the first command.
                 if nth > 0 && read.call().runs_script() {
-                    break;
+                    return (nth, None);
                 }
                 if !Reach::of(read.call()).is_served_by(&dataset) {
-                    ran.met_write = true;
-                    break;
+                    return (nth, Some(Obstacle::Elsewhere));
                 }
             }
-            // Only the first read may see data as of the fetch. Later reads must see the writes since then.
-            reader.on_disk.as_of_fetch = nth == 0
-                && !reader.on_disk.fetched.is_empty()
-                && read.command.has_one_key(&read.args);
-            let mut out = Writer::new(self.out, self.session.protocol);
-            match reader
-                .run(&dataset, read.call(), &mut out)
-                .unwrap_or_else(unreadable)
-            {
-                Ran::Answered => ran.count += 1,
-                ended @ (Ran::MustWrite | Ran::TakesLong) => {
-                    if ended == Ran::MustWrite && read.call().runs_script() {
-                        shared.known_scripts.note(read.args[1]);
-                    }
-                    ran.met_write = true;
-                    ran.takes_long = ended == Ran::TakesLong;
-                    break;
+            let out = &mut Writer::new(self.out, self.session.protocol);
+            let ran = reader
+                .run(&dataset, read.call(), out)
+                .unwrap_or_else(unreadable);
+            if !matches!(ran, Ran::Answered) {
+                if ran == Ran::MustWrite && read.call().runs_script() {
+                    shared.known_scripts.note(read.args[1]);
                 }
-                Ran::Needs(key) => {
-                    ran.cold = Some(key);
-                    break;
-                }
+                return (nth, Obstacle::of(ran, read.call()));
             }
             self.batch_stats
                 .push(read.entry.id, self.out.len() - before);
             if self.out[before..].starts_with(b"-") {
-                ran.errors.push((nth, self.out[before..].to_vec()));
+                errors.push((nth, self.out[before..].to_vec()));
             }
         }
-        ran
+        (reads.len(), None)
     }
 
     /// Whether a script quickly ends or begins to write. An unknown script is tried. The effects of the commands before it do not matter
@@ -239,11 +245,9 @@ impl<'c> PipelineRunner<'c> {
             // A cross-Region script is not tried as a read. It ends at the limit of work.
             return shared.regions.crosses_regions(script.call());
         };
-        let mut reader = self.reader(&region, true, OnDisk::REFUSED);
-        let mut reply = BytesMut::new();
-        let mut out = Writer::new(&mut reply, self.session.protocol);
-        let dataset = region.memory();
-        let ran = reader.run(&dataset, script.call(), &mut out);
+        let ran = self
+            .reader(&region)
+            .dry_run(&region.memory(), script.call());
         let is_quick = matches!(ran, Ok(Ran::Answered | Ran::MustWrite));
         if is_quick {
             shared.known_scripts.note(name);

@@ -24,11 +24,10 @@ use super::dispatch::{Dispatch, Passed, gate};
 use super::hang_up::hang_up;
 use super::pipeline::Pipeline;
 use super::read_ahead::ClientStream;
-use super::reads::ReadProgress;
 use super::{browser, upload};
+use crate::region::Region;
 use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, Failure};
-use crate::region::{ReadLoads, ReadProof, Region};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
 use crate::services::registry::RegistryEntry;
@@ -37,12 +36,6 @@ use crate::store::unreadable;
 
 /// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
 pub(crate) const FLUSH_BYTES: usize = 256 << 10;
-
-/// From this pipeline length on, a write may get no *probe*: the check whether it would change anything.
-const LONG_PIPELINE: usize = 8;
-
-/// When the probes of a long pipeline have met a real write, this many long pipelines of the connection get none.
-const UNPROBED_PIPELINES: u8 = 15;
 
 /// A client's hang-up cancels an admin command only after this time. Most admin commands are quicker.
 const GRACE: Duration = Duration::from_millis(250);
@@ -59,6 +52,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) has_written: Cell<bool>,
     /// All its requests had arrived by then.
     pub(crate) arrival: users::Arrival,
+    /// The replies so far are to be sent now, because the next command may take long.
+    pub(super) must_flush: bool,
 }
 
 impl<'c> PipelineRunner<'c> {
@@ -81,25 +76,20 @@ impl<'c> PipelineRunner<'c> {
             stream,
             has_written: false.into(),
             arrival: users::Arrival::default(),
+            must_flush: false,
         }
     }
-}
 
-impl<'c> PipelineRunner<'c> {
     /// Runs requests from `at` on, until all are done, the replies should be sent, or the connection closes. Returns the position of the
     /// next request.
     pub async fn run(&mut self, mut at: usize) -> usize {
-        // The collections that were loaded for the next command.
-        let mut loads = ReadLoads::default();
-        // The command that CLIENT CACHING applies to.
-        let mut chosen = None;
-        // The last command that subscribed.
-        let mut subscribed = None;
+        // The command that CLIENT CACHING applies to, and the last command that subscribed.
+        let (mut chosen, mut subscribed) = (None, None);
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
         let (shared, from) = (self.shared, at);
         self.batch_stats.restart();
-        while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
+        while at < self.pipeline.len() && self.may_go_on() {
             let are_current = std::mem::take(&mut is_confirmed)
                 || users::are_current(shared, &self.arrival)
                 || Box::pin(users::try_confirm(shared)).await;
@@ -109,7 +99,6 @@ impl<'c> PipelineRunner<'c> {
             }
             self.settle_choice(&mut chosen, at);
             self.take_messages();
-            let mark = self.out.len();
             let mut next = gate(shared, self.session, self.pipeline.args(at));
             if !are_current && self.needs_current_users(&next) {
                 let Some(error) = &no_leader else {
@@ -117,138 +106,110 @@ impl<'c> PipelineRunner<'c> {
                     is_confirmed = no_leader.is_none();
                     continue;
                 };
-                next = Dispatch::Refused(
-                    CommandError::reply(CommandError::to_string(error)),
-                    self.pipeline.args(at),
-                );
+                let error = CommandError::reply(CommandError::to_string(error));
+                next = Dispatch::Refused(error, self.pipeline.args(at));
             }
-            if let Dispatch::Paused(entry, mode) = next {
-                if mark > 0 {
-                    // Send the finished replies before waiting.
-                    break;
-                }
-                Box::pin(self.wait_for_pause(entry, mode)).await;
-                self.batch_stats.restart();
-                continue;
-            }
-            if self.session.tracks.has_chosen && !next.is_about_client() {
+            if self.session.tracks.has_chosen
+                && !next.is_about_client()
+                && !matches!(next, Dispatch::Paused(..))
+            {
                 chosen = Some(at);
             }
-            if !matches!(self.session.multi, Multi::No) {
-                self.prepare_exec(&next).await;
-                let behind = self.in_multi(next, at).await;
-                if behind > at {
-                    self.settle_reply(mark);
-                }
-                at = behind;
-                continue;
-            }
-            match next {
-                Dispatch::Data(first) if first.timeout_ms().is_some() => {
-                    if !self.out.is_empty() {
-                        // Send the earlier replies before blocking.
-                        break;
-                    }
-                    Box::pin(self.run_blocking(at, first)).await;
-                }
-                Dispatch::Data(ref first) if first.must_write() || self.skips_probe(first, at) => {
-                    at = self.run_batch(at, std::slice::from_ref(first)).await;
-                    continue;
-                }
-                Dispatch::Data(first) => {
-                    let Some(region) = shared.regions.of_call(first.call()) else {
-                        at = self.run_batch(at, &[first]).await;
-                        continue;
-                    };
-                    if first.counts_keys() {
-                        region.until_counts_are_exact().await;
-                    }
-                    let proof = match shared.store.read_leases.are_on() {
-                        true => ReadProof::Lease,
-                        false => Box::pin(self.proof_without_lease(&region, &first)).await,
-                    };
-                    if region.needs_prefetch() && region.is_proven(proof) {
-                        Box::pin(region.prefetch(self.cold_keys(&region, &first, at))).await;
-                    }
-                    let is_long_probe = self.begins_long_probe(&first, at);
-                    let ReadProgress {
-                        reads,
-                        rest,
-                        cold,
-                        takes_long,
-                    } = self.run_reads(&region, proof, first, at, loads.on_disk(true));
-                    at += reads;
-                    if reads > 0 || cold.is_none() {
-                        loads.next_read();
-                    }
-                    if let Some(key) = cold {
-                        Box::pin(loads.load(&region, &key)).await;
-                        continue;
-                    }
-                    if takes_long && at > from {
-                        // Send the finished replies before the long read.
-                        break;
-                    } else if takes_long {
-                        at = Box::pin(self.run_long(at, &rest[0])).await;
-                    } else if !rest.is_empty() {
-                        if is_long_probe {
-                            self.session.unprobed_pipelines = UNPROBED_PIPELINES;
-                        }
-                        at = self.run_batch(at, &rest).await;
-                    }
-                    continue;
-                }
-                Dispatch::Session(entry, command, first, args) => {
-                    if entry.spec.level > shared.regions.root().level() {
-                        let (level, what) = (entry.spec.level, entry.spec.name);
-                        let asked = shared.regions.require(level, what);
-                        if let Err(failure) = Box::pin(asked).await {
-                            self.refuse(&args, &failure.into());
-                            self.settle_reply(mark);
-                            at += 1;
-                            continue;
-                        }
-                    }
-                    if command.traits.subscribes {
-                        self.prepare_subscription(at, &mut subscribed).await;
-                    } else if command.traits.tracks {
-                        Box::pin(feeds::prepare(shared, Some(FeedListener::Tracker))).await;
-                    }
-                    self.run_session(entry, command, first, &args);
-                    // It may have been AUTH.
-                    users::follow(shared, self.session, are_current);
-                    if command.traits.answers_with_pushes {
-                        self.session.reply.settle();
-                        at += 1;
-                        continue;
+            let is_in_multi = !matches!(self.session.multi, Multi::No);
+            at = match next {
+                Dispatch::Data(first) if !is_in_multi && first.timeout_ms().is_none() => {
+                    match first.must_write() || self.skips_probe(&first, at) {
+                        true => self.run_batch(at, std::slice::from_ref(&first)).await,
+                        false => self.run_reads(from, at, first).await,
                     }
                 }
-                Dispatch::Admin(entry, command, args) if command.traits.publishes => {
-                    at = self.run_publish(entry, &args, at).await;
-                    self.settle_reply(mark);
-                    continue;
+                next => {
+                    self.run_single(at, next, are_current, &mut subscribed)
+                        .await
                 }
-                Dispatch::Admin(entry, command, args) => {
-                    Box::pin(self.run_admin(entry, command, &args)).await
-                }
-                Dispatch::Transaction(entry, verb, args) => {
-                    if self.run_transaction(entry, verb, &args, at).await == at {
-                        // A pause has just begun.
-                        continue;
-                    }
-                }
-                Dispatch::Refused(error, args) => self.refuse_at_gate(&args, error),
-                // It has waited above.
-                Dispatch::Paused(..) => continue,
-            }
-            self.settle_reply(mark);
-            at += 1;
+            };
         }
         self.settle_choice(&mut chosen, at);
         if self.session.tracks.mode.is_some() && self.has_written.get() {
             Box::pin(self.take_own_invalidations()).await;
         }
         at
+    }
+
+    #[inline]
+    fn may_go_on(&mut self) -> bool {
+        !std::mem::take(&mut self.must_flush)
+            && !self.session.closing
+            && self.out.len() < FLUSH_BYTES
+    }
+
+    /// Before a command that may take long: whether there are replies to send first. The runner then returns, and the command waits.
+    pub(super) fn flushes_first(&mut self) -> bool {
+        self.must_flush = !self.out.is_empty();
+        self.must_flush
+    }
+
+    /// Runs a request that joins no batch of data commands. Returns the next position, which is `at` if it has not run yet.
+    async fn run_single(
+        &mut self,
+        at: usize,
+        request: Dispatch<'c, 'c>,
+        users_are_current: bool,
+        subscribed: &mut Option<usize>,
+    ) -> usize {
+        let (shared, mark, mut next) = (self.shared, self.out.len(), at + 1);
+        match request {
+            Dispatch::Paused(entry, mode) => {
+                if !self.flushes_first() {
+                    Box::pin(self.wait_for_pause(entry, mode)).await;
+                    self.batch_stats.restart();
+                }
+                return at;
+            }
+            _ if !matches!(self.session.multi, Multi::No) => {
+                self.prepare_exec(&request).await;
+                next = self.in_multi(request, at).await;
+            }
+            Dispatch::Data(_) if self.flushes_first() => return at,
+            Dispatch::Data(blocking) => Box::pin(self.run_blocking(at, blocking)).await,
+            Dispatch::Session(entry, command, first, args) => {
+                let (level, name) = (entry.spec.level, entry.spec.name);
+                if level > shared.regions.root().level()
+                    && let Err(failure) = Box::pin(shared.regions.require(level, name)).await
+                {
+                    self.refuse(&args, &failure.into());
+                    self.settle_reply(mark);
+                    return next;
+                }
+                if command.traits.subscribes {
+                    self.prepare_subscription(at, subscribed).await;
+                } else if command.traits.tracks {
+                    Box::pin(feeds::prepare(shared, Some(FeedListener::Tracker))).await;
+                }
+                self.run_session(entry, command, first, &args);
+                // It may have been AUTH.
+                users::follow(shared, self.session, users_are_current);
+                if command.traits.answers_with_pushes {
+                    self.session.reply.settle();
+                    return next;
+                }
+            }
+            Dispatch::Admin(entry, command, args) if command.traits.publishes => {
+                next = self.run_publish(entry, &args, at).await;
+            }
+            Dispatch::Admin(entry, command, args) => {
+                Box::pin(self.run_admin(entry, command, &args)).await
+            }
+            Dispatch::Transaction(entry, verb, args) => {
+                next = self.run_transaction(entry, verb, &args, at).await
+            }
+            Dispatch::Refused(error, args) => self.refuse_at_gate(&args, error),
+        }
+        // Otherwise a pause has just begun.
+        if next > at {
+            self.settle_reply(mark);
+        }
+        next
     }
 
     /// Sends the invalidations for a client's own writes together with their replies, as Redis does. Otherwise its next read could come
@@ -266,31 +227,6 @@ impl<'c> PipelineRunner<'c> {
         )
         .await;
         self.take_messages();
-    }
-
-    /// Whether the request at `at` is a write with a probe, and begins a long pipeline. One real write among them needs an entry anyway.
-    #[inline]
-    fn begins_long_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
-        self.pipeline.len() - at >= LONG_PIPELINE && first.call().probe().is_some()
-    }
-
-    /// Whether a write goes to the log without its probe, because that has lately been in vain, or would block this thread with the disk.
-    #[inline]
-    fn skips_probe(&mut self, first: &Passed<'_, '_>, at: usize) -> bool {
-        if !self.begins_long_probe(first, at) {
-            return false;
-        }
-        if self.session.unprobed_pipelines > 0 {
-            self.session.unprobed_pipelines -= 1;
-            return true;
-        }
-        let (regions, call) = (&self.shared.regions, first.call());
-        let is_cold = |key| {
-            regions
-                .of_call(call)
-                .is_some_and(|region| region.memory().is_cold(self.session.db, key))
-        };
-        regions.any(Region::may_be_cold) && call.keys().any(is_cold)
     }
 
     /// Resets CLIENT CACHING after the command or transaction that it applies to.
@@ -311,7 +247,7 @@ impl<'c> PipelineRunner<'c> {
 
     /// Runs consecutive data commands as one batch, on whichever node must run it. Returns the next position. The first commands, `passed`,
     /// have passed the gates already.
-    async fn run_batch(&mut self, from: usize, passed: &[Passed<'c, 'c>]) -> usize {
+    pub(super) async fn run_batch(&mut self, from: usize, passed: &[Passed<'c, 'c>]) -> usize {
         let shared = self.shared;
         if let Some(value) = upload::position(shared, passed[0].call()) {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
@@ -406,32 +342,27 @@ impl<'c> PipelineRunner<'c> {
         if !batch.request.keeps_copies || batch.reads_only() || !batch.is_one_script() {
             return None;
         }
-        Box::pin(self.shared.regions.read_script_here(batch)).await
+        Box::pin(self.shared.regions.read_script(batch, |it| !it.leads())).await
     }
 
-    /// Runs `first`, which is a long read. Returns the next position.
-    async fn run_long(&mut self, at: usize, first: &Passed<'c, 'c>) -> usize {
-        let shared = self.shared;
-        let (mark, id) = (self.out.len(), first.entry.id);
-        let mut builder = BatchBuilder::on(shared, 1);
-        builder.push(first.call());
+    /// Hands a command that has met an obstacle to the slow path, as a batch of its own. Returns the next position.
+    pub(super) async fn run_alone(&mut self, at: usize, command: &Passed<'c, 'c>) -> usize {
+        let regions = &self.shared.regions;
+        let mut builder = BatchBuilder::on(self.shared, 1);
+        builder.push(command.call());
         let batch = builder.finish(self.session);
-        if !first.call().runs_script() {
+        let ran = if batch.reads_only() {
             self.show_requests(at..at + 1);
-            let ran = shared.regions.run(&batch, self.session.reads()).await;
-            return self.finish_batch(ran, &[id], true, at);
-        }
-        let Some(reply) = shared.regions.read_long_script(&batch).await else {
-            // The script has something to write, or this node no longer leads.
-            return self.run_batch(at, std::slice::from_ref(first)).await;
+            regions.run(&batch, self.session.reads()).await
+        } else if batch.is_one_script()
+            && let Some(reply) = regions.read_script(&batch, |_| true).await
+        {
+            self.show_requests(at..at + 1);
+            Ok(response_of(reply))
+        } else {
+            return self.run_batch(at, std::slice::from_ref(command)).await;
         };
-        self.show_requests(at..at + 1);
-        self.out.extend_from_slice(&reply);
-        self.push_reply(id, &reply);
-        let batch = self.batch_stats.stop_clock(BatchKind::Read);
-        self.count_from(&batch, at);
-        self.settle_reply(mark);
-        at + 1
+        self.finish_batch(ran, &[command.entry.id], true, at)
     }
 
     /// The commands from `from` on that go into one batch. Their ids are added to `ids`.

@@ -38,7 +38,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 use super::batch::CommandBatch;
-use super::{OnDisk, Region, read};
+use super::{Region, read};
 use crate::rpc::remote;
 use crate::store::unreadable;
 
@@ -155,14 +155,14 @@ impl Region {
         if self.machine.blocker_of(request).is_some() {
             return None;
         }
-        let mut reader = self.deferring(request, OnDisk::REFUSED, true);
+        let mut reader = self.quick_reader(request);
         (reader.now_ms, reader.skew) = (at.now_ms, ClockSkew::new(at.now_ms, at.ahead_ms));
         let replies = read::run_commands(lock, request, &mut reader, BytesMut::new());
         let replies = replies.unwrap_or_else(unreadable)?.ok()?;
         if !reader.effects.expired.is_empty() {
             return None;
         }
-        reader.finish();
+        reader.finish(self);
         let (stats, commands) = (&self.store.stats, batch.properties.commands as u64);
         stats.follower_reads.fetch_add(commands, Ordering::Relaxed);
         Some(replies)

@@ -11,9 +11,9 @@ use storage::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::types::Limits;
-use tokio::sync::Mutex;
 
-use super::{OnDisk, Region};
+use super::OnDisk;
+use super::replica::Replica;
 use crate::store::unreadable;
 
 /// A collection may vanish or change too much during a load. After this many tries, the command loads it under the lock.
@@ -28,37 +28,13 @@ const MAX_PER_BATCH: usize = 64;
 /// The most keys on disk that a connection reads on its own thread, while reads are quick. Changing the thread costs about as much as one.
 const KEYS_READ_HERE: usize = 4;
 
-/// Allows one load at a time. Other clients that need the same collection then find it in memory.
-#[derive(Default)]
-pub(super) struct LoadTurn(Mutex<()>);
-
-/// The result of loading a collection that a read needs.
-#[derive(Default)]
-struct PreloadState {
-    /// A part that was fetched for this read alone, because memory has no room for the whole.
-    fetched: Option<Fetched>,
-    /// Room for a reply that holds all that was read.
-    headroom: Option<Headroom>,
-    /// The collection's size in memory, if it was only measured.
-    footprint: Option<u64>,
-    /// It changes too often, or cannot be read: the read loads it itself.
-    gave_up: bool,
-}
-
-impl PreloadState {
-    fn given_up() -> Self {
-        Self {
-            gave_up: true,
-            ..Self::default()
-        }
-    }
-}
-
 /// The collections and parts that were loaded for the tries of one read.
 #[derive(Default)]
-pub struct ReadLoads {
+pub(super) struct ReadLoads {
     tries: usize,
+    /// A collection changes too often, or cannot be read: the read loads it itself.
     gave_up: bool,
+    /// Parts that were fetched for this read alone, because memory has no room for the whole.
     fetched: Vec<Fetched>,
     /// The sizes of the collections that were measured.
     footprints: Vec<(UnreadKey, u64)>,
@@ -69,7 +45,7 @@ pub struct ReadLoads {
 impl ReadLoads {
     /// How the next try sees the disk. For `as_of_fetch` see [`OnDisk`].
     #[inline]
-    pub fn on_disk(&self, as_of_fetch: bool) -> OnDisk<'_> {
+    pub(super) fn on_disk(&self, as_of_fetch: bool) -> OnDisk<'_> {
         OnDisk {
             refuse: !self.gave_up && self.tries < MAX_PER_READ,
             fetched: &self.fetched,
@@ -79,20 +55,18 @@ impl ReadLoads {
     }
 
     /// Loads a collection that a try has missed in memory, unless another client has loaded it.
-    pub async fn load(&mut self, region: &Region, unread: &UnreadKey) {
-        let _turn = region.load_turn.0.lock().await;
-        let measured = self.footprints.iter().find(|(it, _)| it == unread);
-        let measured = measured.map(|(_, bytes)| *bytes);
-        let (machine, key) = (region.machine.clone(), unread.clone());
-        let read = tokio::task::spawn_blocking(move || read_ahead(&machine, &key, measured));
-        let read = settled(read.await);
-        if let Some(bytes) = read.footprint {
-            // The next try knows which other keys the command needs.
-            return self.footprints.push((unread.clone(), bytes));
+    pub(super) async fn load(&mut self, replica: &impl Replica, unread: UnreadKey) {
+        let _turn = replica.turns().load.lock().await;
+        let mut loads = std::mem::take(self);
+        let read = replica.on_thread(move |replica| {
+            // If the disk is at fault, the command itself meets the error.
+            loads.gave_up = !loads.read(replica.machine(), unread).unwrap_or(false);
+            loads
+        });
+        match read.await {
+            Some(loads) => *self = loads,
+            None => self.gave_up = true,
         }
-        self.fetched.extend(read.fetched);
-        (self.headroom, self.gave_up) = (read.headroom, read.gave_up);
-        self.count_try();
     }
 
     /// A try has missed a collection.
@@ -100,45 +74,69 @@ impl ReadLoads {
         self.tries += 1;
     }
 
-    /// Resets the state for the next read, which must not see the parts fetched for this one.
-    #[inline]
-    pub fn next_read(&mut self) {
-        (self.tries, self.gave_up) = (0, false);
-        self.fetched.clear();
-        self.footprints.clear();
+    /// Fetches a part, or loads the collection. A large one is only measured at first. False if that has failed.
+    fn read(&mut self, machine: &Machine, unread: UnreadKey) -> storage::Result<bool> {
+        let (db, key) = (unread.db, &unread.key);
+        let most_bytes = machine.dataset().read().read_load_max_bytes();
+        let measured = self.footprints.iter().find(|(it, _)| *it == unread);
+        self.headroom = match (fetch(machine, &unread)?, measured) {
+            (Some((fetched, headroom)), _) => {
+                self.fetched.push(fetched);
+                Some(headroom)
+            }
+            // Too large. A script meets that limit itself, and only its one call fails.
+            (None, Some((_, bytes))) if *bytes > most_bytes => None,
+            (None, Some(_)) => load(machine, db, key)?,
+            // Measuring takes nearly as long as loading. A read's loads fit together if each takes only its share.
+            (None, None) => match try_load(machine, db, key, most_bytes / MAX_PER_READ as u64)? {
+                Some(headroom) => Some(headroom),
+                None => {
+                    // The next try knows which other keys the command needs.
+                    let bytes = footprint(machine, db, key, most_bytes)?;
+                    self.footprints.push((unread, bytes));
+                    return Ok(true);
+                }
+            },
+        };
+        self.count_try();
+        Ok(self.headroom.is_some())
     }
 }
 
 /// Loads the collections that a request needs whole, before it enters the log. Otherwise the leader would load them under the exclusive
 /// lock. Refuses the request if memory cannot hold the collections of one command.
-pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Result<()> {
-    if !region.may_be_cold() || !may_load(region, request).await {
+pub(super) async fn load_for_write(
+    replica: &impl Replica,
+    request: &Request,
+) -> raftstore::Result<()> {
+    if !may_load(replica, request).await {
         return Ok(());
     }
-    let needed = |dataset: &Dataset| needed_by(dataset, request).unwrap_or_else(unreadable);
-    let limits = region.store.config.load().entry_limits();
+    let dataset = replica.machine().dataset();
+    let needed = || needed_by(&dataset.read(), request).unwrap_or_else(unreadable);
+    let (db, limits) = (DbIndex(request.db as u8), replica.limits());
     let mut footprints = BTreeMap::new();
     for _ in 0..MAX_PER_BATCH {
-        if needed(&region.memory()).is_none() {
+        if needed().is_none() {
             return Ok(());
         }
-        let _turn = region.load_turn.0.lock().await;
+        let _turn = replica.turns().load.lock().await;
         // Another client may have loaded it meanwhile.
         let Some(Needed {
             key,
             command,
             sources,
-        }) = needed(&region.memory())
+        }) = needed()
         else {
             return Ok(());
         };
         let most_bytes = command.load_max_bytes(&limits) as u64;
-        let (machine, db) = (region.machine.clone(), DbIndex(request.db as u8));
         if most_bytes < u64::MAX && !footprints.contains_key(&key) {
-            let (machine, measured) = (machine.clone(), key.clone());
-            let measure = move || footprint(&machine, db, &measured, most_bytes);
+            let measured = key.clone();
+            let bytes =
+                replica.on_thread(move |it| footprint(it.machine(), db, &measured, most_bytes));
             // The load meets the same error.
-            if let Ok(Ok(bytes)) = tokio::task::spawn_blocking(measure).await {
+            if let Some(Ok(bytes)) = bytes.await {
                 footprints.insert(key.clone(), bytes);
             }
         }
@@ -148,8 +146,9 @@ pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Res
                 reason: TOO_LARGE_TO_LOAD.to_owned(),
             });
         }
-        let read = tokio::task::spawn_blocking(move || load(&machine, db, &key));
-        if settled(read.await).gave_up {
+        let loaded = replica.on_thread(move |it| load(it.machine(), db, &key));
+        // After a failure, the entry loads the collection itself.
+        if !matches!(loaded.await, Some(Ok(Some(_)))) {
             return Ok(());
         }
     }
@@ -167,37 +166,11 @@ fn footprint(machine: &Machine, db: DbIndex, key: &[u8], most_bytes: u64) -> sto
     load.footprint(most_bytes)
 }
 
-/// Reads a part, or loads the collection. A large one is `measured` first.
-fn read_ahead(
-    machine: &Machine,
-    unread: &UnreadKey,
-    measured: Option<u64>,
-) -> storage::Result<PreloadState> {
-    if let Some(fetched) = fetch(machine, unread)? {
-        return Ok(fetched);
-    }
-    let (db, key) = (unread.db, &unread.key);
-    let most_bytes = machine.dataset().read().read_load_max_bytes();
-    match measured {
-        // Too large. A script meets that limit itself, and only its one call fails.
-        Some(bytes) if bytes > most_bytes => Ok(PreloadState::given_up()),
-        Some(_) => load(machine, db, key),
-        // Measuring takes nearly as long as loading. A read's loads fit together if each takes only its share.
-        None => match try_load(machine, db, key, most_bytes / MAX_PER_READ as u64)? {
-            Some(loaded) => Ok(loaded),
-            None => Ok(PreloadState {
-                footprint: Some(footprint(machine, db, key, most_bytes)?),
-                ..PreloadState::default()
-            }),
-        },
-    }
-}
-
 /// False if a request needs no load. Many keys are read on another thread and without the lock, so that other clients go on.
-async fn may_load(region: &Region, request: &Request) -> bool {
+async fn may_load(replica: &impl Replica, request: &Request) -> bool {
     let db = DbIndex(request.db as u8);
     let (cold, found) = {
-        let dataset = region.memory();
+        let dataset = replica.machine().dataset().read();
         let mut cold = dataset.cold_keys();
         let found = find_key(request, |key, need| {
             Ok(!dataset.add_cold_key(&mut cold, db, key, need)
@@ -208,29 +181,16 @@ async fn may_load(region: &Region, request: &Request) -> bool {
     // After an error the caller checks again, and meets the same error.
     match (found, cold.count()) {
         (Ok(None), 0) => false,
-        (Ok(None), count) if count > KEYS_READ_HERE || region.needs_prefetch() => {
-            let read = tokio::task::spawn_blocking(move || cold.may_need_loading());
-            !matches!(read.await, Ok(Ok(false)))
+        (Ok(None), count) if count > KEYS_READ_HERE || replica.has_slow_disk() => {
+            let read = replica.on_thread(move |_| cold.may_need_loading());
+            !matches!(read.await, Some(Ok(false)))
         }
         _ => true,
     }
 }
 
-/// Turns a failed load into giving up. If the disk is at fault, the command itself meets the error.
-fn settled(read: Result<storage::Result<PreloadState>, tokio::task::JoinError>) -> PreloadState {
-    match read {
-        Ok(Ok(read)) => read,
-        Ok(Err(error)) => {
-            tracing::debug!("a collection is not loaded: {error}");
-            PreloadState::given_up()
-        }
-        // The runtime is about to stop.
-        Err(_) => PreloadState::given_up(),
-    }
-}
-
 /// Reads a part without taking it into memory, if that is what is needed.
-fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<PreloadState>> {
+fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<(Fetched, Headroom)>> {
     let Some(fetch) = machine.dataset().read().fetch(unread)? else {
         return Ok(None);
     };
@@ -238,22 +198,14 @@ fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<Preloa
     let fetched = fetch.read()?;
     Ok(fetched.map(|(fetched, bytes)| {
         clearing.has_read(bytes);
-        PreloadState {
-            fetched: Some(fetched),
-            headroom: Some(clearing.for_all()),
-            ..PreloadState::default()
-        }
+        (fetched, clearing.for_all())
     }))
 }
 
-/// Loads a collection into memory. Other values are dropped in time to make room.
-fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<PreloadState> {
-    for _ in 0..TRIES {
-        if let Some(loaded) = try_load(machine, db, key, u64::MAX)? {
-            return Ok(loaded);
-        }
-    }
-    Ok(PreloadState::given_up())
+/// Loads a collection into memory, and returns room for a reply that holds it. `None` if it changes too often.
+fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<Option<Headroom>> {
+    let once = |_| try_load(machine, db, key, u64::MAX).transpose();
+    (0..TRIES).find_map(once).transpose()
 }
 
 /// Tries one load. `None` if the collection has changed too much meanwhile, or takes more than `most_bytes`.
@@ -262,15 +214,12 @@ fn try_load(
     db: DbIndex,
     key: &[u8],
     most_bytes: u64,
-) -> storage::Result<Option<PreloadState>> {
+) -> storage::Result<Option<Headroom>> {
     let Some(load) = machine.change().begin_load(db, key)? else {
-        return Ok(Some(PreloadState::default()));
+        return Ok(Some(machine.dataset().read().headroom()));
     };
     let clearing = machine.load(load.within(most_bytes))?;
-    Ok(clearing.map(|clearing| PreloadState {
-        headroom: Some(clearing.for_reply()),
-        ..PreloadState::default()
-    }))
+    Ok(clearing.map(Clearing::for_reply))
 }
 
 /// A collection that a command needs all of.

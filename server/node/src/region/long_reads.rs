@@ -8,10 +8,10 @@ use bytes::{Bytes, BytesMut};
 use machine::{Call, framing};
 use storage::dataset::NotedUses;
 use storage::proto::command::Request;
-use transport::LinkRoom;
 
-use super::read::{self, ReadProof};
-use super::{CommandReader, OnDisk, Region, searches};
+use super::obstacle::{BatchRun, Goal};
+use super::replica::Replica;
+use super::{OnDisk, Region, read, searches};
 use crate::store::unreadable;
 
 /// Long reads of a Region that run at once; further ones wait. Each takes a core, and memory for its reply.
@@ -20,16 +20,6 @@ pub(super) const AT_ONCE: usize = 4;
 /// The first size of a reply's buffer. A block of this size has a mapping of its own: only what is written becomes resident, and growing
 /// leaves no smaller blocks behind.
 const REPLY_BYTES: usize = 8 << 20;
-
-/// Why a long read has no reply.
-pub(super) enum NoReply {
-    /// A large collection at one of its keys is only on disk.
-    NotLoaded,
-    /// It has to run under the lock.
-    NeedsLock,
-    /// Its link has no room for the reply.
-    NoRoom,
-}
 
 impl Region {
     /// False if no command can take long. Takes no lock.
@@ -44,38 +34,43 @@ impl Region {
     }
 }
 
-/// Answers a request as of a moment during this call. `None` if the proof fails.
-pub(super) async fn run(
-    region: &Arc<Region>,
-    request: &Request,
-    proof: ReadProof,
-    room: Option<&LinkRoom>,
-) -> Option<Result<Bytes, NoReply>> {
-    let (is_search, began) = (searches::has_search(request), Instant::now());
-    if !is_search && !fits_a_read_snapshot(request) {
-        return Some(Err(NoReply::NeedsLock));
+impl<R: Replica> BatchRun<'_, R> {
+    /// Answers the reads as of a moment during this call. `None` if they need another try.
+    pub(super) async fn run_long_read(&mut self) -> raftstore::Result<Option<Bytes>> {
+        let Goal::Read(proof) = self.goal else {
+            unreachable!("only reads are tried");
+        };
+        let (request, turns) = (Request::clone(&self.request), self.replica.turns());
+        let (is_search, began) = (searches::has_search(&request), Instant::now());
+        if !is_search && !fits_a_read_snapshot(&request) {
+            self.may_defer = false;
+            return Ok(None);
+        }
+        let turns = match is_search {
+            true => &turns.searches,
+            false => &turns.long_reads,
+        };
+        let turn = Arc::clone(turns).acquire_owned().await;
+        // It must not wait for room with its turn: one slow link would stop the long reads of all clients.
+        if self.link.is_some_and(|it| !it.is_free()) {
+            return Ok(None);
+        }
+        let ran = self.replica.on_thread(move |replica| {
+            // The read goes on when its client is gone.
+            let _turn = turn;
+            proof.around(replica, || match is_search {
+                true => replica.search(&request, began),
+                false => read(replica, &request).unwrap_or_else(unreadable),
+            })
+        });
+        match ran.await.ok_or(raftstore::Error::Stopped)? {
+            Some(Some(replies)) => return Ok(Some(replies)),
+            Some(None) if is_search => self.may_defer = false,
+            Some(None) => self.loads.count_try(),
+            None => self.pass_barrier().await?,
+        }
+        Ok(None)
     }
-    let turns = if is_search {
-        &region.searches
-    } else {
-        &region.long_reads
-    };
-    let turn = Arc::clone(turns).acquire_owned().await;
-    // It must not wait for room with its turn: one slow link would stop the long reads of all clients.
-    if room.is_some_and(|it| !it.is_free()) {
-        return Some(Err(NoReply::NoRoom));
-    }
-    let (region, request) = (Arc::clone(region), request.clone());
-    let ran = tokio::task::spawn_blocking(move || {
-        // The read goes on when its client is gone.
-        let _turn = turn;
-        region.with_proof(proof, || match is_search {
-            true => searches::run(&region, &request, began),
-            false => read(&region, &request).unwrap_or_else(unreadable),
-        })
-    });
-    // The runtime is about to stop.
-    ran.await.unwrap_or(Some(Err(NoReply::NeedsLock)))
 }
 
 /// Whether a request reads only the keys that it names.
@@ -85,22 +80,23 @@ fn fits_a_read_snapshot(request: &Request) -> bool {
         && !Call::any(request, |call| !call.command.stays_within_keys(call.args))
 }
 
-fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoReply>> {
+/// `None` if a large collection at one of the keys is only on disk, or the slots have moved.
+fn read(replica: &impl Replica, request: &Request) -> storage::Result<Option<Bytes>> {
     let mut keys = Vec::new();
     for args in framing::iter(&request.commands) {
         let args = args?;
         let positions = Call::of(&args)?.command.spec.keys.positions(&args);
         keys.extend(positions.filter_map(|at| args.get(at).copied()));
     }
-    let mut dataset = region.machine.change();
+    let mut dataset = replica.machine().change();
     if !dataset.shard().accepts(request) {
-        return Ok(Err(NoReply::NeedsLock));
+        return Ok(None);
     }
-    let mut reader = CommandReader::of(region, request, OnDisk::REFUSED);
+    let mut reader = replica.reader(request, OnDisk::REFUSED);
     // Uses of keys in the read snapshot do not reach the memory.
     reader.noted_uses = (NotedUses::All, 1);
     let Some(read_snapshot) = dataset.read_snapshot(machine::database(request.db)?, &keys)? else {
-        return Ok(Err(NoReply::NotLoaded));
+        return Ok(None);
     };
     // Track the keys while still under the lock: the next change invalidates the client's copies, even before the reply is ready.
     let keeper = std::mem::take(&mut reader.effects.keeper);
@@ -109,6 +105,6 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
     }
     drop(dataset);
     let buffer = BytesMut::with_capacity(REPLY_BYTES);
-    let replies = read::run(|| Some(read_snapshot.dataset()), request, reader, buffer)?;
-    Ok(replies.and_then(Result::ok).ok_or(NoReply::NotLoaded))
+    let lock = || Some(read_snapshot.dataset());
+    Ok(read::run(replica, lock, request, reader, buffer).and_then(Result::ok))
 }

@@ -11,11 +11,11 @@ use machine::preparation::{self, Prepared, Sources};
 use parking_lot::Mutex;
 use storage::level::EARLY_DELIVERIES;
 use storage::proto::command::{Request, RequestHeader};
-use storage::random;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 
-use super::Region;
+use super::replica::Replica;
+use super::{CommandReader, OnDisk};
 use crate::store::unreadable;
 
 /// A script or a blocked client may still change a source. After this many speculative executions, the entry executes the command itself.
@@ -68,11 +68,12 @@ impl Drop for KeyGuard {
 }
 
 /// The prepared results of a request. The caller keeps them until the request is answered.
-pub(super) struct Preparations {
+pub struct Preparations {
     prepared: Prepared,
     seed: u64,
     began_ms: u64,
-    background: Handle,
+    /// The simulation has none.
+    runtime: Option<Handle>,
     _hold: Option<KeyGuard>,
 }
 
@@ -90,22 +91,24 @@ impl Drop for Preparations {
     fn drop(&mut self) {
         // A result that was not used has many elements to free.
         let prepared = std::mem::take(&mut self.prepared);
-        self.background.spawn_blocking(move || drop(prepared));
+        if let Some(runtime) = &self.runtime {
+            runtime.spawn_blocking(move || drop(prepared));
+        }
     }
 }
 
 /// Whether [`prepare`] may have anything to do or to wait for. Takes no lock on the Region's memory.
 #[inline]
-pub(super) fn may_wait(region: &Region, request: &Request) -> bool {
-    region.machine.may_prepare(request) || region.long_writes.held.are_named_by(request)
+pub(super) fn may_wait(replica: &impl Replica, request: &Request) -> bool {
+    replica.machine().may_prepare(request) || replica.turns().long_writes.held.are_named_by(request)
 }
 
 /// Prepares the long writes of a request, or waits for the speculative execution that holds its keys. Propose the request right after.
-pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Preparations> {
-    let LongWrites { turn, held } = &region.long_writes;
+pub(super) async fn prepare(replica: &impl Replica, request: &Request) -> Option<Preparations> {
+    let LongWrites { turn, held } = &replica.turns().long_writes;
     let mut sources = Sources::default();
-    if region.machine.may_prepare(request) {
-        let found = region.machine.sources_of_long_writes(request);
+    if replica.machine().may_prepare(request) {
+        let found = replica.machine().sources_of_long_writes(request);
         sources = found.unwrap_or_else(unreadable);
     }
     let mut hold = None;
@@ -115,11 +118,16 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
         let held = Arc::clone(held);
         hold = Some(KeyGuard { held, _turn });
         // An empty entry waits for all earlier proposals. It fails if this node no longer leads.
-        region.propose(Request::default()).await.ok()?;
+        replica.propose(Request::default()).await.ok()?;
     }
-    let seed = random::next(&mut region.store.random());
-    let began_ms = match hold.is_some() && region.machine.level() >= EARLY_DELIVERIES {
-        true => region.store.time.now_ms(),
+    // The commands run as reads would now.
+    let CommandReader {
+        now_ms,
+        random: seed,
+        ..
+    } = replica.reader(request, OnDisk::REFUSED);
+    let began_ms = match hold.is_some() && replica.machine().level() >= EARLY_DELIVERIES {
+        true => now_ms,
         false => 0,
     };
     let mut prepared = None;
@@ -128,7 +136,7 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
             began_ms,
             ..request.clone()
         };
-        prepared = Some(compute(region, request, seed).await);
+        prepared = Some(compute(replica, request, seed).await);
     }
     if hold.is_none() && held.are_named_by(request) {
         drop(turn.lock().await);
@@ -137,15 +145,14 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
         prepared: prepared?,
         seed,
         began_ms,
-        background: region.store.background.clone(),
+        runtime: Handle::try_current().ok(),
         _hold: hold,
     })
 }
 
-async fn compute(region: &Region, request: Request, seed: u64) -> Prepared {
-    let machine = region.machine.clone();
-    let limits = region.store.config.load().entry_limits();
-    let computed = tokio::task::spawn_blocking(move || {
+async fn compute(replica: &impl Replica, request: Request, seed: u64) -> Prepared {
+    let computed = replica.on_thread(move |replica| {
+        let (machine, limits) = (replica.machine(), replica.limits());
         for _ in 0..TRIES {
             let mut prepared = Prepared::default();
             // After a failure the entry executes the command itself, and meets the same error.

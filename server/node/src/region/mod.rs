@@ -4,8 +4,8 @@
 //! |---|---|---|
 //! | read | [`Region::read`] and its variants, or [`Region::under_lease`] with a [`CommandReader`] | `read`: the checks for linearizable reads |
 //! | read as a follower | [`Region::read_as_follower`]; the leader's end is [`Region::read_index`] | `follower_reads` |
-//! | try a script as a read | [`Region::read_script`] | `script` |
-//! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write`: the only admission |
+//! | try a script as a read | [`Region::try_as_read`] | `read` |
+//! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write` |
 //! | wait for an element | [`Region::wait`] | `wait` |
 //! | get its status | [`Region::status`] and related methods | `status` |
 //! | know its slots | [`Region::shard`] | `shard` |
@@ -17,11 +17,12 @@
 //! | file | what it does |
 //! |---|---|
 //! | [`batch`], [`failure`] | a batch of commands; the only place where an error of the Raft core or of forwarding becomes a reply |
+//! | [`obstacle`], [`replica`] | the slow path of reads and writes; what it needs of the node |
 //! | `reader`, `freshness` | runs reads on the memory; bounds the memory's age for stale reads |
 //! | `loading`, `prefetch` | large collections and records that are only on disk, read without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
 //! | `indexing`, `searches` | keeps search indexes up to date; searches that run without the lock |
-//! | `script`, `script_in_multi` | scripts, tried as reads |
+//! | `script` | long scripts, tried as reads |
 //! | [`gather`], `pending` | proposals of one I/O thread, handed over together; results that other callers await |
 //! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of expired keys; eviction, and the key uses that guide it |
 
@@ -38,13 +39,14 @@ mod lazy_expiry;
 mod loading;
 mod long_reads;
 mod long_writes;
+pub mod obstacle;
 mod pending;
-mod prefetch;
+pub(crate) mod prefetch;
 mod read;
 mod reader;
+pub mod replica;
 mod root;
 mod script;
-mod script_in_multi;
 mod searches;
 mod shard;
 mod status;
@@ -58,14 +60,14 @@ use machine::Machine;
 use raftstore::RaftRouter;
 use storage::engine::Engines;
 use storage::ids::RegionId;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::store::{Store, pause};
 
 pub use indexing::IndexStatus;
-pub use loading::ReadLoads;
+pub use long_writes::Preparations;
 pub use pending::ResponseFuture;
-pub(crate) use read::ReadProof;
+pub use read::ReadProof;
 pub use reader::{CommandReader, OnDisk};
 pub use root::Root;
 pub use shard::MoveProgress;
@@ -82,12 +84,8 @@ pub struct Region {
     freshness: Arc<freshness::Freshness>,
     backoff: follower_reads::Backoff,
     lazy_expiry: Arc<lazy_expiry::LazyExpiry>,
-    load_turn: loading::LoadTurn,
-    prefetches: Semaphore,
-    long_reads: Arc<Semaphore>,
-    searches: Arc<Semaphore>,
+    turns: replica::Turns,
     indexing: indexing::Indexing,
-    long_writes: long_writes::LongWrites,
     uses: uses::Uses,
 
     outgoing: shard::OutgoingMove,
@@ -119,12 +117,8 @@ impl Region {
             freshness: Arc::default(),
             backoff: Default::default(),
             lazy_expiry: Arc::default(),
-            load_turn: Default::default(),
-            prefetches: Semaphore::new(prefetch::AT_ONCE),
-            long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
-            searches: Arc::new(Semaphore::new(searches::AT_ONCE)),
+            turns: Default::default(),
             indexing: Default::default(),
-            long_writes: Default::default(),
             uses: Default::default(),
         });
         region.spawn(wait::serve_due(Arc::clone(&region)));

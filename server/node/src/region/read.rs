@@ -2,8 +2,6 @@
 //!
 //! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
 //! `follower_reads` has a quicker way for followers.
-//!
-//! A cross-Region transaction is acknowledged while it still holds its slots. So a read first waits for the release of the hold that it meets.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -12,40 +10,64 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
-use machine::{Call, Ran, framing, transaction};
+use machine::{Call, framing, transaction};
 use prost::Message;
 use raftstore::clock::monotonic_ns;
-use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
+use raftstore::{Error, Result};
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::{Dataset, UnreadKey, WARM_KEYS};
+use storage::dataset::{Dataset, WARM_KEYS};
 use storage::ids::LogIndex;
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
-use tokio::time::timeout;
 use transport::LinkRoom;
 
-use super::batch::{CommandBatch, ENOUGH_REPLY_BYTES};
-use super::long_reads::{self, NoReply};
-use super::{CommandReader, OnDisk, ReadLoads, Region, ResponseFuture, freshness};
+use super::batch::{BatchProperties, CommandBatch, ENOUGH_REPLY_BYTES};
+use super::obstacle::{BatchRun, Goal, Obstacle};
+use super::replica::Replica;
+use super::{CommandReader, OnDisk, Region, ResponseFuture, freshness};
 use crate::store::unreadable;
 
 /// The most tries of a stale read, if the memory becomes too old while it runs.
 const STALE_TRIES: usize = 3;
 
 /// The proof that the memory is new enough for a read.
-#[derive(Clone, Copy)]
-pub(crate) enum ReadProof {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReadProof {
     /// The lease, if it holds.
     Lease,
     /// The caller has already ensured it.
     Given,
 }
 
+impl ReadProof {
+    /// Runs `read`. `None` if the proof fails.
+    #[inline(always)]
+    pub(crate) fn around<T>(self, replica: &impl Replica, read: impl FnOnce() -> T) -> Option<T> {
+        checked(|| self.holds(replica), read)
+    }
+
+    /// Whether the proof holds now.
+    #[inline(always)]
+    pub(crate) fn holds(self, replica: &impl Replica) -> bool {
+        self == Self::Given || replica.has_lease()
+    }
+}
+
+#[inline(always)]
+fn checked<T>(is_proven: impl Fn() -> bool, read: impl FnOnce() -> T) -> Option<T> {
+    if !is_proven() {
+        return None;
+    }
+    let result = read();
+    // Check again: this thread may have been suspended for any length of time.
+    is_proven().then_some(result)
+}
+
 impl Region {
     /// Runs `read` under the lease, so no other node can have acknowledged a write. `None` if the lease fails: the read is then void.
     #[inline(always)]
     pub fn under_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
-        self.with_proof(ReadProof::Lease, read)
+        checked(|| self.has_lease(), read)
     }
 
     /// Ready when the memory reflects everything that was acknowledged anywhere before this call. It takes a round of heartbeats.
@@ -78,25 +100,27 @@ impl Region {
         batch: &CommandBatch,
         room: Option<&LinkRoom>,
     ) -> Result<Bytes> {
-        let (request, may_be_older) = (&batch.request, batch.properties.is_of_one_key);
+        let replies = self.try_as_read(batch, room).await?;
+        Ok(replies.expect("reads need no entry"))
+    }
+
+    /// Like [`Self::read`], also for a batch of one script. `None` if the script has something to write.
+    pub async fn try_as_read(
+        self: &Arc<Self>,
+        batch: &CommandBatch,
+        room: Option<&LinkRoom>,
+    ) -> Result<Option<Bytes>> {
         if batch.properties.counts_keys {
             self.until_counts_are_exact().await;
         }
-        if let Some(replies) = self
-            .read_memory(request, may_be_older, ReadProof::Lease, room)
-            .await
-        {
-            return replies;
-        }
-        self.barrier().await?;
-        let replies = self
-            .read_memory(request, may_be_older, ReadProof::Given, room)
-            .await;
-        replies.unwrap_or(Ok(Bytes::new()))
+        let goal = Goal::Read(ReadProof::Lease);
+        let mut run = BatchRun::new(self, goal, batch.properties, &batch.request);
+        run.link = room;
+        run.finish().await
     }
 
     /// Like [`Self::read`], without waiting. `None` unless the lease holds, the lock is free, and the reads are quick and in memory.
-    pub fn read_at_once(&self, batch: &CommandBatch) -> Option<Bytes> {
+    pub fn read_at_once(self: &Arc<Self>, batch: &CommandBatch) -> Option<Bytes> {
         let request = &batch.request;
         if request.takes_long
             || self.may_be_cold()
@@ -105,10 +129,10 @@ impl Region {
             return None;
         }
         let lock = || self.machine.dataset().try_read();
-        let reader = || self.deferring(request, OnDisk::REFUSED, true);
+        let reader = || self.quick_reader(request);
         let is_free = || self.machine.blocker_of(request).is_none();
-        let read = || is_free().then(|| run(lock, request, reader(), BytesMut::new()));
-        self.under_lease(read)??.unwrap_or_else(unreadable)?.ok()
+        let read = || is_free().then(|| run(self, lock, request, reader(), BytesMut::new()));
+        self.under_lease(read)???.ok()
     }
 
     /// The response with the `replies` to reads that have just run.
@@ -122,14 +146,6 @@ impl Region {
         }
     }
 
-    /// Waits for the release of a batch's hold.
-    pub(super) async fn until_released(&self, batch: u64) -> Result<()> {
-        let released = timeout(LONGEST_WAIT_FOR_HOLD, self.machine.until_released(batch)).await;
-        released.map_err(|_| Error::Refused {
-            reason: HELD_TOO_LONG.to_owned(),
-        })
-    }
-
     /// Runs reads on memory that is at most `bound` old, and not older than `since_ns`. `None` if that could not be proven.
     pub async fn read_stale(
         self: &Arc<Self>,
@@ -141,12 +157,14 @@ impl Region {
             if !freshness::within(self, bound, since_ns).await {
                 break;
             }
-            let replies = self
-                .read_memory(request, false, ReadProof::Given, None)
+            // With these properties, no part of a collection may be older than the memory.
+            let (goal, properties) = (Goal::Read(ReadProof::Given), BatchProperties::default());
+            let replies = BatchRun::new(self, goal, properties, request)
+                .finish()
                 .await;
             // The memory may have grown too old during the read.
             if self.freshness.is_within(bound) {
-                return replies;
+                return replies.transpose();
             }
         }
         None
@@ -157,91 +175,16 @@ impl Region {
         self.lazy_expiry.settled().await;
     }
 
-    /// `None` if the proof fails. Large collections that are only on disk are loaded first. With `may_be_older`, a part of one may be as it
-    /// was at any time since this call.
-    async fn read_memory(
-        self: &Arc<Self>,
-        request: &Request,
-        may_be_older: bool,
-        proof: ReadProof,
-        room: Option<&LinkRoom>,
-    ) -> Option<Result<Bytes>> {
-        if request.region != 0
-            && let Some(batch) = self.with_proof(proof, || self.machine.blocker_of(request))?
-            && let Err(error) = Box::pin(self.until_released(batch)).await
-        {
-            return Some(Err(error));
-        }
-        if self.needs_prefetch() && self.is_proven(proof) {
-            Box::pin(self.prefetch_request(request)).await;
-        }
-        let (mut loads, mut may_defer) = (ReadLoads::default(), true);
-        loop {
-            // This is the last wait. Otherwise all reads that wait together would find the same room.
-            if let Some(room) = room {
-                room.until_free().await;
-            }
-            let on_disk = loads.on_disk(may_be_older);
-            let reader = || self.deferring(request, on_disk, may_defer && on_disk.refuse);
-            let read = || run(|| Some(self.memory()), request, reader(), BytesMut::new());
-            match self.with_proof(proof, read)?.unwrap_or_else(unreadable)? {
-                Ok(replies) => return Some(Ok(replies)),
-                Err(DeferredRead::Elsewhere) => return Some(Err(Error::Elsewhere)),
-                Err(DeferredRead::Needs(key)) => loads.load(self, &key).await,
-                Err(DeferredRead::TakesLong) => {
-                    match Box::pin(long_reads::run(self, request, proof, room)).await? {
-                        Ok(replies) => return Some(Ok(replies)),
-                        Err(NoReply::NeedsLock) => may_defer = false,
-                        Err(NoReply::NotLoaded) => loads.count_try(),
-                        Err(NoReply::NoRoom) => {}
-                    }
-                }
-            }
-        }
-    }
-
-    /// Runs `read`. `None` if the proof fails.
-    #[inline(always)]
-    pub(crate) fn with_proof<T>(&self, proof: ReadProof, read: impl FnOnce() -> T) -> Option<T> {
-        if !self.is_proven(proof) {
-            return None;
-        }
-        let result = read();
-        // Check again: this thread may have been suspended for any length of time.
-        self.is_proven(proof).then_some(result)
-    }
-
-    /// Whether the proof holds now.
-    #[inline(always)]
-    pub(crate) fn is_proven(&self, proof: ReadProof) -> bool {
-        matches!(proof, ReadProof::Given) || self.has_lease()
-    }
-
-    /// A reader that leaves long reads unanswered, if it `may_defer`.
-    pub(super) fn deferring<'r>(
-        &'r self,
-        request: &Request,
-        on_disk: OnDisk<'r>,
-        may_defer: bool,
-    ) -> CommandReader<'r> {
-        let mut reader = CommandReader::of(self, request, on_disk);
-        reader.effects.may_defer = may_defer;
+    /// A reader that leaves long reads, and reads of large collections on disk, unanswered.
+    pub(super) fn quick_reader(&self, request: &Request) -> CommandReader<'static> {
+        let mut reader = CommandReader::of(self, request, OnDisk::REFUSED);
+        reader.effects.may_defer = true;
         reader
     }
 }
 
-/// Why reads have no replies yet.
-pub(super) enum DeferredRead {
-    /// A collection has to be loaded first.
-    Needs(Box<UnreadKey>),
-    /// The Region does not serve their slots.
-    Elsewhere,
-    /// One of them takes too long for the lock.
-    TakesLong,
-}
-
 /// The replies to reads.
-pub(super) type Replies = std::result::Result<Bytes, DeferredRead>;
+pub(super) type Replies = std::result::Result<Bytes, Obstacle>;
 
 /// Whether the replies are large enough to stop early. The sender then resends the remaining reads.
 #[inline]
@@ -255,32 +198,28 @@ fn run_one(
     dataset: &Dataset,
     args: &[&[u8]],
     out: &mut Writer<'_>,
-) -> storage::Result<Option<DeferredRead>> {
+) -> storage::Result<Option<Obstacle>> {
     let call = Call::of(args)?;
-    Ok(match reader.run(dataset, call, out)? {
-        Ran::Answered => None,
-        Ran::Needs(key) => Some(DeferredRead::Needs(key)),
-        Ran::TakesLong => Some(DeferredRead::TakesLong),
-        Ran::MustWrite => unreachable!("a write among reads"),
-    })
+    Ok(Obstacle::of(reader.run(dataset, call, out)?, call))
 }
 
 /// Runs the reads of a request on the dataset that `lock` returns. `replies` must be empty. `None` if `lock` returns `None`.
 pub(super) fn run<D: Deref<Target = Dataset>>(
+    replica: &impl Replica,
     lock: impl Fn() -> Option<D>,
     request: &Request,
     mut reader: CommandReader<'_>,
     replies: BytesMut,
-) -> storage::Result<Option<Replies>> {
-    if let Some(asked) = &request.transaction {
-        let read = |dataset: D| run_transaction(&dataset, reader, request, asked);
-        return lock().map(read).transpose();
-    }
-    let replies = run_commands(lock, request, &mut reader, replies)?;
-    if matches!(replies, Some(Ok(_))) {
-        reader.finish();
-    }
-    Ok(replies)
+) -> Option<Replies> {
+    let replies = match &request.transaction {
+        Some(asked) => run_transaction(&*lock()?, &mut reader, request, asked).map(Some),
+        None => run_commands(lock, request, &mut reader, replies),
+    };
+    Some(
+        replies
+            .unwrap_or_else(unreadable)?
+            .inspect(|_| replica.finish_reads(reader)),
+    )
 }
 
 /// [`run`] for a request that is no transaction. The caller finishes the reader.
@@ -296,7 +235,7 @@ pub(super) fn run_commands<D: Deref<Target = Dataset>>(
             return Ok(None);
         };
         if !dataset.shard().accepts(request) {
-            return Ok(Some(Err(DeferredRead::Elsewhere)));
+            return Ok(Some(Err(Obstacle::Elsewhere)));
         }
         let mut window: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for args in commands.by_ref().take(WARM_KEYS) {
@@ -319,12 +258,12 @@ pub(super) fn run_commands<D: Deref<Target = Dataset>>(
 /// Runs a transaction that only reads, or answers WATCH.
 fn run_transaction(
     dataset: &Dataset,
-    reader: CommandReader<'_>,
+    reader: &mut CommandReader<'_>,
     request: &Request,
     asked: &Transaction,
 ) -> storage::Result<Replies> {
     if !dataset.shard().accepts(request) {
-        return Ok(Err(DeferredRead::Elsewhere));
+        return Ok(Err(Obstacle::Elsewhere));
     }
     let mut replies = BytesMut::new();
     if asked.begins {
@@ -351,7 +290,7 @@ fn run_transaction(
         return Ok(Ok(replies.freeze()));
     }
     let (budget, has_stopped) = (Budget::new(dataset.replies_max_bytes()), Cell::new(false));
-    let head = |(_, replies, _): &mut (CommandReader<'_>, BytesMut, Option<_>), commands| {
+    let head = |(_, replies, _): &mut (&mut CommandReader<'_>, BytesMut, Option<_>), commands| {
         has_stopped.set(has_enough(request, replies));
         if !has_stopped.get() {
             Writer::new(replies, protocol).array(commands);
@@ -376,10 +315,6 @@ fn run_transaction(
             Ok(())
         },
     )?;
-    let (reader, replies, unanswered) = state;
-    if let Some(why) = unanswered {
-        return Ok(Err(why));
-    }
-    reader.finish();
-    Ok(Ok(replies.freeze()))
+    let (_, replies, obstacle) = state;
+    Ok(obstacle.map_or_else(|| Ok(replies.freeze()), Err))
 }

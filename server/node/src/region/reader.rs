@@ -2,18 +2,20 @@
 
 use base::acl::databases::DbCount;
 use base::notify::tracking::TrackingClient;
+use bytes::BytesMut;
 use commands::budget;
 use machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
-use resp::Writer;
+use resp::{Protocol, Writer};
 use storage::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
+use storage::random;
 use storage::skew::ClockSkew;
 
 use super::Region;
 
-/// How reads deal with large collections that are only on disk.
-#[derive(Clone, Copy)]
+/// How reads deal with large collections that are only on disk. By default they load them under the lock.
+#[derive(Clone, Copy, Default)]
 pub struct OnDisk<'l> {
     /// A read does not load such a collection under the lock. It returns [`Ran::Needs`], and the caller loads it and tries again.
     pub refuse: bool,
@@ -41,20 +43,38 @@ pub struct CommandReader<'l> {
     pub now_ms: u64,
     /// The database.
     pub db: DbIndex,
-    /// How to treat collections on disk. It may change from command to command.
-    pub on_disk: OnDisk<'l>,
+    /// How to treat collections on disk.
+    on_disk: OnDisk<'l>,
     /// The work to do after the lock is released: see [`Self::finish`].
     pub effects: ReadEffects,
-    /// The uses of keys that the leader is told of, and for how many each counts: see `region::uses`.
+    /// Which uses of keys are reported to the leader, and the weight of each: see `region::uses`.
     pub(super) noted_uses: (NotedUses, u16),
-    region: &'l Region,
+    /// The state of the generator that gives each command its seed.
+    pub(super) random: u64,
+    notes_misses: bool,
     pub(super) skew: ClockSkew,
     no_touch: bool,
 }
 
 impl<'l> CommandReader<'l> {
+    /// A reader without users, monitors or tracking clients.
+    #[inline]
+    pub fn plain(now_ms: u64, seed: u64, db: DbIndex, on_disk: OnDisk<'l>) -> Self {
+        Self {
+            now_ms,
+            db,
+            on_disk,
+            effects: ReadEffects::default(),
+            noted_uses: (NotedUses::None, 1),
+            random: seed,
+            notes_misses: false,
+            skew: ClockSkew::default(),
+            no_touch: false,
+        }
+    }
+
     /// A reader for the commands of a request, which run now.
-    pub fn of(region: &'l Region, request: &Request, on_disk: OnDisk<'l>) -> Self {
+    pub fn of(region: &Region, request: &Request, on_disk: OnDisk<'l>) -> Self {
         let db = DbIndex(request.db as u8);
         let mut reader = Self::new(region, db, request.no_touch, on_disk);
         reader.effects.databases = DbCount::of(request);
@@ -69,22 +89,15 @@ impl<'l> CommandReader<'l> {
     }
 
     /// A reader for commands that run now. With `no_touch` they do not count as uses of keys.
-    pub fn new(region: &'l Region, db: DbIndex, no_touch: bool, on_disk: OnDisk<'l>) -> Self {
-        let now_ms = region.store.time.now_ms();
-        Self {
-            now_ms,
-            db,
-            on_disk,
-            effects: ReadEffects {
-                is_monitored: region.store.called.monitors().is_any(),
-                databases: region.store.databases,
-                ..ReadEffects::default()
-            },
-            noted_uses: region.uses.to_note(|| region.store.random()),
-            region,
-            skew: region.store.time.skew_at(now_ms),
-            no_touch,
-        }
+    pub fn new(region: &Region, db: DbIndex, no_touch: bool, on_disk: OnDisk<'l>) -> Self {
+        let store = &region.store;
+        let mut reader = Self::plain(store.time.now_ms(), store.random(), db, on_disk);
+        reader.effects.is_monitored = store.called.monitors().is_any();
+        reader.effects.databases = store.databases;
+        reader.noted_uses = region.uses.to_note(|| store.random());
+        reader.notes_misses = region.events().misses_are_wanted();
+        (reader.skew, reader.no_touch) = (store.time.skew_at(reader.now_ms), no_touch);
+        reader
     }
 
     #[inline(always)]
@@ -92,7 +105,7 @@ impl<'l> CommandReader<'l> {
         // An entry may have been executed since the clock was read. A time to live that it has set must not seem longer.
         let view = dataset
             .view(self.db, self.now_ms.max(dataset.now_ms()))
-            .noting_missed(self.region.events().misses_are_wanted())
+            .noting_missed(self.notes_misses)
             .noting_used(self.noted_uses.0);
         match self.no_touch {
             true => view.without_touching(),
@@ -100,7 +113,7 @@ impl<'l> CommandReader<'l> {
         }
     }
 
-    /// Prefetches the first keys of these commands into the CPU's cache, if there are at least [`WARM_FROM`] commands.
+    /// Brings the first keys of these commands into the CPU's cache, if there are at least [`WARM_FROM`] commands.
     #[inline]
     pub fn warm<'a>(
         &self,
@@ -119,18 +132,18 @@ impl<'l> CommandReader<'l> {
         &mut self,
         dataset: &Dataset,
         call: Call<'_>,
-        long_read_policy: LongReadPolicy<'_>,
+        policy: LongReadPolicy<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
-        let view = self.view(dataset);
-        call.read_for_long(
-            view,
-            self.region.store.random(),
-            self.skew,
-            long_read_policy,
-            &mut self.effects,
-            out,
-        )
+        let (view, seed) = (self.view(dataset), random::next(&mut self.random));
+        call.read_for_long(view, seed, self.skew, policy, &mut self.effects, out)
+    }
+
+    /// Runs a script for a moment, to see how it ends. Its reply is dropped, and its keys count as neither used nor tracked.
+    pub fn dry_run(mut self, dataset: &Dataset, call: Call<'_>) -> storage::Result<Ran> {
+        (self.no_touch, self.effects.keeper) = (true, TrackingClient::default());
+        let mut reply = BytesMut::new();
+        self.run(dataset, call, &mut Writer::new(&mut reply, Protocol::Resp2))
     }
 
     /// Runs one command.
@@ -149,7 +162,7 @@ impl<'l> CommandReader<'l> {
         if !self.on_disk.fetched.is_empty() {
             view = view.with_fetched(self.on_disk.fetched, self.on_disk.as_of_fetch);
         }
-        let seed = self.region.store.random();
+        let seed = random::next(&mut self.random);
         match call.read(view, seed, self.skew, &mut self.effects, out) {
             Ok(Ran::Needs(_)) if self.needs_too_much(dataset, call) => {
                 out.error(&budget::too_large_to_load().to_string());
@@ -174,8 +187,8 @@ impl<'l> CommandReader<'l> {
 
     /// Carries out the reads' deferred effects, such as removing the expired keys that they met.
     #[inline]
-    pub fn finish(self) {
-        let (region, effects) = (self.region, self.effects);
+    pub fn finish(self, region: &Region) {
+        let effects = self.effects;
         if region.store.pause.mode().is_none() {
             region.lazy_expiry.remove(&region.router, effects.expired);
         }

@@ -1,83 +1,65 @@
-//! Tries a script as a read, and runs a long one on its own thread.
+//! Runs a long script as a read, on a thread of its own, so that it can be killed. A single script is a transaction of one command.
 //!
-//! A connection's thread runs a script only briefly ([`machine`]). A script that takes longer restarts here, and runs until it ends,
-//! writes or is killed. Its data does not change meanwhile: writers wait, and other readers continue. After `busy-reply-threshold`, clients
-//! get a BUSY error.
-
-use std::sync::Arc;
+//! Other threads run a script only briefly ([`machine`]). One that has neither ended nor written by then restarts here. Its data does not
+//! change meanwhile: writers wait, and other readers continue. After `busy-reply-threshold`, clients get a BUSY error.
+//!
+//! | the transaction | its long script |
+//! |---|---|
+//! | writes nothing | runs until it ends or is killed. That run answers the client |
+//! | writes after the script | runs until it ends or is killed. The entry runs it again unless it was killed |
+//! | writes before the script | may be waiting for that write, so it is tried only up to `script-max-work-ms` |
+//!
+//! The entry names the scripts that were killed. Every replica answers them with an error and executes the other commands, as Redis
+//! does. Nothing is proposed before the trial is over: if the leader goes meanwhile, nothing of the transaction has happened.
 
 use bytes::{Bytes, BytesMut};
+use commands::budget::Budget;
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
-use machine::{Call, LongReadPolicy, Ran};
-use raftstore::{Error, Result};
+use machine::{Call, LongRead, LongReadPolicy, Ran, transaction};
 use resp::Writer;
+use storage::dataset::Dataset;
+use storage::ids::LogIndex;
 use storage::proto::command::Request;
-use transport::LinkRoom;
 
 use super::batch::first_command;
-use super::{CommandReader, OnDisk, Region};
+use super::obstacle::{self, BatchRun, Goal};
+use super::replica::Replica;
+use super::{CommandReader, OnDisk};
 use crate::store::unreadable;
 
-impl Region {
-    /// Answers the one script of a request, linearizably. `None` if it has something to write. See [`Self::read`] for `room`.
-    pub async fn read_script(
-        self: &Arc<Self>,
-        request: &Request,
-        room: Option<&LinkRoom>,
-    ) -> Result<Option<Bytes>> {
-        if let Some(room) = room {
-            room.until_free().await;
-        }
-        self.until_not_held(request).await?;
-        match self.linearizably(|| run(self, request, None)).await? {
-            (Ran::Answered, replies) => Ok(Some(replies)),
-            (Ran::TakesLong, _) => self.read_long_script(request).await,
-            // The write path loads the collection.
-            (Ran::MustWrite | Ran::Needs(_), _) => Ok(None),
-        }
-    }
-
-    /// Like [`Self::read_script`], for a script that is known to take long.
-    pub async fn read_long_script(self: &Arc<Self>, request: &Request) -> Result<Option<Bytes>> {
-        self.barrier().await?;
-        self.until_not_held(request).await?;
-        let (region, request) = (Arc::clone(self), request.clone());
-        let ran = tokio::task::spawn_blocking(move || {
-            run(&region, &request, Some(long_read_policy(&region)))
-        });
-        // An error means that the runtime is about to stop.
-        let (ran, replies) = ran.await.map_err(|_| Error::Stopped)?;
-        Ok((ran == Ran::Answered).then_some(replies))
-    }
-
-    /// Waits for the hold that a script meets. Otherwise it would run in an entry, where it has a limit of work.
-    async fn until_not_held(&self, request: &Request) -> Result<()> {
-        match self.machine.blocker_of(request) {
-            Some(batch) => Box::pin(self.until_released(batch)).await,
-            None => Ok(()),
-        }
+impl<R: Replica> BatchRun<'_, R> {
+    /// Tries the batch as a read, linearizably. `None` if it has something to write.
+    pub(super) async fn run_long_scripts(&mut self) -> raftstore::Result<Option<Bytes>> {
+        let (replica, mut request) = (self.replica, Request::clone(&self.request));
+        replica.barrier().await?;
+        // Otherwise it would run in an entry, where it has a limit of work.
+        obstacle::until_released(replica, &request).await?;
+        let ran = replica.on_thread(move |it| (run(it, &mut request), request));
+        let (replies, request) = ran.await.ok_or(raftstore::Error::Stopped)?;
+        (*self.request.to_mut(), self.goal) = (request, Goal::Propose);
+        Ok(replies.unwrap_or_else(unreadable))
     }
 }
 
-/// Loads collections under the lock. Only for a script on its own thread.
-pub(super) const LOADING: OnDisk<'static> = OnDisk {
-    refuse: false,
-    ..OnDisk::REFUSED
-};
-
-/// The limits for a script that reads until it ends or is killed. This may take the lock, so the caller must not hold it.
-pub(super) fn long_read_policy(region: &Region) -> LongReadPolicy<'_> {
-    let work_ms = region.store.config.load().limits.script_max_work_ms;
-    LongReadPolicy {
-        long_run: region.machine.long_run(),
-        fuel_in_entry: machine::most_fuel(region.machine.level(), work_ms),
-        is_bounded: false,
+/// Whether a script of a transaction neither ends nor writes within a moment.
+pub(super) fn any_is_long(replica: &impl Replica, request: &Request) -> storage::Result<bool> {
+    let asked = request.transaction.iter();
+    for command in asked.flat_map(|it| transaction::commands(request, it)) {
+        let (db, args) = command?;
+        if let Some(call) = Call::find(&args).filter(Call::runs_script) {
+            let mut reader = replica.reader(request, OnDisk::REFUSED);
+            reader.db = machine::database(db)?;
+            if reader.dry_run(&replica.machine().dataset().read(), call)? == Ran::TakesLong {
+                return Ok(true);
+            }
+        }
     }
+    Ok(false)
 }
 
 /// The function that a command calls; `None` for a script.
-pub(super) fn function_name(call: Call<'_>) -> Option<String> {
+fn function_name(call: Call<'_>) -> Option<String> {
     match call.command.handler {
         DataHandler::Program(program) if program.named_by == NamedBy::Function => {
             Some(String::from_utf8_lossy(call.args[1]).into_owned())
@@ -86,30 +68,102 @@ pub(super) fn function_name(call: Call<'_>) -> Option<String> {
     }
 }
 
-/// Runs the one script of a request as a read: for a moment, or with `long_read_policy` until it ends, writes or is killed.
-fn run(
-    region: &Region,
-    request: &Request,
-    long_read_policy: Option<LongReadPolicy<'_>>,
-) -> (Ran, Bytes) {
-    let args = first_command(&request.commands);
-    let Some(call) = Call::find(&args) else {
-        return (Ran::MustWrite, Bytes::new());
+/// Commands that run as reads.
+struct Trial<'t> {
+    dataset: &'t Dataset,
+    run: &'t LongRead<'t>,
+    policy: LongReadPolicy<'t>,
+    reader: CommandReader<'static>,
+    replies: BytesMut,
+    protocol: resp::Protocol,
+    /// A command so far has something to write: the replies are void, and later commands see data without that write.
+    must_write: bool,
+    /// The position of the next command.
+    position: u32,
+    killed: Vec<u32>,
+}
+
+impl Trial<'_> {
+    fn command(&mut self, db: u32, args: &[&[u8]]) -> storage::Result<()> {
+        let (call, dataset, reader) = (Call::of(args)?, self.dataset, &mut self.reader);
+        reader.db = machine::database(db)?;
+        let budget = Budget::new(dataset.command_max_bytes());
+        if budget.check_transaction(self.replies.len()).is_err() {
+            // The entry decides which commands are refused.
+            self.must_write = true;
+            self.replies.clear();
+        }
+        let out = &mut Writer::new(&mut self.replies, self.protocol);
+        if call.runs_script() {
+            if self.position > 0 {
+                self.run.goes_on_with(function_name(call), args);
+            }
+            self.policy.is_bounded = self.must_write;
+            self.must_write |=
+                reader.run_for_long(dataset, call, self.policy, out)? != Ran::Answered;
+            if std::mem::take(&mut reader.effects.was_killed) {
+                self.killed.push(self.position);
+            }
+        } else if !self.must_write {
+            self.must_write = call.writes() || reader.run(dataset, call, out)? != Ran::Answered;
+        }
+        self.position += 1;
+        Ok(())
+    }
+}
+
+/// Returns the replies. Or else the request needs an entry, and names the scripts that were killed.
+fn run(replica: &impl Replica, request: &mut Request) -> storage::Result<Option<Bytes>> {
+    let (machine, commands) = (replica.machine(), request.commands.clone());
+    let first = first_command(&commands);
+    // This may take the lock.
+    let policy = LongReadPolicy {
+        long_run: machine.long_run(),
+        fuel_in_entry: machine::most_fuel(machine.level(), replica.limits().script_max_work_ms),
+        is_bounded: false,
     };
-    let _run = long_read_policy.map(|it| it.long_run.read(function_name(call), &args));
-    let dataset = region.memory();
+    let run = policy
+        .long_run
+        .read(function_name(Call::of(&first)?), &first);
+    let dataset = machine.dataset().read();
     if !dataset.accepts(request) {
         // The write path refuses the request, or waits for the end of a hold.
-        return (Ran::MustWrite, Bytes::new());
+        return Ok(None);
     }
-    let on_disk = long_read_policy.map_or(OnDisk::REFUSED, |_| LOADING);
-    let (mut reader, mut replies) = (CommandReader::of(region, request, on_disk), BytesMut::new());
-    let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-    let ran = match long_read_policy {
-        Some(long_read_policy) => reader.run_for_long(&dataset, call, long_read_policy, &mut out),
-        None => reader.run(&dataset, call, &mut out),
+    let mut trial = Trial {
+        dataset: &dataset,
+        run: &run,
+        policy,
+        reader: replica.reader(request, OnDisk::default()),
+        replies: BytesMut::new(),
+        protocol: machine::protocol(request.protocol),
+        must_write: false,
+        position: 0,
+        killed: Vec::new(),
     };
+    if let Some(asked) = &request.transaction {
+        let (since, now_ms) = (LogIndex(asked.unchanged_up_to), trial.reader.now_ms);
+        if dataset.shard().has_moved_watched_key(asked)
+            || dataset.may_have_changed(&asked.watched, since, now_ms)
+        {
+            // The entry runs no script, and may have to pin the keys for the next try.
+            return Ok(None);
+        }
+        let head = |trial: &mut Trial<'_>, commands| {
+            Writer::new(&mut trial.replies, trial.protocol).array(commands);
+        };
+        transaction::run(request, asked, &mut trial, head, Trial::command)?;
+        // Only the client's node tracks its keys, and it learns them from the entry. Published messages need an entry too.
+        trial.must_write |= request.keeps_copies || transaction::publishes(request);
+        request.transaction.get_or_insert_default().killed = trial.killed;
+    } else {
+        trial.command(request.db, &first)?;
+    }
+    if trial.must_write {
+        return Ok(None);
+    }
+    let (reader, replies) = (trial.reader, trial.replies);
     drop(dataset);
-    reader.finish();
-    (ran.unwrap_or_else(unreadable), replies.freeze())
+    replica.finish_reads(reader);
+    Ok(Some(replies.freeze()))
 }

@@ -20,7 +20,6 @@ use storage::proto::command::Request;
 
 use super::batch::first_command;
 use super::indexing::{LOCK_PATIENCE, SLICE, is_in};
-use super::long_reads::NoReply;
 use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
@@ -38,8 +37,8 @@ pub(super) fn has_search(request: &Request) -> bool {
     Call::any(request, |call| call.is_search())
 }
 
-/// Answers a request that [has a search](has_search), which has arrived at `began`.
-pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Result<Bytes, NoReply> {
+/// Answers a request that [has a search](has_search), which has arrived at `began`. `None` if it has to run under the lock.
+pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Option<Bytes> {
     let (args, mut replies) = (first_command(&request.commands), BytesMut::new());
     let reader = CommandReader::of(region, request, OnDisk::REFUSED);
     let out = &mut Writer::new(&mut replies, machine::protocol(request.protocol));
@@ -54,7 +53,7 @@ pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Result<
             let _ = Search::of(region, request, &reader, &args, began)
                 .and_then(|it| it.catch_up().map(drop));
         }
-        return Err(NoReply::NeedsLock);
+        return None;
     }
     let start = out.mark();
     for keeps_lock in [false, true].into_iter().chain(std::iter::repeat(true)) {
@@ -63,7 +62,7 @@ pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Result<
         match ran {
             Ok(()) => break,
             Err(Stop::Changed) => out.truncate(start),
-            Err(Stop::Elsewhere) => return Err(NoReply::NeedsLock),
+            Err(Stop::Elsewhere) => return None,
             Err(Stop::Error(CommandError::Storage(error))) => unreadable(error),
             Err(Stop::Error(CommandError::Reply(text))) => {
                 out.truncate(start);
@@ -72,7 +71,7 @@ pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Result<
             }
         }
     }
-    Ok(replies.freeze())
+    Some(replies.freeze())
 }
 
 /// Why an attempt has no reply.

@@ -16,7 +16,7 @@ use transport::{ForwardError, ForwardReply};
 
 use super::batch::{BatchProperties, CommandBatch, response_of};
 use super::failure::{AGAIN, Failure};
-use super::{Region, ResponseFuture, gather, header_of};
+use super::{Region, ResponseFuture, gather, header_of, obstacle};
 use crate::rpc::marks::GIVE_UP;
 use crate::store::unreadable;
 
@@ -79,9 +79,7 @@ impl Region {
         if *leaders.borrow_and_update() != Some(self.store.id) {
             return Err(AGAIN);
         }
-        if let Some(batch) = self.machine.blocker_of(request) {
-            self.until_released(batch).await?;
-        }
+        obstacle::until_released(self, request).await?;
         let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
@@ -196,7 +194,7 @@ impl Region {
     /// Proposes a blocked client's pop. The client stays in the queue meanwhile, and cannot leave.
     fn propose_pop(self: &Arc<Self>, properties: BatchProperties, pop: Pop) {
         let proposal = Proposal::of_pop(pop, self.machine.waits());
-        if proposal.header.is_none() && !self.may_delay(properties, &proposal.request) {
+        if proposal.header.is_none() && obstacle::may_propose(self, properties, &proposal.request) {
             // The client belongs to this thread, so its pop shares an entry with other writes.
             gather::propose(&self.router, proposal, 1);
         } else {

@@ -107,10 +107,9 @@ impl Regions {
         let mut event = Event::Ready;
         loop {
             event = match sender.handle(event, self) {
-                Action::Prepare if sender.is_retry() || !needs_preparing(sender, reads) => {
-                    Event::Ready
-                }
-                Action::Prepare => Box::pin(self.prepare(sender, reads))
+                Action::Prepare if sender.is_retry() => Event::Ready,
+                Action::Prepare => self
+                    .prepare(sender, reads)
                     .await
                     .unwrap_or_else(|failure| Event::Answer(Err(failure))),
                 Action::RunHere if sender.batch().request.crosses_regions => {
@@ -194,13 +193,15 @@ impl Regions {
         }
     }
 
-    /// Answers reads from this node's replica, or brings the Region what a script or a transaction needs.
+    /// Answers reads from this node's replica, or brings the Region what a script or a transaction needs. Usually there is nothing
+    /// to do, so each step is boxed.
+    #[inline]
     async fn prepare(&self, sender: &mut Sender<'_>, reads: Reads) -> Result<Event, Failure> {
         let (target, batch) = (sender.route(), sender.batch());
         let (request, properties) = (&batch.request, batch.properties);
         let is_addressed = request.region != 0;
         if is_addressed && (properties.runs_script || properties.finds_scripts) {
-            let brought = self.bring_scripts(target, request).await;
+            let brought = Box::pin(self.bring_scripts(target, request)).await;
             // SCRIPT EXISTS answers without the Regions that are down.
             if properties.runs_script {
                 brought?;
@@ -216,14 +217,14 @@ impl Regions {
                 0 => 0,
                 _ => self.coordinator.learned_ns(),
             };
-            let replies = region.read_stale(request, bound, since_ns).await;
+            let replies = Box::pin(region.read_stale(request, bound, since_ns)).await;
             let replies = replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??;
             return Ok(Event::Answer(
                 Ok(region.response_to_reads(request, replies)),
             ));
         }
-        if let Some(region) = follower_for(sender)
-            && let Some(replies) = region.read_as_follower(batch).await
+        if let Some(region) = target.replica().filter(|it| it.may_read_as_follower(batch))
+            && let Some(replies) = Box::pin(region.read_as_follower(batch)).await
         {
             return Ok(Event::Answer(
                 Ok(region.response_to_reads(request, replies)),
@@ -427,21 +428,6 @@ async fn run_here(sender: &Sender<'_>) -> RouteResult {
 pub(super) fn replica_of<'s>(sender: &'s Sender<'_>) -> &'s Arc<Region> {
     let replica = sender.route().replica();
     replica.expect("only a replica runs requests")
-}
-
-/// This node's replica, if it follows and may answer the reads.
-#[inline]
-fn follower_for<'s>(sender: &'s Sender<'_>) -> Option<&'s Arc<Region>> {
-    let replica = sender.route().replica();
-    replica.filter(|region| region.may_read_as_follower(sender.batch()))
-}
-
-/// False if [`Regions::prepare`] certainly has nothing to do.
-#[inline]
-fn needs_preparing(sender: &Sender<'_>, reads: Reads) -> bool {
-    let batch = sender.batch();
-    (batch.reads_only() && (matches!(reads, Reads::Stale(_)) || follower_for(sender).is_some()))
-        || (batch.request.region != 0 && (batch.properties.finds_scripts || may_publish(batch)))
 }
 
 /// Whether a batch may publish messages. They must not overtake earlier ones in other Regions.

@@ -105,7 +105,7 @@ impl Regions {
         } else if may_only_read && region.has_leader_duties() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
-                match region.read_script(&batch.request, Some(&room)).await {
+                match region.try_as_read(&batch, Some(&room)).await {
                     Ok(None) => submit(&region, batch, arrived_ns, reply),
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
                     Err(error) => reply(Err(to_forward_error(error))),

@@ -97,59 +97,42 @@ impl Regions {
         })
     }
 
-    /// Tries the only script of a batch as a read, if this node is a follower. `None` if it has to go through [`Self::run`].
-    pub async fn read_script_here(&self, batch: &CommandBatch) -> Option<Bytes> {
-        let read = async |target: &Target, batch: &CommandBatch| {
-            let Some(region) = target.replica().filter(|it| !it.leads()) else {
-                return Ok(None);
-            };
-            if self.is_sharded() {
-                self.bring_scripts(target, &batch.request).await?;
-            }
-            Ok(region.read_script(&batch.request, None).await?)
-        };
-        self.read_in_owner(batch, read).await.ok()?
-    }
-
-    /// Tries the only script of a batch as a long read, on a leader or a follower. `None` if it has to go through [`Self::run`].
-    pub async fn read_long_script(&self, batch: &CommandBatch) -> Option<Bytes> {
-        let read = async |target: &Target, batch: &CommandBatch| match target {
-            Target::Replica(region) => Ok(region.read_long_script(&batch.request).await?),
-            Target::Remote(_) => Ok(None),
-        };
-        self.read_in_owner(batch, read).await.ok()?
-    }
-
-    /// Runs `read` in the Region of a batch's only command, and again if the slot has moved. It needs no leader.
-    async fn read_in_owner<T>(
+    /// Tries the only script of a batch as a read, if `may_run` accepts this node's replica. It needs no leader. `None` if the script
+    /// has to go through [`Self::run`].
+    pub async fn read_script(
         &self,
         batch: &CommandBatch,
-        read: impl AsyncFn(&Target, &CommandBatch) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        if !self.is_sharded() {
-            match read(&self.to_root, batch).await {
-                Err(Failure::Elsewhere) => {}
-                outcome => return outcome,
-            }
-        }
-        let (slot, mut retry) = (
-            routed_command::slot_of_only(batch, self)?,
-            SlotRetry::new(self),
-        );
+        may_run: fn(&Region) -> bool,
+    ) -> Option<Bytes> {
+        let mut retry = SlotRetry::new(self);
         loop {
-            let (region, mut batch) = (
-                routed_command::region_of(slot, &retry.owners),
-                batch.clone(),
-            );
-            sender::address(&mut batch.request, region, slot);
-            if let Some(target) = self.target(region) {
-                match read(&target, &batch).await {
-                    Err(Failure::Elsewhere) => {}
-                    outcome => return outcome,
-                }
+            let (mut region, mut batch) = (FIRST_REGION, batch.clone());
+            if let Destination::Slot(slot) = self.destination_of(&batch).ok()? {
+                region = routed_command::region_of(slot, &retry.owners);
+                sender::address(&mut batch.request, region, slot);
             }
-            Box::pin(self.wait_for_slots(&mut retry)).await?;
+            match self.read_script_in(region, &batch, may_run).await {
+                Err(Failure::Elsewhere) => Box::pin(self.wait_for_slots(&mut retry)).await.ok()?,
+                outcome => return outcome.ok()?,
+            }
         }
+    }
+
+    /// [`Self::read_script`] in one Region.
+    async fn read_script_in(
+        &self,
+        region: RegionId,
+        batch: &CommandBatch,
+        may_run: fn(&Region) -> bool,
+    ) -> Result<Option<Bytes>, Failure> {
+        let target = self.route(region).ok_or(Failure::Elsewhere)?;
+        let Some(region) = target.replica().filter(|it| may_run(it)) else {
+            return Ok(None);
+        };
+        if self.is_sharded() {
+            self.bring_scripts(&target, &batch.request).await?;
+        }
+        Ok(region.try_as_read(batch, None).await?)
     }
 
     /// After a refusal: waits until another attempt is worthwhile. An error when the request has waited long enough.
@@ -186,7 +169,7 @@ impl Regions {
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
             _ => return Box::pin(self.run_divided(batch, reads)).await,
         };
-        if let Some(write) = self.write_at_once(batch, slot)
+        if let Some(write) = self.try_write_here(batch, slot)
             && let Some(answer) = self.if_final(write.await)
         {
             return answer;
@@ -200,7 +183,7 @@ impl Regions {
     }
 
     /// Proposes a plain write, if this node leads the Region of its slot and [takes it at once](Region::can_write_at_once).
-    fn write_at_once(
+    fn try_write_here(
         &self,
         batch: &CommandBatch,
         slot: Option<Slot>,
@@ -272,11 +255,8 @@ impl Regions {
         if !part.has_exceeded || !part.batch.is_one_script() {
             return None;
         }
-        let (target, request) = (self.target(part.region)?, &part.batch.request);
-        Box::pin(self.bring_scripts(&target, request)).await.ok()?;
-        Box::pin(target.replica()?.read_long_script(request))
-            .await
-            .ok()?
+        let read = self.read_script_in(part.region, &part.batch, |_| true);
+        Box::pin(read).await.ok()?
     }
 
     /// The Region of each part, if all of them [take theirs at once](Region::can_write_at_once).

@@ -117,6 +117,14 @@ pub struct Summary {
     pub locked: u64,
     /// Flushes that were acknowledged.
     pub flushes: u64,
+    /// Loads of collections for reads.
+    pub loads: u64,
+    /// Reads on a read snapshot.
+    pub long_reads: u64,
+    /// Writes that were executed speculatively, or waited for such a write.
+    pub long_writes: u64,
+    /// Writes that waited for their share of an eviction.
+    pub waits_for_eviction: u64,
     /// Moves that were planned.
     pub planned: u64,
     /// Moves that were committed.
@@ -150,6 +158,10 @@ impl std::iter::Sum for Summary {
             popped: sum.popped + run.popped,
             locked: sum.locked + run.locked,
             flushes: sum.flushes + run.flushes,
+            loads: sum.loads + run.loads,
+            long_reads: sum.long_reads + run.long_reads,
+            long_writes: sum.long_writes + run.long_writes,
+            waits_for_eviction: sum.waits_for_eviction + run.waits_for_eviction,
             planned: sum.planned + run.planned,
             moved: sum.moved + run.moved,
             ended: sum.ended + run.ended,

@@ -66,6 +66,9 @@ impl Store {
         if self.id.get() > LAST_WITH_CLIENTS {
             return;
         }
+        if self.scene.has_slow_work() {
+            self.spawn(Self::use_sets);
+        }
         for _ in 0..CLIENTS.div_ceil(self.scene.options.stores as usize) {
             self.spawn(async |store| {
                 loop {

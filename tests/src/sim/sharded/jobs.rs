@@ -48,6 +48,8 @@ pub(super) struct Jobs {
     pops: BTreeMap<String, Option<Vec<Frame>>>,
     /// For each lock that was taken: when it was requested and when it was granted, in simulated time.
     locks: BTreeMap<u64, Vec<(u64, u64)>>,
+    /// The greatest size that a client has seen of each [set](super::sets).
+    pub(super) set_sizes: [usize; super::sets::SETS],
 }
 
 impl Jobs {
@@ -55,6 +57,7 @@ impl Jobs {
     pub(super) fn accept_loss(&mut self) {
         self.pops.clear();
         self.locks.clear();
+        self.set_sizes.fill(0);
     }
 
     fn next_number(&mut self) -> u64 {

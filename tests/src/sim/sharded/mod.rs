@@ -10,8 +10,8 @@
 //! |---|---|
 //! | `tasks`, `scene` | futures that run in simulated time; the state that all nodes share |
 //! | `store`, `keeper` | a node's process: its Peers, their Readies, entries and checkpoints; creating and deleting replicas |
-//! | `routing`, `remote`, `serve` | the driver of routing; questions to a Region's replicas; the leader's end of a request |
-//! | `clients`, `jobs` | pipelines and transactions; blocked clients, keys that expire, and flushes |
+//! | `routing`, `remote`, `serve`, `replica` | the driver of routing; questions to a Region's replicas; the leader's end of a request; its slow path |
+//! | `clients`, `jobs`, `sets` | pipelines and transactions; blocked clients, keys that expire, and flushes; large sets |
 //! | `transactions`, `coordinator` | clients whose transactions cross Regions; the node's side of their coordinator |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
 //! | `checks`, `rest` | invariants after every entry; invariants at rest, when no work is left |
@@ -30,10 +30,12 @@ mod members;
 mod meter;
 mod placed;
 mod remote;
+mod replica;
 mod rest;
 mod routing;
 mod scene;
 mod serve;
+mod sets;
 mod store;
 pub mod swarm;
 mod tasks;

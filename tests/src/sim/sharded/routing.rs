@@ -250,6 +250,7 @@ impl Store {
         let (route, batch) = (sender.route(), sender.batch());
         let is_plain = batch.reads_only()
             && batch.request.transaction.is_none()
+            && !batch.request.takes_long
             && !batch.request.crosses_regions;
         let is_tried = is_plain && route.remote().is_none() && !sender.is_retry();
         let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
@@ -269,8 +270,11 @@ impl Store {
         let executed = self.scene.tasks.timeout(LONGEST_WAIT, executed).await;
         executed?.ok()?.ok()?;
         let machine = self.machine(region)?;
-        let is_served = machine.dataset().read().accepts(&batch.request);
-        is_served.then(|| serve::response_to_reads(&machine, &batch.request))
+        let (dataset, request) = (machine.dataset().read(), &batch.request);
+        let replies = dataset
+            .accepts(request)
+            .then(|| serve::read(&dataset, request))?;
+        Some(serve::response(&machine, request, replies))
     }
 
     async fn forward(

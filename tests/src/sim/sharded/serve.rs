@@ -7,74 +7,81 @@ use commands::waiting::Ready;
 use machine::waits::{self, Pop, Waited};
 use machine::{Call, Machine, ReadEffects, framing};
 use node::region::batch::{CommandBatch, response_of};
-use node::region::{WaitTimes, header_of};
-use prost::Message;
+use node::region::obstacle::{BatchRun, Goal};
+use node::region::replica::Replica;
+use node::region::{ReadProof, WaitTimes, header_of};
 use raftstore::{Error, Proposal};
 use resp::{Protocol, Writer};
 use storage::dataset::Dataset;
 use storage::ids::{DbIndex, RegionId};
-use storage::proto::command::{RaftCmdResponse, Request, Transaction, Waiting};
+use storage::proto::command::{RaftCmdResponse, Request, Waiting};
 use storage::skew::ClockSkew;
 use tokio::sync::oneshot;
 
+use super::replica::SimReplica;
 use super::store::Store;
 use crate::sim::Sabotage;
-use crate::sim::route::HOLD;
 
 impl Store {
     /// Runs a batch in this node's replica, which should lead. A blocked client of this node has a time at which it is released.
     pub(super) async fn serve(
-        &self,
+        self: &Rc<Self>,
         region: RegionId,
         CommandBatch {
-            mut request,
+            request,
             properties,
         }: CommandBatch,
         released_ns: Option<u64>,
     ) -> raftstore::Result<RaftCmdResponse> {
-        let refusal = |elsewhere| {
-            Ok(RaftCmdResponse {
-                elsewhere: Some(elsewhere),
-                ..RaftCmdResponse::default()
-            })
+        let replica = SimReplica::of(self, region).ok_or(Error::RegionNotFound)?;
+        let machine = replica.machine();
+        let refusal = |request| RaftCmdResponse {
+            elsewhere: Some(machine.shard().refusal(request)),
+            ..RaftCmdResponse::default()
         };
-        if !properties.writes && !self.has_lease(region) {
-            self.barrier(region).await?;
-        }
-        let machine = self.machine(region).ok_or(Error::RegionNotFound)?;
-        if !properties.writes
-            && !self.breaks(Sabotage::ReadHeldSlots)
-            && let Some(batch) = machine.blocker_of(&request)
-        {
-            let released = self
-                .scene
-                .tasks
-                .timeout(HOLD, machine.until_released(batch));
-            released.await.ok_or(Error::Elsewhere)?;
-        }
-        let is_checked = properties.writes || !self.breaks(Sabotage::ReadForeignKeys);
-        if is_checked && !machine.shard().accepts(&request) {
-            return refusal(machine.shard().refusal(&request));
-        }
-        if !properties.writes {
-            return Ok(response_to_reads(&machine, &request));
+        if properties.writes && !machine.shard().accepts(&request) {
+            return Ok(refusal(&request));
         }
         if let Some(waiting) = request.waiting {
             let times = WaitTimes::of_message(&waiting);
-            return self.wait(&machine, request, times, released_ns).await;
+            return self.wait(machine, request, times, released_ns).await;
         }
+        let goal = match properties.writes {
+            true => Goal::Propose,
+            false => Goal::Read(ReadProof::Lease),
+        };
+        let checked = self.sabotaged(machine, goal, request.clone());
+        let mut run = BatchRun::new(&replica, goal, properties, &checked);
+        match run.finish().await {
+            Ok(None) => {}
+            Ok(Some(replies)) => return Ok(response(machine, &request, replies)),
+            Err(Error::Elsewhere) => return Ok(refusal(&request)),
+            Err(error) => return Err(error),
+        }
+        let mut header = request.made_for.clone();
+        let (mut request, _preparations) = run.into_request(&mut header);
+        request.made_for = header;
         if properties.commands > 0 && self.scene.any(0..4) == 0 {
-            // Simulates an admission that takes time.
+            // The store thread is busy.
             self.scene.rest_ms(0..20).await;
         }
-        let passes_hold =
-            self.breaks(Sabotage::WriteHeldSlots) && machine.blocker_of(&request).is_some();
-        if request.commit_step.is_none()
-            && (passes_hold || self.breaks(Sabotage::CheckSlotsOnlyAtArrival))
-        {
+        self.propose(region, self.sabotaged(machine, goal, request))
+            .await
+    }
+
+    /// A request without slots passes every check of owners and holds.
+    fn sabotaged(&self, machine: &Machine, goal: Goal, mut request: Request) -> Request {
+        let skips_checks = match (self.scene.options.sabotage, goal) {
+            (Sabotage::ReadForeignKeys, Goal::Read(_)) => !machine.shard().accepts(&request),
+            (Sabotage::ReadHeldSlots, Goal::Read(_))
+            | (Sabotage::WriteHeldSlots, Goal::Propose) => machine.blocker_of(&request).is_some(),
+            (Sabotage::CheckSlotsOnlyAtArrival, Goal::Propose) => true,
+            _ => false,
+        };
+        if skips_checks && request.commit_step.is_none() {
             request.slots.clear();
         }
-        self.propose(region, request).await
+        request
     }
 
     /// Keeps a blocked client in the queue until it is served, it times out, or this node stops leading its slot.
@@ -178,37 +185,17 @@ impl Store {
     }
 }
 
-/// Runs reads on a replica.
-pub(super) fn response_to_reads(machine: &Machine, request: &Request) -> RaftCmdResponse {
+/// The response with the `replies` to reads that have just run.
+pub(super) fn response(machine: &Machine, request: &Request, replies: Bytes) -> RaftCmdResponse {
     RaftCmdResponse {
         newer_batch: machine.newer_batch(request),
-        ..response_of(read(&machine.dataset().read(), request))
+        ..response_of(replies)
     }
 }
 
-/// The replies to reads, or the answer to WATCH.
+/// The replies to plain reads, for followers and checkers.
 pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
     let (db, now_ms, mut replies) = (DbIndex(request.db as u8), dataset.now_ms(), BytesMut::new());
-    if let Some(asked) = request.transaction.as_ref().filter(|it| it.begins) {
-        let reported = Transaction {
-            unchanged_up_to: dataset.apply_state().applied_index,
-            last_commit: dataset.shard().last_commit(),
-            watched: asked
-                .watched
-                .iter()
-                .map(|it| {
-                    dataset
-                        .watched(db, &it.key, now_ms)
-                        .expect("the engine works")
-                })
-                .collect(),
-            ..Transaction::default()
-        };
-        return reported.encode_to_vec().into();
-    }
-    if request.transaction.is_some() {
-        Writer::new(&mut replies, Protocol::Resp2).array(framing::iter(&request.commands).count());
-    }
     for args in framing::iter(&request.commands).flatten() {
         let (call, mut out) = (
             Call::find(&args).expect("a data command"),

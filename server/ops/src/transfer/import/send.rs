@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use machine::framing;
 use node::region::batch::CommandBatch;
 use node::region::failure::{self, Failure, Refusal};
+use node::region::obstacle;
 use node::services::Shared;
 use resp::{Frame, FrameDecoder};
 use storage::proto::command::Request;
@@ -21,7 +22,7 @@ const PASSING: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN The cluster has had no lead
 pub(super) async fn send(shared: &Shared, request: &Request) -> anyhow::Result<()> {
     let (regions, root) = (&shared.regions, shared.regions.root());
     while !regions.is_sharded() {
-        root.until_room(request).await;
+        obstacle::until_room(&**root, request).await;
         match regions.propose_at(root.leader(), request.clone()).await {
             Ok(response) if response.elsewhere.is_none() => {
                 return check(&response.replies, request.db, &request.commands);
