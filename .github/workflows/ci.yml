@@ -14,10 +14,33 @@ permissions:
   contents: read
 
 jobs:
-  # The gate for each push and pull request. The full run once a week, and when started by hand.
-  tests:
+  # Once a week, and when started by hand, each step of `.ci/run --full` runs beside the gate.
+  steps:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 60 || 360 }}
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          echo gate >names
+          case $GITHUB_EVENT_NAME in schedule | workflow_dispatch) .ci/run --full >>names ;; esac
+          echo "names=$(jq -Rnc '[inputs]' names)" >>"$GITHUB_OUTPUT"
+
+  tests:
+    needs: steps
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.steps.outputs.names) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      # The weekly run shows what others' releases have changed.
+      VERSIONS: ${{ github.event_name == 'schedule' && 'newest' || 'pinned' }}
     # The suites need root and the packages of Debian 12: Ubuntu's Chromium is a snap, and its Redis changes with each release.
     # In this image root has cargo, and RUSTUP_HOME and CARGO_HOME do not depend on HOME, which GitHub changes.
     container:
@@ -45,11 +68,11 @@ jobs:
           rustup component add clippy rustfmt
           apt-get update
       - name: Gate
-        if: github.event_name == 'push' || github.event_name == 'pull_request'
+        if: matrix.step == 'gate'
         run: .ci/run
-      - name: Full run
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: .ci/run --full
+      - name: Full step
+        if: matrix.step != 'gate'
+        run: .ci/run --full ${{ matrix.step }}
 
   # The units, the golden scripts, the simulation and real processes, on the other processor of a release.
   tests-aarch64:
@@ -66,6 +89,7 @@ jobs:
       - run: cargo test --locked
         env:
           PROPTEST_RNG_SEED: 1
+      - run: cargo test --locked --profile checked --test process
 
   # .cargo/audit.toml lists the accepted advisories, each with its reason.
   advisories:

@@ -1,4 +1,4 @@
-//! The redis-server that tests compare with, if this machine has it. The package `tests` includes this file too.
+//! The redis-server that tests compare with. `cargo test` ignores these tests, and the gate runs them.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -14,15 +14,8 @@ pub(crate) struct RedisServer {
 }
 
 impl RedisServer {
-    /// `None` if the PATH has no redis-server of the right version. With `TINYKV_COMPARE`, that is a failure.
-    pub(crate) fn start(options: &[&str]) -> Option<Self> {
-        if !is_installed() {
-            let missing = format!("the PATH has no redis-server {VERSION}");
-            let is_required = std::env::var_os("TINYKV_COMPARE").is_some();
-            assert!(!is_required, "TINYKV_COMPARE is set, and {missing}");
-            eprintln!("{missing}: nothing to compare with");
-            return None;
-        }
+    pub(crate) fn start(options: &[&str]) -> Self {
+        assert!(is_installed(), "the PATH has no redis-server {VERSION}");
         let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
         let port = address.expect("a free port").port();
         let mut process = Command::new("redis-server")
@@ -38,7 +31,7 @@ impl RedisServer {
             .map_while(Result::ok)
             .any(|line| line.contains("Ready to accept connections"));
         assert!(is_ready, "redis-server does not start");
-        Some(server)
+        server
     }
 }
 

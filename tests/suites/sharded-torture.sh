@@ -3,7 +3,8 @@
 #
 #   tests/suites/sharded-torture.sh [CYCLES [SEED [SCENES]]]
 #
-# The default is 200 cycles. Each group of workloads meets a move, a kill during moves, and SCENES more: 4 by default, 27 at most.
+# The default is 12 cycles; the soaks of .ci/run have more.
+# Each group of workloads meets a move, a kill during moves, and SCENES more: 4 by default, 27 at most.
 . "$(dirname "$0")/lib.sh"
 
 begin_tests
@@ -12,17 +13,17 @@ begin_tests
 TORTURE=(trials torture --sharded --seed "${2:-2}")
 # With --busy, because other suites run beside this one.
 MATRIX=(trials torture matrix --sharded --busy --patience 60 --seed "${2:-2}")
-if short_form "most cycles and cases: 4 cycles instead of 200, and one kill during moves"; then
+if short_form "most cycles and cases: 4 cycles instead of 12, and one kill during moves"; then
     "${TORTURE[@]}" --placed --nodes 5 --root-voters 3 --cycles "${1:-4}" || fail "in the cycles of a placed cluster, see above"
     "${TORTURE[@]}" --cycles "${1:-4}" || fail "in the cycles, see above"
     "${MATRIX[@]}" {queues,pubsub,events,tracking,watch,backups}/kill/leader || fail "in the matrix, see above"
 else
-    "${TORTURE[@]}" --cycles "${1:-200}" || fail "in the cycles, see above"
+    "${TORTURE[@]}" --cycles "${1:-12}" || fail "in the cycles, see above"
     "${MATRIX[@]}" --forge '*/move/third' || fail "with forged histories, see above"
     "${MATRIX[@]}" '*/kill/leader' || fail "with a kill during moves, see above"
     "${MATRIX[@]}" --sample "${3:-4}" || fail "in the sample, see above"
     for voters in 3 7; do
-        "${TORTURE[@]}" --placed --nodes 7 --root-voters "$voters" --cycles $(((${1:-200} + 1) / 2)) ||
+        "${TORTURE[@]}" --placed --nodes 7 --root-voters "$voters" --cycles $(((${1:-12} + 1) / 2)) ||
             fail "in the cycles of a placed cluster whose Root has $voters voters, see above"
     done
     "${MATRIX[@]}" --placed --nodes 7 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"

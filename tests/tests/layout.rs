@@ -188,7 +188,13 @@ fn every_file_is_declared_as_a_module() {
             .iter()
             .any(|folder| within.starts_with(folder));
         let manifest = fs::read_to_string(root().join(member).join("Cargo.toml"));
-        let is_root = ["src/lib.rs", "src/main.rs", "tests/main.rs"].contains(&within)
+        let is_root = [
+            "src/lib.rs",
+            "src/main.rs",
+            "tests/main.rs",
+            "tests/process/main.rs",
+        ]
+        .contains(&within)
             || manifest
                 .expect("a manifest")
                 .contains(&format!("\"{within}\""));

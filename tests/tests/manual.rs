@@ -182,7 +182,7 @@ fn nothing_says_so_many() {
     assert!(texts.is_empty(), "\"so many\" is in {:?}", texts.keys());
 }
 
-pub(crate) fn registry() -> Registry {
+fn registry() -> Registry {
     Registry::new(&client::commands::FAMILIES, &admin::FAMILIES)
 }
 

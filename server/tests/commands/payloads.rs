@@ -89,10 +89,9 @@ fn commands() -> Vec<Vec<Vec<u8>>> {
 }
 
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn payloads_are_exchanged_with_redis() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let dir = tempfile::tempdir().unwrap();
     let mut ours = Cluster::new(Mode::Direct, dir.path());
     for command in commands() {
@@ -142,10 +141,9 @@ fn payloads_are_exchanged_with_redis() {
 
 /// Streams and their groups, made on both and taken from each to the other.
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn streams_are_exchanged_with_redis() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let dir = tempfile::tempdir().unwrap();
     let mut ours = Cluster::new(Mode::Direct, dir.path());
     let mut commands: Vec<String> = (1..=250)

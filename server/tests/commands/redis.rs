@@ -24,14 +24,13 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// None without [`RedisServer`].
-    pub(crate) fn start() -> Option<Self> {
-        let server = RedisServer::start(&[])?;
-        Some(Self {
+    pub(crate) fn start() -> Self {
+        let server = RedisServer::start(&[]);
+        Self {
             stream: TcpStream::connect(("127.0.0.1", server.port)).unwrap(),
             decoder: FrameDecoder::new(),
             _server: server,
-        })
+        }
     }
 
     pub(crate) fn run(&mut self, args: &[&[u8]]) -> Frame {
@@ -52,10 +51,9 @@ impl Redis {
 
 /// Every script that does not direct time and needs no newer Redis, block by block.
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn scripts_answer_as_redis_does() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let mut differences = Vec::new();
     for path in scripts() {
         let script = std::fs::read_to_string(&path).unwrap();
@@ -92,10 +90,9 @@ fn scripts_answer_as_redis_does() {
 
 /// Element by element from the first to far beyond what the sparse encoding holds, and merged: the same bytes.
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn hyperloglogs_match_redis_byte_for_byte() {
-    let Some(mut redis) = Redis::start() else {
-        return;
-    };
+    let mut redis = Redis::start();
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::new(Mode::Direct, dir.path());
     let mut both = |args: &[&[u8]]| {
@@ -268,10 +265,9 @@ const CASES: u32 = 150;
 
 /// Sequences of commands whose arguments are often right, often nearly right, and sometimes anything.
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn random_commands_answer_as_redis_does() {
-    let Some(redis) = Redis::start().map(RefCell::new) else {
-        return;
-    };
+    let redis = RefCell::new(Redis::start());
     let config = Config {
         cases: CASES,
         failure_persistence: None,
@@ -306,10 +302,9 @@ fn random_commands_answer_as_redis_does() {
 
 /// Patterns of KEYS, on texts of the same few letters.
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn random_patterns_match_as_redis_does() {
-    let Some(redis) = Redis::start().map(RefCell::new) else {
-        return;
-    };
+    let redis = RefCell::new(Redis::start());
     let config = Config {
         cases: 10 * CASES,
         failure_persistence: None,

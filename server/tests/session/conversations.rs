@@ -177,11 +177,10 @@ fn conversations_behind_a_password() {
 }
 
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn redis_says_the_same() {
     for (options, conversations) in [(&[][..], OPEN), (&["--requirepass", "secret"][..], LOCKED)] {
-        let Some(redis) = RedisServer::start(options) else {
-            return;
-        };
+        let redis = RedisServer::start(options);
         let differing = differences(redis.port, conversations);
         assert!(differing.is_empty(), "{}", differing.join("\n"));
     }

@@ -296,7 +296,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes, with these options besides those that make them a cluster; returns when they have a leader.
+    /// Three nodes, with these options besides those that make them a cluster; returns when each knows a leader.
     pub fn start(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
@@ -327,6 +327,12 @@ impl Cluster {
             node.wait_until_it_answers();
         }
         cluster.leader(None);
+        for node in &cluster.nodes {
+            // A follower's INFO shows the election up to a tick later.
+            until("every node knows a leader", || {
+                (node.client().info("raft", "raft_leader_id") != "0").then_some(())
+            });
+        }
         cluster
     }
 

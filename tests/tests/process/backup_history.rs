@@ -39,7 +39,7 @@ pub(super) fn back_up(server: &Server) -> String {
 }
 
 fn list(url: &str) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_tinykv-server"))
+    let output = Command::new(tests::process::program())
         .args(["--backup", "list", "--backup-url", url])
         .output()
         .expect("it starts");

@@ -126,12 +126,10 @@ fn everything(client: &mut Client) -> Vec<String> {
     all
 }
 
-/// What redis-check-rdb says of a file, where there is one.
+/// What redis-check-rdb says of a file.
 fn check(file: &Path) {
-    let Ok(output) = Command::new("redis-check-rdb").arg(file).output() else {
-        eprintln!("no redis-check-rdb here");
-        return;
-    };
+    let output = Command::new("redis-check-rdb").arg(file).output();
+    let output = output.expect("the PATH has redis-check-rdb");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && text.contains("RDB looks OK"),
@@ -141,6 +139,7 @@ fn check(file: &Path) {
 }
 
 #[test]
+#[ignore = "needs redis-server 7.0"]
 fn files_are_exchanged_with_redis() {
     let dir = tempfile::tempdir().expect("a directory");
     let (ours_dir, redis_dir) = (dir.path().join("ours"), dir.path().join("redis"));
@@ -159,9 +158,7 @@ fn files_are_exchanged_with_redis() {
     check(&file);
     let expected = everything(&mut client);
     std::fs::copy(&file, redis_dir.join("dump.rdb")).expect("copied");
-    let Some(redis) = RedisServer::start(&["--dir", redis_dir.to_str().expect("UTF-8")]) else {
-        return;
-    };
+    let redis = RedisServer::start(&["--dir", redis_dir.to_str().expect("UTF-8")]);
     let mut theirs = Client::connect(redis.port).expect("it accepts connections");
     assert!(
         everything(&mut theirs) == expected,

@@ -229,7 +229,7 @@ fn older_data_is_never_restored_in_place_of_a_series_with_missing_backups() {
 
     let refusal = site.refusal("third");
     assert!(refusal.contains("its backups are missing"), "{refusal}");
-    let check = Command::new(env!("CARGO_BIN_EXE_tinykv-server"))
+    let check = Command::new(tests::process::program())
         .args(["--backup", "check", "--backup-url", &site.url])
         .output();
     assert!(!check.expect("it runs").status.success());

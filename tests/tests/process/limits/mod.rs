@@ -16,12 +16,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use node::services::registry::{CommandHandler, Lookup};
+use node::services::registry::{CommandHandler, Lookup, Registry};
 use resp::{Frame, encode_command};
 use rustix::process::Signal;
 use tests::process::{Client, Server, TIMEOUT};
-
-use crate::manual::registry;
 
 /// The second limit is the default in a container of [`MOST_MB`]. The node cannot see the cap of these tests.
 const OPTIONS: [&str; 4] = ["--maxmemory", "128mb", "--command-max-memory", "64mb"];
@@ -252,7 +250,7 @@ fn a_backlog_is_delivered_in_chunks() {
 /// Other commands never enter the log.
 #[test]
 fn every_data_command_has_a_case_or_a_reason() {
-    let registry = registry();
+    let registry = Registry::new(&node::client::commands::FAMILIES, &ops::admin::FAMILIES);
     let steps = cases::ALL
         .iter()
         .chain([&json::CASES, &search::CASES])

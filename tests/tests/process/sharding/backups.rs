@@ -12,8 +12,8 @@ use tests::process::bucket::Reply;
 use tests::process::{Client, Cluster, Server, program, until};
 
 use super::{say, shard, until_all_say};
-use crate::process::backups::{files, stop, wait_for};
-use crate::process::s3::{self, Site};
+use crate::backups::{files, stop, wait_for};
+use crate::s3::{self, Site};
 
 const LINKS: usize = 32;
 const COMMON: [&str; 4] = [

@@ -6,7 +6,7 @@ use tests::process::{Client, Cluster, Server, until};
 
 use super::clients::{pipe, scan, three_regions};
 use super::{say, shard};
-use crate::process::dialects::{call, show};
+use crate::dialects::{call, show};
 
 /// Three masters that keep their Regions until they are told otherwise. `b` is in the Root.
 fn three_masters(options: &[&str]) -> Cluster {

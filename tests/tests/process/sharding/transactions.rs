@@ -10,8 +10,8 @@ use super::backups::{back_up, options, saving, until_saved};
 use super::clients::{expect, pipe, show, three_regions};
 use super::listeners::{hear, subscribe};
 use super::{say, shard};
-use crate::process::backups::wait_for;
-use crate::process::catch_up::{http, restart_with_http};
+use crate::backups::wait_for;
+use crate::catch_up::{http, restart_with_http};
 
 /// Counts in `a`, stores a key that is named by the count, and lists that in `c`.
 const ADD_JOB: &str = "local id = redis.call('incr', KEYS[1])

@@ -8,7 +8,7 @@ use super::super::backups::{Chain, back_up, task, until_saved};
 use super::super::{say, until_all_say};
 use super::Placed;
 use super::nodes::folders;
-use crate::process::backups::{files, wait_for};
+use crate::backups::{files, wait_for};
 
 /// Writes through node 1 while `events` go on. Each moment that they note is restored, and so is a backup made at their end.
 fn restores_every_moment(

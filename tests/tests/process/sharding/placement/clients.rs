@@ -5,7 +5,7 @@ use tests::process::{Client, Server, until};
 use super::super::say;
 use super::super::transactions::{add_job, whole_jobs};
 use super::{Placed, Region};
-use crate::process::limits::clusters::long_replies_wait_for_their_client;
+use crate::limits::clusters::long_replies_wait_for_their_client;
 
 fn send(client: &mut Client, line: &str) {
     client

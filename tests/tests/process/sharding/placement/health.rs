@@ -5,8 +5,8 @@ use tests::process::until;
 
 use super::super::say;
 use super::{Placed, status};
-use crate::process::metrics::ask;
-use crate::process::status_page::{column, open_page, until_headline};
+use crate::metrics::ask;
+use crate::status_page::{column, open_page, until_headline};
 
 /// A node has just restarted, so the order may meet an election.
 fn turn_on(cluster: &Placed) {

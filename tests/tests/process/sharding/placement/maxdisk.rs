@@ -3,9 +3,9 @@
 use tests::process::until;
 
 use super::{Placed, say};
-use crate::process::maxdisk::{CACHE, KEYS, count, is_within_limit, write, write_until_full};
-use crate::process::search::memory::{WORDS, index_bytes, write_words};
-use crate::process::settings::{PATIENT, ok, shows};
+use crate::maxdisk::{CACHE, KEYS, count, is_within_limit, write, write_until_full};
+use crate::search::memory::{WORDS, index_bytes, write_words};
+use crate::settings::{PATIENT, ok, shows};
 
 #[test]
 fn every_node_of_a_cache_keeps_the_limit() {

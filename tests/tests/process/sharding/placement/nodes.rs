@@ -7,7 +7,7 @@ use tests::process::{Cluster, Load, Server, free_port, until};
 
 use super::super::{say, shard, until_all_say};
 use super::{OPTIONS, Placed, Region, regions, status};
-use crate::process::metrics::ask;
+use crate::metrics::ask;
 
 /// The Regions whose data a node has on its disk.
 pub(super) fn folders(node: &Server) -> usize {

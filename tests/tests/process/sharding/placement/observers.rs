@@ -4,7 +4,7 @@ use tests::process::{Client, Load, free_port, until};
 
 use super::super::say;
 use super::{Placed, status};
-use crate::process::metrics::ask;
+use crate::metrics::ask;
 
 /// Five nodes, of which three vote.
 fn start(more: &[&str]) -> Placed {

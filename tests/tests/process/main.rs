@@ -1,4 +1,6 @@
 //! Servers as processes: killed, cut off, started again, asked by clients.
+//!
+//! They take long, so a plain `cargo test` leaves them to the gate. `cargo test --test process cold::` runs a part.
 
 mod accidents;
 mod addresses;
@@ -10,7 +12,6 @@ mod bloom;
 mod cache_or_store;
 mod catch_up;
 mod clients;
-mod cluster;
 mod cold;
 mod databases;
 mod dialects;
@@ -43,6 +44,8 @@ mod rdb;
 mod read_leases;
 mod reclaim;
 mod recover;
+#[path = "../../../server/tests/redis_server.rs"]
+mod redis_server;
 mod request_memory;
 mod restarted;
 mod restores;
@@ -55,7 +58,6 @@ mod secrets;
 mod sentinel;
 mod settings;
 mod sharding;
-mod single;
 mod source_check;
 mod status_page;
 mod streams;
