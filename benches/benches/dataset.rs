@@ -106,7 +106,7 @@ fn writes(c: &mut Criterion) {
                 for _ in 0..rounds {
                     let start = Instant::now();
                     set_all(&mut dataset, keys.iter(), batching);
-                    let full = dataset.write_set_records() > KEYS / 2;
+                    let full = dataset.databases().write_set_records() > KEYS / 2;
                     let frozen = full.then(|| dataset.freeze()).flatten();
                     spent += start.elapsed();
                     if let Some(checkpoint) = frozen {

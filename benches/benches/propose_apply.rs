@@ -203,7 +203,7 @@ impl Replica {
             self.apply(entry, answer);
             spent += start.elapsed();
             let mut dataset = self.machine.dataset().write();
-            if dataset.write_set_records() > KEYS / 2
+            if dataset.databases().write_set_records() > KEYS / 2
                 && let Some(checkpoint) = dataset.freeze()
             {
                 let done = checkpoint.run(&benches::Sink).expect("the sink takes all");

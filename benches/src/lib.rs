@@ -39,7 +39,6 @@ pub fn draws(count: usize, bound: usize) -> Vec<[u8; 16]> {
 /// A data set over `engine`, everything in memory.
 pub fn open(engine: Arc<dyn Engine>) -> Dataset {
     let options = DatasetOptions {
-        maxmemory_bytes: 0,
         hash_seed: *b"0123456789abcdef",
         ..DatasetOptions::default()
     };

@@ -74,7 +74,7 @@ impl<'a> ReadContext<'a> {
         most: usize,
         elements: impl FnOnce() -> I,
     ) -> bool {
-        let enough = self.view.dataset().longest_work().saturating_add(1);
+        let enough = self.view.dataset().work().longest_work().saturating_add(1);
         let counted = most.min(usize::try_from(enough).unwrap_or(usize::MAX));
         self.is_too_long(object.work(most))
             && self.defers(object.work(elements().take(counted).count()))
@@ -83,7 +83,7 @@ impl<'a> ReadContext<'a> {
     /// Whether [`Self::defers`] would return true.
     #[inline]
     pub fn is_too_long(&self, work: u64) -> bool {
-        self.may_defer && self.view.dataset().is_long(work)
+        self.may_defer && self.view.dataset().work().is_long(work)
     }
 
     /// Whether [`Self::defers`] has returned true.

@@ -152,7 +152,7 @@ impl DataCommand {
     /// Whether it is a write that takes long on the data in memory, and can be executed speculatively.
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
         let work = self.traits.work.map(|work| self.work_on(work, view, args));
-        work.is_some_and(|work| view.dataset().is_long(work))
+        work.is_some_and(|work| view.dataset().work().is_long(work))
             && (!self.traits.delivers || view.dataset().level() >= EARLY_DELIVERIES)
             && self.target(args).is_some()
             && self.stays_within_keys(args)
@@ -175,7 +175,7 @@ impl DataCommand {
             return 0;
         };
         let all = first.all_work();
-        if !dataset.is_long(factor * all) {
+        if !dataset.work().is_long(factor * all) {
             return 0;
         }
         let some = first.work(count(view, &first, &mut Args::behind(args, at)).unwrap_or(0));

@@ -72,6 +72,7 @@ pub use events::history::{
 pub use events::{EventQueue, RegionEvent, TakenEvents};
 pub use memory::bounds::FULL_BYTES;
 pub use memory::clearing;
+pub use memory::evictor::{Eviction, Evictor};
 pub use memory::pressure::Pressure;
 pub use request::framing;
 pub use request::kept_replies::KeptReplies;
@@ -131,9 +132,9 @@ impl Machine {
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
         let has_indexes = dataset.read().has_indexes();
-        let large_slots = Arc::clone(dataset.read().large_slots());
+        let large_slots = Arc::clone(dataset.read().work().large_slots());
         let events = Arc::new(EventQueue::of(&dataset.read()));
-        let settings = Arc::new(dataset.read().settings().clone());
+        let settings = Arc::new(dataset.read().catalog().settings().clone());
         let shard = Arc::new(admin::shard::PublishedShard::of(&dataset.read()));
         let commits = Arc::new(cross_region::PublishedCommits::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
@@ -419,7 +420,7 @@ impl Machine {
     }
 
     fn note_users(&self, dataset: &Dataset) -> storage::Result<()> {
-        let users = Arc::new(Users::decode(dataset.users())?);
+        let users = Arc::new(Users::decode(dataset.catalog().users())?);
         self.applied_users.store(Arc::clone(&users));
         self.users.learn(users);
         Ok(())

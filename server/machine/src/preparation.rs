@@ -202,7 +202,9 @@ impl<'a> Call<'a> {
         let values = self
             .keys()
             .filter_map(|key| dataset.resident(view.db(), key));
-        if !dataset.is_long(values.map(|value| value.all_work()).sum())
+        if !dataset
+            .work()
+            .is_long(values.map(|value| value.all_work()).sum())
             || !self.command.stays_within_keys(self.args)
         {
             return false;

@@ -86,10 +86,7 @@ pub(super) fn set_counting(settings: &Settings) {
 }
 
 fn limit_memory(dataset: &mut Dataset, settings: &Settings) {
-    dataset.set_maxmemory(settings.maxmemory_bytes);
-    dataset.set_maxdisk(settings.maxdisk_bytes);
-    dataset.set_command_max_bytes(settings.command_max_bytes(), settings.replies_max_bytes());
-    dataset.set_eviction_policy(settings.maxmemory_policy);
+    dataset.set_limits(settings.node_limits());
     dataset.agree_to_evict(settings.evict_stored_data);
 }
 

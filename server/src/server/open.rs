@@ -154,15 +154,11 @@ pub(super) fn open_dataset(
     obsolete: &FlushedRecords,
 ) -> OpenDataset {
     let options = DatasetOptions {
-        maxmemory_bytes: settings.maxmemory_bytes,
-        maxdisk_bytes: settings.maxdisk_bytes,
-        eviction: settings.maxmemory_policy,
+        limits: settings.node_limits(),
         preload_from_elements: PRELOAD_FROM_ELEMENTS,
         longest_work: LONGEST_WORK,
         hash_seed: [0; 16],
     };
-    let command_max_bytes = settings.command_max_bytes();
-    let replies_max_bytes = settings.replies_max_bytes();
     let (obsolete, engines) = (obsolete.clone(), engines.clone());
     Arc::new(move || {
         let options = DatasetOptions {
@@ -170,7 +166,6 @@ pub(super) fn open_dataset(
             ..options.clone()
         };
         let mut dataset = Dataset::open(region, Arc::clone(&engines.kv), options)?;
-        dataset.set_command_max_bytes(command_max_bytes, replies_max_bytes);
         dataset.set_obsolete(obsolete.clone());
         Ok(dataset)
     })
@@ -185,7 +180,7 @@ pub(super) fn first_dataset(
     let mut dataset = open()?;
     dataset.agree_to_evict(settings.evict_stored_data);
     if (is_new && dataset.is_empty()) || cache::mark::is_set(&settings.dir) {
-        dataset.go_on_as_cache();
+        dataset.presume_cache();
     }
     Ok(dataset)
 }

@@ -50,12 +50,11 @@ struct Replica {
 impl Replica {
     fn open(engine: Arc<dyn Engine>) -> Self {
         let options = DatasetOptions {
-            maxmemory_bytes: 0,
             hash_seed: *b"0123456789abcdef",
             ..DatasetOptions::default()
         };
         let mut dataset = Dataset::open(FIRST_REGION, engine.clone(), options).unwrap();
-        dataset.record_events(true);
+        dataset.observers_mut().record_events(true);
         Self {
             engine,
             dataset: Arc::new(RwLock::new(dataset)),
@@ -76,7 +75,7 @@ impl Replica {
 
     fn take_events(&mut self) -> Vec<KeyEvent> {
         let mut events = std::mem::take(&mut self.of_scripts);
-        events.extend(self.dataset.write().take_events());
+        events.extend(self.dataset.write().observers_mut().take_events());
         events.retain(|event| event.kind != MISSED);
         events
     }

@@ -205,8 +205,8 @@ impl Trial {
         let entry = entry(self.now_ms, requests.collect());
         let (keys, since) = self.watch(commands);
         for replica in [&self.region, &self.reference] {
-            replica.machine.change().record_events(true);
-            replica.machine.change().record_fields(true);
+            replica.machine.change().observers_mut().record_events(true);
+            replica.machine.change().observers_mut().record_fields(true);
         }
         let Some((replies, changes)) = run_privately(self.region.machine.dataset(), &entry) else {
             return self.directly(entry.requests);
@@ -225,7 +225,7 @@ impl Trial {
             let is_changed =
                 |key| dataset.may_have_changed(std::slice::from_ref(key), since, self.now_ms);
             let watched = Vec::from_iter(keys.iter().map(is_changed));
-            let mut events = dataset.take_events();
+            let mut events = dataset.observers_mut().take_events();
             events.retain(|event| event.kind != MISSED);
             // A cold hash names its expired fields in another order.
             events.iter_mut().for_each(|event| event.fields.sort());

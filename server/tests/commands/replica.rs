@@ -24,7 +24,6 @@ pub(super) struct Replica {
 
 fn open(region: RegionId, engine: &Arc<MemoryEngine>) -> Machine {
     let options = DatasetOptions {
-        maxmemory_bytes: 0,
         hash_seed: *b"0123456789abcdef",
         preload_from_elements: 8,
         ..DatasetOptions::default()

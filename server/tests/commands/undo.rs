@@ -142,7 +142,7 @@ fn a_script_that_leaves_its_slot_changes_nothing() {
             };
             let mut entry = entry(now_ms, kept.chunks(1).map(request).collect());
             for replica in [&region, &reference] {
-                replica.machine.change().record_events(true);
+                replica.machine.change().observers_mut().record_events(true);
             }
             let expected = reference.append_all(&entry);
             entry.requests.push(straying);

@@ -65,8 +65,8 @@ impl Dataset {
         let (mut keys, mut bytes, mut buffer) = (0, 0, Vec::new());
         let mut next = from;
         'slots: while keys < KEYS && next.slot < SLOT_COUNT {
-            let used = |&db| self.used_slots(db, next.slot).next();
-            let Some(slot) = self.mapping.iter().filter_map(used).min() else {
+            let used = |&db| self.databases.used_slots(db, next.slot).next();
+            let Some(slot) = self.databases.mapping.iter().filter_map(used).min() else {
                 next.slot = SLOT_COUNT;
                 break;
             };
@@ -75,9 +75,9 @@ impl Dataset {
                 db: 0,
                 hash: 0,
             };
-            for (db, &physical) in (0..).zip(&self.mapping) {
+            for (db, &physical) in (0..).zip(&self.databases.mapping) {
                 if (slot, db) < (from.slot, from.db)
-                    || self.used_slots(physical, slot).next() != Some(slot)
+                    || self.databases.used_slots(physical, slot).next() != Some(slot)
                 {
                     continue;
                 }

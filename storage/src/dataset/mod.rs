@@ -25,17 +25,19 @@
 //! |---|---|
 //! | `view`, `txn`, `object`, `warm` | what commands use: reads, writes, values, prefetching |
 //! | `format` | the records on disk: `position` (order of keys), `record` (keys and elements), `system` (all else) |
-//! | `memory` | keys in memory, and its limits: `evict`, `recent_uses`, `headroom` |
+//! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses` |
+//! | `capacity` | the limits of memory, disk and indexes; whether the data is a cache |
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | | the size of the data there: `disk_usage` |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
-//! | | their eviction: `victims` |
+//! | | their eviction: `victims`; which keys are cold: `residency` |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
-//! | `watch`, `check`, `stats` | WATCH; digests; statistics |
+//! | `watch`, `check`, `stats` | WATCH, and other `observers` of changes; digests; statistics |
 
+mod capacity;
 mod catalog;
 mod check;
 mod checkpoint;
@@ -56,18 +58,18 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use catalog::programs;
 use checkpoint::{cleanup, disk_usage, uploads};
-use cold::loading;
 use format::{record, system};
-use memory::{database, evict, expiry, headroom};
+use memory::{database, expiry};
 use unlocked::speculative_results;
-use watch::pins;
 
-pub use catalog::indexes::IndexRoom;
+pub use capacity::cache::CacheStatus;
+pub use capacity::limit::{Limit, Resource};
+pub use capacity::memory::{Headroom, IndexRoom, StoreMemory};
+pub use capacity::{Capacity, NodeLimits};
 pub use catalog::programs::{Digest, Program, Programs};
-pub use catalog::settings::CACHE_SETTING;
 pub use catalog::users::StoredUsers;
+pub use catalog::{CACHE_SETTING, StoredCatalog};
 pub use check::{CheckCursor, Checked};
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
 pub use checkpoint::write_set::{Indexes, SearchIndex};
@@ -85,33 +87,32 @@ pub use cold::victims::DiskChooser;
 pub use format::position::{first_cursor, has_hash_tag, slot_of, slot_of_cursor};
 pub use memory::access::set_counting;
 pub use memory::database::Garbage;
+pub use memory::databases::Databases;
 pub use memory::evict::{Chooser, EvictionPolicy, Victim};
-pub use memory::headroom::{Headroom, StoreMemory};
 pub use object::Object;
 pub use private::source::{HeldSource, Missing, MissingSlots, PageCache, Participants};
 pub use private::{PrivateChanges, PrivateDataset};
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
 pub use stats::{DatasetStats, Lookups};
-pub use txn::{Expiry, KeyEvent, MISSED, Removal, SourceKey, Txn};
-pub use unlocked::large_slots::LargeSlots;
+pub use txn::{Expiry, MISSED, Removal, SourceKey, Txn};
+pub use unlocked::large_slots::{LargeSlots, WorkLimits};
 pub use unlocked::read_snapshot::ReadSnapshot;
 pub use unlocked::speculation::{Speculation, TargetKey};
 pub use unlocked::speculative_results::{SpeculativeEffect, SpeculativeResult};
 pub use view::{NotedUses, ScannedKey, View};
 pub use warm::{Ahead, Taken};
-pub use watch::changed::Changed;
-pub use watch::touches::Touches;
-pub use watch::{KeyFingerprint, Watch};
+pub use watch::observers::{Changed, KeyEvent, Observers, Touches};
+pub use watch::{KeyFingerprint, Watch, Watches};
 
 pub use crate::prefetch::WARM_KEYS;
 
 use crate::engine::{Engine, Reader};
-use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex, RegionId, Slot, Term};
+use crate::ids::{DbIndex, LogIndex, RegionId, Slot, Term};
 use crate::level::{self, Level};
 use crate::proto::command::ExpiredKey;
 use crate::proto::raft::ConfState;
-use crate::proto::store::{ClusterSettings, Pause, Primary, RaftApplyState, Region};
+use crate::proto::store::{Primary, RaftApplyState, Region};
 use crate::shard::Shard;
 use crate::shard::commit::CommitState;
 use crate::types::KeyHasher;
@@ -120,12 +121,8 @@ use crate::{Error, Result, keys};
 /// Options for [`Dataset::open`].
 #[derive(Clone, Default)]
 pub struct DatasetOptions {
-    /// The memory limit in bytes, above which unused objects are dropped. 0 means no limit.
-    pub maxmemory_bytes: u64,
-    /// The limit of the data on disk, in bytes. 0 means no limit.
-    pub maxdisk_bytes: u64,
-    /// Which keys are deleted above the limit.
-    pub eviction: EvictionPolicy,
+    /// The limits of memory and disk.
+    pub limits: NodeLimits,
     /// A large collection with fewer elements is read whole under the lock. Reading more would keep other clients waiting too long.
     pub preload_from_elements: u64,
     /// A command with more [work](Object::work) runs on a [`ReadSnapshot`].
@@ -144,27 +141,16 @@ pub struct Dataset {
     /// Stands in for the engine while an entry is executed.
     early_reads: Option<EarlyReads>,
     hasher: KeyHasher,
-    maxmemory_bytes: u64,
-    /// The memory limits of reads outside the log: see [`Self::set_command_max_bytes`].
-    command_max_bytes: usize,
-    replies_max_bytes: usize,
-    /// The share of `maxmemory` that the data may take: see [`Self::set_data_budget`].
-    data_budget_bytes: u64,
-    memory: headroom::MemoryShare,
+    databases: Databases,
+    capacity: Capacity,
+    residency: cold::residency::Residency,
+    catalog: StoredCatalog,
+    watches: Watches,
+    observers: Observers,
+    work: WorkLimits,
     disk: disk_usage::DiskBudget,
-    /// This field and the next are copied from [`DatasetOptions`].
-    preload_from_elements: u64,
-    longest_work: u64,
-    /// The slots with a large value: one of at least `preload_from_elements` of work.
-    large_slots: Arc<LargeSlots>,
     /// Each read snapshot holds a clone.
     read_snapshots: Arc<()>,
-    eviction: evict::Eviction,
-    loads: loading::PendingLoads,
-    /// The physical database of each logical one.
-    mapping: [record::PhysicalDb; ALL_DB_COUNT as usize],
-    /// By physical number.
-    databases: [database::Database; ALL_DB_COUNT as usize],
     /// As of the last entry executed.
     applied: RaftApplyState,
     checkpoint_index: LogIndex,
@@ -174,30 +160,10 @@ pub struct Dataset {
     configured: Option<Region>,
     frozen: Option<Arc<checkpoint::Frozen>>,
     obsolete: FlushedRecords,
-    promotions: cold::promotion::Promotions,
-    warm_up: cold::WarmUp,
-    hand: cold::Hand,
     cold_expiries: cold::sweep::ColdExpiries,
-    garbage: Vec<Garbage>,
     cleaning: cleanup::Cleaning,
     /// A buffer that edits of flat collections reuse.
     scratch: Vec<u8>,
-    events: Option<Vec<KeyEvent>>,
-    /// Whether events of hashes name their fields.
-    records_fields: bool,
-    changes: Option<Vec<Changed>>,
-    /// Kept while clients are blocked.
-    touches: Option<Touches>,
-    recent: watch::RecentChanges,
-    pins: pins::Pins,
-    programs: programs::Programs,
-    users: StoredUsers,
-    has_new_users: bool,
-    has_indexes: bool,
-    /// The definitions of indexes have changed since the last freeze.
-    has_new_indexes: bool,
-    settings: ClusterSettings,
-    pause: Pause,
     primary: Option<Primary>,
     shard: Arc<Shard>,
     commits: Arc<CommitState>,
@@ -206,7 +172,6 @@ pub struct Dataset {
     moving: sharded::Moving,
     uploads: uploads::Uploads,
     speculative_results: Arc<speculative_results::SpeculativeResults>,
-    watchers: Arc<watch::Watchers>,
     counters: stats::DatasetCounters,
 }
 
@@ -226,12 +191,15 @@ impl Dataset {
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
         dataset.cold_expiries = cold::sweep::ColdExpiries::new(!dataset.is_empty());
         dataset.source = Some(engine);
-        dataset.maxmemory_bytes = options.maxmemory_bytes;
-        dataset.set_maxdisk(options.maxdisk_bytes);
-        dataset.preload_from_elements = options.preload_from_elements;
-        dataset.longest_work = options.longest_work;
-        dataset.set_eviction_policy(options.eviction);
+        dataset.work = WorkLimits::new(options.preload_from_elements, options.longest_work);
+        dataset.set_limits(options.limits);
         Ok(dataset)
+    }
+
+    /// Takes over the limits of the data set that this newly opened one replaces. This one's data came from another node.
+    pub fn succeed(&mut self, before: &Self) {
+        self.capacity.succeed(&before.capacity);
+        self.work.clone_from(&before.work);
     }
 
     /// Returns the state as of the last checkpoint: a separate, read-only data set with no keys in memory. While it exists, the engine
@@ -261,46 +229,24 @@ impl Dataset {
             source: None,
             early_reads: None,
             hasher,
-            maxmemory_bytes: 0,
-            command_max_bytes: usize::MAX,
-            replies_max_bytes: usize::MAX,
-            data_budget_bytes: u64::MAX,
-            memory: headroom::MemoryShare::default(),
+            databases: Databases::new(),
+            capacity: Capacity::default(),
+            residency: cold::residency::Residency::default(),
+            catalog: StoredCatalog::default(),
+            watches: Watches::default(),
+            observers: Observers::default(),
+            work: WorkLimits::new(0, u64::MAX),
             disk: disk_usage::DiskBudget::default(),
-            preload_from_elements: 0,
-            longest_work: u64::MAX,
-            large_slots: Arc::default(),
             read_snapshots: Arc::default(),
-            eviction: evict::Eviction::default(),
-            loads: loading::PendingLoads::default(),
-            mapping: std::array::from_fn(|number| record::PhysicalDb(number as u8)),
-            databases: Default::default(),
             checkpoint_index: LogIndex(applied.applied_index),
             applied,
             checked: None,
             configured: None,
             frozen: None,
             obsolete: FlushedRecords::default(),
-            promotions: cold::promotion::Promotions::default(),
-            warm_up: cold::WarmUp::default(),
-            hand: cold::Hand::default(),
             cold_expiries: cold::sweep::ColdExpiries::default(),
-            garbage: Vec::new(),
             cleaning: cleanup::Cleaning::default(),
             scratch: Vec::new(),
-            events: None,
-            records_fields: false,
-            changes: None,
-            touches: None,
-            recent: watch::RecentChanges::default(),
-            pins: pins::Pins::default(),
-            programs: programs::Programs::default(),
-            users: StoredUsers::default(),
-            has_new_users: false,
-            has_indexes: false,
-            has_new_indexes: false,
-            settings: ClusterSettings::default(),
-            pause: Pause::default(),
             primary: None,
             shard: Arc::new(Shard::new(region)),
             commits: Arc::default(),
@@ -308,11 +254,10 @@ impl Dataset {
             moving: sharded::Moving::default(),
             uploads: uploads::Uploads::new(),
             speculative_results: Arc::default(),
-            watchers: Arc::default(),
             counters: stats::DatasetCounters::default(),
         };
         system::load(&mut dataset)?;
-        dataset.obsolete.set(&dataset.flush_indexes());
+        dataset.obsolete.set(&dataset.databases.flush_indexes());
         Ok(dataset)
     }
 
@@ -354,9 +299,51 @@ impl Dataset {
         Level(self.applied.level)
     }
 
+    /// The databases.
+    #[inline]
+    pub fn databases(&self) -> &Databases {
+        &self.databases
+    }
+
+    /// Its share of the node's memory.
+    #[inline]
+    pub fn capacity(&self) -> &Capacity {
+        &self.capacity
+    }
+
+    /// Users, settings and the pause.
+    #[inline]
+    pub fn catalog(&self) -> &StoredCatalog {
+        &self.catalog
+    }
+
+    /// The recent changes, for WATCH.
+    #[inline]
+    pub fn watches(&self) -> &Watches {
+        &self.watches
+    }
+
+    /// What takes too long under the lock.
+    #[inline]
+    pub fn work(&self) -> &WorkLimits {
+        &self.work
+    }
+
+    /// Which changes are recorded.
+    #[inline]
+    pub fn observers(&self) -> &Observers {
+        &self.observers
+    }
+
+    /// The recorded changes.
+    #[inline]
+    pub fn observers_mut(&mut self) -> &mut Observers {
+        &mut self.observers
+    }
+
     /// Scripts and libraries of functions.
     pub fn programs(&self) -> &Programs {
-        &self.programs
+        &self.catalog.programs
     }
 
     /// A view of database `db` at logical time `now_ms`. Keys that expired earlier are invisible.
@@ -378,7 +365,7 @@ impl Dataset {
         if !self.uploads.is_empty() {
             self.bury_abandoned_uploads();
         }
-        self.pins.expire(self.applied.now_ms);
+        self.watches.pins.expire(self.applied.now_ms);
         Txn::new(self, seed)
     }
 
@@ -402,7 +389,7 @@ impl Dataset {
     ) -> Vec<ExpiredKey> {
         let now_ms = self.removal_time_ms(now_ms);
         let mut found: Vec<ExpiredKey> = Vec::new();
-        for (db, &physical) in (0u32..).zip(&self.mapping) {
+        for (db, &physical) in (0u32..).zip(&self.databases.mapping) {
             let database = self.database(physical);
             let mut find = |index: &expiry::ExpiryIndex, fields: bool| {
                 let served = index.expired(now_ms).filter(|(_, at)| slots(Slot(at.slot)));
@@ -434,75 +421,23 @@ impl Dataset {
         found
     }
 
-    /// Turns the recording of key events on or off. [`Self::take_events`] returns them.
-    pub fn record_events(&mut self, enabled: bool) {
-        self.events = enabled.then(Vec::new);
-    }
-
-    /// Sets whether events of hashes name their fields.
-    #[inline]
-    pub fn record_fields(&mut self, enabled: bool) {
-        self.records_fields = enabled;
-    }
-
-    /// Whether key events are recorded.
-    #[inline]
-    pub fn records_events(&self) -> bool {
-        self.events.is_some()
-    }
-
-    /// The events since the last call, in order.
-    pub fn take_events(&mut self) -> Vec<KeyEvent> {
-        self.events.as_mut().map(std::mem::take).unwrap_or_default()
-    }
-
-    /// Takes flushed databases and removed large values. The caller drops them on another thread, where that delays no client.
+    /// See [`Databases::take_garbage`].
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
-        let mut garbage = std::mem::take(&mut self.garbage);
-        for database in &mut self.databases {
-            let discarded = std::mem::take(&mut database.discarded);
-            if !discarded.is_empty() {
-                garbage.push(Garbage::of(discarded));
-            }
-        }
-        garbage
+        self.databases.take_garbage()
     }
 
     fn physical(&self, db: DbIndex) -> record::PhysicalDb {
-        #[expect(
-            clippy::indexing_slicing,
-            reason = "a DbIndex out of range is a caller's mistake that must not pass"
-        )]
-        self.mapping[usize::from(db.get())]
-    }
-
-    /// The logical database that a physical one is now.
-    fn logical(&self, db: record::PhysicalDb) -> Option<DbIndex> {
-        let logical = self.mapping.iter().position(|&physical| physical == db)?;
-        Some(DbIndex(logical as u8))
-    }
-
-    /// The index of each physical database's last flush.
-    fn flush_indexes(&self) -> disk_usage::FlushIndexes {
-        self.databases.each_ref().map(|it| it.flushed_at)
+        self.databases.physical(db)
     }
 
     #[inline]
     fn database(&self, db: record::PhysicalDb) -> &database::Database {
-        #[expect(
-            clippy::indexing_slicing,
-            reason = "physical numbers come from the mapping and are checked when read"
-        )]
-        &self.databases[usize::from(db.0)]
+        self.databases.of(db)
     }
 
     #[inline]
     fn database_mut(&mut self, db: record::PhysicalDb) -> &mut database::Database {
-        #[expect(
-            clippy::indexing_slicing,
-            reason = "physical numbers come from the mapping and are checked when read"
-        )]
-        &mut self.databases[usize::from(db.0)]
+        self.databases.of_mut(db)
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::Dataset;
 use super::checkpoint::Frozen;
-use super::{Dataset, Garbage};
-use crate::ids::{DB_COUNT, DbIndex, SLOT_COUNT};
+use crate::ids::{DB_COUNT, DbIndex};
 
 const DBS: usize = DB_COUNT as usize;
 
@@ -126,6 +126,12 @@ impl DatasetStats {
 }
 
 impl Dataset {
+    /// Whether no database has a key.
+    pub fn is_empty(&self) -> bool {
+        let mut databases = self.databases.iter();
+        databases.all(|database| database.counts.total() == 0)
+    }
+
     /// Accounted bytes: objects, tables, indexes, the write set and the checkpoint under way.
     pub fn memory_used(&self) -> u64 {
         self.data_bytes() + self.waiting_bytes()
@@ -137,7 +143,7 @@ impl Dataset {
         let data: usize = databases
             .map(super::memory::database::Database::data_bytes)
             .sum();
-        data as u64 + self.index_bytes()
+        data as u64 + self.databases.index_bytes()
     }
 
     /// Accounted bytes of what waits to be written to disk: the write set and the checkpoint under way.
@@ -171,17 +177,15 @@ impl Dataset {
             misses: self.counters.misses.load(Ordering::Relaxed),
             expired_keys: self.counters.expired_keys,
             expired_fields: self.counters.expired_fields,
-            evicted_scripts: self.programs.evicted,
+            evicted_scripts: self.catalog.programs.evicted,
             indexes: self.all_indexes().count() as u64,
-            index_bytes: self.index_bytes(),
-            watched_keys: self.watchers.keys_of_clients(),
+            index_bytes: self.databases.index_bytes(),
+            watched_keys: self.watches.keys_of_clients(),
             loads: self.counters.loads,
             dropped: self.counters.dropped,
             evicted_keys: self.counters.evicted_keys,
             changes: self.counters.changes,
-            garbage: discarded
-                .chain(self.garbage.iter().map(Garbage::objects))
-                .sum(),
+            garbage: discarded.sum::<u64>() + self.databases.garbage_objects(),
             resident: databases.iter().map(|database| database.resident).sum(),
             memory_bytes: self.memory_used(),
             waiting_bytes: self.waiting_bytes(),
@@ -213,7 +217,7 @@ impl Dataset {
 
     /// Resets all counters except `changes` (CONFIG RESETSTAT).
     pub fn reset_stats(&mut self) {
-        self.programs.evicted = 0;
+        self.catalog.programs.evicted = 0;
         self.counters = DatasetCounters {
             changes: self.counters.changes,
             ..DatasetCounters::default()
@@ -223,20 +227,5 @@ impl Dataset {
     /// A digest of the whole logical state, including cold keys. It is equal on replicas at the same applied index.
     pub fn digest(&self) -> crate::Result<u64> {
         super::cold::walk::digest(self)
-    }
-
-    /// The slots that have keys, in order.
-    pub(super) fn used_slots(
-        &self,
-        db: super::format::record::PhysicalDb,
-        from: u16,
-    ) -> impl Iterator<Item = u16> {
-        let counts = &self.database(db).counts;
-        let next = move |slot: u16| {
-            (slot < SLOT_COUNT)
-                .then(|| counts.next_used(slot))
-                .flatten()
-        };
-        std::iter::successors(next(from), move |&slot| next(slot + 1))
     }
 }

@@ -1,6 +1,7 @@
 //! Writes: the execution of one log entry.
 
 mod arrival;
+mod catalog;
 mod change_set;
 mod collections;
 mod fields;
@@ -8,23 +9,18 @@ mod indexes;
 mod keyspace;
 mod loaded;
 mod parts;
-mod pause;
 mod primary;
 mod recent;
 mod reserved;
 mod savepoint;
-mod settings;
 mod shard;
 mod strings;
 mod too_large;
 mod transfer;
 mod upload;
 
-use std::sync::Arc;
-
 pub use self::too_large::SourceKey;
 use super::Dataset;
-use super::catalog::programs::{Digest, Program};
 use super::checkpoint::uploads::PendingUpload;
 use super::cold::part::Focus;
 use super::format::position::Position;
@@ -33,8 +29,7 @@ use super::memory::collection::Incarnations;
 use super::object::{Object, is_expired};
 use super::view::View;
 use super::warm::{Ahead, Taken};
-use super::watch::changed::Changed;
-use super::watch::touches::Touches;
+use super::watch::observers::{Changed, Observers};
 use super::watch::{Happened, KeyFingerprint};
 use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
@@ -59,19 +54,6 @@ pub enum Expiry {
 
 /// The event for a key that a read did not find. Only the node that serves the read publishes it.
 pub const MISSED: &str = "keymiss";
-
-/// Something that happened to a key, for keyspace notifications.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyEvent {
-    /// The event's name, as in Redis: `set`, `del`, `expired`, …
-    pub kind: &'static str,
-    /// The logical database.
-    pub db: DbIndex,
-    /// The key.
-    pub key: Box<[u8]>,
-    /// The hash fields that the event concerns, if [`Dataset::record_fields`] is on.
-    pub fields: Vec<Vec<u8>>,
-}
 
 /// A removal by expiry or eviction. A Redis replica removes nothing on its own, so each removal must be sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,7 +183,7 @@ impl<'a> Txn<'a> {
         super::known(level)?;
         let before = self.dataset.level();
         if before < level::TRANSACTIONS && level >= level::TRANSACTIONS {
-            self.dataset.recent.begin(self.index);
+            self.dataset.watches.recent.begin(self.index);
         }
         self.dataset.applied.level = before.max(level).0;
         Ok(())
@@ -326,54 +308,16 @@ impl<'a> Txn<'a> {
         self.dataset
     }
 
-    /// Stores a script. A script that was only run goes into a cache that evicts the oldest. A loaded one (`for_good`) stays.
-    pub fn keep_script(&mut self, digest: Digest, source: &[u8], for_good: bool) -> Arc<Program> {
-        if for_good && !self.dataset.programs.is_loaded(&digest) {
-            self.dataset.count_catalog_change(false);
-        }
-        self.dataset.programs.keep_script(digest, source, for_good)
-    }
-
-    /// Replaces the users if they still have `version`. False if another change came first.
-    pub fn replace_users(&mut self, version: u64, table: &[u8]) -> bool {
-        let users = &mut self.dataset.users;
-        if users.version != version {
-            return false;
-        }
-        users.version += 1;
-        users.table = table.to_vec().into();
-        self.dataset.has_new_users = true;
-        self.dataset.count_catalog_change(false);
-        true
-    }
-
-    /// Forgets all scripts.
-    pub fn forget_scripts(&mut self) {
-        self.dataset.programs.forget_scripts();
-        self.dataset.count_catalog_change(true);
-    }
-
-    /// Stores a library of functions, replacing any of this name.
-    pub fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
-        self.dataset.count_catalog_change(false);
-        self.dataset.programs.set_library(name, source)
-    }
-
-    /// Forgets a library; true if there was one.
-    pub fn remove_library(&mut self, name: &[u8]) -> bool {
-        self.dataset.count_catalog_change(false);
-        self.dataset.programs.remove_library(name)
-    }
-
-    /// Takes the events since the last call, like [`Dataset::take_events`].
-    pub fn take_events(&mut self) -> Vec<KeyEvent> {
-        self.dataset.take_events()
+    /// What the entry has changed so far.
+    #[inline]
+    pub fn observers(&mut self) -> &mut Observers {
+        &mut self.dataset.observers
     }
 
     /// Notes an event of a key in the selected database, if events are recorded. Counts as a change.
     pub fn notify(&mut self, kind: &'static str, key: &[u8]) {
         self.dataset.counters.changes += 1;
-        self.note_event(kind, self.db, key);
+        self.dataset.observers.note_event(kind, self.db, key);
     }
 
     /// Like [`Self::notify`], for an event that concerns these fields of a hash.
@@ -385,36 +329,16 @@ impl<'a> Txn<'a> {
         fields: impl IntoIterator<Item = &'f [u8]>,
     ) {
         self.notify(kind, key);
-        self.name_fields(self.db, fields.into_iter().map(<[u8]>::to_vec));
-    }
-
-    /// Gives the event that was just noted in `db` its fields, if they are recorded.
-    #[inline]
-    fn name_fields(&mut self, db: DbIndex, fields: impl IntoIterator<Item = Vec<u8>>) {
-        if self.dataset.records_fields
-            && !db.is_staging()
-            && let Some(event) = self.events().and_then(|events| events.last_mut())
-        {
-            event.fields.extend(fields);
-        }
+        self.dataset
+            .observers
+            .name_fields(self.db, fields.into_iter().map(<[u8]>::to_vec));
     }
 
     /// Notes the event of keys that a read of this transaction has not found.
     pub fn notify_missed(&mut self, keys: Vec<Box<[u8]>>) {
         for key in keys {
-            self.note_event(MISSED, self.db, &key);
+            self.dataset.observers.note_event(MISSED, self.db, &key);
         }
-    }
-
-    /// Takes the changes since the last call, in order. Empty unless [`Dataset::record_changes`] is on.
-    pub fn take_changes(&mut self) -> Vec<Changed> {
-        let changes = self.dataset.changes.as_mut();
-        changes.map(std::mem::take).unwrap_or_default()
-    }
-
-    /// The recorded events. `None` unless [`Dataset::record_events`] is on.
-    pub fn events(&mut self) -> Option<&mut Vec<KeyEvent>> {
-        self.dataset.events.as_mut()
     }
 
     /// The value of `key`, brought into memory; counts as a use of it.
@@ -437,7 +361,7 @@ impl<'a> Txn<'a> {
     /// A key that was just written is among the last to be evicted anyway. If its EXPIRE counted, all keys would seem to be in use.
     #[inline]
     fn note_use(&self, at: Position, key: &[u8]) {
-        let is_fresh = || self.dataset.recent_uses().is_some() && self.is_unsaved(at, key);
+        let is_fresh = || self.dataset.capacity.recent_uses().is_some() && self.is_unsaved(at, key);
         if self.touches && !is_fresh() {
             self.dataset.note_use(self.physical, at);
         }
@@ -568,16 +492,11 @@ impl<'a> Txn<'a> {
         self.dataset.database_mut(db).erase(&record_key, key);
     }
 
-    /// Takes the keys touched since the last call, like [`Dataset::take_touches`].
-    pub fn take_touches(&mut self) -> Touches {
-        self.dataset.take_touches()
-    }
-
     #[cold]
     fn note_expired(&mut self, db: PhysicalDb, key: &[u8]) {
         self.dataset.counters.expired_keys += 1;
         let expired = self.dataset.place(self.logical(db), key);
-        self.dataset.note_touch(expired);
+        self.dataset.observers.note_touch(expired);
         self.note(db, "expired", key);
         self.note_removal(db, key, None);
     }
@@ -593,32 +512,18 @@ impl<'a> Txn<'a> {
     /// Notes an event that an expiry caused, in any database.
     fn note(&mut self, db: PhysicalDb, kind: &'static str, key: &[u8]) {
         self.dataset.counters.changes += 1;
-        self.dataset.note_changed(|| Changed::Expired(key.into()));
+        self.dataset
+            .observers
+            .note_changed(|| Changed::Expired(key.into()));
         let logical = self.logical(db);
-        self.note_event(kind, logical, key);
+        self.dataset.observers.note_event(kind, logical, key);
     }
 
     /// Notes the `new` event for a key that did not exist.
     #[inline]
     pub(super) fn note_new(&mut self, db: PhysicalDb, key: &[u8]) {
         let logical = self.logical(db);
-        self.note_event("new", logical, key);
-    }
-
-    /// Records an event, if events are recorded.
-    #[inline]
-    fn note_event(&mut self, kind: &'static str, db: DbIndex, key: &[u8]) {
-        if let Some(events) = &mut self.dataset.events
-            && !db.is_staging()
-        {
-            let (key, fields) = (key.into(), Vec::new());
-            events.push(KeyEvent {
-                kind,
-                db,
-                key,
-                fields,
-            });
-        }
+        self.dataset.observers.note_event("new", logical, key);
     }
 
     /// The logical database that a physical one is now.
@@ -627,15 +532,19 @@ impl<'a> Txn<'a> {
         if db == self.physical {
             return self.db;
         }
-        self.dataset.logical(db).unwrap_or(DbIndex(0))
+        self.dataset.databases.logical(db).unwrap_or(DbIndex(0))
     }
 
     /// Notes a change that matters only to speculative executions and blocked clients.
     #[inline]
     pub(super) fn note_quiet_change(&mut self, db: PhysicalDb, at: Position) {
         let logical = self.logical(db);
-        self.dataset.note_quiet_change(self.index, logical, at);
-        self.dataset.note_touch(KeyFingerprint::new(logical, at));
+        let dataset = &mut *self.dataset;
+        dataset.counters.quiet_changes += 1;
+        dataset.watches.note_quiet_change(self.index, logical, at);
+        dataset
+            .observers
+            .note_touch(KeyFingerprint::new(logical, at));
     }
 
     /// Notes a change of a key in any database, for WATCH and client-side caching. Not for expiry: see [`super::watch`].
@@ -651,8 +560,14 @@ impl<'a> Txn<'a> {
         if logical.is_staging() {
             return;
         }
-        self.dataset.note_change(self.index, logical, at, happened);
-        self.dataset.note_changed(|| Changed::Key(key.into()));
-        self.dataset.note_touch(KeyFingerprint::new(logical, at));
+        self.dataset
+            .watches
+            .note_change(self.index, logical, at, happened);
+        self.dataset
+            .observers
+            .note_changed(|| Changed::Key(key.into()));
+        self.dataset
+            .observers
+            .note_touch(KeyFingerprint::new(logical, at));
     }
 }

@@ -171,7 +171,9 @@ impl<'a> View<'a> {
         for need in needs {
             let at = self.dataset.hasher.position(need.key);
             if self.dataset.is_cold_at(self.physical, at, need.key) {
-                focus.push(Focus::to_read(need, seed).within(self.dataset.read_load_max_bytes()));
+                focus.push(
+                    Focus::to_read(need, seed).within(self.dataset.limits().read_load_max_bytes()),
+                );
             }
         }
         self.focus = Cow::Owned(focus);
@@ -228,7 +230,7 @@ impl<'a> View<'a> {
     #[inline]
     pub fn command_max_bytes(&self) -> usize {
         self.entry_max_bytes
-            .map_or(self.dataset.command_max_bytes, NonZeroUsize::get)
+            .map_or(self.dataset.limits().command_max_bytes, NonZeroUsize::get)
     }
 
     /// Sets the element order and the memory limit of an entry.
@@ -261,7 +263,7 @@ impl<'a> View<'a> {
     /// Whether the view has hidden a collection because of [`Self::limit_loads`].
     #[inline]
     pub fn has_refused_load(&self) -> bool {
-        let is_too_much = |bytes| bytes > 0 && bytes > self.dataset.read_load_max_bytes();
+        let is_too_much = |bytes| bytes > 0 && bytes > self.dataset.limits().read_load_max_bytes();
         self.loaded_bytes.get().is_some_and(is_too_much)
     }
 
@@ -337,7 +339,7 @@ impl<'a> View<'a> {
 
     /// Which keys are evicted when memory is full.
     pub fn eviction_policy(&self) -> EvictionPolicy {
-        self.dataset.eviction_policy()
+        self.dataset.limits().policy
     }
 
     /// The keyed hash of an element, for lookups in collections.
@@ -526,7 +528,7 @@ impl<'a> View<'a> {
         focus: Option<&Focus>,
     ) -> Result<Option<LargeValue>> {
         let (dataset, db) = (self.dataset, self.physical);
-        let long_from = dataset.preload_from_elements;
+        let long_from = dataset.work.preload_from_elements;
         if let Some(object) = dataset.read_if_short(db, at.slot, stored, long_from)? {
             return Ok(Some(object));
         }
@@ -541,7 +543,7 @@ impl<'a> View<'a> {
             self.met.borrow_mut().unread.get_or_insert_with(unread);
             return Ok(None);
         }
-        let most_bytes = dataset.read_load_max_bytes();
+        let most_bytes = dataset.limits().read_load_max_bytes();
         if let Some(loaded) = self.loaded_bytes.get().filter(|_| most_bytes < u64::MAX) {
             let (place, _) = stored.elements(db, at.slot)?;
             let left = most_bytes.saturating_sub(loaded);

@@ -88,7 +88,7 @@ fn randomness_comes_from_the_entry() {
 #[test]
 fn expired_keys_are_removed_counted_and_told() {
     let mut bench = Bench::memory();
-    bench.dataset.record_events(true);
+    bench.dataset.observers_mut().record_events(true);
     let at_ms = bench.now_ms + 100;
     for key in [&b"met"[..], b"found", b"renewed"] {
         bench
@@ -133,10 +133,10 @@ fn expired_keys_are_removed_counted_and_told() {
         event("set", b"renewed"),
         event("expired", b"found"),
     ];
-    assert_eq!(bench.dataset.take_events(), events);
+    assert_eq!(bench.dataset.observers_mut().take_events(), events);
     assert_eq!(
         (
-            bench.dataset.take_events().len(),
+            bench.dataset.observers_mut().take_events().len(),
             bench.view(2).len(),
             bench.view(2).expires_len()
         ),
@@ -224,7 +224,7 @@ fn appending_to_a_large_string_costs_what_is_appended() {
     let mut bench = Bench::memory();
     bench.set(b"big", &vec![b'x'; 50_000_000]);
     let checkpoint = bench.dataset.freeze().unwrap();
-    let before = bench.dataset.write_set_bytes();
+    let before = bench.dataset.databases().write_set_bytes();
     assert!(before < 1000, "{before}");
     // Each copy of the whole would move 50 MB: ten thousand of them would take a minute and more.
     for _ in 0..10_000 {
@@ -234,7 +234,7 @@ fn appending_to_a_large_string_costs_what_is_appended() {
             })
             .unwrap();
     }
-    assert_eq!(bench.dataset.write_set_records(), 1);
+    assert_eq!(bench.dataset.databases().write_set_records(), 1);
     let done = checkpoint.run(&*bench.engine).unwrap();
     bench.dataset.checkpoint_done(done);
     assert_eq!(
@@ -343,7 +343,7 @@ fn a_large_collection_changes_its_name_and_not_its_elements() {
         .unwrap();
     bench.checkpoint();
     assert!(bench.entry(0, |txn| txn.rename(b"old", b"new")).unwrap());
-    let written = bench.dataset.write_set_bytes();
+    let written = bench.dataset.databases().write_set_bytes();
     assert!(written < 1000, "{written} bytes for a new name");
     bench.checkpoint();
     bench.reopen();

@@ -123,7 +123,7 @@ fn a_collection_on_disk_is_neither_loaded_nor_written_by_the_command() {
         txn.flush_db();
     });
     assert_eq!(bench.dataset.stats().loads, 0);
-    assert_eq!(bench.dataset.write_set_records(), 1);
+    assert_eq!(bench.dataset.databases().write_set_records(), 1);
     bench.checkpoint();
     bench.reopen();
     assert_eq!(bench.dataset.digest().unwrap(), digest);

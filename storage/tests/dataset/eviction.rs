@@ -33,11 +33,11 @@ fn filled(policy: EvictionPolicy) -> Bench {
             (0..50).for_each(|_| assert!(txn.touch(&key(n)).unwrap()));
         }
     });
-    bench.dataset.choose_victims(true);
-    bench.dataset.set_maxmemory(u64::MAX);
-    bench.dataset.set_eviction_policy(policy);
+    bench.dataset.set_cache_role(true, false);
+    bench.limit(|it| it.maxmemory_bytes = u64::MAX);
+    bench.limit(|it| it.policy = policy);
     let used = bench.dataset.data_bytes();
-    bench.dataset.set_maxmemory(used - used / 4);
+    bench.limit(|it| it.maxmemory_bytes = used - used / 4);
     bench
 }
 
@@ -45,8 +45,8 @@ fn filled(policy: EvictionPolicy) -> Bench {
 fn evict(bench: &mut Bench) -> Vec<u64> {
     let mut chooser = Chooser::default();
     for random in 1.. {
-        let bytes = bench.dataset.bytes_to_evict();
-        let victims = bench.dataset.victims(&mut chooser, bytes, SAMPLES, random);
+        let bytes = bench.dataset.data_limit().bytes_to_evict(0);
+        let victims = chooser.victims(&bench.dataset, bytes, SAMPLES, random);
         if bytes == 0 || victims.is_empty() {
             break;
         }
@@ -66,7 +66,7 @@ fn what_was_used_lately_or_often_stays() {
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu] {
         let mut bench = filled(policy);
         let left = evict(&mut bench);
-        assert_eq!(bench.dataset.bytes_to_evict(), 0);
+        assert_eq!(bench.dataset.data_limit().bytes_to_evict(0), 0);
         let used = left.iter().filter(|&&n| n < KEYS / 2).count() as u64;
         assert!(
             used > KEYS / 2 - KEYS / 100,
@@ -99,7 +99,7 @@ fn volatile_policies_spare_what_does_not_expire() {
         let left = evict(&mut bench);
         let lasting = left.iter().filter(|&&n| n % 2 == 1).count() as u64;
         assert_eq!(lasting, KEYS / 2, "{policy:?}");
-        bench.dataset.set_maxmemory(1);
+        bench.limit(|it| it.maxmemory_bytes = 1);
         let left = evict(&mut bench);
         assert_eq!(
             left.len() as u64,
@@ -127,17 +127,15 @@ fn what_expires_next_goes_first() {
 fn a_store_is_no_cache_because_its_policy_changes() {
     let mut bench = filled(EvictionPolicy::NoEviction);
     let used = bench.dataset.data_bytes();
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::AllKeysLru);
-    assert!(!bench.dataset.is_cache() && bench.dataset.is_kept_from_evicting());
-    assert_eq!(bench.dataset.bytes_to_evict(), 0);
-    bench.dataset.set_maxmemory(used / 2);
+    bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
+    assert!(bench.dataset.cache().is_held_back() && bench.dataset.data_limit().is_exceeded());
+    assert_eq!(bench.dataset.data_limit().bytes_to_evict(0), 0);
+    bench.limit(|it| it.maxmemory_bytes = used / 2);
     bench.checkpoint();
     assert!(bench.dataset.drop_cold(usize::MAX) > 0, "it stays a store");
     assert_eq!(evict(&mut bench).len() as u64, KEYS);
     bench.dataset.agree_to_evict(true);
-    assert!(bench.dataset.is_cache());
+    assert!(bench.dataset.cache().evicts());
     // What is only on disk comes into memory, where the worst is chosen, until nothing is left there.
     while bench.dataset.has_cold_keys() {
         bench.dataset.load_again();
@@ -155,35 +153,29 @@ fn a_store_is_no_cache_because_its_policy_changes() {
 fn a_cache_needs_no_consent() {
     let mut bench = filled(EvictionPolicy::NoEviction);
     let used = bench.dataset.data_bytes();
-    bench.dataset.set_maxmemory(used);
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::AllKeysLru);
-    assert!(bench.dataset.is_cache());
+    bench.limit(|it| it.maxmemory_bytes = used);
+    bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
+    assert!(bench.dataset.cache().evicts());
     assert_eq!(evict(&mut bench).len() as u64, KEYS);
-    bench.dataset.set_maxmemory(used / 2);
-    assert!(bench.dataset.bytes_to_evict() >= used / 2);
+    bench.limit(|it| it.maxmemory_bytes = used / 2);
+    assert!(bench.dataset.data_limit().bytes_to_evict(0) >= used / 2);
     assert_eq!(bench.dataset.drop_cold(usize::MAX), 0, "it has no disk");
     assert!((evict(&mut bench).len() as u64) < KEYS * 6 / 10);
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::NoEviction);
-    assert!(!bench.dataset.is_cache());
+    bench.limit(|it| it.policy = EvictionPolicy::NoEviction);
+    assert!(!bench.dataset.cache().evicts());
 }
 
 /// A replica that has loaded a little more than the limit, as its leader had just then, is a cache as well.
 #[test]
 fn who_does_not_choose_learns_from_deletions() {
     let mut bench = filled(EvictionPolicy::NoEviction);
-    bench.dataset.choose_victims(false);
+    bench.dataset.set_cache_role(false, false);
     let used = bench.dataset.data_bytes();
-    bench.dataset.set_maxmemory(used - used / 100);
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::AllKeysLru);
+    bench.limit(|it| it.maxmemory_bytes = used - used / 100);
+    bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
     assert_eq!(bench.dataset.drop_cold(usize::MAX), 0);
-    assert!(!bench.dataset.is_cache());
-    let victims = (bench.dataset).victims(&mut Chooser::default(), 1, SAMPLES, 1);
+    assert!(!bench.dataset.cache().evicts());
+    let victims = Chooser::default().victims(&bench.dataset, 1, SAMPLES, 1);
     assert!(bench.evict(victims[0].clone()));
-    assert!(bench.dataset.is_cache());
+    assert!(bench.dataset.cache().evicts());
 }

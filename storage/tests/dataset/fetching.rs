@@ -26,7 +26,7 @@ fn filled(maxmemory_bytes: u64) -> Bench {
         filled.unwrap();
     });
     bench.checkpoint();
-    bench.options.maxmemory_bytes = maxmemory_bytes;
+    bench.options.limits.maxmemory_bytes = maxmemory_bytes;
     bench.reopen();
     bench
 }

@@ -113,7 +113,7 @@ impl Script {
             view.len(),
             view.expires_len(),
             stats.resident,
-            dataset.write_set_records(),
+            dataset.databases().write_set_records(),
             dataset.checkpoint_index(),
             dataset.digest()?
         ))
@@ -143,7 +143,7 @@ impl Script {
             "reopen" => {
                 self.under_way = None;
                 self.bench.reopen();
-                self.bench.dataset.record_events(true);
+                self.bench.dataset.observers_mut().record_events(true);
             }
             "drop" => return Ok(format!("dropped={}", self.bench.dataset.drop_all_clean())),
             "load" => {
@@ -168,7 +168,7 @@ impl Script {
                 })));
             }
             "events" => {
-                let events = self.bench.dataset.take_events();
+                let events = self.bench.dataset.observers_mut().take_events();
                 return Ok(lines(events.iter().map(|event| {
                     format!("{} {} {}", event.kind, event.db, show(&event.key))
                 })));
@@ -254,7 +254,7 @@ impl Runner for Script {
     }
 
     fn start_script(&mut self) -> Result<(), Box<dyn Error>> {
-        self.bench.dataset.record_events(true);
+        self.bench.dataset.observers_mut().record_events(true);
         Ok(())
     }
 }

@@ -118,7 +118,7 @@ fn after_a_start_none_is_loaded_once_memory_has_been_full() {
     let mut bench = filled();
     ask_for_all(&mut bench);
     assert!(load_next(&mut bench, |_, _| ()));
-    bench.dataset.set_maxmemory(64 << 20);
+    bench.limit(|it| it.maxmemory_bytes = 64 << 20);
     bench.dataset.set_data_budget(1);
     assert_eq!(bench.dataset.drop_cold(1), 1);
     assert!(bench.dataset.next_load().unwrap().is_none());
@@ -285,7 +285,7 @@ fn what_is_used_much_comes_back() {
     assert_eq!(bench.dataset.stats().resident, 1);
     // Where it takes much of the memory it stays on disk.
     let mut small = filled();
-    small.options.maxmemory_bytes = 8 << 20;
+    small.options.limits.maxmemory_bytes = 8 << 20;
     small.reopen();
     for seed in 0..2 * uses as u64 {
         let mut view = small.view(0);
@@ -326,7 +326,7 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
     assert_eq!(bench.dataset.stats().resident, 1, "only the short one");
     assert!(load_next(&mut bench, |_, _| ()));
     // It would fit, but use alone gives it no more than an eighth.
-    bench.options.maxmemory_bytes = 64 << 20;
+    bench.options.limits.maxmemory_bytes = 64 << 20;
     bench.reopen();
     let use_once = |seed| {
         let mut view = bench.view(0);
@@ -339,7 +339,7 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
     let load = (0..10_000).find_map(use_once).expect("it is used much");
     assert!(load.read(|_| ()).unwrap().is_none());
     // Memory has no room for it.
-    bench.options.maxmemory_bytes = 8 << 20;
+    bench.options.limits.maxmemory_bytes = 8 << 20;
     bench.reopen();
     while bench.dataset.load_next(1000).unwrap() {}
     let load = bench

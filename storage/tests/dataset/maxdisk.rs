@@ -31,16 +31,15 @@ fn write(bench: &mut Bench, keys: Range<u64>) {
 }
 
 fn limit(bench: &mut Bench, maxdisk: u64, policy: EvictionPolicy) {
-    bench.options.maxdisk_bytes = maxdisk;
-    bench.dataset.set_maxdisk(maxdisk);
-    bench.dataset.set_eviction_policy(policy);
+    bench.options.limits.maxdisk_bytes = maxdisk;
+    bench.limit(|it| (it.maxdisk_bytes, it.policy) = (maxdisk, policy));
     bench.clean_up();
 }
 
 /// A cache that is exactly full.
 fn filled(policy: EvictionPolicy) -> Bench {
     let mut bench = Bench::memory().raised();
-    bench.dataset.choose_victims(true);
+    bench.dataset.set_cache_role(true, false);
     limit(&mut bench, 1 << 30, policy);
     write(&mut bench, 0..KEYS);
     let used = bench.dataset.used_disk();
@@ -51,8 +50,8 @@ fn filled(policy: EvictionPolicy) -> Bench {
 /// Evicts until the data is within its limit, or nothing may go.
 fn evict(bench: &mut Bench, chooser: &mut DiskChooser) {
     for random in 0..1000 {
-        let bytes = bench.dataset.bytes_to_evict();
-        if bytes == 0 || !bench.dataset.has_evictable_keys() {
+        let bytes = bench.dataset.data_limit().bytes_to_evict(0);
+        if bytes == 0 || !bench.dataset.data_limit().has_victims() {
             return;
         }
         for victim in chooser.victims(|| &bench.dataset, bytes, random).unwrap() {
@@ -190,7 +189,7 @@ fn what_expires_next_goes_first() {
 #[test]
 fn a_large_collection_makes_room_before_its_elements_are_deleted() {
     let mut bench = Bench::memory().raised();
-    bench.dataset.choose_victims(true);
+    bench.dataset.set_cache_role(true, false);
     limit(&mut bench, 1 << 30, EvictionPolicy::AllKeysLru);
     for n in 0..20 {
         let fill = bench.entry(0, |txn| {
@@ -210,11 +209,9 @@ fn a_large_collection_makes_room_before_its_elements_are_deleted() {
     bench.checkpoint();
     bench.reopen();
     bench.dataset.agree_to_evict(true);
-    bench.dataset.choose_victims(true);
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::AllKeysLru);
-    assert!(bench.dataset.is_cache() && bench.dataset.cleanups_pending() == 10);
+    bench.dataset.set_cache_role(true, false);
+    bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
+    assert!(bench.dataset.cache().evicts() && bench.dataset.cleanups_pending() == 10);
     evict(&mut bench, &mut chooser);
     bench.clean_up();
     assert_eq!(count(&bench, 0..20), 10);
@@ -231,15 +228,13 @@ fn a_store_becomes_a_cache_only_if_it_is_known_to_fit_or_with_consent() {
     limit(&mut bench, 0, EvictionPolicy::NoEviction);
     bench.set(b"uncounted", b"");
     bench.checkpoint();
-    bench.dataset.set_maxmemory(1 << 30);
-    bench.dataset.set_maxdisk(used / 2);
-    bench
-        .dataset
-        .set_eviction_policy(EvictionPolicy::AllKeysLru);
-    assert!(bench.dataset.is_counting_disk() && !bench.dataset.is_cache());
+    bench.limit(|it| it.maxmemory_bytes = 1 << 30);
+    bench.limit(|it| it.maxdisk_bytes = used / 2);
+    bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
+    assert!(bench.dataset.is_counting_disk() && !bench.dataset.cache().evicts());
     bench.clean_up();
-    bench.dataset.choose_victims(true);
-    assert!(bench.dataset.is_kept_from_evicting() && bench.dataset.bytes_over_limit() > 0);
+    bench.dataset.set_cache_role(true, false);
+    assert!(bench.dataset.cache().is_held_back() && bench.dataset.data_limit().is_exceeded());
     let victims = DiskChooser::default().victims(|| &bench.dataset, used, 1);
     assert!(victims.unwrap().is_empty());
     bench.dataset.agree_to_evict(true);
@@ -255,7 +250,7 @@ fn the_count_goes_on_through_changes_and_restarts() {
         bench.checkpoint();
     };
     rewrite(&mut bench, 100_000);
-    bench.options.maxdisk_bytes = 1 << 30;
+    bench.options.limits.maxdisk_bytes = 1 << 30;
     bench.reopen();
     let mut slices = 0;
     while let Some(cleanup) = bench.dataset.next_cleanup() {

@@ -521,9 +521,9 @@ impl World {
             }
             Op::Finish => self.finish(),
             Op::DropCold { maxmemory } => {
-                self.bench.dataset.set_maxmemory(maxmemory);
+                self.bench.limit(|it| it.maxmemory_bytes = maxmemory);
                 self.bench.dataset.drop_cold(1000);
-                self.bench.dataset.set_maxmemory(0);
+                self.bench.limit(|it| it.maxmemory_bytes = 0);
             }
             Op::DropAll => {
                 self.bench.dataset.drop_all_clean();
@@ -676,8 +676,8 @@ fn check_all(bench: Bench, ops: &[Op], every: usize) {
     for (n, op) in ops.iter().enumerate() {
         if n == ops.len() / 4 {
             // From here on the data on disk is counted.
-            world.bench.options.maxdisk_bytes = 1 << 40;
-            world.bench.dataset.set_maxdisk(1 << 40);
+            world.bench.options.limits.maxdisk_bytes = 1 << 40;
+            world.bench.limit(|it| it.maxdisk_bytes = 1 << 40);
         }
         world.run(op);
         if n % every == 0 {

@@ -657,7 +657,7 @@ fn what_is_far_from_both_ends_is_fetched_without_the_lock() {
     });
     bench.checkpoint();
     // Less than the set takes.
-    bench.options.maxmemory_bytes = 1 << 20;
+    bench.options.limits.maxmemory_bytes = 1 << 20;
     bench.reopen();
     // The first one goes to the middle, where nobody has written it yet.
     let moved = name(0);

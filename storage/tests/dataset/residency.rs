@@ -289,7 +289,7 @@ fn above_its_limit_memory_drops_what_was_not_used_for_long() {
         assert!(bench.get(0, &key(n)).is_some());
     }
     let full = bench.dataset.memory_used();
-    bench.dataset.set_maxmemory(full * 6 / 10);
+    bench.limit(|it| it.maxmemory_bytes = full * 6 / 10);
     let mut calls = 0;
     while bench.dataset.memory_used() > full * 6 / 10 {
         assert!(bench.dataset.drop_cold(64) <= 64);
@@ -323,12 +323,12 @@ fn room_is_made_for_what_is_about_to_come_and_no_more_than_half() {
     (0..20_000).for_each(|n| bench.set(&key(n), &[b'v'; 100]));
     bench.checkpoint();
     let full = bench.dataset.memory_used();
-    bench.dataset.set_maxmemory(full);
+    bench.limit(|it| it.maxmemory_bytes = full);
     let left_after = |bench: &mut Bench| {
         while bench.dataset.drop_cold(1000) > 0 {}
         bench.dataset.memory_used() * 100 / full
     };
-    let mut headroom = bench.dataset.headroom();
+    let mut headroom = bench.dataset.capacity().headroom();
     assert_eq!(left_after(&mut bench), 100);
     headroom.set(full / 4);
     assert!((70..=75).contains(&left_after(&mut bench)));
@@ -336,7 +336,7 @@ fn room_is_made_for_what_is_about_to_come_and_no_more_than_half() {
     let half = left_after(&mut bench);
     assert!((45..=50).contains(&half), "{half}");
     drop(headroom);
-    bench.dataset.set_maxmemory(full * 6 / 10);
+    bench.limit(|it| it.maxmemory_bytes = full * 6 / 10);
     assert_eq!(left_after(&mut bench), half, "it was given back");
 }
 
@@ -346,7 +346,7 @@ fn what_is_not_durable_yet_is_never_dropped() {
     (0..2000).for_each(|n| bench.set(&key(n), b"first"));
     let checkpoint = bench.dataset.freeze().unwrap();
     (0..500).for_each(|n| bench.set(&key(n), b"second"));
-    bench.dataset.set_maxmemory(1);
+    bench.limit(|it| it.maxmemory_bytes = 1);
     assert_eq!(bench.dataset.drop_cold(10_000), 0);
     assert_eq!(bench.dataset.drop_all_clean(), 0);
     let done = checkpoint.run(&*engine).unwrap();
@@ -449,12 +449,12 @@ fn warm_up_stops_at_the_limit_and_goes_on_when_it_is_raised() {
     let (mut bench, _) = counting();
     (0..5000).for_each(|n| bench.set(&key(n), &[b'v'; 200]));
     bench.checkpoint();
-    bench.options.maxmemory_bytes = 1_500_000;
+    bench.options.limits.maxmemory_bytes = 1_500_000;
     bench.reopen();
     while bench.dataset.load_next(50).unwrap() {}
     let loaded = bench.dataset.stats().resident;
     assert!(loaded > 100 && loaded < 5000, "{loaded}");
-    bench.dataset.set_maxmemory(0);
+    bench.limit(|it| it.maxmemory_bytes = 0);
     while bench.dataset.load_next(50).unwrap() {}
     assert_eq!(bench.dataset.stats().resident, 5000);
 }
@@ -509,7 +509,7 @@ fn large_values_are_loaded_a_few_at_a_time() {
 #[test]
 fn warm_up_ends_when_memory_has_been_full() {
     let mut bench = with_large_values(true);
-    bench.options.maxmemory_bytes = 3 << 20;
+    bench.options.limits.maxmemory_bytes = 3 << 20;
     bench.reopen();
     // As the apply worker does: dropping makes room again.
     while bench.dataset.load_next(1).unwrap() | (bench.dataset.drop_cold(1024) > 0) {}

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::dataset::{Dataset, DatasetOptions, Expiry, FlushedRecords, Txn, Victim, View};
+use storage::dataset::{
+    Dataset, DatasetOptions, Expiry, FlushedRecords, NodeLimits, Txn, Victim, View,
+};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
@@ -36,7 +38,6 @@ impl Bench {
 
     fn on(engine: Arc<dyn Engine>, dir: Option<tempfile::TempDir>) -> Self {
         let options = DatasetOptions {
-            maxmemory_bytes: 0,
             hash_seed: *b"0123456789abcdef",
             ..DatasetOptions::default()
         };
@@ -69,6 +70,13 @@ impl Bench {
             .unwrap();
     }
 
+    /// Changes the limits.
+    pub(crate) fn limit(&mut self, change: impl FnOnce(&mut NodeLimits)) {
+        let mut limits = *self.dataset.limits();
+        change(&mut limits);
+        self.dataset.set_limits(limits);
+    }
+
     /// Executes the eviction of a key. Returns whether it existed.
     pub(crate) fn evict(&mut self, victim: Victim) -> bool {
         let evicted = EvictedKey {
@@ -76,7 +84,7 @@ impl Bench {
             key: victim.key.into(),
             record_bytes: victim.bytes,
             element_bytes: victim.element_bytes,
-            needs_expiry: self.dataset.eviction_policy().is_volatile(),
+            needs_expiry: self.dataset.limits().policy.is_volatile(),
         };
         self.entry(victim.db.get(), |txn| txn.evict(&evicted))
             .unwrap()

@@ -133,9 +133,7 @@ fn a_cleanup_of_few_large_elements_takes_several_runs() {
 #[test]
 fn a_volatile_policy_spares_a_victim_that_has_lost_its_expiry() {
     for (mut bench, is_evicted) in [(Bench::memory(), true), (Bench::memory().raised(), false)] {
-        bench
-            .dataset
-            .set_eviction_policy(EvictionPolicy::VolatileLru);
+        bench.limit(|it| it.policy = EvictionPolicy::VolatileLru);
         bench.set(b"key", b"value");
         let victim = Victim {
             db: DbIndex(0),
@@ -191,6 +189,6 @@ fn expiry_and_eviction_find_the_keys_of_held_slots() {
     assert!(order(&mut bench, Action::TurnOn(1)));
     assert!(bench.entry(0, |txn| txn.hold_slots(1, &[SlotRange::ALL])));
     assert_eq!(bench.dataset.expired(bench.now_ms + 6, 9).len(), 1);
-    let victims = bench.dataset.victims(&mut Chooser::default(), 1, 5, 0);
+    let victims = Chooser::default().victims(&bench.dataset, 1, 5, 0);
     assert_eq!(victims.len(), 1);
 }

@@ -478,7 +478,6 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
 
 fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
     let options = DatasetOptions {
-        maxmemory_bytes: 0,
         hash_seed: HASH_SEED,
         ..DatasetOptions::default()
     };

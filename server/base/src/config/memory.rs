@@ -1,6 +1,6 @@
 //! The directives that limit memory and the data on disk, and what happens beyond the limits.
 
-use storage::dataset::EvictionPolicy;
+use storage::dataset::{EvictionPolicy, NodeLimits};
 use storage::types::Limits;
 
 use super::clients_limit::ClientsLimit;
@@ -52,6 +52,17 @@ impl Settings {
             maxmemory => maxmemory.min(*MACHINE_BYTES / 2),
         };
         (memory / REQUESTS_PARTS).max(LEAST_REQUESTS_BYTES) as usize
+    }
+
+    /// The limits of this node's data sets.
+    pub fn node_limits(&self) -> NodeLimits {
+        NodeLimits {
+            maxmemory_bytes: self.maxmemory_bytes,
+            maxdisk_bytes: self.maxdisk_bytes,
+            policy: self.maxmemory_policy,
+            command_max_bytes: self.command_max_bytes(),
+            replies_max_bytes: self.replies_max_bytes(),
+        }
     }
 
     /// The limits that this node puts into entries while it leads.

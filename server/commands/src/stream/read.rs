@@ -381,7 +381,7 @@ pub(super) fn count_delivered(
         return Ok(0);
     };
     // Entries are counted one by one, so stop as soon as there are enough.
-    let enough = (object.all_work() / EDITED_FROM_ONE_IN).max(view.dataset().longest_work());
+    let enough = (object.all_work() / EDITED_FROM_ONE_IN).max(view.dataset().work().longest_work());
     let most = request.count.min((enough as usize).saturating_add(1));
     let after = match id {
         b">" => group.last_id,

@@ -54,7 +54,7 @@ impl Machine {
 
     pub(crate) fn note_pause(&self, dataset: &Dataset) {
         if let Some(hook) = self.pause_hook.get() {
-            hook(dataset.pause());
+            hook(dataset.catalog().pause());
         }
     }
 }
@@ -76,6 +76,6 @@ impl Execution<'_, '_> {
             }
             self.machine.note_pause(self.txn.dataset());
         }
-        self.pause = Some(*self.txn.dataset().pause());
+        self.pause = Some(*self.txn.dataset().catalog().pause());
     }
 }

@@ -23,7 +23,7 @@ impl Machine {
 
     pub(crate) fn note_settings(&self, dataset: &Dataset) {
         self.settings
-            .send_replace(Arc::new(dataset.settings().clone()));
+            .send_replace(Arc::new(dataset.catalog().settings().clone()));
     }
 }
 
@@ -33,6 +33,6 @@ impl Execution<'_, '_> {
         self.txn.change_settings(changes);
         let dataset = self.txn.dataset();
         self.machine.note_settings(dataset);
-        self.replies.put_u64(dataset.settings().version);
+        self.replies.put_u64(dataset.catalog().settings().version);
     }
 }

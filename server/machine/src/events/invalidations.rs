@@ -58,8 +58,8 @@ impl<'r> Invalidations<'r> {
     /// Sends invalidations for the changes since the last call.
     #[inline]
     pub fn notify(self, txn: &mut Txn<'_>) {
-        if txn.dataset().records_changes() {
-            let changes = txn.take_changes();
+        if txn.dataset().observers().records_changes() {
+            let changes = txn.observers().take_changes();
             if let Some(history) = self.history {
                 history.add_changes(self.client, &changes);
             }

@@ -265,10 +265,9 @@ impl EventQueue {
         if wanted {
             self.note_newest(index);
         }
-        if dataset.records_events() != wanted {
-            dataset.record_events(wanted);
-        }
-        dataset.record_fields(kept.events || self.common.fields_are_wanted.load(Ordering::Relaxed));
+        let fields = kept.events || self.common.fields_are_wanted.load(Ordering::Relaxed);
+        dataset.observers_mut().record_events(wanted);
+        dataset.observers_mut().record_fields(fields);
         kept
     }
 
@@ -302,9 +301,9 @@ impl EventQueue {
     /// Queues the present entry's events so far, so that they precede the messages that it publishes next.
     #[inline]
     pub(crate) fn gather_so_far(&self, txn: &mut Txn<'_>) {
-        if txn.dataset().records_events() {
+        if txn.dataset().observers().records_events() {
             self.note_move(txn.dataset());
-            self.add_events(self.present_entry(), txn.take_events());
+            self.add_events(self.present_entry(), txn.observers().take_events());
         }
     }
 
@@ -313,8 +312,8 @@ impl EventQueue {
     pub fn gather(&self, dataset: &mut Dataset) {
         let index = self.begun();
         self.note_move(dataset);
-        if dataset.records_events() {
-            self.add_events(self.present_entry(), dataset.take_events());
+        if dataset.observers().records_events() {
+            self.add_events(self.present_entry(), dataset.observers_mut().take_events());
         }
         if let Some(history) = &self.history {
             history.finish(dataset.shard().last_commit());

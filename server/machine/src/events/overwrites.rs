@@ -53,14 +53,15 @@ impl<'a> Overwrites<'a> {
                 kinds.extend(kind(txn, db, key)?.map(|kind| ((db, key.into()), kind)));
             }
         }
-        let first_event = txn.events().map_or(0, |events| events.len());
+        let first_event = txn.observers().events().map_or(0, |events| events.len());
         Ok(Self { kinds, first_event })
     }
 
     /// Adds the events, once the command has run.
     #[cold]
     pub(crate) fn notify(mut self, txn: &mut Txn<'_>) -> storage::Result<()> {
-        let own = txn.events().map(|all| all.split_off(self.first_event));
+        let all = txn.observers().events();
+        let own = all.map(|all| all.split_off(self.first_event));
         let mut events: Vec<KeyEvent> = Vec::new();
         for event in own.into_iter().flatten() {
             let Some(replacement) = Overwrite::of(event.kind) else {
@@ -100,7 +101,7 @@ impl<'a> Overwrites<'a> {
                 }
             }
         }
-        if let Some(all) = txn.events() {
+        if let Some(all) = txn.observers().events() {
             all.append(&mut events);
         }
         Ok(())

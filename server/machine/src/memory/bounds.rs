@@ -62,7 +62,7 @@ impl Call<'_> {
             && !self.command.spec.flags.has(Flags::WRITE)
             && txn.dataset().primary().is_some();
         let (budget, writes) = (Budget::of_txn(txn), self.writes() && !is_made_read);
-        let of_reads = || Budget::new(budget.bytes().max(txn.dataset().replies_max_bytes()));
+        let of_reads = || Budget::new(budget.bytes().max(txn.dataset().limits().replies_max_bytes));
         let checked = match (writes, &request.transaction) {
             (true, _) => budget.check_transaction(txn.replied_bytes()),
             (false, Some(_)) => of_reads().check_transaction(held_bytes),

@@ -48,7 +48,7 @@ impl<'m> Clearing<'m> {
     pub fn new(machine: &'m Machine) -> Self {
         Self {
             machine,
-            headroom: machine.dataset().read().headroom(),
+            headroom: machine.dataset().read().capacity().headroom(),
             read: 0,
             more: 0,
             waited: Duration::ZERO,
@@ -58,7 +58,8 @@ impl<'m> Clearing<'m> {
     /// Makes room. Call it after every chunk, with the bytes read so far.
     pub fn has_read(&mut self, bytes: u64) {
         self.read = bytes;
-        let maxmemory = self.machine.dataset().read().process_limit_bytes();
+        let dataset = self.machine.dataset();
+        let maxmemory = dataset.read().capacity().process_limit_bytes();
         if maxmemory == 0 {
             return;
         }

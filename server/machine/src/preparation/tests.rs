@@ -88,7 +88,7 @@ impl Replica {
         };
         let dataset = Dataset::open(FIRST_REGION, Arc::clone(&engine), options);
         let mut dataset = dataset.expect("a data set");
-        dataset.record_events(true);
+        dataset.observers_mut().record_events(true);
         let machine = Machine::new(Arc::new(RwLock::new(dataset)));
         Self { machine, engine }
     }
@@ -101,8 +101,8 @@ impl Replica {
             .apply(&mut dataset, before.next(), Term(1), entry, true);
         Seen {
             replies: applied.expect("it is executed").remove(0).replies,
-            events: dataset.take_events(),
-            changes: dataset.changed_since(before),
+            events: dataset.observers_mut().take_events(),
+            changes: dataset.watches().changed_since(before),
             digest: dataset.check(Default::default()).expect("a check").digest,
         }
     }
@@ -389,7 +389,7 @@ fn few_results_are_held_at_once() {
         requests: vec![one.requests[0].clone(); MOST_SPECULATED + 1],
         ..one
     };
-    let entry = many.encode_to_vec().into();
+    let entry = Bytes::from(many.encode_to_vec());
     let prepared = pair.speculates.machine.prepare_entry(&decoded(&entry));
     let prepared = prepared.expect("they are rehearsed");
     assert_eq!(prepared.0.len(), MOST_SPECULATED);

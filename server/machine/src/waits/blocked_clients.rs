@@ -115,7 +115,7 @@ impl Execution<'_, '_> {
         if !waits.has_readers() {
             return Ok(());
         }
-        let touches = self.txn.take_touches();
+        let touches = self.txn.observers().take_touches();
         waits.serve_readers(touches, self.txn.dataset(), self.txn.now_ms())
     }
 

@@ -148,7 +148,7 @@ impl Waits {
     /// Makes the dataset record touched keys if any client is blocked. Call it before an entry is executed.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset) {
-        dataset.record_touches(!self.is_empty());
+        dataset.observers_mut().record_touches(!self.is_empty());
     }
 
     /// Holds back a response of the entry being executed, until the clients that [`Self::check`] finds next are served. So the pusher's next
@@ -173,7 +173,7 @@ impl Waits {
         if self.is_empty() && !self.holds_answers.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let touches = dataset.take_touches();
+        let touches = dataset.observers_mut().take_touches();
         self.change(|queue| {
             queue.serve_readers(touches, dataset, dataset.now_ms())?;
             queue.wake_blocked_clients(dataset, dataset.now_ms())

@@ -108,7 +108,7 @@ fn slice(region: &Arc<Region>, next: SweepCursor) -> Slice {
         let swept = dataset
             .expired_on_disk(slice.next, now_ms, RECORDS_PER_LOCK)
             .unwrap_or_else(unreadable);
-        let rate = match dataset.has_expiring_cold_keys() {
+        let rate = match dataset.databases().has_expiring_cold_keys() {
             true => BYTES_PER_SECOND,
             false => BYTES_PER_SECOND_FOR_FIELDS,
         };

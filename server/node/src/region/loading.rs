@@ -77,7 +77,7 @@ impl ReadLoads {
     /// Fetches a part, or loads the collection. A large one is only measured at first. False if that has failed.
     fn read(&mut self, machine: &Machine, unread: UnreadKey) -> storage::Result<bool> {
         let (db, key) = (unread.db, &unread.key);
-        let most_bytes = machine.dataset().read().read_load_max_bytes();
+        let most_bytes = machine.dataset().read().limits().read_load_max_bytes();
         let measured = self.footprints.iter().find(|(it, _)| *it == unread);
         self.headroom = match (fetch(machine, &unread)?, measured) {
             (Some((fetched, headroom)), _) => {
@@ -216,7 +216,7 @@ fn try_load(
     most_bytes: u64,
 ) -> storage::Result<Option<Headroom>> {
     let Some(load) = machine.change().begin_load(db, key)? else {
-        return Ok(Some(machine.dataset().read().headroom()));
+        return Ok(Some(machine.dataset().read().capacity().headroom()));
     };
     let clearing = machine.load(load.within(most_bytes))?;
     Ok(clearing.map(Clearing::for_reply))

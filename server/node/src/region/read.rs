@@ -289,7 +289,8 @@ fn run_transaction(
         Writer::new(&mut replies, protocol).null_array();
         return Ok(Ok(replies.freeze()));
     }
-    let (budget, has_stopped) = (Budget::new(dataset.replies_max_bytes()), Cell::new(false));
+    let budget = Budget::new(dataset.limits().replies_max_bytes);
+    let has_stopped = Cell::new(false);
     let head = |(_, replies, _): &mut (&mut CommandReader<'_>, BytesMut, Option<_>), commands| {
         has_stopped.set(has_enough(request, replies));
         if !has_stopped.get() {

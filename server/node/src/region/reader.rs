@@ -182,7 +182,7 @@ impl<'l> CommandReader<'l> {
             .iter()
             .filter(|(it, _)| is_named(it));
         let bytes: u64 = named.map(|(_, bytes)| bytes).sum();
-        !call.runs_script() && bytes > dataset.read_load_max_bytes()
+        !call.runs_script() && bytes > dataset.limits().read_load_max_bytes()
     }
 
     /// Carries out the reads' deferred effects, such as removing the expired keys that they met.

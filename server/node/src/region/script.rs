@@ -87,7 +87,7 @@ impl Trial<'_> {
     fn command(&mut self, db: u32, args: &[&[u8]]) -> storage::Result<()> {
         let (call, dataset, reader) = (Call::of(args)?, self.dataset, &mut self.reader);
         reader.db = machine::database(db)?;
-        let budget = Budget::new(dataset.command_max_bytes());
+        let budget = Budget::new(dataset.limits().command_max_bytes);
         if budget.check_transaction(self.replies.len()).is_err() {
             // The entry decides which commands are refused.
             self.must_write = true;

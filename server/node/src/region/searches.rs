@@ -15,7 +15,7 @@ use machine::{Call, framing};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use resp::Writer;
 use search::{Document, Error, Source};
-use storage::dataset::{Dataset, SearchIndex};
+use storage::dataset::{Dataset, Resource, SearchIndex};
 use storage::proto::command::Request;
 
 use super::batch::first_command;
@@ -185,7 +185,7 @@ impl<'s> Search<'s> {
             let may_answer = lag == Lag::None
                 || (self.command.accepts(lag)
                     && (lag == Lag::NoRoom || self.began.elapsed() > INFO_PATIENCE));
-            let is_hopeless = lag == Lag::NoRoom && !dataset.evicts_for_indexes();
+            let is_hopeless = lag == Lag::NoRoom && !dataset.limit(Resource::Indexes).has_victims();
             if !may_answer && (is_hopeless || self.check_time().is_err()) {
                 return Err(Command::not_ready(
                     "TRYAGAIN",
@@ -219,7 +219,7 @@ impl<'s> Search<'s> {
         } = self.catch_up()?;
         let (unscanned_slots, max_bytes) = (
             contents.unscanned_slots(&dataset.view(self.reader.db, now_ms)),
-            dataset.command_max_bytes(),
+            dataset.limits().command_max_bytes,
         );
         let dataset = keeps_lock.then_some(dataset);
         let source = &mut Unlocked {

@@ -74,7 +74,7 @@ impl Regions {
 
     /// Sends these Regions this node's version of the catalog, or a newer one.
     pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
-        let whole = &self.root.memory().catalog();
+        let whole = &self.root.memory().whole_catalog();
         let name = name_of(whole);
         // This command syncs the Root's log, so a power cut cannot undo this version.
         self.propose_idempotent(FIRST_REGION, Action::GetState(Empty {}))
@@ -97,10 +97,10 @@ impl Regions {
         region: Arc<Region>,
         synced: SyncedCatalog,
     ) -> Result<(), Failure> {
-        let mut whole = self.root.memory().catalog();
+        let mut whole = self.root.memory().whole_catalog();
         if name_of(&whole) != synced {
             self.catch_up_in(&self.root).await?;
-            whole = self.root.memory().catalog();
+            whole = self.root.memory().whole_catalog();
         }
         if !self.lacks_catalog(&region) {
             Ok(())

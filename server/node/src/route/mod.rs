@@ -214,7 +214,7 @@ impl Regions {
 
     /// Whether the data of this node would fit into a cache of `limit` bytes. False also if a Region is busy, or its size is not known.
     pub async fn data_fits(&self, limit: u64) -> bool {
-        let bytes = |region: &Arc<Region>| region.try_memory(LOCK_TIMEOUT)?.bytes_as_cache();
+        let bytes = |it: &Arc<Region>| it.try_memory(LOCK_TIMEOUT)?.data_limit().bytes_as_cache();
         let fits = || {
             self.each()
                 .iter()

@@ -12,7 +12,7 @@ use node::route::shard_request;
 use node::services::registry::Registry;
 use parking_lot::{RwLock, RwLockReadGuard};
 use prost::Message;
-use storage::dataset::{Dataset, DatasetOptions};
+use storage::dataset::{Dataset, DatasetOptions, NodeLimits};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::ids::{LogIndex, RegionId};
@@ -68,7 +68,10 @@ impl Offline {
         maxmemory_bytes: u64,
     ) -> storage::Result<Self> {
         let options = DatasetOptions {
-            maxmemory_bytes: part_of(maxmemory_bytes, MEMORY_PARTS, MEMORY_BYTES),
+            limits: NodeLimits {
+                maxmemory_bytes: part_of(maxmemory_bytes, MEMORY_PARTS, MEMORY_BYTES),
+                ..NodeLimits::default()
+            },
             hash_seed,
             ..DatasetOptions::default()
         };
@@ -127,7 +130,7 @@ impl Offline {
             .machine
             .apply(&mut dataset, index, FIRST_TERM, data, answer)?;
         drop(dataset.take_garbage());
-        if dataset.write_set_bytes() >= self.checkpoint_bytes {
+        if dataset.databases().write_set_bytes() >= self.checkpoint_bytes {
             drop(dataset);
             self.checkpoint()?;
         }

@@ -18,7 +18,7 @@ use crossbeam_channel::Sender;
 use machine::{FULL_BYTES, Machine};
 use parking_lot::RwLock;
 use raft::eraftpb::Entry;
-use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage};
+use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
 use storage::engine::DeadPart;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
@@ -426,13 +426,15 @@ impl ApplyWorker {
         }
         let dataset = self.dataset().read();
         let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-        dataset.write_set_bytes() as u64 > self.budget.changed.allowance(limit as u64)
+        dataset.databases().write_set_bytes() as u64 > self.budget.changed.allowance(limit as u64)
     }
 
     /// Reports how much the next checkpoints will write, so that ordinary writes leave that much disk space free.
     fn owe(&self) {
         let dataset = self.dataset().read();
-        self.budget.changed.set(dataset.write_set_bytes() as u64);
+        self.budget
+            .changed
+            .set(dataset.databases().write_set_bytes() as u64);
         self.options
             .reserve
             .owe(&self.budget.debt, dataset.unsaved_bytes() as u64);
@@ -521,7 +523,7 @@ impl ApplyWorker {
             let dataset = self.dataset().read();
             let lacks_some = dataset.is_to_load_more();
             (
-                dataset.process_limit_bytes(),
+                dataset.capacity().process_limit_bytes(),
                 dataset.memory_used(),
                 lacks_some,
             )
@@ -621,13 +623,13 @@ impl ApplyWorker {
         let (bytes, changed, is_urgent, limit, configured) = {
             let dataset = self.dataset().read();
             let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-            let has_changes = dataset.write_set_records() > 0;
+            let has_changes = dataset.databases().write_set_records() > 0;
             let is_urgent = dataset.has_new_flush()
-                || dataset.has_pending_copy()
-                || dataset.has_new_users()
-                || (has_changes && dataset.exceeds_maxdisk());
+                || dataset.databases().has_pending_copy()
+                || dataset.catalog().has_new_users()
+                || (has_changes && dataset.limit(Resource::Disk).is_exceeded());
             (
-                dataset.write_set_bytes(),
+                dataset.databases().write_set_bytes(),
                 has_changes || is_urgent,
                 is_urgent,
                 limit,
@@ -832,7 +834,7 @@ mod tests {
         let store = Arc::default();
         let [(mut one, ones), (mut other, others)] = [worker(&store), worker(&store)];
         for worker in [&mut one, &mut other] {
-            let bytes = worker.dataset().read().write_set_bytes();
+            let bytes = worker.dataset().read().databases().write_set_bytes();
             (
                 worker.options.checkpoint_bytes,
                 worker.options.checkpoint_interval,

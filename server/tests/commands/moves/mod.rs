@@ -75,7 +75,7 @@ impl Trial {
                     .apply_shard_command(FIRST_REGION, Action::AddRegion(Default::default()))
                     .took_effect
             );
-            let catalog = trial.regions[0].machine.change().catalog();
+            let catalog = trial.regions[0].machine.change().whole_catalog();
             assert!(
                 trial
                     .apply_shard_command(id(at), Action::Catalog(catalog))

@@ -3,42 +3,112 @@
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
 
-pub(super) mod indexes;
-pub(super) mod pause;
 pub(super) mod primary;
 pub(super) mod programs;
-pub(super) mod settings;
 pub(super) mod users;
 
 use std::sync::Arc;
 
 use super::Dataset;
 use crate::proto::shard::Catalog;
+use crate::proto::store::{ClusterSettings, Pause};
 use crate::{Error, Result};
+use programs::Programs;
 use users::StoredUsers;
 
+/// This setting exists while the data is a cache, whose keys may be evicted. No directive has this name.
+pub const CACHE_SETTING: &str = "cache";
+
+/// A Region's users, programs, settings and pause. They are kept with the data, so snapshots and backups have them.
+#[derive(Default)]
+pub struct StoredCatalog {
+    pub(super) programs: Programs,
+    pub(super) pause: Pause,
+    users: StoredUsers,
+    has_new_users: bool,
+    /// Named texts that only the server understands, except for those that allow or forbid eviction.
+    settings: ClusterSettings,
+}
+
+impl StoredCatalog {
+    /// The users as of the last entry executed.
+    pub fn users(&self) -> &StoredUsers {
+        &self.users
+    }
+
+    /// Whether the users changed and no checkpoint was begun since.
+    pub fn has_new_users(&self) -> bool {
+        self.has_new_users
+    }
+
+    /// The settings as of the last entry executed.
+    pub fn settings(&self) -> &ClusterSettings {
+        &self.settings
+    }
+
+    /// Whether a client was told that no key is evicted. The leader may have chosen victims just before.
+    pub fn forbids_eviction(&self) -> bool {
+        self.settings
+            .override_of("maxmemory-policy")
+            .is_some_and(|it| it.value == "noeviction")
+    }
+
+    /// The last pause, as of the last entry executed. It may be over.
+    pub fn pause(&self) -> &Pause {
+        &self.pause
+    }
+
+    pub(super) fn set_users(&mut self, users: StoredUsers) {
+        (self.users, self.has_new_users) = (users, true);
+    }
+
+    /// The record of the users, if they have changed since the last call.
+    pub(super) fn take_new_users(&mut self) -> Option<bytes::Bytes> {
+        std::mem::take(&mut self.has_new_users).then(|| self.users.encode())
+    }
+
+    /// Loads that record.
+    pub(super) fn load_users(&mut self, record: &[u8]) -> Result<()> {
+        let users = StoredUsers::decode(record);
+        self.users = users.ok_or_else(|| Error::corrupt("users", "no version"))?;
+        Ok(())
+    }
+}
+
 impl Dataset {
+    /// Whether a pause lasts at the time of the last entry executed.
+    #[inline]
+    pub fn is_paused(&self) -> bool {
+        self.catalog.pause.until_ms > self.now_ms()
+    }
+
+    pub(super) fn set_settings(&mut self, settings: ClusterSettings) {
+        let is_cache = settings.values.contains_key(CACHE_SETTING);
+        self.capacity.declare_cache(is_cache);
+        self.catalog.settings = settings;
+    }
+
     /// The whole catalog. It costs one pointer copy for each script or library.
-    pub fn catalog(&self) -> Catalog {
+    pub fn whole_catalog(&self) -> Catalog {
         Catalog {
             base: 0,
             version: self.shard.catalog(),
             level: self.level().0,
-            users: self.users.encode(),
-            settings: Some(self.settings.clone()),
-            pause: Some(self.pause),
-            programs: self.programs.loaded(),
+            users: self.catalog.users.encode(),
+            settings: Some(self.catalog.settings.clone()),
+            pause: Some(self.catalog.pause),
+            programs: self.catalog.programs.loaded(),
             script_flushes: self.shard.script_flushes(),
             copy: self.shard.map().copy(),
-            indexes: self.definitions(),
+            indexes: self.databases.definitions(),
         }
     }
 
     /// Reduces the Root's `whole` catalog to the changes that this Region's copy lacks.
     pub fn lacking_of(&self, mut whole: Catalog) -> Catalog {
         whole.base = self.shard.catalog();
-        whole.programs = self.programs.changes_to(whole.programs);
-        if whole.users == self.users.encode() {
+        whole.programs = self.catalog.programs.changes_to(whole.programs);
+        if whole.users == self.catalog.users.encode() {
             whole.users.clear();
         }
         whole
@@ -61,16 +131,16 @@ impl Dataset {
             return Ok(self.shard.catalog() >= catalog.version);
         }
         if let Some(users) = StoredUsers::decode(&catalog.users) {
-            (self.users, self.has_new_users) = (users, true);
+            self.catalog.set_users(users);
         }
         self.set_settings(catalog.settings.clone().unwrap_or_default());
-        self.pause = catalog.pause.unwrap_or_default();
-        self.adopt_definitions(&catalog.indexes);
+        self.catalog.pause = catalog.pause.unwrap_or_default();
+        self.databases.adopt_definitions(&catalog.indexes);
         if catalog.script_flushes != self.shard.script_flushes() {
-            self.programs.forget_cached();
+            self.catalog.programs.forget_cached();
         }
         for program in &catalog.programs {
-            self.programs.adopt(program).ok_or_else(|| {
+            self.catalog.programs.adopt(program).ok_or_else(|| {
                 Error::corrupt("catalog", format!("a program named {:?}", program.name))
             })?;
         }

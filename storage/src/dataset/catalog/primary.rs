@@ -41,6 +41,12 @@ impl Dataset {
         self.primary.as_ref()
     }
 
+    pub(crate) fn set_primary(&mut self, primary: Option<Primary>) {
+        self.capacity.set_copy(primary.is_some());
+        self.primary = primary;
+        self.update_cache_presumption();
+    }
+
     /// The time before which a key must have expired to be removed at `now_ms`. It is 0 while the Region copies a primary.
     pub(crate) fn removal_time_ms(&self, now_ms: u64) -> u64 {
         if self.primary.is_some() { 0 } else { now_ms }

@@ -2,8 +2,6 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::dataset::Dataset;
-
 /// The encoded users and their version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredUsers {
@@ -26,17 +24,5 @@ impl StoredUsers {
         let version = bytes.try_get_u64().ok()?;
         let table = Bytes::copy_from_slice(bytes);
         Some(Self { version, table })
-    }
-}
-
-impl Dataset {
-    /// The users as of the last entry executed.
-    pub fn users(&self) -> &StoredUsers {
-        &self.users
-    }
-
-    /// Whether the users changed and no checkpoint was begun since.
-    pub fn has_new_users(&self) -> bool {
-        self.has_new_users
     }
 }

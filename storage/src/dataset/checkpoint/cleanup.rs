@@ -168,7 +168,7 @@ impl Dataset {
             has_all: places.len() == self.cleaning.durable.len() + self.cleaning.noted.len(),
             places,
             deleted_up_to: std::mem::take(&mut self.cleaning.deleted_up_to),
-            counts_bytes: self.maxdisk() > 0,
+            counts_bytes: self.limits().maxdisk_bytes > 0,
             flushed_at: Box::new(self.saved_flush_indexes()),
         })
     }

@@ -15,6 +15,7 @@ use crate::dataset::Dataset;
 use crate::dataset::format::record::{self, put_varint, take_varint};
 use crate::engine::Reader;
 use crate::ids::{ALL_DB_COUNT, LogIndex, RegionId, SLOT_COUNT};
+use crate::proto::command::EvictedKey;
 use crate::proto::store::RaftApplyState;
 use crate::{Error, Result, keys};
 
@@ -183,33 +184,34 @@ pub(crate) fn size_of_record(key: &[u8], value: &[u8]) -> u64 {
 /// A data set's knowledge of its size on disk.
 #[derive(Default)]
 pub(crate) struct DiskBudget {
-    /// `maxdisk`; 0 means no limit.
-    pub(crate) max_bytes: u64,
     /// As of the last checkpoint or cleanup.
     pub(crate) usage: Option<Box<DiskUsage>>,
     /// The bytes evicted since the last freeze: of the keys' own records, and of their elements.
-    pub(crate) evicted_record_bytes: u64,
-    pub(crate) evicted_element_bytes: u64,
+    evicted_record_bytes: u64,
+    evicted_element_bytes: u64,
     /// The bytes evicted in the checkpoint under way.
-    pub(crate) frozen_evicted_bytes: u64,
+    pub(super) frozen_evicted_bytes: u64,
+}
+
+impl DiskBudget {
+    pub(crate) fn note_eviction(&mut self, victim: &EvictedKey) {
+        self.evicted_record_bytes += victim.record_bytes;
+        self.evicted_element_bytes += victim.element_bytes;
+    }
+
+    /// Gives the evictions to the checkpoint that begins. Returns the bytes of their elements.
+    pub(super) fn freeze(&mut self) -> u64 {
+        let element_bytes = std::mem::take(&mut self.evicted_element_bytes);
+        self.frozen_evicted_bytes = std::mem::take(&mut self.evicted_record_bytes) + element_bytes;
+        element_bytes
+    }
 }
 
 impl Dataset {
-    /// The limit of the data on disk, in bytes. 0 means no limit.
-    #[inline]
-    pub fn maxdisk(&self) -> u64 {
-        self.disk.max_bytes
-    }
-
-    /// Sets that limit. Call [`Self::set_eviction_policy`] after it, as after [`Self::set_maxmemory`].
-    pub fn set_maxdisk(&mut self, bytes: u64) {
-        self.disk.max_bytes = bytes;
-    }
-
     /// The size of the data as of the last checkpoint, without what was flushed or evicted since. 0 without `maxdisk`.
     pub fn used_disk(&self) -> u64 {
-        let disk = &self.disk;
-        let Some(usage) = disk.usage.as_ref().filter(|_| disk.max_bytes > 0) else {
+        let (disk, maxdisk) = (&self.disk, self.limits().maxdisk_bytes);
+        let Some(usage) = disk.usage.as_ref().filter(|_| maxdisk > 0) else {
             return 0;
         };
         let databases = self.databases.iter().zip(usage.bytes);
@@ -224,11 +226,6 @@ impl Dataset {
     /// Whether [`Self::used_disk`] still leaves out records that existed before `maxdisk` was set, or that came in a snapshot.
     pub fn is_counting_disk(&self) -> bool {
         let is_counted = |usage: &DiskUsage| usage.uncounted.is_empty();
-        self.disk.max_bytes > 0 && !self.disk.usage.as_deref().is_some_and(is_counted)
-    }
-
-    /// Whether the node's data exceeds `maxdisk`.
-    pub fn exceeds_maxdisk(&self) -> bool {
-        self.maxdisk() > 0 && self.used_disk() + self.used_disk_of_others() > self.maxdisk()
+        self.limits().maxdisk_bytes > 0 && !self.disk.usage.as_deref().is_some_and(is_counted)
     }
 }

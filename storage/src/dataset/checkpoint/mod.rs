@@ -24,6 +24,15 @@ use crate::{Result, keys};
 use disk_usage::{DiskUsage, FlushIndexes};
 use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
 
+/// A checkpoint starts when the write set takes `maxmemory` divided by this.
+const CHECKPOINT_PARTS: u64 = 16;
+/// It also starts at `maxdisk` divided by this. Only a checkpoint shows that the data has grown, so it exceeds the limit by about that much.
+const DISK_CHECKPOINT_PARTS: u64 = 128;
+/// The lower bound of these thresholds.
+const MIN_CHECKPOINT_BYTES: usize = 1 << 20;
+/// The largest write set while a large string is uploaded.
+const UPLOAD_CHECKPOINT_BYTES: usize = 16 << 20;
+
 /// The changes up to one entry, immutable. Lookups read them until the checkpoint is durable.
 pub(super) struct Frozen {
     pub(super) index: LogIndex,
@@ -176,28 +185,28 @@ fn overlay(
 }
 
 impl Dataset {
-    /// Bytes of the records that changed since the last freeze.
-    pub fn write_set_bytes(&self) -> usize {
-        let sets = self.write_sets();
-        sets.map(|set| set.size_bytes() + set.copies.backlog_bytes())
-            .sum()
-    }
-
-    fn write_sets(&self) -> impl Iterator<Item = &WriteSet> {
-        self.databases.iter().map(|database| &database.write_set)
+    /// The size of the write set at which a checkpoint is due: `configured`, or less under a small limit.
+    pub fn checkpoint_bytes(&self, configured: usize) -> usize {
+        // Parts of an upload are never overwritten, so keeping them in memory saves no write.
+        let configured = match self.uploads.is_empty() {
+            true => configured,
+            false => configured.min(UPLOAD_CHECKPOINT_BYTES),
+        };
+        let part = |limit: u64, parts| match limit {
+            0 => usize::MAX,
+            _ => ((limit / parts) as usize).max(MIN_CHECKPOINT_BYTES),
+        };
+        configured
+            .min(part(self.limits().maxmemory_bytes, CHECKPOINT_PARTS))
+            .min(part(self.limits().maxdisk_bytes, DISK_CHECKPOINT_PARTS))
     }
 
     /// The approximate bytes of the changes that are in no durable checkpoint yet.
     pub fn unsaved_bytes(&self) -> usize {
         let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.disk_bytes());
-        let sets = self.write_sets();
+        let sets = self.databases.write_sets();
         let newest = sets.map(|set| set.size_bytes() + set.copies.disk_bytes());
         newest.sum::<usize>() + frozen
-    }
-
-    /// Number of the records that changed since the last freeze.
-    pub fn write_set_records(&self) -> usize {
-        self.write_sets().map(WriteSet::len).sum()
     }
 
     /// Turns the changes since the last freeze into a checkpoint to be run. Returns `None` if no entry was applied since, or while a
@@ -232,15 +241,13 @@ impl Dataset {
             index,
             system,
             sets,
-            flushed_at: self.flush_indexes(),
+            flushed_at: self.databases.flush_indexes(),
         });
         self.frozen = Some(Arc::clone(&frozen));
-        let record_bytes = std::mem::take(&mut self.disk.evicted_record_bytes);
-        let element_bytes = std::mem::take(&mut self.disk.evicted_element_bytes);
-        self.disk.frozen_evicted_bytes = record_bytes + element_bytes;
+        let element_bytes = self.disk.freeze();
         Some(Checkpoint {
             region: self.region,
-            counts_bytes: self.maxdisk() > 0,
+            counts_bytes: self.limits().maxdisk_bytes > 0,
             // After a flush, no cleanup may be left to take these bytes out again.
             evicted_element_bytes: if self.cleanups_pending() > 0 {
                 element_bytes
@@ -260,7 +267,7 @@ impl Dataset {
                 .is_some_and(|frozen| frozen.index == done.index)
         );
         self.frozen = None;
-        for database in &mut self.databases {
+        for database in self.databases.iter_mut() {
             database
                 .unsaved_cold_keys
                 .retain(|_, written| *written > done.index);
@@ -292,11 +299,6 @@ impl Dataset {
         self.databases
             .iter()
             .any(|database| database.flushed_at > since)
-    }
-
-    /// Whether the next checkpoint has a large collection to copy. Its source holds memory and old files until then.
-    pub fn has_pending_copy(&self) -> bool {
-        self.write_sets().any(|set| set.copies.iter().len() > 0)
     }
 
     /// Whether a checkpoint was frozen and is not durable yet.

@@ -107,7 +107,7 @@ impl Dataset {
         if is_expired(stored.expire_at_ms, self.now_ms()) || !self.has_many(&stored)? {
             return Ok(None);
         }
-        let share = self.maxmemory_bytes / FETCHED_PARTS / ELEMENT_BYTES;
+        let share = self.limits().maxmemory_bytes / FETCHED_PARTS / ELEMENT_BYTES;
         Ok(Some(Fetch {
             collection: self.collection_snapshot(db, at.slot, key, stored)?,
             selection,

@@ -54,6 +54,14 @@ pub(crate) struct PendingLoads {
 }
 
 impl PendingLoads {
+    /// Queues the load of a collection that no client waits for.
+    pub(crate) fn push(&mut self, db: PhysicalDb, key: &[u8], room: LoadRoom) {
+        let mut due = self.due.iter();
+        if !due.any(|(other, known, _)| (*other, &**known) == (db, key)) {
+            self.due.push_back((db, key.into(), room));
+        }
+    }
+
     /// Gives up the loads that have not begun.
     pub(crate) fn forget_due(&mut self) {
         self.due.clear();
@@ -235,9 +243,10 @@ impl Dataset {
         if is_small && !is_expired(next, now_ms) {
             return Ok(false);
         }
+        let limits = self.limits();
         let load_max_bytes = match stored.kind {
-            Kind::Stream => self.read_load_max_bytes(),
-            _ => Limits::load_limit(self.maxmemory_bytes, self.command_max_bytes) as u64,
+            Kind::Stream => limits.read_load_max_bytes(),
+            _ => Limits::load_limit(limits.maxmemory_bytes, limits.command_max_bytes) as u64,
         };
         let focus = Focus::to_read(need.clone(), 0).within(load_max_bytes);
         let part = self.part_of(db, slot, &stored, &focus, now_ms)?;
@@ -278,8 +287,8 @@ impl Dataset {
 
     /// Creates a load, and starts to track which elements change.
     fn follow(&mut self, key: &[u8], place: ElementPlace, source: LoadSource) -> CollectionLoad {
-        self.loads.begun += 1;
-        let (db, number) = (place.db, self.loads.begun);
+        self.residency.loads.begun += 1;
+        let (db, number) = (place.db, self.residency.loads.begun);
         let followed = Followed::new(number, place.prefix());
         self.database_mut(db).write_set.follow(followed);
         let subject = Subject {
@@ -300,7 +309,7 @@ impl Dataset {
         // The loader's copy has its elements in another order. Below this level, the results of entries depend on that order.
         let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
         shared.is_some_and(|(_, object)| {
-            object.kind().layout() != Layout::Chunks && self.is_long(object.work(usize::MAX))
+            object.kind().layout() != Layout::Chunks && self.work.is_long(object.work(usize::MAX))
         })
     }
 
@@ -311,7 +320,7 @@ impl Dataset {
             return;
         };
         let load = self.follow(key, place, LoadSource::Shared(Arc::clone(object)));
-        self.loads.copies.push_back(load);
+        self.residency.loads.copies.push_back(load);
         let record_key = RecordKey::new(&self.hasher, db, at, key).to_vec();
         let index = LogIndex(self.applied.applied_index);
         let database = self.database_mut(db);
@@ -321,23 +330,12 @@ impl Dataset {
         }
     }
 
-    /// Queues the load of a collection that no client waits for.
-    pub(crate) fn load_later(&mut self, db: PhysicalDb, key: &[u8], room: LoadRoom) {
-        let due = &mut self.loads.due;
-        if !due
-            .iter()
-            .any(|(other, known, _)| (*other, &**known) == (db, key))
-        {
-            due.push_back((db, key.into(), room));
-        }
-    }
-
     /// Begins the next queued load, if there is one and memory seems to have room.
     pub fn next_load(&mut self) -> Result<Option<CollectionLoad>> {
-        if let Some(copy) = self.loads.copies.pop_front() {
+        if let Some(copy) = self.residency.loads.copies.pop_front() {
             return Ok(Some(copy));
         }
-        while let Some((db, key, room)) = self.loads.due.pop_front() {
+        while let Some((db, key, room)) = self.residency.loads.due.pop_front() {
             let at = self.hasher.position(&key);
             if self.database(db).find(at, &key).is_some() {
                 continue;
@@ -418,7 +416,7 @@ impl Dataset {
                 .drop_above_bytes()
                 .saturating_sub(self.bytes_to_weigh()),
         };
-        self.share_bytes(LOADED_PARTS)
-            .map_or(u64::MAX, |share| share.max(free_bytes))
+        let share = self.capacity.share_bytes(LOADED_PARTS);
+        share.map_or(u64::MAX, |share| share.max(free_bytes))
     }
 }

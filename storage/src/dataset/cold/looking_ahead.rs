@@ -70,7 +70,7 @@ impl Dataset {
             return false;
         }
         let from_elements = match need.map(|need| &need.selection) {
-            Some(Selection::Elements(_) | Selection::Add(_)) => self.preload_from_elements,
+            Some(Selection::Elements(_) | Selection::Add(_)) => self.work.preload_from_elements,
             _ => 0,
         };
         cold.keys.push((key.to_vec(), from_elements));

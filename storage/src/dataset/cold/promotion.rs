@@ -100,12 +100,12 @@ impl Promotions {
 impl Dataset {
     /// Notes that a key's whole value was read from the disk. A random draw decides whether the key is loaded.
     pub(crate) fn note_cold_use(&self, db: PhysicalDb, key: &[u8], stored: &Stored) {
-        if self.promotions.is_drawn(USES_PER_LOAD) {
+        if self.residency.promotions.is_drawn(USES_PER_LOAD) {
             let read = stored.encoding.is_flat().then(|| ReadRecord {
                 stored: stored.clone(),
                 checkpoint_index: self.checkpoint_index,
             });
-            self.promotions.push(db, key, read.map(Box::new));
+            self.residency.promotions.push(db, key, read.map(Box::new));
         }
     }
 
@@ -116,11 +116,12 @@ impl Dataset {
         };
         let elements = elements_of(meta);
         if self
+            .residency
             .promotions
             .is_drawn((elements / ELEMENTS_PER_USE).max(USES_PER_LOAD))
             && self.has_room_for(elements, LOADED_PARTS)
         {
-            self.promotions.push(db, key, None);
+            self.residency.promotions.push(db, key, None);
         }
     }
 
@@ -129,7 +130,7 @@ impl Dataset {
         let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
         while seen < budget
             && self.data_bytes() < end_bytes
-            && let Some(WantedKey { db, key, read }) = self.promotions.pop()
+            && let Some(WantedKey { db, key, read }) = self.residency.promotions.pop()
         {
             seen += 1;
             let at = self.hasher.position(&key);

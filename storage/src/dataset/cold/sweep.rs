@@ -127,13 +127,6 @@ impl Dataset {
             .any(|database| database.resident < database.counts.total())
     }
 
-    /// Whether a cold key has an expiry. Fields of hashes are not counted.
-    pub fn has_expiring_cold_keys(&self) -> bool {
-        self.databases
-            .iter()
-            .any(|it| it.expiring > it.expiry.keys())
-    }
-
     /// Reads about `budget` records of slots in which a cold key may have expired, and fewer if they are large. Finds the keys that have
     /// expired at `now_ms`, and the hashes with expired fields.
     pub fn expired_on_disk(&self, from: SweepCursor, now_ms: u64, budget: usize) -> Result<Swept> {
@@ -222,6 +215,7 @@ impl Dataset {
         self.cold_expiries.note(at.slot, Some(first_ms));
         let over = |at_ms: &u64| is_expired(Some(*at_ms), now_ms);
         let Some(logical) = self
+            .databases
             .logical(db)
             .filter(|_| over(&first_ms) && self.owns(at.slot))
         else {

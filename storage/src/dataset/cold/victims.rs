@@ -133,14 +133,10 @@ impl DiskChooser {
         most: usize,
         mut random: u64,
     ) -> Result<Vec<Victim>> {
-        let (engine, hasher, db) = {
-            let dataset = lock();
-            (
-                Arc::clone(&dataset.engine),
-                dataset.hasher.clone(),
-                dataset.physical(db),
-            )
-        };
+        let dataset = lock();
+        let (engine, hasher) = (Arc::clone(&dataset.engine), dataset.hasher.clone());
+        let db = dataset.physical(db);
+        drop(dataset);
         let candidate = |key: Box<[u8]>| {
             let at = hasher.position(&key);
             let record_key = RecordKey::new(&hasher, db, at, &key).to_vec();
@@ -167,17 +163,11 @@ impl DiskChooser {
                 break;
             }
         }
-        let worst = lock()
-            .worst_of(sample.candidates, &mut random)
-            .into_iter()
-            .take(most);
-        let victims: Vec<_> = worst
-            .map(|(db, it)| it.into_victim(db, &*engine, SAMPLE_BYTES))
-            .collect::<Result<_>>()?;
-        self.count_replaced(
-            lock,
-            victims.iter().map(|it| it.bytes + it.element_bytes).sum(),
-        );
+        let worst = lock().worst_of(sample.candidates, &mut random);
+        let worst = worst.into_iter().take(most);
+        let victims = worst.map(|(db, it)| it.into_victim(db, &*engine, SAMPLE_BYTES));
+        let victims: Vec<_> = victims.collect::<Result<_>>()?;
+        self.count_replaced(lock, Victim::total_bytes(&victims));
         Ok(victims)
     }
 
@@ -186,10 +176,8 @@ impl DiskChooser {
         self.chosen_bytes += bytes;
         let uses = {
             let dataset = lock();
-            dataset
-                .recent_uses()
-                .filter(|_| self.chosen_bytes >= dataset.used_disk() / AGING_PARTS)
-                .cloned()
+            let is_due = self.chosen_bytes >= dataset.used_disk() / AGING_PARTS;
+            dataset.capacity.recent_uses().filter(|_| is_due).cloned()
         };
         if let Some(uses) = uses {
             self.chosen_bytes = 0;
@@ -268,7 +256,8 @@ impl Dataset {
         let mut ranked: Vec<_> = sample
             .into_iter()
             .filter_map(|candidate| {
-                let db = self.logical(candidate.db).filter(|db| !db.is_staging())?;
+                let db = self.databases.logical(candidate.db);
+                let db = db.filter(|db| !db.is_staging())?;
                 Some((self.rank(&candidate, random)?, db, candidate))
             })
             .collect();
@@ -281,8 +270,8 @@ impl Dataset {
     /// The lower the rank, the sooner the key is evicted. `None` if it is deleted already, or may not be evicted.
     fn rank(&self, candidate: &Candidate, random: &mut u64) -> Option<(LastUse, u64)> {
         let Candidate { db, at, key, .. } = candidate;
-        let (database, policy) = (self.database(*db), self.eviction_policy());
-        if !self.is_cache()
+        let (database, policy) = (self.database(*db), self.limits().policy);
+        if !self.cache().evicts()
             || !self.shard.serves(Slot(at.slot))
             || candidate.written < database.flushed_at
         {
@@ -305,7 +294,7 @@ impl Dataset {
         if is_expired(candidate.expire_at_ms, self.now_ms()) {
             return Some((LastUse::Unknown, 0));
         }
-        let last_use = self.recent_uses()?.last_use(*db, *at);
+        let last_use = self.capacity.recent_uses()?.last_use(*db, *at);
         let order = match (policy, database.find(*at, key)) {
             (EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom, _) => {
                 random::next(random)

@@ -231,7 +231,7 @@ impl<'a> SlotOnDisk<'a> {
 pub(crate) fn digest(dataset: &Dataset) -> Result<u64> {
     let mut digest = 0u64;
     let mut bytes = Vec::new();
-    for (db, &physical) in (0..).map(DbIndex).zip(&dataset.mapping) {
+    for (db, &physical) in (0..).map(DbIndex).zip(&dataset.databases.mapping) {
         for slot in dataset.owned_slots(physical, 0) {
             let mut range = Range::of_names(physical, Position { slot, hash: 0 }, u32::MAX);
             range.elements = true;

@@ -21,26 +21,20 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::record::{PhysicalDb, put_varint, take_varint};
+use super::record::PhysicalDb;
 use crate::dataset::Dataset;
 use crate::dataset::catalog::programs::{LIBRARY, SCRIPT};
-use crate::dataset::catalog::users::StoredUsers;
 use crate::dataset::checkpoint::cleanup;
 use crate::dataset::checkpoint::uploads;
-use crate::dataset::memory::database::Database;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
-use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex};
+use crate::ids::ALL_DB_COUNT;
 use crate::proto::shard::{CommitRecord, IndexDefinitions, ShardState};
 use crate::proto::store::{ClusterSettings, Pause, Primary};
 use crate::shard::Shard;
 use crate::shard::commit::CommitState;
 use crate::{Error, Result, keys, level};
 
-/// The number of client databases. There are as many staging databases.
-const HALF: usize = DB_COUNT as usize;
-
-const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
 const INDEXES: &[u8] = b"i";
@@ -61,12 +55,12 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     let mut put = |name: &[u8], value: Option<Bytes>| {
         records.push((keys::system_record(region, name), value))
     };
-    put(STATE, Some(encode_state(dataset)));
+    put(STATE, Some(dataset.databases.encode()));
     if dataset.level() >= level::TRANSACTIONS {
-        put(RECENT, Some(dataset.recent.encode().into()));
+        put(RECENT, Some(dataset.watches.recent.encode().into()));
     }
     if dataset.level() >= level::PINS {
-        put(PINS, dataset.pins.encode().map(Bytes::from));
+        put(PINS, dataset.watches.pins.encode().map(Bytes::from));
     }
     if dataset.level() >= level::UPLOADS {
         put(UPLOADS, uploads::encode(&dataset.uploads));
@@ -82,26 +76,24 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
         let record = dataset.commits.record().encode_to_vec();
         put(COMMITS, (!record.is_empty()).then(|| record.into()));
     }
-    if dataset.pause.version > 0 {
-        put(PAUSE, Some(dataset.pause.encode_to_vec().into()));
+    let (pause, settings) = (dataset.catalog.pause(), dataset.catalog.settings());
+    if pause.version > 0 {
+        put(PAUSE, Some(pause.encode_to_vec().into()));
     }
-    if dataset.settings.version > 0 {
-        put(SETTINGS, Some(dataset.settings.encode_to_vec().into()));
+    if settings.version > 0 {
+        put(SETTINGS, Some(settings.encode_to_vec().into()));
     }
-    if std::mem::take(&mut dataset.has_new_users) {
-        put(USERS, Some(dataset.users.encode()));
+    if let Some(users) = dataset.catalog.take_new_users() {
+        put(USERS, Some(users));
     }
-    if std::mem::take(&mut dataset.has_new_indexes) {
-        let record = IndexDefinitions {
-            indexes: dataset.stored_definitions(),
-        }
-        .encode_to_vec();
+    if let Some(indexes) = dataset.databases.take_new_definitions() {
+        let record = IndexDefinitions { indexes }.encode_to_vec();
         put(INDEXES, (!record.is_empty()).then(|| record.into()));
     }
-    for (name, value) in dataset.programs.take_changed() {
+    for (name, value) in dataset.catalog.programs.take_changed() {
         put(&name, value);
     }
-    for (number, database) in (0..).zip(&mut dataset.databases) {
+    for (number, database) in (0..).zip(dataset.databases.iter_mut()) {
         let dead = std::mem::take(&mut database.dead);
         for place in &dead {
             put(&cleanup::name(*place), Some(Bytes::new()));
@@ -114,30 +106,6 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     records
 }
 
-fn encode_state(dataset: &Dataset) -> Bytes {
-    let mut bytes = vec![FORMAT];
-    // Older versions know no staging databases, and refuse a record that has them.
-    let is_used = |database: &Database| database.flushed_at.get() > 0 || database.expiring > 0;
-    let has_staged = dataset.databases.iter().skip(HALF).any(is_used)
-        || dataset
-            .mapping
-            .iter()
-            .take(HALF)
-            .any(|physical| physical.0 >= DB_COUNT);
-    let halves = dataset
-        .mapping
-        .chunks(HALF)
-        .zip(dataset.databases.chunks(HALF));
-    for (mapping, databases) in halves.take(1 + usize::from(has_staged)) {
-        bytes.extend(mapping.iter().map(|physical| physical.0));
-        for database in databases {
-            put_varint(&mut bytes, database.flushed_at.get());
-            put_varint(&mut bytes, database.expiring);
-        }
-    }
-    bytes.into()
-}
-
 /// Loads the records that [`records`] produced. A new Region has no records.
 pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     let engine = std::sync::Arc::clone(&dataset.engine);
@@ -146,15 +114,12 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     for record in engine.scan(&start, &end) {
         let (key, value) = record?;
         match key.strip_prefix(&*start) {
-            Some(STATE) => decode_state(dataset, &value)?,
-            Some(USERS) => {
-                dataset.users = StoredUsers::decode(&value)
-                    .ok_or_else(|| Error::corrupt("users", "no version"))?;
-            }
+            Some(STATE) => dataset.databases.load(&value)?,
+            Some(USERS) => dataset.catalog.load_users(&value)?,
             Some(INDEXES) => {
                 let record = IndexDefinitions::decode(value)
                     .map_err(|error| Error::corrupt("search indexes", error.to_string()))?;
-                dataset.load_definitions(&record.indexes);
+                dataset.databases.load_definitions(&record.indexes);
             }
             Some(SETTINGS) => {
                 let settings = ClusterSettings::decode(value)
@@ -172,29 +137,29 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                 dataset.commits = CommitState::of(record).into();
             }
             Some(PAUSE) => {
-                dataset.pause = Pause::decode(value)
+                dataset.catalog.pause = Pause::decode(value)
                     .map_err(|error| Error::corrupt("pause", error.to_string()))?;
             }
             Some(PRIMARY) => {
                 let primary = Primary::decode(value)
                     .map_err(|error| Error::corrupt("primary", error.to_string()))?;
-                dataset.primary = Some(primary);
+                dataset.set_primary(Some(primary));
             }
             Some(UPLOADS) => {
                 dataset.uploads = uploads::decode(&value)
                     .ok_or_else(|| Error::corrupt("uploads", format!("{value:02x?}")))?;
             }
             Some(RECENT) => {
-                dataset.recent = RecentChanges::decode(&value).ok_or_else(|| {
+                dataset.watches.recent = RecentChanges::decode(&value).ok_or_else(|| {
                     Error::corrupt("newest changes", format!("{} bytes", value.len()))
                 })?;
             }
             Some(PINS) => {
-                dataset.pins = Pins::decode(&value)
+                dataset.watches.pins = Pins::decode(&value)
                     .ok_or_else(|| Error::corrupt("pins", format!("{} bytes", value.len())))?;
             }
             Some(program @ [SCRIPT | LIBRARY, ..]) => {
-                let loaded = dataset.programs.load(program, &value);
+                let loaded = dataset.catalog.programs.load(program, &value);
                 loaded.ok_or_else(|| Error::corrupt("script", format!("{program:02x?}")))?;
             }
             Some(&[COUNTS, db, chunk]) if db < ALL_DB_COUNT => dataset
@@ -217,34 +182,4 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn decode_state(dataset: &mut Dataset, value: &[u8]) -> Result<()> {
-    let corrupt = || Error::corrupt("data set state", format!("{value:02x?}"));
-    let (&format, mut input) = value.split_first().ok_or_else(corrupt)?;
-    if format != FORMAT {
-        return Err(Error::Format {
-            what: "data set state",
-            found: format.into(),
-            known: FORMAT.into(),
-        });
-    }
-    for (mapping, databases) in dataset
-        .mapping
-        .chunks_mut(HALF)
-        .zip(dataset.databases.chunks_mut(HALF))
-    {
-        for physical in mapping {
-            let number = input.split_off_first().filter(|it| **it < ALL_DB_COUNT);
-            *physical = PhysicalDb(*number.ok_or_else(corrupt)?);
-        }
-        for database in databases {
-            database.flushed_at = LogIndex(take_varint(&mut input).ok_or_else(corrupt)?);
-            database.expiring = take_varint(&mut input).ok_or_else(corrupt)?;
-        }
-        if input.is_empty() {
-            return Ok(());
-        }
-    }
-    Err(corrupt())
 }

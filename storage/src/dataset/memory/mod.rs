@@ -1,11 +1,11 @@
-//! The keys that are in memory, and the limits of that memory.
+//! The keys that are in memory.
 
 pub(super) mod access;
 pub(super) mod collection;
 pub(super) mod counts;
 pub(super) mod database;
+pub(super) mod databases;
 pub(super) mod entry;
 pub(super) mod evict;
 pub(super) mod expiry;
-pub(super) mod headroom;
 pub(super) mod recent_uses;

@@ -163,6 +163,7 @@ impl Dataset {
         for db in (0..DB_COUNT).map(DbIndex) {
             let physical = self.physical(db);
             let used = self
+                .databases
                 .used_slots(physical, 0)
                 .filter(|slot| slots.has(Slot(*slot)));
             found.extend(used.map(|slot| SlotCount {

@@ -121,7 +121,8 @@ impl PrivateDataset {
         let mut dataset = {
             let coordinator = coordinator.read();
             let mut dataset = coordinator.scratch()?;
-            (dataset.programs, dataset.pause) = (coordinator.programs.clone(), coordinator.pause);
+            dataset.catalog.programs = coordinator.programs().clone();
+            dataset.catalog.pause = coordinator.catalog.pause;
             dataset
         };
         dataset.shard = Arc::new(Shard::new(FIRST_REGION));
@@ -131,8 +132,8 @@ impl PrivateDataset {
             read: Mutex::default(),
         }));
         dataset.applied.applied_index = Self::FIRST_INDEX.get();
-        dataset.recent.begin(Self::FIRST_INDEX);
-        dataset.mapping = std::array::from_fn(|number| PhysicalDb(number as u8));
+        dataset.watches.recent.begin(Self::FIRST_INDEX);
+        dataset.databases.mapping = std::array::from_fn(|number| PhysicalDb(number as u8));
         count_keys(&mut dataset, &source)?;
         let departures = Arc::new(Mutex::new(Departures::of(Slots::of(&[SlotRange::ALL]))));
         let held = Arc::new(HeldRecords::new(
@@ -142,11 +143,11 @@ impl PrivateDataset {
         ));
         dataset.engine = Arc::clone(&held) as Arc<dyn Reader>;
         dataset.note_departures(Some(&departures));
-        dataset.record_events(true);
-        dataset.record_fields(true);
+        dataset.observers.record_events(true);
+        dataset.observers.record_fields(true);
         Ok(Self {
             known_scripts: dataset
-                .programs
+                .programs()
                 .cached()
                 .map(|(digest, _)| *digest)
                 .collect(),
@@ -205,7 +206,7 @@ impl PrivateDataset {
                 source,
                 by_region: BTreeMap::new(),
             },
-            dataset.recent.all_after(Self::FIRST_INDEX),
+            dataset.watches.recent.all_after(Self::FIRST_INDEX),
         );
         for moved in exported.keys {
             sets.of(slot_of(&moved.key))?.keys.push(moved);
@@ -242,7 +243,7 @@ impl PrivateDataset {
             .values_mut()
             .for_each(|it| it.all_written = watched.is_none());
         let new = dataset
-            .programs
+            .programs()
             .cached()
             .filter(|(digest, _)| !self.known_scripts.contains(*digest));
         Ok(Some(PrivateChanges {

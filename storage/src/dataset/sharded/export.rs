@@ -138,8 +138,9 @@ impl Dataset {
     pub fn export(&mut self, id: u64) -> Option<Export> {
         let slots = Slots::of(&self.shard.outgoing().filter(|plan| plan.id == id)?.slots);
         let mut unvisited = VecDeque::new();
-        for &db in self.mapping.iter().take(DB_COUNT.into()) {
-            let used = self.used_slots(db, 0).filter(|slot| slots.has(Slot(*slot)));
+        for &db in self.databases.mapping.iter().take(DB_COUNT.into()) {
+            let used = self.databases.used_slots(db, 0);
+            let used = used.filter(|slot| slots.has(Slot(*slot)));
             unvisited.extend(used.map(|slot| (db, Position { slot, hash: 0 })));
         }
         let departures = Arc::new(Mutex::new(Departures::of(slots)));
@@ -151,7 +152,7 @@ impl Dataset {
     }
 
     pub(crate) fn note_departures(&mut self, departures: Option<&Arc<Mutex<Departures>>>) {
-        for database in &mut self.databases {
+        for database in self.databases.iter_mut() {
             database.write_set.departures = departures.cloned();
         }
     }
@@ -449,8 +450,9 @@ pub(crate) fn malformed(what: &str) -> Error {
 
 /// A key with only its name. Without a payload, it means that the key is deleted.
 fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
+    let logical = dataset.databases.logical(db);
     MovedKey {
-        db: dataset.logical(db).map_or(0, |db| db.get().into()),
+        db: logical.map_or(0, |db| db.get().into()),
         key: Bytes::copy_from_slice(key),
         ..MovedKey::default()
     }

@@ -93,7 +93,8 @@ impl Dataset {
 
     /// The Region's own slots that have keys, in order.
     pub(super) fn owned_slots(&self, db: PhysicalDb, from: u16) -> impl Iterator<Item = u16> {
-        self.used_slots(db, from).filter(|slot| self.owns(*slot))
+        let used = self.databases.used_slots(db, from);
+        used.filter(|slot| self.owns(*slot))
     }
 
     /// The number of a database's keys in the Region's own slots.
@@ -159,7 +160,7 @@ impl Dataset {
         let expected = Slots::of(self.shard.incoming().map_or(&[], |plan| &plan.slots));
         let used = (0..ALL_DB_COUNT)
             .map(PhysicalDb)
-            .flat_map(|db| self.used_slots(db, 0).map(move |slot| (db, slot)));
+            .flat_map(|db| self.databases.used_slots(db, 0).map(move |slot| (db, slot)));
         used.filter(move |&(_, slot)| !self.owns(slot) && !expected.has(Slot(slot)))
     }
 }

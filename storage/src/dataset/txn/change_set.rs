@@ -13,7 +13,7 @@ use crate::dataset::cold::loading::ChangedElements;
 use crate::dataset::format::record::ElementPlace;
 use crate::dataset::memory::access;
 use crate::dataset::sharded::export::{database_of, malformed};
-use crate::dataset::watch::changed::Changed;
+use crate::dataset::watch::observers::Changed;
 use crate::dataset::watch::{self, Happened};
 use crate::proto::shard::{ChangeSet, MovedKey, SlotRange};
 use crate::shard::commit::CommitState;
@@ -73,17 +73,19 @@ impl Txn<'_> {
                 entry.access().pretend(self.now_ms, None, frequency);
             }
             self.note_quiet_change(to.db, to.at);
-            self.dataset.note_changed(|| Changed::Key(to.key.into()));
+            let observers = self.observers();
+            observers.note_changed(|| Changed::Key(to.key.into()));
             if changes.all_written {
                 let db = self.logical(to.db);
-                self.dataset
-                    .note_change(self.index, db, to.at, Happened::Written);
+                let watches = &mut self.dataset.watches;
+                watches.note_change(self.index, db, to.at, Happened::Written);
             }
         }
         for change in &changes.watched {
             let (db, at, happened) =
                 watch::decode_change(*change).ok_or_else(|| malformed("no such change"))?;
-            self.dataset.note_change(self.index, db, at, happened);
+            let watches = &mut self.dataset.watches;
+            watches.note_change(self.index, db, at, happened);
         }
         for (nth, (db, at, _)) in (0..).zip(
             changes
@@ -108,10 +110,11 @@ impl Txn<'_> {
         }
         for event in &changes.events {
             self.dataset.counters.expired_keys += u64::from(event.kind == "expired");
-            if self.dataset.records_events() {
+            let observers = self.observers();
+            if observers.records_events() {
                 let db = database_of(event.db)?;
-                self.note_event(event_kind(&event.kind), db, &event.key);
-                self.name_fields(db, event.fields.iter().map(|it| it.to_vec()));
+                observers.note_event(event_kind(&event.kind), db, &event.key);
+                observers.name_fields(db, event.fields.iter().map(|it| it.to_vec()));
             }
         }
         self.dataset.counters.changes += changes.counted;

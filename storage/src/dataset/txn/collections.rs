@@ -112,9 +112,7 @@ impl Txn<'_> {
         let (now_ms, expiry_ms, index) = (self.now_ms, self.expiry_ms, self.index);
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, scratch) = (&dataset.hasher, &mut dataset.scratch);
-        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
-            return Err(wrong_type(key));
-        };
+        let database = dataset.databases.of_mut(db);
         let edited = database.edit(at, key, |entry, write_set, dead| {
             if entry.kind() != C::KIND {
                 return None;
@@ -160,9 +158,7 @@ impl Txn<'_> {
         let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let hasher = &dataset.hasher;
-        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
-            return Err(wrong_type(key));
-        };
+        let database = dataset.databases.of_mut(db);
         let mut records = ElementRecords {
             write_set: &mut database.write_set,
             dead: &mut database.dead,

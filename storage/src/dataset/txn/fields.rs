@@ -82,12 +82,12 @@ impl Txn<'_> {
         let db = self.physical;
         self.dataset.counters.expired_fields += elements_of(stored.meta()?);
         self.note(db, "hexpired", key);
-        if self.dataset.records_fields {
+        if self.dataset.observers.records_fields() {
             let all = self
                 .dataset
                 .expired_part(db, at.slot, stored, self.now_ms, usize::MAX)?;
             let hash = all.as_ref().and_then(|(_, object)| object.read::<Hash>());
-            self.name_fields(self.db, names(hash));
+            self.dataset.observers.name_fields(self.db, names(hash));
         }
         self.erase_cold(db, at, key, stored)?;
         self.note(db, "del", key);
@@ -136,10 +136,10 @@ impl Txn<'_> {
         let last = hash.and_then(|hash| hash.last_expiry_ms());
         let fields = hash.map_or(0, |hash| hash.len());
         let is_over = is_expired(last, self.now_ms);
-        let all = names(hash.filter(|_| is_over && self.dataset.records_fields));
+        let all = names(hash.filter(|_| is_over && self.dataset.observers.records_fields()));
         self.note(db, "hexpired", key);
         if is_over {
-            self.name_fields(self.logical(db), all);
+            self.dataset.observers.name_fields(self.logical(db), all);
             // The whole hash is deleted at once, however many fields it has.
             self.dataset.counters.expired_fields += fields as u64;
             self.erase(db, at, key);
@@ -161,7 +161,9 @@ impl Txn<'_> {
         count: usize,
         names: Vec<Vec<u8>>,
     ) {
-        self.name_fields(self.logical(db), names.iter().cloned());
+        self.dataset
+            .observers
+            .name_fields(self.logical(db), names.iter().cloned());
         self.note_removal(db, key, Some(names));
         self.dataset.counters.expired_fields += count as u64;
     }
@@ -171,7 +173,7 @@ impl Txn<'_> {
         &self,
         limit: usize,
     ) -> impl FnOnce(&mut Hash, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<> {
-        let wants_names = self.removals.is_some() || self.dataset.records_fields;
+        let wants_names = self.removals.is_some() || self.dataset.observers.records_fields();
         move |hash, edit| {
             let mut names = Vec::new();
             if !wants_names {

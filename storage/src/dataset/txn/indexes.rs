@@ -1,4 +1,4 @@
-//! Writes that change the definitions of search indexes: see [`crate::dataset::catalog::indexes`].
+//! Writes that change the definitions of search indexes: see [`crate::dataset::SearchIndex`].
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Txn<'_> {
     }
 
     fn change_indexes(&mut self, change: impl FnOnce(&mut Indexes)) {
-        self.dataset.change_indexes(self.physical, change);
+        self.dataset.databases.change_indexes(self.physical, change);
         self.dataset.count_catalog_change(false);
         self.dataset.counters.changes += 1;
     }

@@ -7,7 +7,7 @@ use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::object::is_expired;
 use crate::dataset::watch::Happened;
-use crate::dataset::watch::changed::Changed;
+use crate::dataset::watch::observers::Changed;
 use crate::ids::{DB_COUNT, DbIndex};
 use crate::level::VOLATILE_VICTIMS;
 use crate::proto::command::EvictedKey;
@@ -79,12 +79,14 @@ impl Txn<'_> {
         let evicted = self.remove(key)?;
         // An expired key makes room too.
         if self.dataset.database(db).counts.total() < keys_before {
-            self.dataset.disk.evicted_record_bytes += victim.record_bytes;
-            self.dataset.disk.evicted_element_bytes += victim.element_bytes;
+            self.dataset.disk.note_eviction(victim);
         }
         if evicted {
             self.dataset.counters.evicted_keys += 1;
-            self.dataset.note_eviction();
+            // A follower learns from its leader's evictions that the data is a cache, if all of it is in memory.
+            if self.dataset.cache().is_held_back() && !self.dataset.has_cold_keys() {
+                self.dataset.presume_cache();
+            }
             self.notify("evicted", key);
             self.note_removal(self.physical, key, None);
         }
@@ -151,36 +153,36 @@ impl Txn<'_> {
     /// Deletes all keys of the selected database. O(1): the thread that takes the garbage frees the memory.
     pub fn flush_db(&mut self) {
         self.flush(self.physical, self.db);
-        self.dataset.note_changed(|| Changed::All);
+        self.dataset.observers.note_changed(|| Changed::All);
     }
 
     /// Deletes all keys of all databases. O(1).
     pub fn flush_all(&mut self) {
-        for (db, physical) in (0..DB_COUNT).zip(self.dataset.mapping) {
+        for (db, physical) in (0..DB_COUNT).zip(self.dataset.databases.mapping) {
             self.flush(physical, DbIndex(db));
         }
-        self.dataset.note_changed(|| Changed::All);
+        self.dataset.observers.note_changed(|| Changed::All);
     }
 
     pub(super) fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
         self.abort_move_for_flush();
-        self.dataset.note_flush(index, logical);
-        self.dataset.note_touch_of_all();
+        self.dataset.watches.note_flush(index, logical);
+        self.dataset.observers.note_touch_of_all();
         self.dataset
             .uploads
             .retain(|_, upload| upload.place.db != db);
         let kept = Some(self.take_indexes(db)).filter(|_| self.dataset.shard.is_sharded());
-        let garbage = self.dataset.database_mut(db).flush(index);
-        self.dataset.garbage.push(garbage);
-        self.dataset
-            .change_indexes(db, |it| *it = kept.unwrap_or_default());
+        let databases = &mut self.dataset.databases;
+        databases.flush(db, index);
+        databases.change_indexes(db, |it| *it = kept.unwrap_or_default());
     }
 
     /// Takes the indexes of a database, and returns their definitions.
     fn take_indexes(&mut self, db: PhysicalDb) -> Indexes {
         let mut taken = Indexes::default();
         self.dataset
+            .databases
             .change_indexes(db, |it| taken = std::mem::take(it).emptied());
         taken
     }
@@ -188,20 +190,18 @@ impl Txn<'_> {
     /// Exchanges the contents of two databases. O(1), apart from the checks of watched keys.
     pub fn swap_db(&mut self, a: DbIndex, b: DbIndex) -> Result<()> {
         self.dataset.note_swap(self.index, a, b)?;
-        self.dataset.note_touch_of_all();
-        self.dataset.note_changed(|| Changed::All);
+        self.dataset.observers.note_touch_of_all();
+        self.dataset.observers.note_changed(|| Changed::All);
         // In a sharded cluster the definitions of indexes are the catalog's, so they stay with the logical database.
         let kept = self
             .dataset
             .shard
             .is_sharded()
             .then(|| [a, b].map(|db| (db, self.take_indexes(self.dataset.physical(db)))));
-        self.dataset
-            .mapping
-            .swap(usize::from(a.get()), usize::from(b.get()));
+        let databases = &mut self.dataset.databases;
+        databases.swap(a, b);
         for (db, indexes) in kept.into_iter().flatten() {
-            self.dataset
-                .change_indexes(self.dataset.physical(db), |it| *it = indexes);
+            databases.change_indexes(databases.physical(db), |it| *it = indexes);
         }
         self.select(self.db);
         Ok(())

@@ -49,7 +49,7 @@ impl Txn<'_> {
                 .undo
                 .note_loaded(key);
         }
-        if self.dataset.process_limit_bytes() > 0 {
+        if self.dataset.capacity.process_limit_bytes() > 0 {
             self.loaded.keys.push((db, at.slot, at.hash));
             self.loaded.bytes += (self.dataset.database(db).entry_bytes() - before) as u64;
         }
@@ -59,7 +59,7 @@ impl Txn<'_> {
     /// Drops values if earlier commands have loaded or written much, and memory is full. To be called only between commands.
     #[inline]
     pub fn make_room(&mut self) {
-        let most_bytes = self.dataset.maxmemory() / LOADED_PARTS;
+        let most_bytes = self.dataset.limits().maxmemory_bytes / LOADED_PARTS;
         if most_bytes == 0 {
             return;
         }
@@ -74,7 +74,7 @@ impl Txn<'_> {
     #[cold]
     fn drop_others(&mut self) {
         self.loaded.reserved_bytes = self.reserved_bytes();
-        if self.dataset.process_limit_bytes() > 0 {
+        if self.dataset.capacity.process_limit_bytes() > 0 {
             self.prepare_drop();
             while self.dataset.drop_cold(DROPPED_AT_ONCE) == DROPPED_AT_ONCE {}
             self.free_discarded();
@@ -89,7 +89,7 @@ impl Txn<'_> {
 
     /// Frees the dropped large values here, because no other thread can before the entry ends.
     fn free_discarded(&mut self) {
-        for database in &mut self.dataset.databases {
+        for database in self.dataset.databases.iter_mut() {
             database.discarded.clear();
         }
     }

@@ -190,10 +190,8 @@ impl Txn<'_> {
         } = part;
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let hasher = &dataset.hasher;
-        let (Some(database), Some(large)) = (
-            dataset.databases.get_mut(usize::from(db.0)),
-            C::unwrap(object),
-        ) else {
+        let database = dataset.databases.of_mut(db);
+        let Some(large) = C::unwrap(object) else {
             return Err(super::collections::wrong_type(key));
         };
         let mut records = ElementRecords {

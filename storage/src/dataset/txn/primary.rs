@@ -8,8 +8,7 @@ use crate::proto::store::{JsonModule, Primary};
 impl Txn<'_> {
     /// Sets the server that the Region copies.
     pub fn set_primary(&mut self, primary: Option<Primary>) {
-        self.dataset.primary = primary;
-        self.dataset.update_cache_presumption();
+        self.dataset.set_primary(primary);
     }
 
     /// Ends REPLICAOF. The Root of a sharded cluster ends it for all Regions.

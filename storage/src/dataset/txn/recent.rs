@@ -123,11 +123,8 @@ impl Txn<'_> {
         let (now_ms, index) = (self.now_ms, self.index);
         let record_key = self.record_key(db, at, &key);
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
-        let (hasher, large_slots) = (&dataset.hasher, &dataset.large_slots);
-        let large_from = dataset.preload_from_elements;
-        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
-            return;
-        };
+        let (hasher, work) = (&dataset.hasher, &dataset.work);
+        let database = dataset.databases.of_mut(db);
         let there = database.edit(at, &key, |entry, write_set, dead| {
             let Some((place, object)) = entry.collected_mut() else {
                 return;
@@ -142,9 +139,7 @@ impl Txn<'_> {
                 place: Some(place),
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            if !large_slots.has(at.slot) && object.work(usize::MAX) >= large_from {
-                large_slots.add(at.slot);
-            }
+            work.note_size(at.slot, object);
         });
         if there.is_some() {
             database.write_back(&record_key, &key, index, is_new);

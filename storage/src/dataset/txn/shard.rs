@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Txn;
 use crate::Result;
-use crate::dataset::watch::changed::Changed;
+use crate::dataset::watch::observers::Changed;
 use crate::ids::{RegionId, StoreId};
 use crate::level::Level;
 use crate::proto::shard::shard_command::Action;
@@ -150,13 +150,15 @@ impl Txn<'_> {
             return;
         }
         if let Some(plan) = before.outgoing() {
-            dataset.note_changed(|| Changed::Slots(Slots::of(&plan.slots)));
+            let changed = || Changed::Slots(Slots::of(&plan.slots));
+            dataset.observers.note_changed(changed);
         }
         if let Some(plan) = before.incoming() {
-            dataset.note_arrival(self.index, &Slots::of(&plan.slots));
+            let slots = Slots::of(&plan.slots);
+            dataset.watches.note_arrival(self.index, &slots);
             // A cache, and a store without a limit, keep all keys in memory.
-            if dataset.process_limit_bytes() == 0 {
-                dataset.promotions.extend(arrived);
+            if dataset.capacity.process_limit_bytes() == 0 {
+                dataset.residency.promotions.extend(arrived);
             }
         }
     }

@@ -243,7 +243,7 @@ impl Txn<'_> {
         if object.kind().layout() != Layout::Chunks {
             let bytes = footprint::at_most(object) as usize;
             self.copied_bytes += bytes as u64;
-            let limit = self.dataset.process_limit_bytes();
+            let limit = self.dataset.capacity.process_limit_bytes();
             if limit > 0
                 && self.copied_bytes > limit / COPIED_PARTS
                 && self.dataset.may_be_source(place)
@@ -272,7 +272,7 @@ impl Txn<'_> {
     /// Whether a copy of this object is left to the checkpoint. A string's is not: the write set shares its chunks.
     fn is_written_later(&self, object: &LargeValue, place: ElementPlace) -> bool {
         object.kind().layout() != Layout::Chunks
-            && object.len() as u64 >= self.dataset.preload_from_elements
+            && object.len() as u64 >= self.dataset.work.preload_from_elements
             && self.dataset.may_be_source(place)
     }
 
@@ -347,7 +347,7 @@ impl Txn<'_> {
     fn insert(&mut self, to: TransferDestination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
         if let Some((_, object)) = entry.collected() {
-            self.dataset.note_size(to.at.slot, object);
+            self.dataset.work.note_size(to.at.slot, object);
         }
         let record_key = self.record_key(to.db, to.at, to.key);
         let database = self.dataset.database_mut(to.db);
@@ -382,9 +382,10 @@ impl Txn<'_> {
             .insert(record_key.to_vec(), self.index);
         if !self.dataset.owns(to.at.slot) {
             self.dataset.moving.arrived.insert((to.db, to.key.into()));
-        } else if self.dataset.process_limit_bytes() == 0 {
+        } else if self.dataset.capacity.process_limit_bytes() == 0 {
             // A cache, and a store without a limit, keep all keys in memory.
-            self.dataset.load_later(to.db, to.key, LoadRoom::Free);
+            let loads = &mut self.dataset.residency.loads;
+            loads.push(to.db, to.key, LoadRoom::Free);
         }
     }
 

@@ -1,8 +1,10 @@
 //! Which slots may hold a large value. Connections check this without the lock, so commands on small values need no extra lookup.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::dataset::format::position::slot_of;
+use crate::dataset::memory::collection::LargeValue;
 use crate::ids::SLOT_COUNT;
 
 const SLOTS_PER_WORD: usize = u64::BITS as usize;
@@ -35,12 +37,12 @@ impl LargeSlots {
     }
 
     #[inline]
-    pub(crate) fn has(&self, slot: u16) -> bool {
+    fn has(&self, slot: u16) -> bool {
         let (word, bit) = self.bit_of(slot);
         word.is_some_and(|word| word.load(Ordering::Relaxed) & bit != 0)
     }
 
-    pub(crate) fn add(&self, slot: u16) {
+    fn add(&self, slot: u16) {
         if let (Some(word), bit) = self.bit_of(slot) {
             word.fetch_or(bit, Ordering::Relaxed);
             self.is_any.store(true, Ordering::Relaxed);
@@ -54,5 +56,47 @@ impl LargeSlots {
             self.words.get(slot / SLOTS_PER_WORD),
             1 << (slot % SLOTS_PER_WORD),
         )
+    }
+}
+
+/// What takes too long to run under the lock. Clones share the large slots.
+#[derive(Clone)]
+pub struct WorkLimits {
+    /// This field and the next are copied from [`crate::dataset::DatasetOptions`].
+    pub(crate) preload_from_elements: u64,
+    longest_work: u64,
+    large_slots: Arc<LargeSlots>,
+}
+
+impl WorkLimits {
+    pub(crate) fn new(preload_from_elements: u64, longest_work: u64) -> Self {
+        Self {
+            preload_from_elements,
+            longest_work,
+            large_slots: Arc::default(),
+        }
+    }
+
+    /// Whether this amount of [work](crate::dataset::Object::work) takes too long to run under the lock.
+    #[inline]
+    pub fn is_long(&self, work: u64) -> bool {
+        work > self.longest_work
+    }
+
+    /// The most work that may run under the lock.
+    pub fn longest_work(&self) -> u64 {
+        self.longest_work
+    }
+
+    /// The slots in which commands may take long.
+    pub fn large_slots(&self) -> &Arc<LargeSlots> {
+        &self.large_slots
+    }
+
+    /// Marks the slot if a collection in memory is large enough to make commands take long.
+    pub(crate) fn note_size(&self, slot: u16, object: &LargeValue) {
+        if !self.large_slots.has(slot) && object.work(usize::MAX) >= self.preload_from_elements {
+            self.large_slots.add(slot);
+        }
     }
 }

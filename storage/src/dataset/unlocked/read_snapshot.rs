@@ -6,12 +6,10 @@
 
 use std::sync::Arc;
 
-use super::large_slots::LargeSlots;
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
-use crate::dataset::memory::collection::LargeValue;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
 use crate::engine::memory::MemoryEngine;
@@ -77,12 +75,13 @@ impl Dataset {
         let mut scratch = Self::read(self.region, MemoryEngine::new(), self.hasher.clone())?;
         scratch.applied.level = self.applied.level;
         scratch.applied.applied_index = self.applied.applied_index;
-        scratch.set_command_max_bytes(self.command_max_bytes, self.replies_max_bytes);
-        scratch.mapping = self.mapping;
+        scratch.databases.mapping = self.databases.mapping;
         scratch.shard = Arc::clone(&self.shard);
-        scratch.preload_from_elements = self.preload_from_elements;
-        scratch.primary.clone_from(&self.primary);
-        scratch.set_eviction_policy(self.eviction_policy());
+        scratch.work.preload_from_elements = self.work.preload_from_elements;
+        scratch.set_primary(self.primary.clone());
+        let mut limits = *self.limits();
+        (limits.maxmemory_bytes, limits.maxdisk_bytes) = (0, 0);
+        scratch.set_limits(limits);
         Ok(scratch)
     }
 
@@ -90,29 +89,6 @@ impl Dataset {
     #[inline]
     pub(crate) fn has_read_snapshots(&self) -> bool {
         Arc::strong_count(&self.read_snapshots) > 1
-    }
-
-    /// Whether this amount of [work](Object::work) takes too long to run under the lock.
-    #[inline]
-    pub fn is_long(&self, work: u64) -> bool {
-        work > self.longest_work
-    }
-
-    /// The most work that may run under the lock.
-    pub fn longest_work(&self) -> u64 {
-        self.longest_work
-    }
-
-    /// The slots in which commands may take long. A data set that [succeeds](Self::succeed) this one keeps them.
-    pub fn large_slots(&self) -> &Arc<LargeSlots> {
-        &self.large_slots
-    }
-
-    /// Marks the slot if a collection that comes into memory is large enough to make commands take long.
-    pub(crate) fn note_size(&self, slot: u16, object: &LargeValue) {
-        if object.work(usize::MAX) >= self.preload_from_elements {
-            self.large_slots.add(slot);
-        }
     }
 
     /// The value of `key` if it is in memory, even if it has expired. Does not count as a use or a lookup.

@@ -104,7 +104,7 @@ impl Speculation {
         execute: impl FnOnce(&mut Txn<'_>) -> Result<Option<Bytes>>,
     ) -> Result<Option<Arc<SpeculativeResult>>> {
         let scratch = &mut self.read_snapshot.dataset;
-        scratch.record_events(true);
+        scratch.observers.record_events(true);
         let index = LogIndex(scratch.applied.applied_index).next();
         let mut txn = scratch.begin(index, Term(0), 0, seed);
         txn.select(self.db);
@@ -132,7 +132,7 @@ impl Speculation {
     fn outcome(&mut self, reply: Bytes) -> Option<SpeculativeEffect> {
         let scratch = &mut self.read_snapshot.dataset;
         let at = scratch.hasher.position(&self.target);
-        let changes = scratch.recent.only_of(self.db, at)?;
+        let changes = scratch.watches.recent.only_of(self.db, at)?;
         // A quiet change does not name its key, so the command must have only one source.
         let is_quiet_edit = scratch.counters.quiet_changes > 0 && self.sources.keys().len() == 1;
         if changes.is_empty() && !is_quiet_edit {
@@ -144,12 +144,13 @@ impl Speculation {
         // A string is written at once: the write set shares its chunks.
         let records = collected
             .filter(|(_, object)| object.kind() != Kind::String)
-            .filter(|(_, object)| object.work(usize::MAX) >= scratch.preload_from_elements)
+            .filter(|(_, object)| object.work(usize::MAX) >= scratch.work.preload_from_elements)
             .map(|(place, _)| scratch.snapshot_elements(place));
         if let Some(records) = &records {
             records.sort();
         }
-        let events = scratch.take_events().into_iter().map(|event| event.kind);
+        let events = scratch.observers.take_events();
+        let events = events.into_iter().map(|event| event.kind);
         let (new, events): (Vec<_>, _) = events.partition(|kind| *kind == "new");
         Some(SpeculativeEffect {
             target: self.target.clone(),

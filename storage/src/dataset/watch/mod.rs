@@ -15,9 +15,8 @@
 //! Removing an expired key does not count as a change. A key that the client saw counts as changed from its expiry on, by the clock alone.
 //! A key that had expired before WATCH is absent before and after.
 
-pub(super) mod changed;
+pub(super) mod observers;
 pub(super) mod pins;
-pub(super) mod touches;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -229,23 +228,13 @@ impl KeyWatcher {
 
 /// The keys that clients of this node watch.
 #[derive(Default)]
-pub(super) struct Watchers {
+struct Watchers {
     /// The number of watchers. It is nearly always 0, and a change then costs one check.
     count: AtomicUsize,
     by_place: Mutex<BTreeMap<u64, SmallVec<[KeyWatcher; 1]>>>,
 }
 
 impl Watchers {
-    /// The number of keys that clients watch. The sources of speculative executions do not count.
-    pub(super) fn keys_of_clients(&self) -> u64 {
-        let by_place = self.by_place.lock();
-        let is_of_client = |watcher: &KeyWatcher| !watcher.includes_quiet;
-        by_place
-            .values()
-            .filter(|all| all.iter().any(is_of_client))
-            .count() as u64
-    }
-
     fn add(&self, place: u64, watcher: KeyWatcher) {
         self.by_place.lock().entry(place).or_default().push(watcher);
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -387,67 +376,16 @@ pub(super) fn watched(db: DbIndex, key: &[u8], object: Option<Object<'_>>) -> Wa
     }
 }
 
-impl Dataset {
-    /// The current state of a key, as WATCH must remember it.
-    pub fn watched(&self, db: DbIndex, key: &[u8], now_ms: u64) -> Result<WatchedKey> {
-        Ok(watched(db, key, self.view(db, now_ms).head(key)?))
-    }
+/// All that decides whether a watched key has changed.
+#[derive(Default)]
+pub struct Watches {
+    watchers: Arc<Watchers>,
+    /// This field and the next are replicated.
+    pub(super) recent: RecentChanges,
+    pub(super) pins: pins::Pins,
+}
 
-    /// Adds `keys`, in their state as of the entry `since`, to `watch`. That state may come from the leader, which can be behind this node
-    /// or ahead of it.
-    pub fn watch(&self, keys: Vec<WatchedKey>, since: LogIndex, watch: &mut Option<Watch>) {
-        let watch = watch.get_or_insert_with(|| Watch {
-            region: self.region,
-            last_commit: self.shard.last_commit(),
-            watchers: Arc::clone(&self.watchers),
-            changed: Arc::default(),
-            since: LogIndex(u64::MAX),
-            keys: Vec::new(),
-        });
-        if !Arc::ptr_eq(&watch.watchers, &self.watchers) {
-            // The watched data set was replaced. The watch has failed already, so more keys make no difference.
-            return;
-        }
-        for watched in keys {
-            let db = DbIndex(watched.db as u8);
-            let place = place(db, self.hasher.position(&watched.key));
-            let is_same =
-                |(known, other): &(u64, WatchedKey)| *known == place && other.key == watched.key;
-            if watch.keys.iter().any(is_same) {
-                continue;
-            }
-            if self.recent.has_changed(since, place, watched.was_there) {
-                watch.count_as_changed();
-            }
-            self.watchers.add(
-                place,
-                KeyWatcher {
-                    db,
-                    key: watched.key.as_ref().into(),
-                    was_there: watched.was_there,
-                    since,
-                    changed: Arc::clone(&watch.changed),
-                    includes_quiet: false,
-                },
-            );
-            watch.since = watch.since.min(since);
-            watch.keys.push((place, watched));
-        }
-    }
-
-    /// The entry up to which this node knows the watched keys to be unchanged. `None` if one may have changed.
-    pub fn unchanged_up_to(&self, watch: &Watch) -> Option<LogIndex> {
-        // A snapshot may have replaced the watched data set.
-        let is_known = Arc::ptr_eq(&watch.watchers, &self.watchers);
-        let is_unchanged = is_known && !watch.changed.load(Ordering::Relaxed);
-        is_unchanged.then_some(watch.since.max(LogIndex(self.applied.applied_index)))
-    }
-
-    /// The fingerprint of a key.
-    pub fn place(&self, db: DbIndex, key: &[u8]) -> KeyFingerprint {
-        KeyFingerprint(place(db, self.hasher.position(key)))
-    }
-
+impl Watches {
     /// Whether the list of recent changes holds all changes after the entry `since`.
     pub fn remembers_changes_since(&self, since: LogIndex) -> bool {
         since >= self.recent.known_since
@@ -458,32 +396,6 @@ impl Dataset {
         let newer = self.recent.changes.iter().rev();
         let newer = newer.take_while(|(index, _)| *index > since);
         newer.map(|(_, it)| KeyFingerprint(it.place())).collect()
-    }
-
-    /// Whether one of these keys may have changed after the entry `since`, or has expired at `now_ms`.
-    pub fn may_have_changed(&self, keys: &[WatchedKey], since: LogIndex, now_ms: u64) -> bool {
-        keys.iter().any(|watched| {
-            let until_ms = Some(watched.until_ms).filter(|until_ms| *until_ms > 0);
-            let place = self.place_of(watched);
-            is_expired(until_ms, now_ms)
-                || (!self.pins.prove_unchanged(place, since)
-                    && self.recent.has_changed(since, place, watched.was_there))
-        })
-    }
-
-    fn place_of(&self, watched: &WatchedKey) -> u64 {
-        self.place(DbIndex(watched.db as u8), &watched.key).0
-    }
-
-    /// Decides a transaction in the entry that is being executed: see [`super::Txn::decide_watch`].
-    pub(super) fn decide_watch(&mut self, keys: &[WatchedKey], since: LogIndex) -> bool {
-        let (index, now_ms) = (LogIndex(self.applied.applied_index), self.applied.now_ms);
-        let holds = !self.may_have_changed(keys, since, now_ms);
-        if !holds && !self.remembers_changes_since(since) && self.level() >= level::PINS {
-            let places: Vec<u64> = keys.iter().map(|key| self.place_of(key)).collect();
-            self.pins.add(&places, index, now_ms);
-        }
-        holds
     }
 
     /// Notes a change in the state that all replicas share.
@@ -522,7 +434,6 @@ impl Dataset {
     /// Notes a change of the key at `at` that WATCH ignores.
     #[inline]
     pub(super) fn note_quiet_change(&mut self, index: LogIndex, db: DbIndex, at: Position) {
-        self.counters.quiet_changes += 1;
         if !self.watchers.is_empty() {
             self.watchers.notify_quiet(index, place(db, at));
         }
@@ -547,6 +458,111 @@ impl Dataset {
         }
     }
 
+    /// The number of keys that clients watch. The sources of speculative executions do not count.
+    pub(super) fn keys_of_clients(&self) -> u64 {
+        let by_place = self.watchers.by_place.lock();
+        let is_of_client = |watcher: &KeyWatcher| !watcher.includes_quiet;
+        by_place
+            .values()
+            .filter(|all| all.iter().any(is_of_client))
+            .count() as u64
+    }
+}
+
+impl Dataset {
+    /// The current state of a key, as WATCH must remember it.
+    pub fn watched(&self, db: DbIndex, key: &[u8], now_ms: u64) -> Result<WatchedKey> {
+        Ok(watched(db, key, self.view(db, now_ms).head(key)?))
+    }
+
+    /// Adds `keys`, in their state as of the entry `since`, to `watch`. That state may come from the leader, which can be behind this node
+    /// or ahead of it.
+    pub fn watch(&self, keys: Vec<WatchedKey>, since: LogIndex, watch: &mut Option<Watch>) {
+        let watch = watch.get_or_insert_with(|| Watch {
+            region: self.region,
+            last_commit: self.shard.last_commit(),
+            watchers: Arc::clone(&self.watches.watchers),
+            changed: Arc::default(),
+            since: LogIndex(u64::MAX),
+            keys: Vec::new(),
+        });
+        if !Arc::ptr_eq(&watch.watchers, &self.watches.watchers) {
+            // The watched data set was replaced. The watch has failed already, so more keys make no difference.
+            return;
+        }
+        for watched in keys {
+            let db = DbIndex(watched.db as u8);
+            let place = place(db, self.hasher.position(&watched.key));
+            let is_same =
+                |(known, other): &(u64, WatchedKey)| *known == place && other.key == watched.key;
+            if watch.keys.iter().any(is_same) {
+                continue;
+            }
+            if self
+                .watches
+                .recent
+                .has_changed(since, place, watched.was_there)
+            {
+                watch.count_as_changed();
+            }
+            self.watches.watchers.add(
+                place,
+                KeyWatcher {
+                    db,
+                    key: watched.key.as_ref().into(),
+                    was_there: watched.was_there,
+                    since,
+                    changed: Arc::clone(&watch.changed),
+                    includes_quiet: false,
+                },
+            );
+            watch.since = watch.since.min(since);
+            watch.keys.push((place, watched));
+        }
+    }
+
+    /// The entry up to which this node knows the watched keys to be unchanged. `None` if one may have changed.
+    pub fn unchanged_up_to(&self, watch: &Watch) -> Option<LogIndex> {
+        // A snapshot may have replaced the watched data set.
+        let is_known = Arc::ptr_eq(&watch.watchers, &self.watches.watchers);
+        let is_unchanged = is_known && !watch.changed.load(Ordering::Relaxed);
+        is_unchanged.then_some(watch.since.max(LogIndex(self.applied.applied_index)))
+    }
+
+    /// The fingerprint of a key.
+    pub fn place(&self, db: DbIndex, key: &[u8]) -> KeyFingerprint {
+        KeyFingerprint(place(db, self.hasher.position(key)))
+    }
+
+    /// Whether one of these keys may have changed after the entry `since`, or has expired at `now_ms`.
+    pub fn may_have_changed(&self, keys: &[WatchedKey], since: LogIndex, now_ms: u64) -> bool {
+        keys.iter().any(|watched| {
+            let until_ms = Some(watched.until_ms).filter(|until_ms| *until_ms > 0);
+            let place = self.place_of(watched);
+            is_expired(until_ms, now_ms)
+                || (!self.watches.pins.prove_unchanged(place, since)
+                    && self
+                        .watches
+                        .recent
+                        .has_changed(since, place, watched.was_there))
+        })
+    }
+
+    fn place_of(&self, watched: &WatchedKey) -> u64 {
+        self.place(DbIndex(watched.db as u8), &watched.key).0
+    }
+
+    /// Decides a transaction in the entry that is being executed: see [`super::Txn::decide_watch`].
+    pub(super) fn decide_watch(&mut self, keys: &[WatchedKey], since: LogIndex) -> bool {
+        let (index, now_ms) = (LogIndex(self.applied.applied_index), self.applied.now_ms);
+        let holds = !self.may_have_changed(keys, since, now_ms);
+        if !holds && !self.watches.remembers_changes_since(since) && self.level() >= level::PINS {
+            let places: Vec<u64> = keys.iter().map(|key| self.place_of(key)).collect();
+            self.watches.pins.add(&places, index, now_ms);
+        }
+        holds
+    }
+
     /// Notes that two databases are about to be exchanged. A watched key that exists in neither does not count as changed.
     pub(super) fn note_swap(&mut self, index: LogIndex, a: DbIndex, b: DbIndex) -> Result<()> {
         if a == b {
@@ -554,11 +570,14 @@ impl Dataset {
         }
         let now_ms = self.applied.now_ms;
         for (db, other) in [(a, b), (b, a)] {
-            self.record_change(index, KeyChange::of_database(db, Happened::Swapped));
+            self.watches
+                .record_change(index, KeyChange::of_database(db, Happened::Swapped));
             let (own, other) = (self.view(db, now_ms), self.view(other, now_ms));
-            self.watchers.notify_all(index, db, |key, was_there| {
-                Ok((was_there && own.exists(key)?) || other.exists(key)?)
-            })?;
+            self.watches
+                .watchers
+                .notify_all(index, db, |key, was_there| {
+                    Ok((was_there && own.exists(key)?) || other.exists(key)?)
+                })?;
         }
         Ok(())
     }

@@ -172,7 +172,7 @@ impl Store {
                 .leader_store()
                 .filter(|_| it.machine.shard().catalog() < self.root().catalog())
         })??;
-        let whole = self.machine(FIRST_REGION)?.dataset().read().catalog();
+        let whole = self.machine(FIRST_REGION)?.dataset().read().whole_catalog();
         self.propose_shard_command(FIRST_REGION, Action::GetState(Empty {}), 0)
             .await?;
         let lacking = self.machine(region)?.dataset().read().lacking_of(whole);

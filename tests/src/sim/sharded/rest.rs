@@ -77,7 +77,7 @@ impl Scene {
                 .filter_map(move |it| it.machine(region))
         };
         assert_one_owner(holders.keys().filter_map(|region| machines(*region).next()));
-        let settings = |machine: &Machine| machine.dataset().read().settings().clone();
+        let settings = |machine: &Machine| machine.dataset().read().catalog().settings().clone();
         let state = |machine: &Machine| {
             (
                 machine.dataset().read().digest().expect("a digest"),

@@ -166,9 +166,7 @@ impl Tracking {
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset, is_wanted_elsewhere: bool) {
         let wanted = is_wanted_elsewhere || self.is_any();
-        if dataset.records_changes() != wanted {
-            dataset.record_changes(wanted);
-        }
+        dataset.observers_mut().record_changes(wanted);
     }
 
     /// False if [`Self::announce`] has nothing to do.

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
-use storage::dataset::Dataset;
+use storage::dataset::{Dataset, Resource};
 use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 
@@ -136,31 +136,35 @@ impl Pressure {
 
     /// Recomputes the pressure. Call it under the lock whenever the data, the limit or the policy may have changed.
     pub fn check(&self, dataset: &Dataset) {
-        if dataset.data_limit().is_none() && !self.is_over() {
+        let data = dataset.data_limit();
+        if data.max_bytes().is_none() && !self.is_over() {
             return;
         }
         if self.is_shared() {
             return self.check_all(dataset);
         }
-        let over = dataset.bytes_over_limit();
+        let limit = data.max_bytes().unwrap_or(u64::MAX);
+        let over = data.used_bytes().saturating_sub(limit);
         if over > 0 || self.is_over() {
             self.store.is_over.store(over > 0, Ordering::Relaxed);
-            let part = if over > 0 && dataset.is_cache() {
-                over + dataset.spare_bytes()
+            let part = if over > 0 && dataset.cache().evicts() {
+                over + data.spare_bytes()
             } else {
                 0
             };
-            let limit = dataset.data_limit().unwrap_or(0);
             // A few keys that expire take long to find among many on disk, so new ones could keep coming.
-            let are_too_few =
-                || dataset.maxdisk() > 0 && over > dataset.evictable_bytes() + limit / DOUBT_PARTS;
-            let is_full = over > 0 && (!dataset.has_evictable_keys() || are_too_few());
+            let are_too_few = || {
+                data.resource == Resource::Disk
+                    && over > data.evictable_bytes() + limit / DOUBT_PARTS
+            };
+            let is_full = over > 0 && (!data.has_victims() || are_too_few());
             self.own.set(limit, over, part, is_full);
         }
     }
 
     fn check_all(&self, dataset: &Dataset) {
-        let (bytes, evictable_bytes) = (dataset.limited_bytes(), dataset.evictable_bytes());
+        let data = dataset.data_limit();
+        let (bytes, evictable_bytes) = (data.used_bytes(), data.evictable_bytes());
         // The search for leftovers is slow, and matters only when memory may be full.
         let is_moving = dataset.shard().open().is_some()
             || (evictable_bytes == 0 && self.is_over() && dataset.has_leftovers());
@@ -169,40 +173,29 @@ impl Pressure {
             .iter_mut()
             .find(|it| Arc::ptr_eq(&it.gauge, &self.own))
         {
-            let intake_bytes = own.usage.intake_bytes + bytes.saturating_sub(own.usage.bytes);
-            (own.usage, own.is_moving) = (
-                RegionUsage {
-                    bytes,
-                    evictable_bytes,
-                    intake_bytes,
-                    ..own.usage
-                },
-                is_moving,
-            );
+            own.usage.intake_bytes += bytes.saturating_sub(own.usage.bytes);
+            (own.usage.bytes, own.usage.evictable_bytes) = (bytes, evictable_bytes);
+            own.is_moving = is_moving;
         }
-        let limit = dataset.data_limit().unwrap_or(u64::MAX);
-        let division = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
-        if division.all.intake_bytes > limit {
+        let limit = data.max_bytes().unwrap_or(u64::MAX);
+        let split = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
+        if split.all.intake_bytes > limit {
             regions.iter_mut().for_each(|it| it.usage.intake_bytes /= 2);
         }
-        let over = division.over();
+        let over = split.over();
         self.store
             .is_far_over
-            .store(division.is_far_over(), Ordering::Relaxed);
+            .store(split.is_far_over(), Ordering::Relaxed);
         if self.store.is_over.swap(over > 0, Ordering::Relaxed) || over > 0 {
             let tolerated = if regions.iter().any(|it| it.is_moving) {
                 limit / MOVING_PARTS
             } else {
                 0
             };
-            let is_full = division.is_full(tolerated);
+            let is_full = split.is_full(tolerated);
             for region in regions.iter() {
-                region.gauge.set(
-                    limit,
-                    over,
-                    division.part(region.usage, dataset.spare_bytes()),
-                    is_full,
-                );
+                let part = split.part(region.usage, data.spare_bytes());
+                region.gauge.set(limit, over, part, is_full);
             }
         }
     }

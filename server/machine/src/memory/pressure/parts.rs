@@ -40,7 +40,7 @@ impl MemorySplit {
         regions: impl ExactSizeIterator<Item = RegionUsage> + Clone,
     ) -> Self {
         let sum = |of: &dyn Fn(RegionUsage) -> u64| regions.clone().map(of).sum();
-        let mut division = Self {
+        let mut split = Self {
             limit,
             floor: limit / FLOOR_PARTS / regions.len() as u64,
             all: RegionUsage {
@@ -52,9 +52,9 @@ impl MemorySplit {
             above_quotas: 0,
             above_floors: 0,
         };
-        division.above_quotas = sum(&|it| division.above_quota(it));
-        division.above_floors = sum(&|it| division.above_floor(it));
-        division
+        split.above_quotas = sum(&|it| split.above_quota(it));
+        split.above_floors = sum(&|it| split.above_floor(it));
+        split
     }
 
     /// Bytes above the limit.
@@ -138,8 +138,8 @@ mod tests {
 
     fn parts(regions: [(u64, u64, u64); 3]) -> [u64; 3] {
         let regions = usages(regions);
-        let division = MemorySplit::new(24_000, regions.into_iter());
-        regions.map(|region| division.part(region, 0))
+        let split = MemorySplit::new(24_000, regions.into_iter());
+        regions.map(|region| split.part(region, 0))
     }
 
     #[test]

@@ -100,7 +100,7 @@ fn folder(region: &Region) -> PathBuf {
 fn file_name(dataset: &Dataset, db: DbIndex, index: &SearchIndex) -> String {
     format!(
         "{}-{:016x}{EXTENSION}",
-        dataset.lasting_number(db),
+        dataset.databases().lasting_number(db),
         xxh3_64(&index.name)
     )
 }
@@ -145,7 +145,7 @@ fn save(region: &Region, name: &str, index: &SearchIndex, stops: bool) -> io::Re
     if !is_due(&lock.read().index) {
         return Ok(());
     }
-    let mut headroom = region.memory().headroom();
+    let mut headroom = region.memory().capacity().headroom();
     headroom.set(index.bytes() / MEMORY_PARTS);
     let graphs = lock.read().index.save_graphs();
     let (bytes, folder) = (graphs.into_bytes(), folder(region));
@@ -166,7 +166,7 @@ pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) {
         let dataset = region.memory();
         (
             folder(region).join(file_name(&dataset, db, index)),
-            dataset.headroom(),
+            dataset.capacity().headroom(),
         )
     };
     headroom.set(index.bytes() / MEMORY_PARTS);

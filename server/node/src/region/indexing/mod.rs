@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use commands::search::contents::{self, Lag};
 use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
-use storage::dataset::{Dataset, IndexRoom, SearchIndex};
+use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex};
 use storage::ids::DbIndex;
 use tokio::time::{sleep, timeout};
 
@@ -151,7 +151,8 @@ fn round(region: &Region) -> bool {
     );
     let (status, bytes_to_evict) = {
         let dataset = region.memory();
-        (state.status(&dataset), dataset.index_bytes_to_evict())
+        let limit = dataset.limit(Resource::Indexes);
+        (state.status(&dataset), limit.bytes_to_evict(0))
     };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
     state

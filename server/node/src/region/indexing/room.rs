@@ -6,24 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use commands::args::is_one_of;
-use commands::search::contents;
 use commands::spec::Flags;
 use machine::{Call, transaction};
 use raftstore::{Error, Result};
-use storage::dataset::{Dataset, DiskChooser, IndexRoom, SearchIndex, Victim};
-use storage::ids::DbIndex;
+use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
 use storage::proto::command::{Lack, Request};
 use tokio::time::sleep;
 
 use super::{LOCK_PATIENCE, PAUSE, ROUND};
 use crate::region::Region;
 use crate::region::failure::INDEXES_ARE_FULL;
-use crate::store::unreadable;
 
-/// The keys of an index among which victims are chosen.
-const SAMPLE_KEYS: usize = 512;
 /// The longest that a write waits for evictions, and that the next eviction waits for the effect of the last one.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -89,7 +83,8 @@ impl Region {
         loop {
             let (room, evicts) = {
                 let dataset = self.memory();
-                (dataset.index_room(), dataset.evicts_for_indexes())
+                let evicts = dataset.limit(Resource::Indexes).has_victims();
+                (dataset.index_room(), evicts)
             };
             match growth {
                 _ if room == IndexRoom::Free => return Ok(()),
@@ -115,10 +110,11 @@ impl Region {
     }
 
     /// Waits until the indexes have forgotten these keys. Until then their size would ask for more victims.
-    pub(in crate::region) async fn until_unindexed(&self, keys: &[(DbIndex, Bytes)]) {
+    pub(in crate::region) async fn until_unindexed(&self, victims: &[Victim]) {
         let is_pending = |dataset: &Dataset| {
-            keys.iter()
-                .any(|(db, key)| dataset.indexes(*db).all().iter().any(|it| it.is_dirty(key)))
+            victims.iter().any(|Victim { db, key, .. }| {
+                dataset.indexes(*db).all().iter().any(|it| it.is_dirty(key))
+            })
         };
         let began = Instant::now();
         while self
@@ -129,51 +125,4 @@ impl Region {
             sleep(Duration::from_millis(1)).await;
         }
     }
-}
-
-/// The worst keys of a sample, until their removal frees about `bytes` in the indexes. It reads the disk.
-pub(in crate::region) fn victims(
-    region: &Region,
-    chooser: &mut DiskChooser,
-    bytes: u64,
-) -> Vec<Victim> {
-    let (db, index, is_volatile) = {
-        let dataset = region.memory();
-        // An index's chance is its share of the memory.
-        let mut drawn = region.store.random() % dataset.index_bytes().max(1);
-        let mut indexes = dataset.all_indexes();
-        let Some((db, index)) = indexes.find(|(_, it)| {
-            drawn
-                .checked_sub(it.bytes())
-                .map(|left| drawn = left)
-                .is_none()
-        }) else {
-            return Vec::new();
-        };
-        (
-            db,
-            Arc::clone(index),
-            dataset.eviction_policy().is_volatile(),
-        )
-    };
-    let derived = contents::of(&index);
-    let (keys, summary) = {
-        let contents = derived.contents.read();
-        (
-            contents
-                .index
-                .sample(&mut derived.eviction_hand.lock(), SAMPLE_KEYS, is_volatile),
-            contents.index.summary(),
-        )
-    };
-    let most =
-        bytes.div_ceil((summary.bytes / (summary.documents + summary.failures).max(1)).max(1));
-    chooser
-        .victims_among(
-            || region.memory(),
-            (db, keys),
-            most as usize,
-            region.store.random(),
-        )
-        .unwrap_or_else(unreadable)
 }

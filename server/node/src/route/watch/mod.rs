@@ -175,7 +175,7 @@ async fn begin_here(
     let (mut watched, looked_at) = (response.watched, LogIndex(response.unchanged_up_to));
     let since = {
         let (dataset, mut since) = (region.memory(), looked_at);
-        if !dataset.remembers_changes_since(looked_at) {
+        if !dataset.watches().remembers_changes_since(looked_at) {
             // Too much has changed since the leader read the keys. WATCH is not answered yet, so the watch may begin now instead.
             let check = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
             let found: storage::Result<_> = keys.iter().map(check).collect();

@@ -37,7 +37,7 @@ impl HostedWatches {
         request: RemoteWatchRequest,
     ) -> WatchState {
         let (dataset, since) = (region.memory(), LogIndex(request.since));
-        if !dataset.remembers_changes_since(since) {
+        if !dataset.watches().remembers_changes_since(since) {
             return WatchState {
                 unchanged_up_to: None,
                 is_late: true,

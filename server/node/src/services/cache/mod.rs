@@ -17,13 +17,13 @@ use base::config::Settings;
 use base::config::kind::{Choice, format_memory};
 use base::os::beat;
 use futures_util::future::join_all;
-use storage::dataset::CACHE_SETTING;
+use storage::dataset::{CACHE_SETTING, CacheStatus};
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 
 use super::{Shared, settings};
 use crate::region::Region;
-use crate::region::eviction::{CacheStatus, Evictor, Exceeded};
+use crate::region::eviction::{EvictionDriver, Exceeded};
 use crate::rpc::remote::{data_fits, report_excess};
 use vote::Vote;
 
@@ -42,14 +42,14 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
 }
 
 async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
-    let (mut keeper, mut evictor) = (CacheState::default(), Evictor::default());
+    let (mut state, mut evictor) = (CacheState::default(), EvictionDriver::default());
     let mut leads = false;
     loop {
         // A lapsed lease does not end this role. A follower drops keys from memory, and dropped keys do not count for the limit.
         leads = region.has_leader_duties() || (leads && region.leads());
         let is_known = match region.id() {
-            FIRST_REGION => keeper.update_cache_status(shared, leads).await,
-            _ => keeper.follow_root(shared, region, leads),
+            FIRST_REGION => state.update_cache_status(shared, leads).await,
+            _ => state.follow_root(shared, region, leads),
         };
         region.expire_report_of_full_follower();
         if !leads {
@@ -63,8 +63,8 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
                 .excess()
                 .is_some_and(|it| it.bytes > 0 || it.index_bytes > 0);
             let has_maxdisk = shared.store.config.load().maxdisk_bytes > 0;
-            let interval = match keeper.is_settled && !evictor.is_over() && !asks_to_evict {
-                true if keeper.is_plain_store && !has_maxdisk => beat::SLOW,
+            let interval = match state.is_settled && !evictor.is_over() && !asks_to_evict {
+                true if state.is_plain_store && !has_maxdisk => beat::SLOW,
                 true => SETTLED_INTERVAL,
                 false => INTERVAL,
             };
@@ -101,7 +101,7 @@ impl CacheState {
     fn follow_root(&mut self, shared: &Shared, region: &Region, leads: bool) -> bool {
         let root = shared.regions.root();
         region.follow_limit_of(root);
-        self.is_settled = region.choose_victims(leads, None).is_some();
+        self.is_settled = region.set_cache_role(leads, None).is_some();
         self.is_plain_store = !shared.store.config.load().maxmemory_policy.evicts();
         // Use the Root's settings: the Region's own copy may be older.
         let settings = root.settings();
@@ -121,26 +121,27 @@ impl CacheState {
             return false;
         };
         let is_disputed = vote.disputes(shared);
-        let Some(cache_status) = shared.regions.root().choose_victims(leads, is_disputed) else {
+        let Some((cache, is_kept)) = shared.regions.root().set_cache_role(leads, is_disputed)
+        else {
             return vote.is_declared || is_disputed == Some(false);
         };
-        self.is_settled = !cache_status.is_meant_as_cache || (leads && cache_status.is_cache);
+        self.is_settled = !cache.is_wanted() || (leads && cache.evicts());
         self.is_plain_store =
             !vote.is_declared && !shared.store.config.load().maxmemory_policy.evicts();
-        if self.marked != Some(cache_status.is_cache) {
-            self.marked = Some(cache_status.is_cache);
-            set_mark(shared, cache_status.is_cache).await;
+        if self.marked != Some(cache.evicts()) {
+            self.marked = Some(cache.evicts());
+            set_mark(shared, cache.evicts()).await;
         }
         if leads
-            && cache_status.may_declare
+            && shared.regions.root().may_declare_cache()
             && let Some(change) = vote.declaration()
             && (change.value.is_none()
-                || cache_status.is_presumed
-                || (cache_status.is_meant_as_cache && may_become_sharded_cache(shared).await))
+                || cache.is_presumed()
+                || (cache.is_wanted() && may_become_sharded_cache(shared).await))
         {
             declare(shared, change).await;
         }
-        note_held_back(shared, &cache_status);
+        note_held_back(shared, cache, is_kept);
         vote.is_known()
     }
 }
@@ -170,16 +171,15 @@ async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
 }
 
 /// Records for the findings whether this node leads and may not evict data that exceeds its limit.
-fn note_held_back(shared: &Shared, cache_status: &CacheStatus) {
+fn note_held_back(shared: &Shared, cache: CacheStatus, is_kept: bool) {
     let leads = shared.regions.root().leads();
     let was = shared.eviction_is_held_back.load(Ordering::Relaxed);
     // Memory falls below the limit for a moment when objects are dropped. And the Root of a placed cluster has no keys.
     let goes_on = (was || shared.regions.is_placed())
-        && cache_status.is_meant_as_cache
-        && !cache_status.is_cache
+        && cache.is_held_back()
         && shared.store.config.load().maxdisk_bytes == 0
-        && (cache_status.has_cold_keys || shared.regions.any(Region::may_be_cold));
-    let is = leads && (cache_status.is_kept || goes_on);
+        && shared.regions.any(Region::may_be_cold);
+    let is = leads && (is_kept || goes_on);
     shared.eviction_is_held_back.store(is, Ordering::Relaxed);
     if is && !was {
         let (problem, advice) = why_held_back(&shared.store.config.load());
@@ -209,7 +209,7 @@ async fn set_mark(shared: &Shared, is_cache: bool) {
     let dir = shared.store.config.load().dir.clone();
     let marked = tokio::task::spawn_blocking(move || mark::set(&dir, is_cache)).await;
     if let Ok(Err(error)) = marked {
-        tracing::warn!("cannot note whether the data is a cache's: {error}");
+        tracing::warn!("cannot update the file `cache` in the data directory: {error}");
     }
 }
 

@@ -309,7 +309,7 @@ async fn load_keys(
     let maxmemory_bytes = shared.store.config.load().maxmemory_bytes;
     let most_under_way = batches_under_way(maxmemory_bytes);
     // An import fills memory faster than the budget for data adapts, and dropped objects leave holes that stay resident.
-    let mut headroom = shared.regions.root().memory().headroom();
+    let mut headroom = shared.regions.root().memory().capacity().headroom();
     headroom.set(maxmemory_bytes / 2);
     let mut is_marked = false;
     while let Some(batch) = arriving.recv().await {

@@ -76,7 +76,7 @@ pub(super) fn run(
         ),
     };
     // As for an import: memory fills faster than its budget adapts.
-    let mut headroom = entries.region.memory().headroom();
+    let mut headroom = entries.region.memory().capacity().headroom();
     headroom.set(settings.maxmemory_bytes / 2);
     let (batches, arriving) = mpsc::channel(BATCHES_AHEAD);
     let feed = ImportReader::of_copy(batches, settings.import_skip_unreadable);

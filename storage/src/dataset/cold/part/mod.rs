@@ -285,16 +285,12 @@ impl Dataset {
         focus.long_selection(stored)
     }
 
-    /// Whether a collection of `elements` small elements takes less than [`Self::share_bytes`].
+    /// Whether a collection of `elements` small elements takes less than one of `parts` of the memory.
     pub(crate) fn has_room_for(&self, elements: u64, parts: u64) -> bool {
         let bytes = elements.saturating_mul(ELEMENT_BYTES);
-        self.share_bytes(parts).is_none_or(|share| bytes < share)
-    }
-
-    /// `maxmemory` divided by `parts`, or all of `maxmemory` for a cache in memory. `None` without a limit.
-    pub(crate) fn share_bytes(&self, parts: u64) -> Option<u64> {
-        let parts = if self.is_memory_cache() { 1 } else { parts };
-        (self.maxmemory_bytes > 0).then(|| self.maxmemory_bytes / parts)
+        self.capacity
+            .share_bytes(parts)
+            .is_none_or(|share| bytes < share)
     }
 
     /// Whether a key at this position may be only on disk.

@@ -19,13 +19,14 @@ type CollectionRecords = Vec<(Bytes, Bytes)>;
 impl Dataset {
     /// Whether a command that needs all elements should have them loaded first, without the lock.
     pub(crate) fn takes_long(&self, db: PhysicalDb, slot: u16, stored: &Stored) -> Result<bool> {
-        let records = || self.short_records(db, slot, stored, self.preload_from_elements);
+        let records = || self.short_records(db, slot, stored, self.work.preload_from_elements);
         Ok(!stored.encoding.is_flat() && records()?.is_none())
     }
 
     /// Whether the number of elements alone makes the load [take long](Self::takes_long). This needs no disk read.
     pub(crate) fn has_many(&self, stored: &Stored) -> Result<bool> {
-        Ok(!stored.encoding.is_flat() && elements_of(stored.meta()?) >= self.preload_from_elements)
+        Ok(!stored.encoding.is_flat()
+            && elements_of(stored.meta()?) >= self.work.preload_from_elements)
     }
 
     /// Reads a large collection. `None` if that takes at least as long as reading `elements` small elements.

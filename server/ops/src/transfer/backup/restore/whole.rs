@@ -152,7 +152,7 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
         let map = txn.dataset().shard().map().encode_to_vec();
         txn.note_reply(&map);
     }
-    if txn.dataset().pause().until_ms > 0 {
+    if txn.dataset().catalog().pause().until_ms > 0 {
         txn.end_pause();
     }
     if goal.is_cut() {
