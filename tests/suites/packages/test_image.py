@@ -61,7 +61,7 @@ def test_arguments_reach_the_server(engine: Engine, arguments: str, folder: str)
         ("", {"TINYKV_HOSTS": "single b c", "TINYKV_PASSWORD": "x"}, 1, "cluster-secret"),
     ],
 )
-def test_the_container_exits_with_a_message(engine: Engine, arguments: str, environment: dict[str, str], status: int, message: str) -> None:
+def test_it_exits_with_a_message(engine: Engine, arguments: str, environment: dict[str, str], status: int, message: str) -> None:
     container = run(engine, arguments, **environment)
     assert engine.wait(container) == status
     assert message in engine.log(container).read_text()
