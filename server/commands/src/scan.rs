@@ -130,7 +130,7 @@ impl<'a> Options<'a> {
     }
 
     /// True if the element matches the pattern, or there is no pattern.
-    pub fn admit(&self, element: &[u8]) -> bool {
+    pub fn matches(&self, element: &[u8]) -> bool {
         self.pattern
             .is_none_or(|pattern| glob::matches(pattern, element))
     }

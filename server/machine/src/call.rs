@@ -77,7 +77,7 @@ pub struct ApplyContext<'r> {
     pub is_of_primary: bool,
     /// Collects the writes for Redis replicas, if there are any.
     pub effects: Option<&'r RefCell<Effects>>,
-    /// A script sets this error to have its atomic unit undone. It may do so only behind a savepoint.
+    /// A script sets this error to have its atomic unit undone. It may do so only after a savepoint.
     pub abort: &'r Cell<Option<&'static str>>,
 }
 

@@ -161,7 +161,7 @@ fn differences(port: u16, conversations: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn conversations_with_anyone() {
+fn conversations_without_a_password() {
     let node = Node::start(&[]);
     drop(node.connect());
     let differing = differences(node.port, OPEN);
@@ -169,7 +169,7 @@ fn conversations_with_anyone() {
 }
 
 #[test]
-fn conversations_behind_a_password() {
+fn conversations_with_a_password() {
     let node = Node::start(&["--requirepass", "secret"]);
     drop(node.connect());
     let differing = differences(node.port, LOCKED);

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_of_one_secret_and_one_address() {
+    fn a_proof_is_bound_to_one_secret_and_one_address() {
         let proof = prove(b"secret", "a:1").expect("randomness");
         assert!(verify(b"secret", "a:1", &proof));
         assert!(!verify(b"Secret", "a:1", &proof));

@@ -118,7 +118,7 @@ mod tests {
     use tokio::time::{Duration, Instant};
 
     #[test]
-    fn a_set_rate_gives_turns_and_saves_none_up() {
+    fn a_fixed_rate_paces_chunks_and_allows_no_bursts() {
         let pace = SnapshotPace::new(Some(1000));
         let turn = |bytes, now| pace.reserve(bytes, now, || 0) + SLACK;
         let start = Instant::now() + Duration::from_secs(1);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn without_one_the_rate_follows_the_writes() {
+    fn the_automatic_rate_follows_the_writes() {
         // The periods are long, so that the CPU time of other tests is negligible.
         let period = POLL_INTERVAL * 10_000;
         for (writing_percent, megabytes_per_second) in [(100, 16.0), (50, 64.0), (10, 1600.0)] {

@@ -75,7 +75,7 @@ fn has_records(engines: &Engines) -> Result<bool> {
 
 /// Bootstraps an initial member again, for another cluster or with another id. It must never have taken part. It keeps the recorded births
 /// of the other initial members, who may rely on that. Safe to repeat after a crash.
-pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Result<()> {
+pub fn bootstrap_again(engines: &Engines, ident: &StoreIdent, region: &Region) -> Result<()> {
     let ident = StoreIdent {
         format: STORE_FORMAT,
         ..ident.clone()

@@ -114,14 +114,14 @@ pub(super) fn overwrite(owners: &mut Vec<Owner>, new: Owner) {
             last: new.first - 1,
             ..*old
         });
-    let behind = old
+    let after = old
         .last()
         .filter(|old| old.last > new.last)
         .map(|old| Owner {
             first: new.last + 1,
             ..*old
         });
-    owners.splice(place, [before, Some(new), behind].into_iter().flatten());
+    owners.splice(place, [before, Some(new), after].into_iter().flatten());
     owners.dedup_by(|next, kept| {
         let goes_on = kept.last + 1 == next.first
             && (kept.region, kept.version) == (next.region, next.version);

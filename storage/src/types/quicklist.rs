@@ -180,9 +180,9 @@ fn find_forward(counts: &[u16], index: usize) -> std::result::Result<(usize, usi
     Err(left)
 }
 
-/// Like [`find_forward`], for the `behind`-th element from the end; 1 is the last element.
-fn find_backward(counts: &[u16], behind: usize) -> std::result::Result<(usize, usize), usize> {
-    let mut left = behind;
+/// Like [`find_forward`], for the `after`-th element from the end; 1 is the last element.
+fn find_backward(counts: &[u16], after: usize) -> std::result::Result<(usize, usize), usize> {
+    let mut left = after;
     let mut end = counts.len();
     for chunk in counts.rchunks(ADDED_TOGETHER) {
         let together = sum(chunk);
@@ -586,8 +586,8 @@ impl QuickList {
     fn id_for(&mut self, at: usize, edit: &mut Edit<'_>) -> u64 {
         loop {
             let before = at.checked_sub(1).and_then(|at| self.nodes.get(at));
-            let behind = self.nodes.get(at);
-            let id = match (before.map(|node| node.id), behind.map(|node| node.id)) {
+            let after = self.nodes.get(at);
+            let id = match (before.map(|node| node.id), after.map(|node| node.id)) {
                 (None, None) => Some(FIRST_ID),
                 (Some(id), None) => id.checked_add(ID_STEP),
                 (None, Some(id)) => id.checked_sub(ID_STEP),

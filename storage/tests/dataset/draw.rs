@@ -60,7 +60,7 @@ fn pop(txn: &mut Txn<'_>, count: usize) -> (Vec<Vec<u8>>, usize) {
 }
 
 #[test]
-fn what_is_taken_is_the_same_on_disk_and_in_memory() {
+fn random_pops_match_on_disk_and_in_memory() {
     let (mut on_disk, mut in_memory) = (filled(), filled());
     on_disk.reopen();
     let mut left = MEMBERS as usize;
@@ -92,7 +92,7 @@ fn what_is_taken_is_the_same_on_disk_and_in_memory() {
 }
 
 #[test]
-fn what_is_drawn_from_the_disk_is_what_memory_would_give() {
+fn random_picks_match_on_disk_and_in_memory() {
     let (mut on_disk, mut in_memory) = (filled(), filled());
     on_disk.reopen();
     for some_have_expired in [false, true] {

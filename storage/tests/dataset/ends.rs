@@ -376,7 +376,7 @@ fn check(bench: &Bench, model: &Model) {
 
 proptest! {
     #[test]
-    fn are_as_in_memory(steps in proptest::collection::vec(step(), 1..60)) {
+    fn ends_on_disk_match_those_in_memory(steps in proptest::collection::vec(step(), 1..60)) {
         let (mut cold, mut hot) = (Bench::memory(), Bench::memory());
         let (mut model, mut other) = (Model::default(), Model::default());
         for step in &steps {

@@ -204,7 +204,7 @@ fn fields_of_a_large_hash_on_disk_are_read_without_the_others() {
 
 /// A write to a hash on disk leaves it on disk, and gives the same result as for a hash in memory.
 #[test]
-fn a_large_hash_of_which_fields_expire_is_changed_on_disk_as_in_memory() {
+fn a_large_hash_with_expiring_fields_changes_alike_on_disk_and_in_memory() {
     let mut on_disk = Bench::lsm();
     let mut in_memory = Bench::lsm();
     let mut last_ms = on_disk.now_ms;
@@ -289,7 +289,7 @@ fn a_large_hash_of_which_fields_expire_is_changed_on_disk_as_in_memory() {
 }
 
 #[test]
-fn a_read_that_meets_expired_fields_tells_so() {
+fn a_read_reports_the_expired_fields_it_meets() {
     let mut bench = Bench::memory();
     let at_ms = bench.now_ms;
     fill(&mut bench, b"some", 4, 1, at_ms);

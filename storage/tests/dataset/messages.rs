@@ -58,7 +58,7 @@ fn send(bench: &mut Bench, producer: &[u8], name: &[u8]) -> (StreamId, bool) {
 
 proptest! {
     #[test]
-    fn a_part_remembers_as_the_whole_does(steps in proptest::collection::vec((0_u8..5, 0_u8..6, 0_u64..200), 1..60)) {
+    fn a_cold_stream_deduplicates_messages_like_one_in_memory(steps in proptest::collection::vec((0_u8..5, 0_u8..6, 0_u64..200), 1..60)) {
         let (mut cold, mut hot) = (bench(), bench());
         let mut model: BTreeMap<u8, VecDeque<(u8, StreamId)>> = BTreeMap::new();
         cold.checkpoint();

@@ -45,7 +45,7 @@ fn content(read_snapshot: &ReadSnapshot, key: &[u8]) -> Content {
 }
 
 #[test]
-fn writes_go_on_beside_a_read_snapshot() {
+fn writes_continue_beside_a_read_snapshot() {
     for key in KEYS {
         for is_copied_at_once in [true, false] {
             let longest_work = if is_copied_at_once { u64::MAX } else { 0 };

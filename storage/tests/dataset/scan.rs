@@ -43,7 +43,7 @@ fn scan_disturbed(
 }
 
 #[test]
-fn keys_that_stay_are_given_once_while_the_table_grows() {
+fn stable_keys_are_returned_once_while_the_table_grows() {
     for name in [key, tagged] {
         let mut bench = Bench::memory();
         (0..3000).for_each(|n| bench.set(&name(n), b"v"));
@@ -55,7 +55,7 @@ fn keys_that_stay_are_given_once_while_the_table_grows() {
 }
 
 #[test]
-fn keys_that_stay_are_given_once_while_the_table_shrinks() {
+fn stable_keys_are_returned_once_while_the_table_shrinks() {
     for name in [key, tagged] {
         let mut bench = Bench::memory();
         (0..6000).for_each(|n| bench.set(&name(n), b"v"));
@@ -69,7 +69,7 @@ fn keys_that_stay_are_given_once_while_the_table_shrinks() {
 }
 
 #[test]
-fn keys_that_stay_are_given_once_while_they_move_between_memory_and_disk() {
+fn stable_keys_are_returned_once_while_they_move_between_memory_and_disk() {
     for name in [key, tagged] {
         let mut bench = Bench::memory();
         (0..3000).for_each(|n| bench.set(&name(n), b"v"));
@@ -118,7 +118,7 @@ fn any_cursor_is_accepted() {
 }
 
 #[test]
-fn expired_keys_are_not_given_and_end_no_walk() {
+fn expired_keys_are_skipped_and_do_not_end_a_scan() {
     let mut bench = Bench::memory();
     for n in 0..200 {
         let at_ms = bench.now_ms + 10;
@@ -315,7 +315,7 @@ fn walk(bench: &Bench, key: &[u8], count: usize) -> (Vec<Vec<u8>>, usize) {
 }
 
 #[test]
-fn a_walk_over_a_collection_on_disk_reads_what_it_gives() {
+fn a_scan_of_a_cold_collection_reads_only_what_it_returns() {
     let mut bench = Bench::memory();
     (0..1000).for_each(|n| change(&mut bench, n, b"old", true));
     assert!(bench.checkpoint());
@@ -363,7 +363,7 @@ fn a_walk_over_a_collection_on_disk_reads_what_it_gives() {
 }
 
 #[test]
-fn a_cursor_that_no_step_gave_ends_the_walk() {
+fn an_invalid_cursor_ends_the_scan() {
     let mut bench = Bench::memory();
     (0..600).for_each(|n| change(&mut bench, n, b"v", true));
     bench.checkpoint();

@@ -88,7 +88,7 @@ fn replicas_decide_alike_whenever_they_have_started() {
 }
 
 #[test]
-fn a_store_that_is_behind_the_leader_takes_only_later_changes_for_changes() {
+fn a_lagging_node_ignores_changes_from_before_the_watch() {
     let mut bench = bench();
     bench.set(b"k", b"1");
     let mut watch: Option<Watch> = None;
@@ -108,7 +108,7 @@ fn a_store_that_is_behind_the_leader_takes_only_later_changes_for_changes() {
 }
 
 #[test]
-fn a_store_that_is_ahead_of_the_leader_knows_what_came_since() {
+fn a_node_ahead_of_the_watch_index_sees_the_changes_since() {
     let mut bench = bench();
     bench.set(b"k", b"1");
     let (looked_at, key) = (applied(&bench), watched(&bench, b"k"));
@@ -119,7 +119,7 @@ fn a_store_that_is_ahead_of_the_leader_knows_what_came_since() {
 }
 
 #[test]
-fn a_data_set_that_was_replaced_answers_for_no_earlier_watch() {
+fn a_replaced_data_set_cannot_confirm_earlier_watches() {
     let mut bench = bench();
     bench.set(b"k", b"1");
     let mut watch = None;
@@ -187,7 +187,7 @@ fn a_pin_hides_no_change_of_its_key() {
 }
 
 #[test]
-fn nothing_is_pinned_while_a_member_knows_no_pins() {
+fn nothing_is_pinned_until_all_members_support_pins() {
     let mut bench = bench();
     let keys = [watched(&bench, b"k")];
     for _ in 0..2 {

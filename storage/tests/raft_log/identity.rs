@@ -5,7 +5,7 @@ use storage::engine::{Durability, Engine, WriteBatch};
 use storage::ids::FIRST_REGION;
 use storage::peer_storage::PeerStorage;
 use storage::peer_storage::bootstrap::STORE_FORMAT;
-use storage::peer_storage::vacant::{Holding, found_anew, holding};
+use storage::peer_storage::vacant::{Holding, bootstrap_again, holding};
 use storage::proto::store::{StoreBirth, StoreIdent};
 
 use super::node::{Disk, Node, ident, region};
@@ -144,9 +144,9 @@ fn an_initial_member_that_never_took_part_changes_its_cluster_and_forgets_no_bir
         ..ident(3)
     };
     disk.kv.fail_after(0);
-    assert!(found_anew(&disk.engines(), &corrected, &region(3)).is_err());
+    assert!(bootstrap_again(&disk.engines(), &corrected, &region(3)).is_err());
     disk.power_cut(None);
-    found_anew(&disk.engines(), &corrected, &region(3)).unwrap();
+    bootstrap_again(&disk.engines(), &corrected, &region(3)).unwrap();
     let found = PeerStorage::store_ident(&disk.engines()).unwrap();
     assert_eq!(found, Some(corrected));
     let store = disk.open().unwrap();

@@ -67,7 +67,7 @@ fn new_commands_wait_until_the_last_node_is_upgraded() {
 }
 
 #[test]
-fn a_level_in_force_needs_nobody_any_more() {
+fn an_active_level_does_not_depend_on_any_node() {
     let mut world = World::new(Options::new(5));
     let leader = world.elect();
     world.run_ms(500);

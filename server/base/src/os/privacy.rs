@@ -21,7 +21,7 @@ const INNER: [&str; 3] = ["kv", "raft", "snapshots"];
 const RESERVE: &str = "reserve";
 
 /// A directory's permissions under the usual umask, if they were never set on purpose.
-const UNTHOUGHT: u32 = 0o755;
+const DEFAULT_MODE: u32 = 0o755;
 
 /// A file's permissions: the owner's, plus read access for others if they can read the directory.
 const OWNER_FILE: u32 = 0o600;
@@ -59,7 +59,7 @@ fn is_made_by_server(settings: &Settings) -> io::Result<bool> {
         Some(parent) => fs::metadata(parent)?.dev() == found.dev(),
         None => false,
     };
-    if !on_parent || found.uid() != own.uid() || dirs::mode(&dir)? != UNTHOUGHT {
+    if !on_parent || found.uid() != own.uid() || dirs::mode(&dir)? != DEFAULT_MODE {
         return Ok(false);
     }
     for entry in fs::read_dir(&dir)? {

@@ -99,7 +99,7 @@ fn notify(settings: &Settings, lines: &str) {
     if let Some(socket) = socket(settings)
         && let Err(error) = send(&socket, lines)
     {
-        tracing::warn!("cannot tell systemd at {}: {error}", socket.display());
+        tracing::warn!("cannot notify systemd at {}: {error}", socket.display());
     }
 }
 
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watchdog_hears_twice_as_often_as_it_must() {
+    fn the_watchdog_is_pinged_twice_per_interval() {
         let half = Some(Duration::from_secs(5));
         assert_eq!(between_pings(Some("10000000"), None, 7), half);
         assert_eq!(between_pings(Some("10000000"), Some("7"), 7), half);

@@ -464,12 +464,12 @@ impl Client {
     }
 
     /// Closes the connection after the reply to its present command. Later commands are not run.
-    pub fn close_behind_reply(&self) {
+    pub fn close_after_reply(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }
 
-    /// True after `close_behind_reply`.
-    pub fn closes_behind_reply(&self) -> bool {
+    /// True after `close_after_reply`.
+    pub fn closes_after_reply(&self) -> bool {
         self.closing.load(Ordering::Relaxed)
     }
 

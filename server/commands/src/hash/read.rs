@@ -169,7 +169,7 @@ pub(super) fn hscan(
         return Ok(());
     }
     let (next, mut pairs) = hash.scan(cursor, options.count, ctx.cursors());
-    pairs.retain(|(field, _)| options.admit(field.bytes(&mut itoa::Buffer::new())));
+    pairs.retain(|(field, _)| options.matches(field.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
     out.array(pairs.len() * if options.names_only { 1 } else { 2 });
     for (field, value) in pairs {

@@ -107,11 +107,11 @@ impl Rules {
 
     /// Whether the module misses the members that a filter selects, and mistakes `$[10]` for a part of `$[1]`.
     pub(super) fn has_path_faults(&self) -> bool {
-        let is_mended = |module: JsonModule| {
+        let is_fixed = |module: JsonModule| {
             let mut firsts = WITHOUT_PATH_FAULTS.into_iter();
             firsts.any(|first| module.version / 100 == first / 100 && module.version >= first)
         };
-        self.is_redis_before(V8_4) && !self.module.is_some_and(is_mended)
+        self.is_redis_before(V8_4) && !self.module.is_some_and(is_fixed)
     }
 
     /// Refuses a client's extra arguments. Redis ignores and propagates them.

@@ -39,7 +39,7 @@ pub(super) fn scan(
     let options = Options::of(Over::Keys, ctx, args)?;
     let (next, mut found) = ctx.view.scan(cursor, options.count)?;
     found.retain(|found| {
-        options.admit(&found.key)
+        options.matches(&found.key)
             && options
                 .kind
                 .is_none_or(|kind| found.kind.name().as_bytes().eq_ignore_ascii_case(kind))

@@ -124,7 +124,7 @@ mod tests {
     use super::declared;
 
     #[test]
-    fn first_lines() {
+    fn shebang_lines_are_parsed() {
         assert!(declared(b"return 1").expect("sound").is_none());
         let flags = declared(b"#!lua flags=no-writes,allow-oom\nreturn 1");
         let flags = flags.expect("sound").expect("declared");

@@ -95,7 +95,7 @@ pub(super) fn sscan(
         return Ok(());
     }
     let (next, mut members) = set.scan(cursor, options.count, ctx.cursors());
-    members.retain(|member| options.admit(member.bytes(&mut itoa::Buffer::new())));
+    members.retain(|member| options.matches(member.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
     out.array(members.len());
     for member in members {

@@ -173,7 +173,7 @@ pub(super) fn zscan(
         return Ok(());
     }
     let (next, mut members) = set.scan(cursor, options.count, ctx.cursors());
-    members.retain(|(member, _)| options.admit(member.bytes(&mut itoa::Buffer::new())));
+    members.retain(|(member, _)| options.matches(member.bytes(&mut itoa::Buffer::new())));
     out.array(2);
     out.bulk_integer(next as i64);
     out.array(members.len() * if options.names_only { 1 } else { 2 });

@@ -16,7 +16,7 @@ use storage::ids::DbIndex;
 const MAX_DENIED: usize = 128;
 
 /// The most bytes of `redis.log` lines that one run buffers. Beyond it they are written at once, and a rerun repeats them.
-const MAX_HELD_LOG_BYTES: usize = 256 << 10;
+const MAX_BUFFERED_LOG_BYTES: usize = 256 << 10;
 
 /// Counters of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,8 +60,8 @@ pub struct Called {
     /// For ACL LOG.
     denied: Vec<AclRefusal>,
     /// The lines of `redis.log`. They are written unless the run is abandoned.
-    held_log: Vec<(LogLevel, Vec<u8>)>,
-    held_log_bytes: usize,
+    buffered_log: Vec<(LogLevel, Vec<u8>)>,
+    buffered_log_bytes: usize,
 }
 
 /// A command that monitors will see, unless the script's run is abandoned.
@@ -126,17 +126,17 @@ impl Called {
     }
 
     /// Buffers a line of `redis.log`, because this run may be abandoned and restarted.
-    pub(crate) fn hold_log(&mut self, level: LogLevel, text: &[u8]) {
-        self.held_log.push((level, text.to_vec()));
-        self.held_log_bytes += size_of::<(LogLevel, Vec<u8>)>() + text.len();
-        if self.held_log_bytes > MAX_HELD_LOG_BYTES {
-            self.write_held_log();
+    pub(crate) fn buffer_log(&mut self, level: LogLevel, text: &[u8]) {
+        self.buffered_log.push((level, text.to_vec()));
+        self.buffered_log_bytes += size_of::<(LogLevel, Vec<u8>)>() + text.len();
+        if self.buffered_log_bytes > MAX_BUFFERED_LOG_BYTES {
+            self.write_buffered_log();
         }
     }
 
     /// Writes the buffered lines. Called when the run is final, or was killed.
-    pub(crate) fn write_held_log(&mut self) {
-        for (level, text) in self.held_log.drain(..) {
+    pub(crate) fn write_buffered_log(&mut self) {
+        for (level, text) in self.buffered_log.drain(..) {
             write_log(level, &text);
         }
     }
@@ -226,7 +226,7 @@ impl AllCalled {
         if let Some(deferred) = &self.deferred {
             return deferred.lock().push(called);
         }
-        called.write_held_log();
+        called.write_buffered_log();
         for refusal in called.denied {
             // The client may be connected to another node.
             log.add(refusal, String::new());

@@ -459,7 +459,7 @@ impl Host for ReadOnlyRun<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
-        self.running.called.hold_log(level, text);
+        self.running.called.buffer_log(level, text);
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
@@ -559,7 +559,7 @@ pub(crate) fn read(
         }
         (Ending::Stopped, Some(why)) => why,
         (Ending::Stopped, None) => {
-            called.write_held_log();
+            called.write_buffered_log();
             write_killed(program, out);
             effects.was_killed = true;
             Ok(Ran::Answered)
@@ -666,7 +666,7 @@ impl Host for Applying<'_, '_> {
     fn log(&mut self, level: LogLevel, text: &[u8]) {
         match self.txn.dataset().missing_slots() {
             // A private run may be thrown away.
-            Some(_) => self.running.called.hold_log(level, text),
+            Some(_) => self.running.called.buffer_log(level, text),
             None => write_log(level, text),
         }
     }

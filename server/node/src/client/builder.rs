@@ -196,7 +196,7 @@ pub(super) enum BatchBoundary {
     /// Before the command.
     Before,
     /// Right after the command.
-    Behind,
+    After,
 }
 
 /// How long the finder waits for the lock, once. A follower may be executing a long entry, and its clients need not wait for that.
@@ -230,7 +230,7 @@ impl LongFinder {
         }
         match (self.is_long(regions, db, next), batch.properties.commands) {
             (false, _) => BatchBoundary::Later,
-            (true, 0) => BatchBoundary::Behind,
+            (true, 0) => BatchBoundary::After,
             (true, _) => BatchBoundary::Before,
         }
     }

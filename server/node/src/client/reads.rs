@@ -158,9 +158,9 @@ impl<'c> PipelineRunner<'c> {
         {
             return;
         }
-        let behind = from + 1..self.pipeline.len().min(from + READS_PER_LOCK);
-        reads.reserve_exact(behind.len());
-        for at in behind {
+        let after = from + 1..self.pipeline.len().min(from + READS_PER_LOCK);
+        reads.reserve_exact(after.len());
+        for at in after {
             reads.push(reads[at - from - 1].name_only());
             let next = &mut reads[at - from];
             // A command that counts keys does not run together with reads, which may meet expired keys.

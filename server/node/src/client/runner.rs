@@ -398,7 +398,7 @@ impl<'c> PipelineRunner<'c> {
             let cut = match next.call().is_search() {
                 // A search may wait for its index, so it must not enter the log with writes.
                 true if at > from => BatchBoundary::Before,
-                true => BatchBoundary::Behind,
+                true => BatchBoundary::After,
                 false => long.cut(&shared.regions, self.session.db, &builder, next.call()),
             };
             if cut == BatchBoundary::Before {
@@ -410,7 +410,7 @@ impl<'c> PipelineRunner<'c> {
             }
             builder.push(next.call());
             ids.push(next.entry.id);
-            if cut == BatchBoundary::Behind {
+            if cut == BatchBoundary::After {
                 break;
             }
         }
@@ -484,7 +484,7 @@ impl<'c> PipelineRunner<'c> {
             self.session.client.is_held.store(false, Ordering::Relaxed);
             self.batch_stats.restart();
         }
-        self.session.closing |= self.session.client.closes_behind_reply();
+        self.session.closing |= self.session.client.closes_after_reply();
         let result = result.map(|reply| self.out.extend_from_slice(&reply));
         self.show(entry, args);
         self.finish_command(entry, args, result, mark);

@@ -206,14 +206,14 @@ impl PipelineRunner<'_> {
             Multi::Queueing(_) | Multi::Refused => return Err(CommandError::EXEC_ABORTED),
         };
         self.check_queue(&mut queue).await?;
-        let (mut others, behind) = (Vec::new(), *next);
+        let (mut others, after) = (Vec::new(), *next);
         let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
         if let ExecResult::Failed(Failure::Refused(_)) | ExecResult::Refused(_) = &sent
             && !others.is_empty()
         {
             // Nothing was executed, perhaps because of another transaction. Send this one alone.
             others.clear();
-            *next = behind;
+            *next = after;
             sent = self.send(&queue, None, next, None).await;
         }
         let (replies, batch) = match sent {
@@ -226,7 +226,7 @@ impl PipelineRunner<'_> {
                 self.out.extend_from_slice(&reply);
                 let batch = self.batch_stats.stop_clock(BatchKind::Other);
                 others.iter().for_each(|ids| self.answer_whole(ids, &reply));
-                self.count_from(&batch, behind);
+                self.count_from(&batch, after);
                 return Ok(());
             }
             ExecResult::Refused(error) => return Err(error),
@@ -243,12 +243,12 @@ impl PipelineRunner<'_> {
             self.merge(&queue, own).await;
         }
         // The request may have stopped early.
-        *next = behind;
+        *next = after;
         for (ids, reply) in others.iter().zip(replies) {
             *next += ids.len() + 2;
             self.answer_whole(ids, reply);
         }
-        self.count_from(&batch, behind);
+        self.count_from(&batch, after);
         Ok(())
     }
 

@@ -24,19 +24,19 @@ const TRIES: usize = 2;
 /// The long writes of a Region.
 #[derive(Default)]
 pub(super) struct LongWrites {
-    /// One request executes speculatively at a time. So no request waits for another's sources while it holds its own.
+    /// One request executes speculatively at a time. So no request waits for another's sources while it has reserved its own.
     turn: Arc<tokio::sync::Mutex<()>>,
-    held: Arc<HeldKeys>,
+    reserved: Arc<ReservedKeys>,
 }
 
 /// The sources of the request whose turn it is, in any database.
 #[derive(Default)]
-struct HeldKeys {
+struct ReservedKeys {
     is_any: AtomicBool,
     keys: Mutex<Sources>,
 }
 
-impl HeldKeys {
+impl ReservedKeys {
     fn set(&self, keys: Sources) {
         self.is_any.store(!keys.is_empty(), Ordering::Relaxed);
         *self.keys.lock() = keys;
@@ -49,21 +49,23 @@ impl HeldKeys {
 
     #[cold]
     fn search(&self, request: &Request) -> bool {
-        let held = self.keys.lock();
-        let is_held = |key: &[u8]| held.contains(key);
-        Call::any(request, |call| call.writes() && call.keys().any(is_held))
+        let reserved = self.keys.lock();
+        let is_reserved = |key: &[u8]| reserved.contains(key);
+        Call::any(request, |call| {
+            call.writes() && call.keys().any(is_reserved)
+        })
     }
 }
 
-/// Holds keys until it is dropped.
+/// Reserves keys until it is dropped.
 struct KeyGuard {
-    held: Arc<HeldKeys>,
+    reserved: Arc<ReservedKeys>,
     _turn: OwnedMutexGuard<()>,
 }
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
-        self.held.set(Sources::default());
+        self.reserved.set(Sources::default());
     }
 }
 
@@ -74,7 +76,7 @@ pub struct Preparations {
     began_ms: u64,
     /// The simulation has none.
     runtime: Option<Handle>,
-    _hold: Option<KeyGuard>,
+    _reservation: Option<KeyGuard>,
 }
 
 impl Preparations {
@@ -100,23 +102,24 @@ impl Drop for Preparations {
 /// Whether [`prepare`] may have anything to do or to wait for. Takes no lock on the Region's memory.
 #[inline]
 pub(super) fn may_wait(replica: &impl Replica, request: &Request) -> bool {
-    replica.machine().may_prepare(request) || replica.turns().long_writes.held.are_named_by(request)
+    replica.machine().may_prepare(request)
+        || replica.turns().long_writes.reserved.are_named_by(request)
 }
 
-/// Prepares the long writes of a request, or waits for the speculative execution that holds its keys. Propose the request right after.
+/// Prepares the long writes of a request, or waits for the speculative execution that has reserved its keys. Propose the request right after.
 pub(super) async fn prepare(replica: &impl Replica, request: &Request) -> Option<Preparations> {
-    let LongWrites { turn, held } = &replica.turns().long_writes;
+    let LongWrites { turn, reserved } = &replica.turns().long_writes;
     let mut sources = Sources::default();
     if replica.machine().may_prepare(request) {
         let found = replica.machine().sources_of_long_writes(request);
         sources = found.unwrap_or_else(unreadable);
     }
-    let mut hold = None;
+    let mut reservation = None;
     if !sources.is_empty() {
         let _turn = Arc::clone(turn).lock_owned().await;
-        held.set(sources);
-        let held = Arc::clone(held);
-        hold = Some(KeyGuard { held, _turn });
+        reserved.set(sources);
+        let reserved = Arc::clone(reserved);
+        reservation = Some(KeyGuard { reserved, _turn });
         // An empty entry waits for all earlier proposals. It fails if this node no longer leads.
         replica.propose(Request::default()).await.ok()?;
     }
@@ -126,19 +129,19 @@ pub(super) async fn prepare(replica: &impl Replica, request: &Request) -> Option
         random: seed,
         ..
     } = replica.reader(request, OnDisk::REFUSED);
-    let began_ms = match hold.is_some() && replica.machine().level() >= EARLY_DELIVERIES {
+    let began_ms = match reservation.is_some() && replica.machine().level() >= EARLY_DELIVERIES {
         true => now_ms,
         false => 0,
     };
     let mut prepared = None;
-    if hold.is_some() || preparation::has_large_payload(request) {
+    if reservation.is_some() || preparation::has_large_payload(request) {
         let request = Request {
             began_ms,
             ..request.clone()
         };
         prepared = Some(compute(replica, request, seed).await);
     }
-    if hold.is_none() && held.are_named_by(request) {
+    if reservation.is_none() && reserved.are_named_by(request) {
         drop(turn.lock().await);
     }
     Some(Preparations {
@@ -146,7 +149,7 @@ pub(super) async fn prepare(replica: &impl Replica, request: &Request) -> Option
         seed,
         began_ms,
         runtime: Handle::try_current().ok(),
-        _hold: hold,
+        _reservation: reservation,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Remembers which scripts keep to the slot of their declared keys: see [`commands::script::keeps_to_declared_keys`].
 //!
-//! The verdicts only save work: a script that leaves its slot in an entry is undone. So each node has its own, and may lose any.
+//! The cached results only save work: a script that leaves its slot in an entry is undone. So each node has its own, and may lose any.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -19,7 +19,7 @@ const PLACES: usize = 4096;
 /// A script that has left a slot goes straight to the coordinator for up to this time. It may have been its only such run.
 const STRAYS_FOR_NS: u64 = 60_000_000_000;
 
-/// What a node knows of scripts. A verdict is true if the script keeps to its slot.
+/// What a node knows of scripts. A result is true if the script keeps to its slot.
 #[derive(Default)]
 pub(super) struct ScriptVerdicts {
     of_texts: Verdicts,
@@ -29,7 +29,7 @@ pub(super) struct ScriptVerdicts {
     has_undone_any: AtomicBool,
 }
 
-/// Each place has the hash of a script's name, with the verdict in its lowest bit.
+/// Each place has the hash of a script's name, with the result in its lowest bit.
 struct Verdicts([AtomicU64; PLACES]);
 
 impl Default for Verdicts {

@@ -201,7 +201,7 @@ impl Regions {
     async fn run_divided(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let is_ordered = self.store.config.load().ordered_pipelines;
         let mut division = BatchSplit::new(batch, is_ordered, self);
-        // Reads behind a write of their pipeline see it, as if they were in its entry.
+        // Reads after a write of their pipeline see it, as if they were in its entry.
         let reads = match reads {
             Reads::Stale(_) if !batch.reads_only() => Reads::Here,
             reads => reads,

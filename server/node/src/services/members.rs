@@ -225,11 +225,11 @@ async fn until_confirmed(shared: &Shared, region: &Region) {
 
 fn is_lost(shared: &Shared, status: &Status, store: StoreId) -> bool {
     let has_live_members = !status.live_members.is_empty();
-    let is_struck = has_live_members && !status.live_members.contains(&store);
+    let is_not_live = has_live_members && !status.live_members.contains(&store);
     match status.leader {
         Some(leader) if leader == store => false,
-        Some(_) if has_live_members => is_struck,
-        _ => store != shared.store.id && (is_struck || !is_linked(shared, store)),
+        Some(_) if has_live_members => is_not_live,
+        _ => store != shared.store.id && (is_not_live || !is_linked(shared, store)),
     }
 }
 

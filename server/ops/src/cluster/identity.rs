@@ -61,7 +61,7 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
     let is_restored = restored(engines, FIRST_REGION)?.is_some();
     anyhow::ensure!(
         is_restored || folders::listed(&settings.dir)?.is_empty(),
-        "the data directory {} has a folder {} of a sharded node, but its folders kv and raft are empty: bring them back, or use an empty dir",
+        "the data directory {} has a folder {} of a sharded node, but its folders kv and raft are empty: restore them, or use an empty dir",
         settings.dir.display(),
         folders::REGIONS
     );
@@ -85,7 +85,10 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
         line: 0,
     };
     PeerStorage::bootstrap(engines, &ident, &first_region(settings, &hash_seed))?;
-    tracing::info!("a new data directory in {}", settings.dir.display());
+    tracing::info!(
+        "initializing a new data directory in {}",
+        settings.dir.display()
+    );
     Ok(Identity {
         cluster_id,
         store,
@@ -119,13 +122,13 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
     };
     if !settings.join.is_empty() {
         tracing::info!(
-            "join is not followed: the data directory {} belongs to node {} of a cluster already{}. To join another one, use an \
-             empty dir",
+            "join is ignored: the data directory {} already belongs to node {} of a cluster{}. To join another one, use an empty \
+             dir",
             settings.dir.display(),
             ident.store_id,
             match members.as_slice() {
                 [] => String::new(),
-                members => format!(", that of nodes {}", list(members)),
+                members => format!(" with the nodes {}", list(members)),
             }
         );
         return Ok(identity);
@@ -148,8 +151,8 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
             );
         }
         tracing::warn!(
-            "cluster-peers has nodes {}, and the cluster had nodes {} when this node stopped: the cluster decides, \
-             cluster-peers only says where nodes are",
+            "cluster-peers has nodes {}, and the cluster had nodes {} when this node stopped: the cluster's own membership \
+             applies, and cluster-peers only supplies addresses",
             list(&configured),
             list(&members)
         );
@@ -187,7 +190,7 @@ fn bootstrap_identity(
 }
 
 /// Moves this node to the cluster that the configuration now names. It is an initial member, and has never taken part in a cluster.
-pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
+pub(crate) fn bootstrap_again(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     let store = settings.store_id().get();
     let (cluster_id, hash_seed) = bootstrap_identity(settings, engines)?;
@@ -201,10 +204,10 @@ pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Resu
         },
         ..ident
     };
-    vacant::found_anew(engines, &ident, &first_region(settings, &hash_seed))?;
+    vacant::bootstrap_again(engines, &ident, &first_region(settings, &hash_seed))?;
     tracing::info!(
-        "this node has never taken part in a cluster, and cluster-peers, node-id or cluster-secret were corrected: it is node {store} \
-         of the cluster that they name now"
+        "cluster-peers, node-id or cluster-secret changed before this node ever took part in a cluster: it is now node {store} of \
+         the newly configured cluster"
     );
     Ok(())
 }
@@ -252,8 +255,8 @@ pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<
     }
     peer_storage::recover::recover(engines, FIRST_REGION, options, &random()?)?;
     tracing::warn!(
-        "this node is a cluster of its own from now on: what only the lost nodes had is lost. Empty the directories of the \
-         other nodes, and start them with --join"
+        "this node is a cluster of its own from now on: writes that only the lost nodes had are gone. Empty the directories of \
+         the other nodes, and start them with --join"
     );
     Ok(())
 }
@@ -283,7 +286,7 @@ pub(crate) fn become_member(
     };
     PeerStorage::bootstrap(engines, &ident, &region)?;
     tracing::info!(
-        "joined the cluster as node {}: data arrives from the leader",
+        "joined the cluster as node {}: the leader will send the data",
         joined.store
     );
     Ok(ident.birth)
@@ -298,7 +301,7 @@ pub fn hash_seed(engines: &Engines) -> storage::Result<[u8; 16]> {
 pub fn hash_seed_of(engines: &Engines, id: RegionId) -> storage::Result<[u8; 16]> {
     let region = storage::peer_storage::bootstrap::region(engines, id)?;
     sixteen(&region.hash_seed)
-        .ok_or_else(|| storage::Error::corrupt("Region", "its hash seed has another length"))
+        .ok_or_else(|| storage::Error::corrupt("Region", "its hash seed has the wrong length"))
 }
 
 fn sixteen(bytes: &[u8]) -> Option<[u8; 16]> {
@@ -356,7 +359,7 @@ fn derive(purpose: &str, secret: &str, settings: &Settings) -> [u8; 16] {
 fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)
-        .map_err(|error| anyhow::anyhow!("the system gives no random numbers: {error}"))?;
+        .map_err(|error| anyhow::anyhow!("cannot get random numbers from the system: {error}"))?;
     Ok(bytes)
 }
 
@@ -390,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_derives_the_same_on_every_node() {
+    fn every_node_derives_the_same_cluster_id() {
         let one = derived("cluster id", "1@a:1,2@b:1", "s");
         assert_eq!(one, derived("cluster id", "2@b:1,1@a:1", "s"));
         assert_ne!(one, derived("hash seed", "1@a:1,2@b:1", "s"));

@@ -68,7 +68,7 @@ pub(crate) fn ask(settings: &Settings, tls: &Tls) -> anyhow::Result<Joined> {
     for address in &settings.join {
         if peers::split_host_port(address).is_none() {
             anyhow::bail!(
-                "join {address}: the port is missing: write host:port, where clients reach a member"
+                "join {address}: the port is missing: give the client address of a member as host:port"
             );
         }
     }
@@ -129,7 +129,7 @@ fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, JoinErro
         None => {
             let bus = settings
                 .announced_bus_port()
-                .context("there is no port for the peer link: set cluster-port");
+                .context("there is no port for connections from other nodes: set cluster-port");
             let bus = bus.map_err(JoinError::ForGood)?;
             (
                 local_ip.to_string(),

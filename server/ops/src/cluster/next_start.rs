@@ -119,7 +119,7 @@ pub fn run(settings: &Settings, engines: &Engines, what: Option<NextStart>) -> a
         // With `Refuse`, `clear` has already ended this start.
         None | Some(NextStart::Refuse(_)) => return Ok(()),
         Some(NextStart::Recover) => identity::recover(settings, engines)?,
-        Some(NextStart::Found) => identity::found_anew(settings, engines)?,
+        Some(NextStart::Found) => identity::bootstrap_again(settings, engines)?,
         Some(NextStart::Anew) => {}
         Some(NextStart::Join(joined)) => {
             identity::become_member(settings, engines, joined)?;

@@ -66,7 +66,7 @@ pub fn next_step(
         return map.leaving.is_empty().then_some(BalancerTask::AddRegion);
     }
     let wanted = wanted(map, regions);
-    if let Some(heavy) = weights::spread_anew(map, &wanted) {
+    if let Some(heavy) = weights::reassign(map, &wanted) {
         return Some(BalancerTask::Weigh(heavy));
     }
     let flows = flows(root, regions);

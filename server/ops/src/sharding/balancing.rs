@@ -121,9 +121,9 @@ async fn repair_catalogs(shared: &Shared) {
     let regions = &shared.regions;
     let is_due = |it: &Arc<Region>| {
         // Leaders of versions without placed Regions leave this to the Root's leader.
-        let is_its_duty =
+        let is_responsible =
             it.leads() || (!it.is_placed() && it.leader().is_some() && regions.root().leads());
-        is_its_duty && regions.lacks_catalog(it)
+        is_responsible && regions.lacks_catalog(it)
     };
     let behind: Vec<_> = regions
         .each()

@@ -135,7 +135,7 @@ fn weigh(root: &Shard, regions: usize, measured: &Measured) -> Vec<Heavy> {
 }
 
 /// Assigns the map's heavy slots anew, if the set of wanted Regions has changed.
-pub(super) fn spread_anew(map: &Map, regions: &[RegionId]) -> Option<Vec<Heavy>> {
+pub(super) fn reassign(map: &Map, regions: &[RegionId]) -> Option<Vec<Heavy>> {
     let mut heavy = map.heavy.clone();
     let ordinary = usize::from(SLOT_COUNT) - map.pinned_slots() - heavy.len();
     spread(&mut heavy, regions, ordinary);

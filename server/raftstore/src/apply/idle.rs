@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_brings_a_checkpoint_and_then_memory_back() {
+    fn idleness_triggers_a_checkpoint_and_then_frees_memory() {
         let mut now = Instant::now();
         let mut idle_watch = IdleWatch::new(now);
         let mut applied = 0;
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checks_of_an_idle_cluster_do_not_end_a_pause() {
+    fn consistency_checks_do_not_interrupt_idleness() {
         let start = Instant::now();
         let mut idle_watch = IdleWatch::new(start);
         let duties = [0, 1, 2].map(|checks| {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn while_it_is_busy_with_reads_it_does_not_rest() {
+    fn a_node_busy_with_reads_is_not_idle() {
         let start = Instant::now();
         let mut now = start;
         let mut idle_watch = IdleWatch::new(now);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_little_now_and_then_is_left_for_later() {
+    fn occasional_small_writes_trigger_no_idle_work() {
         let mut now = Instant::now();
         let mut idle_watch = IdleWatch::new(now);
         for number in 1..100 {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_executed_after_a_freeze_counts() {
+    fn entries_applied_after_a_freeze_count_as_new_changes() {
         let mut now = Instant::now();
         let mut idle_watch = IdleWatch::new(now);
         let _ = idle_watch.check(now, idle, 2 * MB, 0, LIMIT);

@@ -39,7 +39,7 @@ pub(crate) struct Throttle {
     /// Proposals wait while the log has reached this offset.
     end_offset: u64,
     /// The time of the last tick.
-    minded_ns: u64,
+    last_tick_ns: u64,
     /// When each pending proposal began to wait, in queue order.
     waiting_ns: VecDeque<u64>,
     /// When a proposal last had to wait.
@@ -54,7 +54,8 @@ impl Peer {
         let rate = listed.filter_map(|it| self.rate_for(it, now_ns)).min();
         let offset = self.log_end_offset();
         let throttle = &mut self.throttle;
-        let passed_ns = now_ns.saturating_sub(std::mem::replace(&mut throttle.minded_ns, now_ns));
+        let passed_ns =
+            now_ns.saturating_sub(std::mem::replace(&mut throttle.last_tick_ns, now_ns));
         let was_on = std::mem::replace(&mut throttle.bytes_per_second, rate).is_some();
         let Some(rate) = rate else {
             throttle.waiting_ns.clear();

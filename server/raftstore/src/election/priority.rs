@@ -28,7 +28,7 @@ const FIRST_TICKS: u32 = 100;
 const MOST_UNAPPLIED: u64 = 64;
 
 /// A leader of last resort divides its waits by this number.
-const HURRY: u32 = 10;
+const LAST_RESORT_SPEEDUP: u32 = 10;
 
 /// Election timeouts without a leader for which a voter of last resort asks for no votes.
 const STAND_BACK_ELECTIONS: usize = 2;
@@ -75,7 +75,11 @@ impl Priorities {
 
     /// Counts one tick. Returns true when the leader may hand over.
     fn tick(&mut self, own: i64) -> bool {
-        let ticks = if own == LAST_RESORT { HURRY } else { 1 };
+        let ticks = if own == LAST_RESORT {
+            LAST_RESORT_SPEEDUP
+        } else {
+            1
+        };
         self.wait_ticks = self.wait_ticks.saturating_sub(ticks);
         self.wait_ticks == 0
     }

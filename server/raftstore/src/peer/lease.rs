@@ -50,7 +50,7 @@ impl ReadLeases {
 pub struct Lease {
     valid_until_ns: AtomicU64,
     /// The end of the lease, even while it is suspended.
-    in_office_until_ns: AtomicU64,
+    lease_end_ns: AtomicU64,
     read_leases: ReadLeases,
 }
 
@@ -84,7 +84,7 @@ impl Lease {
     /// Whether the lease holds now, or is only suspended, as during a leader transfer. A transfer may fail, and then the leader keeps its
     /// duties for the whole term. This check is enough for work that goes through the log, but never for a read.
     pub fn has_leader_duties(&self) -> bool {
-        monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
+        monotonic_ns() < self.lease_end_ns.load(Ordering::Acquire)
     }
 
     /// Whether the lease holds now, or would with [`ReadLeases`]. So no transfer has begun in this term.
@@ -108,14 +108,13 @@ impl Lease {
     /// Publishes the end of the lease; 0 revokes it.
     pub(crate) fn set(&self, valid_until_ns: u64) {
         self.valid_until_ns.store(valid_until_ns, Ordering::Release);
-        self.in_office_until_ns
-            .store(valid_until_ns, Ordering::Release);
+        self.lease_end_ns.store(valid_until_ns, Ordering::Release);
     }
 
     /// Revokes the lease, and publishes when it would have ended.
     pub(crate) fn set_suspended(&self, until_ns: u64) {
         self.valid_until_ns.store(0, Ordering::Release);
-        self.in_office_until_ns.store(until_ns, Ordering::Release);
+        self.lease_end_ns.store(until_ns, Ordering::Release);
     }
 }
 

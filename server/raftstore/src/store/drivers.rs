@@ -77,7 +77,7 @@ impl DriverLock {
         }
         if groups.len() < gathered {
             self.settle(&mut drivers, |driver| {
-                if std::mem::take(&mut driver.rest.is_calm) {
+                if std::mem::take(&mut driver.rest.is_idle) {
                     driver.router.inbox.push(StoreMessage::Wake);
                 }
             });
@@ -225,7 +225,7 @@ impl StoreLoop {
         self.on_time(drivers, now);
         self.lock.settle(drivers, |driver| {
             driver.rest.check(&driver.peer, &driver.expiry, instant);
-            if driver.rest.is_calm {
+            if driver.rest.is_idle {
                 driver.publish_status();
             }
         });
@@ -273,14 +273,15 @@ impl StoreLoop {
                 .shared_round_trip
                 .tick(drivers.iter().map(|driver| &driver.peer)),
         };
-        let first_has_beaten = drivers
+        let first_sent_heartbeat = drivers
             .iter()
-            .find_map(|driver| driver.peer.has_just_beaten())
+            .find_map(|driver| driver.peer.has_just_sent_heartbeat())
             == Some(true);
         for driver in drivers {
             driver.has_input = true;
             // A leader skips ticks until its heartbeats leave with those of the first leader. Idle nodes then wake once for all Regions.
-            let is_out_of_step = first_has_beaten && driver.peer.has_just_beaten() == Some(false);
+            let is_out_of_step =
+                first_sent_heartbeat && driver.peer.has_just_sent_heartbeat() == Some(false);
             if self.takes_part(driver) && !is_out_of_step {
                 driver.peer.extend_election_timeout(round_trip_us, now);
                 driver.tick(now);

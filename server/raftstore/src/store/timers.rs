@@ -12,7 +12,7 @@ use crate::peer::Peer;
 use crate::time::expiry::ExpiryPace;
 
 /// A node is calm when its log has not grown for this long.
-const CALM_AFTER: Duration = Duration::from_millis(100);
+const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest sleep of a calm node.
 pub(crate) const MAX_SLEEP: Duration = Duration::from_millis(250);
@@ -114,7 +114,7 @@ pub(crate) enum Sleep {
 
 /// How busy one Peer is.
 pub(crate) struct Rest {
-    pub(crate) is_calm: bool,
+    pub(crate) is_idle: bool,
     pub(crate) sleep: Sleep,
     /// The end of the log, and when it was first seen.
     log_end: (LogIndex, Instant),
@@ -123,7 +123,7 @@ pub(crate) struct Rest {
 impl Rest {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            is_calm: false,
+            is_idle: false,
             sleep: Sleep::Ticks(0),
             log_end: (LogIndex(0), now),
         }
@@ -135,12 +135,12 @@ impl Rest {
         if last != self.log_end.0 {
             self.log_end = (last, now);
         }
-        self.is_calm =
-            now >= self.log_end.1 + CALM_AFTER && !expiry.is_near && peer.has_nothing_under_way();
-        self.sleep = match (self.is_calm, peer.is_only_member()) {
+        self.is_idle =
+            now >= self.log_end.1 + IDLE_AFTER && !expiry.is_near && peer.has_nothing_under_way();
+        self.sleep = match (self.is_idle, peer.is_only_member()) {
             (false, false) => Sleep::Ticks(0),
             (false, true) => Sleep::Until(expiry.due),
-            (true, false) => Sleep::Ticks(peer.uneventful_ticks()),
+            (true, false) => Sleep::Ticks(peer.idle_ticks()),
             (true, true) => Sleep::Long,
         };
     }
@@ -148,7 +148,7 @@ impl Rest {
 
 impl Peer {
     /// Whether this leader's last tick sent Raft's own heartbeat. `None` if this Peer sends no heartbeats.
-    pub(crate) fn has_just_beaten(&self) -> Option<bool> {
+    pub(crate) fn has_just_sent_heartbeat(&self) -> Option<bool> {
         (self.is_leader() && !self.is_only_member()).then(|| self.raw.raft.heartbeat_elapsed() == 0)
     }
 
@@ -164,7 +164,7 @@ impl Peer {
     }
 
     /// The ticks before a leader's next heartbeat. On a follower: until a resting leader's heartbeat is overdue, long before any election.
-    fn uneventful_ticks(&self) -> u32 {
+    fn idle_ticks(&self) -> u32 {
         let (raft, most) = (&self.raw.raft, self.config.rest_ticks());
         if self.observes() {
             return most as u32;

@@ -118,7 +118,7 @@ async fn of_the_connection(
         let call = AdminCall::of(shared, &connection.session, args);
         let reply = clients::run(call).await?;
         connection.out.extend_from_slice(&reply);
-        connection.session.closing |= connection.session.client.closes_behind_reply();
+        connection.session.closing |= connection.session.client.closes_after_reply();
         return Ok(());
     };
     let mut cursor = if first == 2 {

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_only_run_goes_in_its_order_and_what_was_loaded_stays() {
+    fn eval_scripts_are_evicted_in_order_and_loaded_scripts_stay() {
         let mut programs = Programs::default();
         programs.keep_script(digest(0), b"loaded", true);
         programs.keep_script(digest(1), b"run, then loaded", false);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn records_make_the_same_again() {
+    fn programs_round_trip_through_their_records() {
         let mut programs = Programs::default();
         programs.keep_script(digest(0), b"loaded", true);
         for number in 1..4 {

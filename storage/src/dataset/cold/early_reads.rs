@@ -81,7 +81,7 @@ impl EarlyReads {
             None if self.take_room(start.len() + end.len()) => {
                 Arc::clone(scans.entry(range.clone()).or_default())
             }
-            None => return range.behind(None, &*self.disk),
+            None => return range.after(None, &*self.disk),
         };
         Box::new(RememberedScan {
             early: self,
@@ -117,7 +117,7 @@ impl Reader for EarlyReads {
 
 impl ScanRange {
     /// The pairs that follow the key `last`, or all.
-    fn behind<'d>(&self, last: Option<&[u8]>, disk: &'d dyn Reader) -> Scan<'d> {
+    fn after<'d>(&self, last: Option<&[u8]>, disk: &'d dyn Reader) -> Scan<'d> {
         match (last, self.backwards) {
             (None, false) => disk.scan(&self.start, &self.end),
             // One more zero byte is the next possible key.
@@ -149,7 +149,7 @@ impl Iterator for RememberedScan<'_> {
             (None, None) if *is_all => return None,
             (rest, None) => {
                 let last = pairs.last().map(|(key, _)| &key[..]);
-                rest.insert(self.range.behind(last, &*self.early.disk))
+                rest.insert(self.range.after(last, &*self.early.disk))
             }
         };
         let next = rest.next();
@@ -186,7 +186,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_answers_as_the_disk_does(
+        fn early_reads_match_the_disk(
             keys in prop::collection::vec(prop::collection::vec(0u8..4, 1..4), 0..20),
             scans in prop::collection::vec((0u8..2, 2u8..5, any::<bool>(), 0usize..20), 1..30),
             room_bytes in 0usize..400,
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_makes_it_void() {
+    fn a_checkpoint_invalidates_early_reads() {
         let finished_at = |index| {
             let early = EarlyReads::new(MemoryEngine::new(), LogIndex(1));
             early.get(b"key").unwrap();

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_of_redis_cluster() {
+    fn slots_match_redis_cluster() {
         // The specification's own check value, and pairs from CLUSTER KEYSLOT of redis-server 7.0.15.
         assert_eq!(CRC16.checksum(b"123456789"), 0x31c3);
         assert_eq!(slot_of(b"foo").get(), 12182);

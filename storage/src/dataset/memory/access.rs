@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_all_the_time_loses_a_step_in_each_minute() {
+    fn frequency_decays_each_minute_even_under_constant_use() {
         let access = Access::new(0);
         access.pretend(0, None, Some(100));
         for second in 1..=600 {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_time_and_frequency_can_be_told() {
+    fn idle_time_and_frequency_can_be_set() {
         let access = Access::new(5_000_000);
         access.pretend(5_000_000, Some(1_000_000), None);
         assert_eq!(access.idle_ms(5_000_000), 1_000_000);

@@ -56,9 +56,9 @@ impl ExpiryIndex {
         let [first, last] = ends.map(|end| end.map_or(0, |(at_ms, _)| at_ms));
         let from = first + random % (last - first + 1);
         let start = (from, Position { slot: 0, hash: 0 });
-        let behind = self.positions.iter_from(start);
+        let after = self.positions.iter_from(start);
         let before = self.positions.iter().take_while(move |it| *it < start);
-        let all = behind.chain(before).take(count);
+        let all = after.chain(before).take(count);
         all.map(|(_, position)| position)
     }
 

@@ -164,8 +164,8 @@ mod tests {
         let starts: Vec<[u8; 8]> = sample_starts(&[0, 2], &[1, 0x3f, 0xff]).collect();
         assert!(starts.is_sorted() && starts.len() == SAMPLES as usize);
         // Between system records and data the gap is wide: most samples are still after it.
-        let behind = starts.iter().filter(|start| start[0] == 1).count();
-        assert!(behind >= 4, "{starts:02x?}");
+        let after = starts.iter().filter(|start| start[0] == 1).count();
+        assert!(after >= 4, "{starts:02x?}");
         assert_eq!(
             sample_starts(b"same key", b"same key, longer").next(),
             Some(*b"same key")

@@ -230,17 +230,17 @@ impl JournalTail {
         let mut left = self.bytes.as_slice();
         loop {
             let end = (sector + 1).next_multiple_of(SECTOR_BYTES);
-            let Some((here, behind)) = usize::try_from(end - sector)
+            let Some((here, after)) = usize::try_from(end - sector)
                 .ok()
                 .and_then(|bytes| left.split_at_checked(bytes))
-                .filter(|(_, behind)| !behind.is_empty())
+                .filter(|(_, after)| !after.is_empty())
             else {
                 return false;
             };
             if here.iter().rev().take(MISSING_BYTES).all(|byte| *byte == 0) {
                 return true;
             }
-            (sector, left) = (end, behind);
+            (sector, left) = (end, after);
         }
     }
 

@@ -232,11 +232,11 @@ impl Large for ChunkedString {
     ) -> Result<Option<Self>> {
         let mut string = Self::load(meta, elements)?;
         // Nothing after the end needs loading.
-        let behind = HashRange {
+        let after = HashRange {
             first: string.len.div_ceil(CHUNK_BYTES) as u32,
             last: u32::MAX,
         };
-        let known = missing.complete.iter().copied().chain([behind]);
+        let known = missing.complete.iter().copied().chain([after]);
         string.known = Some(known.collect());
         Ok(Some(string))
     }

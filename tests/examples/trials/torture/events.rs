@@ -16,7 +16,7 @@ use crate::torture::stage::{Blow, Health, Moment, Setting, Stage, Terms};
 use crate::torture::workloads::{Phase, Row, Verdict, Workload};
 
 /// Clients hurry for this time at the event and at its repair.
-const HURRY: Duration = Duration::from_millis(250);
+const LAST_RESORT_SPEEDUP: Duration = Duration::from_millis(250);
 
 /// From the beginning of the hurry to the event: longer than any client's pause.
 const RUN_UP: Duration = Duration::from_millis(80);
@@ -101,7 +101,9 @@ impl Event {
             // Waits end after two seconds of silence, subscriptions after four.
             Self::Freeze => Duration::from_millis(4500) + slack,
             Self::Stall(time) => time,
-            Self::Stop | Self::Join | Self::Removal | Self::Handover | Self::Move => HURRY,
+            Self::Stop | Self::Join | Self::Removal | Self::Handover | Self::Move => {
+                LAST_RESORT_SPEEDUP
+            }
         }
     }
 }
@@ -222,7 +224,7 @@ impl<'a> Play<'a> {
         if !matches!(self.event, Event::Stall(_)) {
             get_on(&mut all, Phase::During);
         }
-        self.stage.hurry(HURRY);
+        self.stage.hurry(LAST_RESORT_SPEEDUP);
         self.repair()?;
         if self.stage.setting.terms.sharded {
             shards::wait_until_balanced(&self.stage.serving_addresses());
@@ -251,7 +253,7 @@ impl<'a> Play<'a> {
         if first_order.is_some() {
             self.nodes.start_moves(place);
         }
-        self.stage.hurry(HURRY);
+        self.stage.hurry(LAST_RESORT_SPEEDUP);
         sleep(RUN_UP);
         let began = first_order.unwrap_or_else(Moment::now);
         let health = match self.event {

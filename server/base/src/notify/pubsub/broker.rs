@@ -286,7 +286,7 @@ mod tests {
             &Arc::new(SubscriberMailbox::new(1)),
             start,
         );
-        let hearers = [6, 7].map(|index| {
+        let receivers = [6, 7].map(|index| {
             let message = PubSubMessage {
                 space: Space::Channels,
                 channel: b"c",
@@ -295,6 +295,6 @@ mod tests {
             };
             broker.receivers(&message)
         });
-        assert_eq!(hearers, [0, 1]);
+        assert_eq!(receivers, [0, 1]);
     }
 }

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn time_without_a_core_does_not_put_off_the_next_collection() {
+    fn time_spent_descheduled_does_not_delay_the_next_collection() {
         collect_at(Instant::now() - Duration::from_secs(5), 1);
         assert!(NEXT.get() < Some(Instant::now()));
     }

@@ -79,10 +79,10 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
 }
 
 fn of_priority(shared: &Shared) -> Option<Finding> {
-    let leads_unwillingly = shared.store.config.load().replication.priority == 0
+    let leads_as_last_resort = shared.store.config.load().replication.priority == 0
         && shared.regions.any(|region| region.leads())
         && shared.regions.root().status().voters > 1;
-    leads_unwillingly.then(|| {
+    leads_as_last_resort.then(|| {
         finding(
             "This node leads, although its replica-priority is 0.",
             "Start a node with another replica-priority. It takes over when it has caught up.",

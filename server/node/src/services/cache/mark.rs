@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 const FILE: &str = "cache";
-const TEXT: &str = "The data here is a cache's: with a maxmemory-policy that deletes keys, it is cut down to maxmemory without asking.\n";
+const TEXT: &str = "This directory holds a cache. If maxmemory-policy evicts keys, the data is cut down to maxmemory without confirmation.\n";
 
 /// Whether the marker file exists.
 pub fn is_set(dir: &Path) -> bool {
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_comes_and_goes() {
+    fn the_marker_file_is_created_and_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(!is_set(dir.path()));
         for is_cache in [true, true, false, false, true] {

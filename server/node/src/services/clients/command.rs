@@ -147,8 +147,8 @@ pub(super) fn kill(shared: &Shared, filter: &ClientFilter, asked_by: Option<u64>
         // An id may be given twice, and counts once.
         if Some(client.id) != asked_by {
             closed += u64::from(shared.clients.kill(&client));
-        } else if !client.closes_behind_reply() {
-            client.close_behind_reply();
+        } else if !client.closes_after_reply() {
+            client.close_after_reply();
             closed += 1;
         }
     }

@@ -31,7 +31,7 @@ pub struct ClientFilter {
     /// Each test with its required result: false after `NOT-`.
     tests: Vec<(Test, bool)>,
     /// Excludes the caller's connection.
-    spares_asker: bool,
+    skips_caller: bool,
     /// It uses Valkey's syntax, which nodes from before [`storage::level::REDIS_8`] refuse.
     pub is_of_valkey: bool,
 }
@@ -68,7 +68,7 @@ impl ClientFilter {
             filter.add("ADDR", args)?;
             return Ok(filter);
         }
-        filter.spares_asker = true;
+        filter.skips_caller = true;
         while !args.is_empty() {
             let name = name(args)?;
             filter.is_of_valkey |= !OF_REDIS.contains(&&*name);
@@ -87,8 +87,8 @@ impl ClientFilter {
             }
             "NOT-ID" => self.excluded_ids.extend(positive_ids(args)?),
             "SKIPME" => {
-                self.spares_asker = args.flag("YES");
-                if !self.spares_asker && !args.flag("NO") {
+                self.skips_caller = args.flag("YES");
+                if !self.skips_caller && !args.flag("NO") {
                     return Err(CommandError::SYNTAX);
                 }
             }
@@ -128,7 +128,7 @@ impl ClientFilter {
                 .collect(),
             None => shared.clients.all(),
         };
-        let spared = asked_by.filter(|_| self.spares_asker);
+        let spared = asked_by.filter(|_| self.skips_caller);
         chosen.retain(|client| {
             let passes = |(test, wanted): &(Test, bool)| test.holds(client, shared) == *wanted;
             Some(client.id) != spared

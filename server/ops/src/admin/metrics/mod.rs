@@ -54,7 +54,7 @@ const PLAIN: &[Plain] = &[
     ("keyspace_hits_disk_total", "Reads that found their key only on disk.", |f| f.counters.keyspace_hits_disk),
     ("keyspace_misses_total", "Reads that did not find their key.", |f| f.counters.keyspace_misses),
     ("follower_reads_total", "Reads that this node has answered as a follower.", |f| f.counters.follower_reads),
-    ("follower_read_backoffs_total", "Times that it has sent all reads to the leader for a while.", |f| f.counters.follower_read_backoffs),
+    ("follower_read_backoffs_total", "Times that this follower has fallen back to forwarding all reads to the leader.", |f| f.counters.follower_read_backoffs),
     ("cross_region_transactions_total", "Cross-Region transactions that this node has committed as the coordinator.",
         |f| f.counters.cross_region_transactions),
     ("cross_region_batches_total", "The batches of those transactions.",
@@ -107,7 +107,8 @@ const OF_REGION: &[OfRegion] = &[
 
 /// Makes the `metrics` crate count for this page. A handle that was made earlier counts nowhere. Fails if it is called twice.
 pub fn start_recording() -> anyhow::Result<()> {
-    metrics::set_global_recorder(&RECORDER).map_err(|_| anyhow!("counters are kept already"))
+    metrics::set_global_recorder(&RECORDER)
+        .map_err(|_| anyhow!("a metrics recorder is already installed"))
 }
 
 /// The whole page. Waits for the Region's lock and for the engines.

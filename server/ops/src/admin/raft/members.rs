@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use transport::joining;
 
 use super::super::answer::{self, encode};
-use super::{ReplyFormat, hand_over, node_id, outlook, recover, successor, text_reply};
+use super::{ReplyFormat, dry_run, hand_over, node_id, recover, successor, text_reply};
 use crate::cluster::announce::membership_request;
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
@@ -56,7 +56,7 @@ pub(super) async fn node(call: AdminCall) -> CommandResult<BytesMut> {
             text_reply(
                 &call,
                 form,
-                &outlook::of_removal(&call.shared, store).await?,
+                &dry_run::of_removal(&call.shared, store).await?,
             )
         } else {
             remove(&call, store).await
@@ -77,7 +77,7 @@ fn check_secret(call: &AdminCall, address: &[u8], proof: &[u8]) -> CommandResult
     match (std::str::from_utf8(address), std::str::from_utf8(proof)) {
         (Ok(address), Ok(proof)) if transport.accepts_joining(address, proof) => Ok(()),
         _ => Err(CommandError::reply(format!(
-            "ERR {}: cluster-secret of the node that joins must be that of this cluster",
+            "ERR {}: the joining node must have the same cluster-secret as this cluster",
             joining::WRONG_SECRET
         ))),
     }
@@ -85,7 +85,8 @@ fn check_secret(call: &AdminCall, address: &[u8], proof: &[u8]) -> CommandResult
 
 fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
     let wrong = || CommandError::reply("ERR the address must be host:port or host:port@bus-port");
-    let id = u64::try_from(id).map_err(|_| CommandError::reply("ERR a node id is a number"))?;
+    let id =
+        u64::try_from(id).map_err(|_| CommandError::reply("ERR the node id must be a number"))?;
     let text = std::str::from_utf8(address).map_err(|_| wrong())?;
     let (client, bus) = text.rsplit_once('@').unwrap_or((text, ""));
     let (host, port) = peers::split_host_port(client).ok_or_else(wrong)?;
@@ -179,7 +180,7 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<BytesMut> {
     }
     let status = call.shared.regions.root().status();
     if status.leader == Some(store) {
-        outlook::check_removal(&call.shared, store)?;
+        dry_run::check_removal(&call.shared, store)?;
         let to = successor(&status, call.shared.store.id, None)?;
         hand_over(&call.shared, to).await?;
     }
@@ -208,8 +209,8 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
     if !regions.is_sharded() || root.members().excludes(store) {
         return Ok(false);
     }
-    outlook::check_removal(shared, store)?;
-    outlook::check_drain(shared, store).await?;
+    dry_run::check_removal(shared, store)?;
+    dry_run::check_drain(shared, store).await?;
     let leaving = Action::Leaving(Leaving {
         store: store.get(),
         is_over: false,
@@ -232,13 +233,13 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
             shard.map().revision > listed.revision && !shard.map().leaving.contains(&store.get());
         if is_over && !is_removed(shared, store).await {
             return Err(CommandError::reply(format!(
-                "ERR node {store} stays, because too few voters would answer without it. Bring a node back, or add one, before"
+                "ERR node {store} was not removed, because too few voters would be reachable without it. First bring a node back, or add one"
             )));
         }
         if Instant::now() >= deadline {
             return Err(CommandError::reply(format!(
-                "UNCERTAIN node {store} has not left all Regions yet, and the cluster goes on removing it. Do not stop it while RAFT.INFO \
-                 lists it. RAFT.SHARD STATUS shows what is left"
+                "UNCERTAIN node {store} has not left all Regions yet, and the cluster is still removing it. Do not stop it while \
+                 RAFT.INFO lists it. RAFT.SHARD STATUS shows what is left"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -293,7 +294,9 @@ fn address(text: &[u8]) -> CommandResult<String> {
 /// Asks the other cluster first, so that a refusal becomes the reply and nothing has changed.
 async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult<BytesMut> {
     if addresses.is_empty() {
-        return Err(CommandError::reply("ERR write RAFT.CLUSTER JOIN host:port"));
+        return Err(CommandError::reply(
+            "ERR usage: RAFT.CLUSTER JOIN host:port",
+        ));
     }
     if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
@@ -314,7 +317,7 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
         .sum();
     if keys > 0 {
         return Err(CommandError::reply(format!(
-            "ERR this node has {keys} keys, which the cluster's data would replace: FLUSHALL first if they may go"
+            "ERR this node has {keys} keys, which the cluster's data would replace: send FLUSHALL first if you do not need them"
         )));
     }
     let settings = Settings {
@@ -341,7 +344,7 @@ fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
             id.len()
         ))),
         Some(wanted) if !wanted.eq_ignore_ascii_case(id.as_bytes()) => Err(CommandError::reply(
-            format!("ERR this node is a cluster since its first start, whose id is {id}"),
+            format!("ERR this node already created a cluster at its first start, with the id {id}"),
         )),
         _ => encode(call, |out| out.simple(&format!("OK {id}"))),
     }

@@ -5,9 +5,9 @@
 //! A reply for people is a single text, which redis-cli shows as text only with `-3`. With TEXT as the last argument, the reply is an array
 //! of lines, which is readable in any client.
 
+mod dry_run;
 mod import;
 mod members;
-mod outlook;
 mod recover;
 mod report;
 mod settings;
@@ -146,7 +146,7 @@ async fn transfer_leader(call: AdminCall) -> CommandResult<BytesMut> {
     let status = call.shared.regions.root().status();
     let to = successor(&status, call.shared.store.id, wanted)?;
     if dry {
-        let text = outlook::of_transfer(&call.shared, &status, to);
+        let text = dry_run::of_transfer(&call.shared, &status, to);
         return text_reply(&call, form, &text);
     }
     hand_over(&call.shared, to).await?;

@@ -19,7 +19,7 @@ type LayerRecord = (Bytes, Bytes);
 /// The context of any error in reading the backup that a new one builds on.
 #[derive(Debug, thiserror::Error)]
 #[error("the previous backup cannot be read")]
-pub(super) struct NoFoundation;
+pub(super) struct UnreadableBase;
 
 fn add_to_digest(digest: u64, (key, value): &LayerRecord) -> u64 {
     xxh3_64_with_seed(value, xxh3_64_with_seed(key, digest))
@@ -206,7 +206,7 @@ pub(super) fn write(
         part: BytesMut::new(),
     };
     let mut earlier = LayerRecords::of(series, below);
-    let mut next_old = || earlier.next_record().context(NoFoundation);
+    let mut next_old = || earlier.next_record().context(UnreadableBase);
     let (mut old, mut digest) = (next_old()?, 0);
     for record in records {
         let record = record?;

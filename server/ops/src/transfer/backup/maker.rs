@@ -12,7 +12,7 @@ use node::services::backups::{BackupFacts, BackupState, Warning};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Manifest;
 
-use super::layers::{self, NoFoundation};
+use super::layers::{self, UnreadableBase};
 use super::layout::RegionLayout;
 use super::moment::BackupMoment;
 use super::pace::BackupPace;
@@ -234,9 +234,9 @@ fn write_share(
         FIRST_REGION => id.to_string(),
         _ => format!("{id}-{region}"),
     };
-    match foundation(series, region).and_then(|below| write(series, &layer, &below, source)) {
+    match base_backup(series, region).and_then(|below| write(series, &layer, &below, source)) {
         Err(error) if error.is::<Unavailable>() => Err(error),
-        Err(error) if error.is::<NoFoundation>() || error.is::<Damaged>() => {
+        Err(error) if error.is::<UnreadableBase>() || error.is::<Damaged>() => {
             survey::note_damage(shared, &describe(&error));
             shared.backups.state.lock().failures += 1;
             tracing::info!("backup: falling back to a full backup{}", of_region(region));
@@ -247,11 +247,11 @@ fn write_share(
 }
 
 /// The backup to build on; an empty one when the changes outweigh the full layer.
-fn foundation(series: &Series<'_>, region: RegionId) -> anyhow::Result<Manifest> {
+fn base_backup(series: &Series<'_>, region: RegionId) -> anyhow::Result<Manifest> {
     let Some(id) = series.backups()?.pop() else {
         return Ok(Manifest::default());
     };
-    let last = series.manifest(id).context(NoFoundation)?;
+    let last = series.manifest(id).context(UnreadableBase)?;
     let last = series::share(&last, region).cloned().unwrap_or_default();
     let mut sizes = last.layers.iter().map(|layer| layer.bytes);
     let is_lean = last.layers.len() < MAX_LAYERS && sizes.next() > Some(sizes.sum());

@@ -13,7 +13,7 @@ use storage::proto::command::Request;
 
 use super::RETRY_INTERVAL;
 
-const LOST: &str = "the leader was lost, and some keys may or may not be there: begin again, and ask for replacement";
+const LOST: &str = "the leader was lost, so some keys may not have been imported: repeat the import with --import-replace yes, or RAFT.IMPORT with REPLACE";
 const EXISTS: &str = "BUSYKEY it exists already";
 /// The prefixes of errors which mean that a command was not executed, and may be sent again.
 const PASSING: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN The cluster has had no leader"];

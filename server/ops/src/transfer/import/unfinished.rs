@@ -125,8 +125,8 @@ pub fn check(settings: &Settings) -> anyhow::Result<Left> {
         return Ok(Left::PartOfTheSame);
     }
     bail!(
-        "the data directory {} has only a part of {name}, whose import did not come to its end. To begin it again, start with \
-         --import {name}. To import another file, empty the data directory first. To keep the part as it is, remove {}",
+        "the data directory {} has only a part of {name}, whose import did not finish. To repeat it, start with --import {name}. \
+         To import another file, empty the data directory first. To keep the part as it is, remove {}",
         settings.dir.display(),
         path.display()
     )
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_not_the_whole() {
+    fn a_partial_import_is_not_taken_for_a_complete_one() {
         let dir = tempfile::tempdir().expect("a directory");
         let (file, other) = (dir.path().join("file"), dir.path().join("other"));
         fs::write(&file, "REDIS0011 with a checksum").expect("written");
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_s_import_is_reported_once() {
+    fn an_interrupted_raft_import_is_reported_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let settings = Settings {
             dir: dir.path().to_owned(),

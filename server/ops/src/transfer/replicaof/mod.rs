@@ -152,7 +152,7 @@ fn keep_running(
     let builder = std::thread::Builder::new().name("replicaof".to_owned());
     match builder.spawn(move || work(&own)) {
         Ok(spawned) => *thread = Some(spawned),
-        Err(error) => tracing::warn!("REPLICAOF: no thread for the link: {error}"),
+        Err(error) => tracing::warn!("REPLICAOF: cannot start a thread for the link: {error}"),
     }
 }
 

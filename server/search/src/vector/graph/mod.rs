@@ -27,7 +27,7 @@ use crate::schema::{Graph, Metric};
 const DEAD_PARTS: u64 = 10;
 /// The nodes that a pass looks at in one step, and how many of them it mends at most.
 const PASS_STEP: usize = 256;
-const MENDED_IN_STEP: usize = 8;
+const REPAIRS_PER_STEP: usize = 8;
 
 /// A node with its estimated distance.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -409,7 +409,7 @@ impl Hnsw {
                 }
             }
             pass.next = node + 1;
-            if repaired >= MENDED_IN_STEP {
+            if repaired >= REPAIRS_PER_STEP {
                 break;
             }
         }

@@ -81,8 +81,8 @@ impl Departures {
 
     /// Takes the next changed key after `last`, wrapping around, so that a busy key cannot starve the others.
     pub(crate) fn take_key_behind(&mut self, last: &[u8]) -> Option<EngineKey> {
-        let behind = self.keys.range([last, &[0]].concat()..).next();
-        let next = behind.or(self.keys.first())?.clone();
+        let after = self.keys.range([last, &[0]].concat()..).next();
+        let next = after.or(self.keys.first())?.clone();
         self.keys.take(&next)
     }
 

@@ -57,7 +57,7 @@ impl FrozenSet {
             let is_dead = key
                 .first_chunk()
                 .is_some_and(|prefix: &ElementsPrefix| self.dead.contains(prefix));
-            (!is_dead && !self.came_and_went(place)).then(|| FrozenRecord {
+            (!is_dead && !self.was_created_and_deleted(place)).then(|| FrozenRecord {
                 order: sort_prefix(key),
                 place,
             })
@@ -65,7 +65,7 @@ impl FrozenSet {
     }
 
     /// Whether a record was new, and is deleted again. There is nothing on disk to delete then.
-    fn came_and_went(&self, place: RecordPlace) -> bool {
+    fn was_created_and_deleted(&self, place: RecordPlace) -> bool {
         let lengths = self.records.lengths(place);
         lengths.is_some_and(|it| it.was_new && it.value == TOMBSTONE)
     }
@@ -73,7 +73,7 @@ impl FrozenSet {
     /// The engine keys whose deletions [`Self::records`] leaves out for that reason.
     pub(crate) fn needless_deletions(&self) -> impl Iterator<Item = &[u8]> {
         let places = self.records.index.places();
-        let needless = places.filter(|&place| self.came_and_went(place));
+        let needless = places.filter(|&place| self.was_created_and_deleted(place));
         needless.filter_map(|place| self.records.key(place))
     }
 

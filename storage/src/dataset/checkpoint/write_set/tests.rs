@@ -26,7 +26,7 @@ fn contents(set: &FrozenSet) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
 }
 
 #[test]
-fn a_record_that_comes_and_goes_is_not_written() {
+fn a_record_that_is_created_and_deleted_is_not_written() {
     let mut set = WriteSet::default();
     with_key(b"old", |key| set.put(key, &[b"1"], false));
     with_key(b"deleted and new", |key| set.delete(key));
@@ -144,7 +144,7 @@ type RecordList = Vec<(Bytes, Option<Bytes>)>;
 const ALL: KeyRange<'static> = (Bound::Unbounded, Bound::Unbounded);
 
 #[test]
-fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_again() {
+fn elements_are_sorted_on_demand_and_overwrites_cost_no_memory() {
     let hasher = KeyHasher::new(&[2; 16]);
     let mut set = WriteSet::default();
     let write = |set: &mut WriteSet, number: u32, value: &[u8]| {

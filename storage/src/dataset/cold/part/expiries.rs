@@ -1,4 +1,7 @@
-//! Parts of hashes whose fields expire. The order records give the expiries of the fields that a part does not hold.
+//! Reads field expiries for a *part* of a cold hash: the few fields that one command loads.
+//!
+//! The command also needs to know when the other fields expire, for example to count the live ones. Each expiring field has an *order
+//! record*, whose key begins with its expiry time. A scan of these records answers that without reading any value.
 
 use bytes::Bytes;
 
@@ -20,19 +23,19 @@ fn parse(key: &Bytes) -> Result<(u64, Bytes)> {
 }
 
 impl ElementReader<'_> {
-    /// The fields' expiries and keys, from the earliest on, or `backwards` from the latest. `meta` has both bounds, so the scan skips the
-    /// deleted records outside them, often thousands.
+    /// Iterates over the expiry time and key of each field, earliest first unless `backwards`. The scan stays between the earliest and
+    /// latest time in `meta`, because thousands of deleted records may lie outside them.
     fn expiries(&self, meta: &[u8], backwards: bool) -> impl Iterator<Item = Result<(u64, Bytes)>> {
         let walk = expiry_bounds_of_meta(meta).map(|(next, latest)| {
-            let (from, behind) = (next.to_be_bytes(), latest.saturating_add(1).to_be_bytes());
+            let (from, after) = (next.to_be_bytes(), latest.saturating_add(1).to_be_bytes());
             let place = self.place.expiries();
-            ElementReader { place, ..*self }.walk(&from, &behind, backwards)
+            ElementReader { place, ..*self }.walk(&from, &after, backwards)
         });
         walk.into_iter().flatten().map(|pair| parse(&pair?.0))
     }
 
-    /// Summarizes the expiries of the fields that are not in `records`. The outer `None` means that too many of them have expired at
-    /// `now_ms`. Expired fields are counted only if `counts` is true.
+    /// Summarizes the expiries of the fields that are not in `records`. Returns `Some(None)` if none of them has an expiry.
+    /// With `counts`, it counts those that have expired at `now_ms`, and returns `None` above [`PART_MAX_EXPIRED`].
     pub(super) fn missing_expiries(
         &self,
         meta: &[u8],
@@ -82,7 +85,7 @@ impl ElementReader<'_> {
         Ok(found)
     }
 
-    /// Whether more fields have expired at `now_ms` than a part counts.
+    /// Whether more than [`PART_MAX_EXPIRED`] fields have expired at `now_ms`.
     pub(crate) fn has_many_expired(&self, meta: &[u8], now_ms: u64) -> Result<bool> {
         let nth = self
             .expiries(meta, false)

@@ -24,17 +24,17 @@ impl ElementReader<'_> {
         let Some(reach) = ListReach::of(&focus.selection, ends.len, &focus.limits) else {
             return Ok(None);
         };
-        let (mut part, mut behind) = (PartElements::default(), PartRecords::new());
+        let (mut part, mut after) = (PartElements::default(), PartRecords::new());
         let mut room_bytes = focus.most_bytes;
         if !self.run(ends, reach.head, false, &mut room_bytes, &mut part.records)?
-            || !self.run(ends, reach.tail, true, &mut room_bytes, &mut behind)?
+            || !self.run(ends, reach.tail, true, &mut room_bytes, &mut after)?
         {
             return Ok(None);
         }
         let head = part.records.keys().next_back();
         let is_behind = |key: &&Bytes| head.is_none_or(|head| *key > head);
-        part.missing.gap = behind.keys().next().filter(is_behind).cloned();
-        part.records.append(&mut behind);
+        part.missing.gap = after.keys().next().filter(is_behind).cloned();
+        part.records.append(&mut after);
         Ok(Some(part))
     }
 

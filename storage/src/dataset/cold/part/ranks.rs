@@ -338,7 +338,7 @@ impl<'d> ElementReader<'d> {
             let mut before = self.count(&front, false, steps)?;
             if before.is_none() {
                 let from_it_on = self.count(&back, true, steps)?;
-                before = from_it_on.and_then(|behind| len.checked_sub(behind));
+                before = from_it_on.and_then(|after| len.checked_sub(after));
             }
             if let Some(before) = before {
                 let members = [(score, Bytes::copy_from_slice(member))];
@@ -374,7 +374,7 @@ fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, Rank
                 return None;
             }
             // One more zero byte is the next possible key.
-            let behind = |member: &[u8]| {
+            let after = |member: &[u8]| {
                 let mut place = place_of(first, member);
                 place.push(0);
                 place
@@ -382,11 +382,11 @@ fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, Rank
             (
                 match min {
                     Bound::Included(min) => place_of(first, min),
-                    Bound::Excluded(min) => behind(min),
+                    Bound::Excluded(min) => after(min),
                     Bound::Unbounded => before_score(first, false),
                 },
                 match max {
-                    Bound::Included(max) => behind(max),
+                    Bound::Included(max) => after(max),
                     Bound::Excluded(max) => place_of(first, max),
                     Bound::Unbounded => before_score(last, true),
                 },

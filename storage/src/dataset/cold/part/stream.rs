@@ -160,10 +160,10 @@ impl StreamPart<'_, '_> {
             return Ok(true);
         }
         let deleted = self.deleted;
-        let mut behind = StreamId::MAX;
+        let mut after = StreamId::MAX;
         let last = self.take(StreamId::MIN..=StreamId::MAX, true, |first, _| {
-            let stays = !deleted.iter().any(|id| (first..=behind).contains(id));
-            behind = first;
+            let stays = !deleted.iter().any(|id| (first..=after).contains(id));
+            after = first;
             stays
         })?;
         let first = self.shape.first.unwrap_or(StreamId::MIN);

@@ -235,25 +235,25 @@ impl ElementPlace {
 
     /// The exclusive end of the engine keys of all elements.
     pub(crate) fn end(self) -> ElementsPrefix {
-        self.behind(1).prefix()
+        self.after(1).prefix()
     }
 
     /// The exclusive end of the engine keys of the elements and of their order records.
     pub(crate) fn end_of_all(self) -> ElementsPrefix {
-        self.behind(INCARNATION_STEP).prefix()
+        self.after(INCARNATION_STEP).prefix()
     }
 
     /// Where the elements' expiries are: see [`order`].
     pub(crate) fn expiries(self) -> Self {
-        self.behind(1)
+        self.after(1)
     }
 
     /// Where a sorted set's members are in their order: see [`order`].
     pub(crate) fn ranks(self) -> Self {
-        self.behind(1)
+        self.after(1)
     }
 
-    fn behind(self, step: u64) -> Self {
+    fn after(self, step: u64) -> Self {
         Self {
             incarnation: Incarnation(self.incarnation.0 + step),
             ..self
@@ -534,7 +534,7 @@ mod tests {
     const DB: PhysicalDb = PhysicalDb(3);
 
     #[test]
-    fn varints_come_back() {
+    fn varints_round_trip() {
         for value in [0, 1, 127, 128, 300, 1 << 32, u64::MAX] {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, value);
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back() {
+    fn records_round_trip() {
         let long = vec![b'x'; LONG_KEY_BYTES];
         for key in [&b"key"[..], &long] {
             for expire_at_ms in [None, Some(1_700_000_000_000)] {

@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn values_and_expiries_come_back_whatever_the_sizes() {
+    fn values_and_expiries_of_any_size_round_trip() {
         for key_len in [0, 1, 16, 300, 1016, 2000] {
             let key = vec![b'k'; key_len];
             let mut entry = Entry::flat(&key, parts(b"", None), Access::new(0));

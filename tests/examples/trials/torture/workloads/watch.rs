@@ -276,8 +276,8 @@ impl Transactions {
 
     fn aborted(&self) -> Option<String> {
         let blow = self.strict?;
-        let is_calm = |one: &&Attempt| one.ended < blow.began || Some(one.began) > blow.healed;
-        let one = self.needless_aborts().find(is_calm)?;
+        let is_idle = |one: &&Attempt| one.ended < blow.began || Some(one.began) > blow.healed;
+        let one = self.needless_aborts().find(is_idle)?;
         Some(format!(
             "a transaction at node {}, from {} to {}, is aborted although nobody has touched its key",
             one.place + 1,

@@ -38,36 +38,36 @@ pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
             "ERR to confirm, send RAFT.RECOVER {WORD}. Without arguments, RAFT.RECOVER shows what may be lost"
         )));
     }
-    let outlook = word.is_none().then_some(form);
+    let dry_run = word.is_none().then_some(form);
     match region {
-        Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), outlook).await,
-        None => go_on_alone(&call, outlook).await,
+        Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), dry_run).await,
+        None => recover_alone(&call, dry_run).await,
     }
 }
 
-/// Recovers one Region. With `outlook`, it only describes the effect.
+/// Recovers one Region. With `dry_run`, it only describes the effect.
 async fn recover_region(
     call: &AdminCall,
     id: RegionId,
-    outlook: Option<ReplyFormat>,
+    dry_run: Option<ReplyFormat>,
 ) -> CommandResult<BytesMut> {
-    let rescue = region::RegionRecovery::of(&call.shared, id).await?;
-    if let Some(form) = outlook {
-        return text_reply(call, form, &rescue.outlook().await?);
+    let recovery = region::RegionRecovery::of(&call.shared, id).await?;
+    if let Some(form) = dry_run {
+        return text_reply(call, form, &recovery.dry_run().await?);
     }
-    let done = rescue.carry_out().await?;
+    let done = recovery.carry_out().await?;
     tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
     encode(call, |out| out.simple(&format!("OK {done}")))
 }
 
-/// Restarts this node as a single-node cluster. With `outlook`, it only describes the effect.
-async fn go_on_alone(call: &AdminCall, outlook: Option<ReplyFormat>) -> CommandResult<BytesMut> {
+/// Restarts this node as a single-node cluster. With `dry_run`, it only describes the effect.
+async fn recover_alone(call: &AdminCall, dry_run: Option<ReplyFormat>) -> CommandResult<BytesMut> {
     let status = call.shared.regions.root().status();
     let of_root = RecoveryPlan::of(&call.shared, &status)?;
     let (regions, own) = (call.shared.regions.each(), call.shared.store.id);
     let checked = tokio::task::spawn_blocking(move || check_regions(&regions, own)).await;
     let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
-    if let Some(form) = outlook {
+    if let Some(form) = dry_run {
         return text_reply(call, form, &(of_root.text(&status) + &of_regions));
     }
     tracing::warn!(

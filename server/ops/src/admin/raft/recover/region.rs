@@ -56,7 +56,7 @@ impl<'a> RegionRecovery<'a> {
     }
 
     /// Describes the effect of the recovery.
-    pub(super) async fn outlook(&self) -> CommandResult<String> {
+    pub(super) async fn dry_run(&self) -> CommandResult<String> {
         let mut text = String::new();
         for LostRegion {
             region,

@@ -49,7 +49,7 @@ impl EncryptionKeys {
                 lines.push(None);
             } else if !line.is_empty() && !line.starts_with('#') {
                 lines.push(Some(EncryptionKey::parse(line).with_context(|| {
-                    format!("line {number} of backup-key-file {file} is no key of 64 hexadecimal digits. {advice}")
+                    format!("line {number} of backup-key-file {file} is not a key of 64 hexadecimal digits. {advice}")
                 })?));
             }
         }
@@ -115,7 +115,8 @@ impl EncryptionKey {
         object: &mut Vec<u8>,
     ) -> anyhow::Result<()> {
         let mut salt = [0; SALT_BYTES];
-        getrandom::fill(&mut salt).map_err(|error| anyhow!("no random numbers: {error}"))?;
+        getrandom::fill(&mut salt)
+            .map_err(|error| anyhow!("cannot generate random numbers: {error}"))?;
         let len = u16::try_from(name.len())?.to_le_bytes();
         let header = [&self.id[..], &salt, &len, name.as_bytes()].concat();
         object.reserve_exact(header.len() + content.len() + MAX_TAG_LEN);

@@ -25,11 +25,11 @@ fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
 
 /// The voters, and whether this node can reach each.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct QuorumOutlook {
+pub(super) struct QuorumCheck {
     voters: Vec<(StoreId, bool)>,
 }
 
-impl QuorumOutlook {
+impl QuorumCheck {
     /// The current voters.
     pub(super) fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
@@ -84,7 +84,7 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
             "ERR node {store} is not a member of this cluster"
         )));
     };
-    let now = QuorumOutlook::of(shared);
+    let now = QuorumCheck::of(shared);
     let then = now.without(store);
     let drain = Drain::of(shared, store).await;
     let obstacle = drain.as_ref().and_then(Drain::obstacle);
@@ -196,7 +196,7 @@ pub(super) async fn check_drain(shared: &Shared, store: StoreId) -> CommandResul
 
 /// Refuses a removal that would stop writes. The leader checks that too, but here it is about to hand over first.
 pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
-    let then = QuorumOutlook::of(shared).without(store);
+    let then = QuorumCheck::of(shared).without(store);
     if then.goes_on() {
         return Ok(());
     }
@@ -208,7 +208,7 @@ pub(super) fn check_removal(shared: &Shared, store: StoreId) -> CommandResult {
 
 /// Describes the effect of transferring leadership to `to`.
 pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> String {
-    let now = QuorumOutlook::of(shared);
+    let now = QuorumCheck::of(shared);
     let answers = now.voters.contains(&(to, true));
     let verdict = match status.leader {
         None => "It would fail now: there is no leader.".to_owned(),
@@ -227,18 +227,18 @@ pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> Stri
 mod tests {
     use super::*;
 
-    fn outlook(voters: &[(u64, bool)]) -> QuorumOutlook {
+    fn quorum(voters: &[(u64, bool)]) -> QuorumCheck {
         let voters = voters
             .iter()
             .map(|&(store, answers)| (StoreId(store), answers));
-        QuorumOutlook {
+        QuorumCheck {
             voters: voters.collect(),
         }
     }
 
     #[test]
     fn majorities_are_described_before_and_after_a_removal() {
-        let three = outlook(&[(1, true), (2, true), (3, false)]);
+        let three = quorum(&[(1, true), (2, true), (3, false)]);
         assert!(three.goes_on());
         assert_eq!(
             three.text(),
