@@ -16,16 +16,19 @@ from pathlib import Path
 from comparison.contenders import Contender, find_program
 from comparison.data import VALUE_BYTES
 from comparison.redis_benchmark import CLIENTS
-from comparison.servers import Server
+from comparison.servers import Server, until
 from comparison.session import Session, arguments, positive, start
 from comparison.tables import print_head, print_row
 from comparison.wire import Client, encode
 
 KEYS = 1_000
+# With --cold, memory holds less than half of these keys. The commands name the oldest ones, each once.
+COLD_KEYS = 300_000
+COLD_MAXMEMORY = "16mb"
 VALUE = "x" * VALUE_BYTES
 
 # `{}` stands for a number. GET finds what SET has written.
-COMMANDS = (("SET", "key:{}", VALUE), ("GET", "key:{}"), ("HSET", "hash", "field:{}", VALUE))
+SET, GET, HSET = ("SET", "key:{}", VALUE), ("GET", "key:{}"), ("HSET", "hash", "field:{}", VALUE)
 
 # The columns that are events of callgrind, and those that count the calls of functions with such names.
 EVENTS = {"instructions": "Ir", "atomic operations": "Ge", "system calls": "sysCount"}
@@ -52,12 +55,12 @@ def read_profile(path: Path) -> Counter[str]:
     return counts
 
 
-def send(server: Server, clients: Sequence[Client], command: Sequence[str], depth: int, laps: int) -> None:
+def send(server: Server, clients: Sequence[Client], command: Sequence[str], keys: int, depth: int, laps: int) -> None:
     """Each client sends one pipeline in each lap. The server stands still meanwhile, so it finds all of them at once."""
     for lap in range(laps):
         server.process.send_signal(signal.SIGSTOP)
         for nth, client in enumerate(clients, lap * len(clients)):
-            numbers = (f"{number % KEYS:012}" for number in range(nth * depth, (nth + 1) * depth))
+            numbers = (f"{number % keys:012}" for number in range(nth * depth, (nth + 1) * depth))
             client.send(b"".join(encode(*(word.format(number) for word in command)) for number in numbers))
         server.process.send_signal(signal.SIGCONT)
         for client in clients:
@@ -70,19 +73,31 @@ def control(server: Server, order: str) -> None:
     subprocess.run([find_program("callgrind_control"), order, str(server.process.pid)], check=True, capture_output=True)
 
 
-def print_counts(session: Session, contender: Contender, profiles: Path, depth: int, laps: int) -> None:
+def fill_disk(client: Client) -> None:
+    """Writes the keys for --cold, and waits until most of them are only on disk."""
+    client.send_all(encode("SET", f"key:{number:012}", VALUE) for number in range(COLD_KEYS))
+    client.call("CONFIG", "SET", "maxmemory", COLD_MAXMEMORY)
+    until("the keys leave memory", lambda: int(client.info("memory")["keys_in_memory"]) < COLD_KEYS // 2, pause_seconds=1)
+
+
+def print_counts(session: Session, contender: Contender, profiles: Path, depth: int, laps: int, cold: bool) -> None:
     """Prints a row for each command."""
     profile = profiles / contender.name.replace(" ", "-")
     options = ("--tool=callgrind", "--collect-bus=yes", "--collect-systime=yes", "--compress-strings=no", "--separate-recs=1")
-    wrapper = (str(find_program("valgrind")), *options, f"--callgrind-out-file={profile}")
+    wrapper = (str(find_program("valgrind")), *options, "--instr-atstart=no", f"--callgrind-out-file={profile}")
     # Under callgrind every command would be slow enough for the slow log.
     launched = session.launcher.single(replace(contender, wrapper=wrapper), "--slowlog-log-slower-than", "100000000")
     with launched as group, ExitStack() as stack:
         clients = [stack.enter_context(group.leader.connect()) for _ in range(CLIENTS)]
-        for dump, command in enumerate(COMMANDS, 1):
-            send(group.leader, clients, command, depth, KEYS // CLIENTS)
+        if cold:
+            fill_disk(clients[0])
+        control(group.leader, "--instr=on")
+        # A SET brings its key into memory, so the cold GET comes first.
+        for dump, command in enumerate((GET, SET) if cold else (SET, GET, HSET), 1):
+            if not cold:
+                send(group.leader, clients, command, KEYS, depth, KEYS // CLIENTS)
             control(group.leader, "--zero")
-            send(group.leader, clients, command, depth, laps)
+            send(group.leader, clients, command, COLD_KEYS if cold else KEYS, depth, laps)
             control(group.leader, "--dump")
             counts = read_profile(Path(f"{profile}.{dump}"))
             cells = {column: f"{counts[column] / (laps * CLIENTS * depth):,.1f}" for column in (*EVENTS, *CALLS)}
@@ -96,6 +111,7 @@ def main() -> None:
     parser = arguments(__doc__)
     parser.add_argument("--depth", type=positive, default=1, help="the commands of a pipeline (%(default)s)")
     parser.add_argument("--laps", type=positive, default=400, help="the pipelines that each client sends (%(default)s)")
+    parser.add_argument("--cold", action="store_true", help="GET and SET of keys that are only on disk; only TinyKV has such keys")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keeps the profiles in this directory, for callgrind_annotate")
     given = parser.parse_args()
     with start(given) as session:
@@ -103,7 +119,8 @@ def main() -> None:
         profiles.mkdir(parents=True, exist_ok=True)
         print_head(f"per command at -P {given.depth}", *EVENTS, *CALLS)
         for contender in session.contenders:
-            print_counts(session, contender, profiles, given.depth, given.laps)
+            if contender.is_tinykv or not given.cold:
+                print_counts(session, contender, profiles, given.depth, given.laps, given.cold)
 
 
 if __name__ == "__main__":
