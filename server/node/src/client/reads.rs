@@ -123,7 +123,7 @@ impl<'c> PipelineRunner<'c> {
         from: usize,
     ) -> (usize, Option<Obstacle>) {
         let (mark, mut errors) = (self.out.len(), Errors::new());
-        let proven = proof.around(region, || {
+        let proven = proof.guard(region, || {
             self.add_reads(reads, from);
             let mut reader = self.reader(region);
             let ran = self.read_memory(region, &mut reader, reads, &mut errors);

@@ -1,8 +1,8 @@
 //! Making room in a cache: while its data exceeds `maxmemory` or `maxdisk`, the leader proposes the deletion of keys.
 //!
 //! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. When it lags behind,
-//! each writer waits for its own share ([`Region::until_room`]). When no key may be evicted, commands that may need memory are refused
-//! ([`Region::is_full`]).
+//! each writer waits for its own share ([`super::obstacle::until_room`]). When no key may be evicted, commands that may need memory are
+//! refused ([`Region::is_full`]).
 //!
 //! A cache with `maxdisk` also evicts for the memory of its search indexes. [`Evictor`] chooses the keys for all three limits.
 //!
@@ -17,10 +17,7 @@ use machine::{Eviction, Evictor};
 use storage::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
-use storage::proto::command::Request;
-use storage::proto::command::commit_step::Step;
 use storage::proto::remote::Excess;
-use storage::shard::commit::step_of;
 
 use super::Region;
 use crate::store::stats::Stats;
@@ -41,12 +38,6 @@ const FULL_REPORT_LASTS: Duration = Duration::from_millis(500);
 
 /// How long a check waits for a writer that holds the lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
-
-/// The longest that a write waits for evictions. A stalled disk delays them too, and causes its own refusals.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The same for a hold of transactions across Regions. After twice this time, their coordinator would take the Region for lost.
-const HOLD_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Drives a Region's [`Evictor`].
 #[derive(Default)]
@@ -74,28 +65,6 @@ impl Exceeded {
 }
 
 impl Region {
-    /// Makes a write that needs memory wait for its share of the room, if eviction lags behind.
-    pub async fn until_room(&self, request: &Request) {
-        let pressure = self.machine.pressure();
-        if pressure.is_high() && self.has_leader_duties() {
-            let (bytes, limit) = match self.begins_hold(request) {
-                true => (pressure.last_release_bytes(), HOLD_TIMEOUT),
-                false => (request.commands.len() as u64, WRITE_TIMEOUT),
-            };
-            // After the timeout, the write proceeds anyway.
-            let _ = tokio::time::timeout(limit, pressure.until_share(bytes)).await;
-        }
-    }
-
-    /// Whether a request is the first hold of its batch. A further one must not wait, because eviction may wait for the batch.
-    pub(super) fn begins_hold(&self, request: &Request) -> bool {
-        let Some(Step::Hold(hold)) = step_of(request) else {
-            return false;
-        };
-        let commits = self.machine.commits();
-        commits.held().is_none_or(|it| it.part.batch != hold.batch)
-    }
-
     /// Ready when an entry has exceeded the limit, or at [`Self::rouse_eviction`].
     pub async fn until_eviction_is_due(&self) {
         self.machine.pressure().risen().await;

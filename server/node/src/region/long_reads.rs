@@ -58,7 +58,7 @@ impl<R: Replica> BatchRun<'_, R> {
         let ran = self.replica.on_thread(move |replica| {
             // The read goes on when its client is gone.
             let _turn = turn;
-            proof.around(replica, || match is_search {
+            proof.guard(replica, || match is_search {
                 true => replica.search(&request, began),
                 false => read(replica, &request).unwrap_or_else(unreadable),
             })

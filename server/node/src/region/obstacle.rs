@@ -202,7 +202,8 @@ impl<'b, R: Replica> BatchRun<'b, R> {
         }
     }
 
-    /// Clears all obstacles. Returns the replies, or `None` if the batch needs an entry.
+    /// Clears all obstacles. Returns the replies, or `None` if the batch needs an entry. A script that was tried as a read then begins
+    /// anew, as a write.
     pub async fn finish(&mut self) -> Result<Option<Bytes>> {
         loop {
             let obstacle = match self.advance() {
@@ -249,7 +250,7 @@ impl<'b, R: Replica> BatchRun<'b, R> {
         let may_run = |dataset: &Dataset| !properties.runs_script || dataset.accepts(request);
         let lock = || Some(replica.machine().dataset().read()).filter(|it| may_run(it));
         let on_disk = self.loads.on_disk(properties.is_of_one_key);
-        let ran = proof.around(replica, || {
+        let ran = proof.guard(replica, || {
             let mut reader = replica.reader(request, on_disk);
             reader.effects.may_defer = self.may_defer && on_disk.refuse;
             read::run(replica, lock, request, reader, BytesMut::new())

@@ -42,7 +42,7 @@ pub enum ReadProof {
 impl ReadProof {
     /// Runs `read`. `None` if the proof fails.
     #[inline(always)]
-    pub(crate) fn around<T>(self, replica: &impl Replica, read: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn guard<T>(self, replica: &impl Replica, read: impl FnOnce() -> T) -> Option<T> {
         checked(|| self.holds(replica), read)
     }
 
