@@ -17,7 +17,7 @@
 //! | [`dirs`], [`paced`] | directories whose names are durable, large files that reach the disk as they are written |
 //! | [`snapshot`] | a checkpoint of a Region as a stream of checksummed chunks, and its installation |
 //! | [`dataset`] | the Region's memory: databases, objects, expiry, the write set and its checkpoint |
-//! | `prefetch` | memory that will be read soon |
+//! | `cpu_cache` | memory that will be read soon |
 //! | [`random`] | numbers that follow from a seed |
 //! | [`sum`] | byte counts that are summed over the Regions of a node |
 //! | [`rdb`] | DUMP payloads and RDB files |
@@ -28,6 +28,7 @@
     allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)
 )]
 
+mod cpu_cache;
 pub mod dataset;
 pub mod dirs;
 pub mod engine;
@@ -38,7 +39,6 @@ pub mod level;
 pub mod overrides;
 pub mod paced;
 pub mod peer_storage;
-mod prefetch;
 pub mod proto;
 pub mod random;
 pub mod rdb;

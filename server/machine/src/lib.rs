@@ -138,7 +138,7 @@ impl Machine {
         let shard = Arc::new(admin::shard::PublishedShard::of(&dataset.read()));
         let commits = Arc::new(cross_region::PublishedCommits::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
-        kept_replies.begin_behind(&dataset.read());
+        kept_replies.begin_after(&dataset.read());
         Self {
             dataset,
             kept_replies,
@@ -404,7 +404,7 @@ impl Machine {
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
         self.events.skip_to(dataset);
-        self.kept_replies.begin_behind(dataset);
+        self.kept_replies.begin_after(dataset);
         self.backlog.end();
         self.note_commits(dataset);
         self.note_indexes(dataset);

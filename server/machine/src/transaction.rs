@@ -81,8 +81,8 @@ impl Execution<'_, '_> {
             }
         };
         let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
-        if transaction.holds_expiry {
-            self.txn.hold_expiry(true);
+        if transaction.suspends_expiry {
+            self.txn.suspend_expiry(true);
             self.txn.set_json_module(transaction.json_module);
         }
         run(request, transaction, self, head, |execution, db, args| {

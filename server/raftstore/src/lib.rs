@@ -77,7 +77,7 @@ pub use error::{Error, Result};
 pub use logger::region_span;
 pub use membership::bootstrap::first_descriptor;
 pub use membership::{Configuration, Member, Members};
-pub use peer::compact::LogHold;
+pub use peer::compact::LogPin;
 pub use peer::cut;
 pub use peer::lease::{Lease, ReadLeases};
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};

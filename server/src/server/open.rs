@@ -15,7 +15,7 @@ use machine::Machine;
 use node::services::cache;
 use ops::cluster::identity;
 use raftstore::{
-    LogHold, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedLimits, SharedPriority,
+    LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedLimits, SharedPriority,
     StoreOptions, StoreThread, boot,
 };
 use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
@@ -277,7 +277,7 @@ impl Opener {
             reserve: Arc::clone(&self.reserve),
             checkpoint_bytes: settings.checkpoint_size_bytes as usize,
             checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
-            log_hold: settings.backup.is_on().then(LogHold::default),
+            log_pin: settings.backup.is_on().then(LogPin::default),
             active_expire: Arc::clone(&self.active_expire),
         };
         let threads = self

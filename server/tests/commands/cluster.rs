@@ -89,7 +89,7 @@ impl Replica {
         drop(txn);
         while let Some(load) = dataset.next_load().unwrap() {
             let loaded = load.read(|_| ()).unwrap().expect("it fits");
-            dataset.admit_loaded(loaded).unwrap();
+            dataset.install_loaded(loaded).unwrap();
         }
     }
 

@@ -121,7 +121,7 @@ impl Replica {
         dataset.load_next(keys).unwrap();
         while let Some(load) = dataset.next_load().unwrap() {
             dataset
-                .admit_loaded(load.read(|_| ()).unwrap().expect("it fits"))
+                .install_loaded(load.read(|_| ()).unwrap().expect("it fits"))
                 .unwrap();
         }
     }

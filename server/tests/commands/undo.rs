@@ -21,7 +21,7 @@ use super::replica::Replica;
 const SEEDS: Range<u64> = 0..18;
 const START_MS: u64 = 1_700_000_000_000;
 
-/// Calls the commands in its arguments, each behind its length. Only an error of the last one ends it.
+/// Calls the commands in its arguments, each after its length. Only an error of the last one ends it.
 const CALLS: &str = "local at = 1
     while at < #ARGV do
         local last = at + ARGV[at]

@@ -76,7 +76,7 @@ pub use checkpoint::write_set::{Indexes, SearchIndex};
 pub use checkpoint::{Checkpoint, CheckpointDone, FlushedRecords};
 pub use cold::early_reads::EarlyReads;
 pub use cold::fetching::{Fetch, Fetched, UnreadKey};
-pub use cold::loading::{Admission, ChangedElements, CollectionLoad, LoadId, Loaded};
+pub use cold::loading::{ChangedElements, CollectionLoad, LoadId, LoadOutcome, Loaded};
 pub use cold::looking_ahead::ColdKeys;
 pub use cold::part::{
     ElementNames, KeyNeed, LongSelection, RankSelection, RankSpan, Search, Searched, Selection,
@@ -105,7 +105,7 @@ pub use warm::{Ahead, Taken};
 pub use watch::observers::{Changed, KeyEvent, Observers, Touches};
 pub use watch::{KeyFingerprint, Watch, Watches};
 
-pub use crate::prefetch::WARM_KEYS;
+pub use crate::cpu_cache::WARM_KEYS;
 
 use crate::engine::{Engine, Reader};
 use crate::ids::{DbIndex, LogIndex, RegionId, Slot, Term};
@@ -363,7 +363,7 @@ impl Dataset {
         self.applied.applied_term = term.get();
         self.applied.now_ms = self.applied.now_ms.max(now_ms);
         if !self.uploads.is_empty() {
-            self.bury_abandoned_uploads();
+            self.discard_abandoned_uploads();
         }
         self.watches.pins.expire(self.applied.now_ms);
         Txn::new(self, seed)

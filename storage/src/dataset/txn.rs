@@ -79,8 +79,8 @@ pub struct Txn<'a> {
     index: LogIndex,
     now_ms: u64,
     expiry_ms: u64,
-    /// Whether expired keys and fields stay visible: see [`Self::hold_expiry`].
-    holds_expiry: bool,
+    /// Whether expired keys and fields stay visible: see [`Self::suspend_expiry`].
+    suspends_expiry: bool,
     /// The module whose rules JSON commands follow: see [`Self::set_json_module`].
     json_module: Option<JsonModule>,
     /// The delivery time of stream entries, if it is not the entry's time: see [`Self::set_delivery_ms`].
@@ -130,7 +130,7 @@ impl<'a> Txn<'a> {
             index,
             now_ms,
             expiry_ms: now_ms,
-            holds_expiry: false,
+            suspends_expiry: false,
             json_module: None,
             delivery_ms: None,
             removals: None,
@@ -210,7 +210,7 @@ impl<'a> Txn<'a> {
         self.now_ms
     }
 
-    /// Keys and fields that expire before this time are gone. It is the entry's time, except for [`Self::hold_expiry`].
+    /// Keys and fields that expire before this time are gone. It is the entry's time, except for [`Self::suspend_expiry`].
     pub fn expiry_ms(&self) -> u64 {
         self.expiry_ms
     }
@@ -397,7 +397,7 @@ impl<'a> Txn<'a> {
                     && (stored.kind != Kind::ZSet
                         || self.dataset.has_room_for(elements_of(stored.meta()?), 1)) =>
             {
-                self.admit(db, at, key, &stored)
+                self.install_record(db, at, key, &stored)
             }
             _ => Ok(()),
         }
@@ -482,7 +482,7 @@ impl<'a> Txn<'a> {
             self.erase_expired_hash(at, key, &stored)?;
             return Ok(false);
         }
-        self.admit(db, at, key, &stored)?;
+        self.install_record(db, at, key, &stored)?;
         Ok(true)
     }
 

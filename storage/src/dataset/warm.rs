@@ -11,7 +11,7 @@ use super::format::record::{ElementPlace, RecordKey};
 use super::memory::collection::LargeValue;
 use super::memory::database::Database;
 use super::memory::entry::Entry;
-use crate::prefetch::{self, WARM_KEYS};
+use crate::cpu_cache::{self, WARM_KEYS};
 use crate::random;
 use crate::types::table::LookupStage;
 use crate::types::{KeyHasher, Kind, Layout, Set, SortedSet};
@@ -59,10 +59,10 @@ impl Database {
             found(key, position);
             positions.push((position, args));
             if let Some(slot) = self.slot(position.slot) {
-                prefetch::object(slot);
+                cpu_cache::object(slot);
             }
             if writes {
-                self.write_set.prefetch_place(position.hash);
+                self.write_set.warm_place(position.hash);
             }
         }
         let mut at: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
@@ -72,25 +72,25 @@ impl Database {
         at.extend(slots.flatten());
         for step in LookupStage::TO_HASHES {
             at.iter().for_each(|&(slot, position, _)| {
-                slot.prefetch(step, position.hash, Entry::prefetch)
+                slot.warm_cache(step, position.hash, Entry::warm_cache)
             });
         }
         if writes {
             positions
                 .iter()
-                .for_each(|(at, _)| self.write_set.prefetch_record(at.hash));
+                .for_each(|(at, _)| self.write_set.warm_record(at.hash));
         }
         let mut places: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for &(slot, position, args) in &at {
             if let Some(place) = slot.probable(position.hash) {
-                place.prefetch();
+                place.warm_cache();
                 places.push((place, args));
             }
         }
         let mut entries: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for (place, args) in places {
             if let Some(entry) = place.entry() {
-                entry.prefetch();
+                entry.warm_cache();
                 entries.push((entry, args));
             }
         }
@@ -162,14 +162,14 @@ impl Database {
     #[inline(never)]
     fn warm_elements(&self, hasher: &KeyHasher, elements: &[Element<'_>], writes: bool) {
         for element in elements {
-            element.object.prefetch_object();
+            element.object.warm_object();
         }
         for step in LookupStage::TO_HASHES
             .into_iter()
             .chain(LookupStage::TO_ENTRY)
         {
             for element in elements {
-                element.object.prefetch(step, element.hash);
+                element.object.warm_cache(step, element.hash);
             }
         }
         if writes {

@@ -303,11 +303,11 @@ pub struct Transaction {
     pub killed: ::prost::alloc::vec::Vec<u32>,
     /// Its commands still see expired keys and fields. Only for a private data set: it never enters the log.
     #[prost(bool, tag = "8")]
-    pub holds_expiry: bool,
+    pub suspends_expiry: bool,
     /// The Region's newest move when the keys were watched. A key that a later move has moved counts as changed.
     #[prost(uint64, tag = "9")]
     pub last_commit: u64,
-    /// With `holds_expiry`: the module whose rules its JSON commands follow.
+    /// With `suspends_expiry`: the module whose rules its JSON commands follow.
     #[prost(message, optional, tag = "10")]
     pub json_module: ::core::option::Option<super::store::JsonModule>,
     /// The watched keys of further Regions. Each has only the three fields of a watch. In an entry they count as changed.

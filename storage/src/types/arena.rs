@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 
 use self::boxed::BoxedElements;
 use super::room::clone_with_room;
-use crate::prefetch;
+use crate::cpu_cache;
 
 /// Elements begin at multiples of this.
 const UNIT_BYTES: usize = 2;
@@ -51,7 +51,7 @@ const UNFIT_PARTS: usize = 4;
 /// A compaction empties a page if holes take more than its size divided by this.
 const SPARSE_PARTS: usize = 8;
 /// The most elements that one step of a compaction moves.
-pub(super) const STEP_ELEMENTS: usize = prefetch::WARM_KEYS;
+pub(super) const STEP_ELEMENTS: usize = cpu_cache::WARM_KEYS;
 
 /// The bytes that are prefetched at an address. Most elements are no longer.
 const USUAL_BYTES: usize = 64;
@@ -198,11 +198,11 @@ impl Arena {
 
     /// Prefetches the element at an address.
     #[inline]
-    pub(super) fn prefetch(&self, address: Address) {
+    pub(super) fn warm_cache(&self, address: Address) {
         if let Some(bytes) = self.bytes_at(address) {
-            prefetch::bytes(bytes.as_ptr(), USUAL_BYTES);
+            cpu_cache::bytes(bytes.as_ptr(), USUAL_BYTES);
         } else if let Some(boxed) = self.boxed.get(address.boxed_number()) {
-            prefetch::bytes(boxed.key.as_ptr(), boxed.key.len() + boxed.value.len());
+            cpu_cache::bytes(boxed.key.as_ptr(), boxed.key.len() + boxed.value.len());
         }
     }
 

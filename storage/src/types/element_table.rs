@@ -101,7 +101,8 @@ impl ElementTable {
             .into_iter()
             .chain([LookupStage::Place])
         {
-            next.iter().for_each(|&(hash, _)| self.prefetch(step, hash));
+            next.iter()
+                .for_each(|&(hash, _)| self.warm_cache(step, hash));
         }
         for (hash, old) in next {
             self.arena.relocate(old, |arena, new| {
@@ -115,11 +116,11 @@ impl ElementTable {
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
     }
 
-    /// Prefetches one step of the lookup of an element. See [`Table::prefetch`].
+    /// Prefetches one step of the lookup of an element. See [`Table::warm_cache`].
     #[inline]
-    pub(super) fn prefetch(&self, step: LookupStage, hash: u32) {
-        let element = |address: &Address| self.arena.prefetch(*address);
-        self.addresses.prefetch(step, hash, element);
+    pub(super) fn warm_cache(&self, step: LookupStage, hash: u32) {
+        let element = |address: &Address| self.arena.warm_cache(*address);
+        self.addresses.warm_cache(step, hash, element);
     }
 
     /// All elements, in no particular order.
@@ -172,7 +173,7 @@ impl ElementTable {
             .draw_ahead(absent, complete, seeds, self.by_key());
         drawn
             .iter()
-            .for_each(|(_, address)| self.arena.prefetch(**address));
+            .for_each(|(_, address)| self.arena.warm_cache(**address));
         drawn
             .into_iter()
             .map(|(hash, address)| (hash, self.arena.get(*address)))

@@ -125,7 +125,7 @@ pub(crate) struct MissingScores {
     /// How many of them rank before all members of the part.
     pub(crate) before: usize,
     /// How many rank between the part's first and second member, if that is counted. All others rank after the part's members.
-    pub(crate) behind_first: usize,
+    pub(crate) after_first: usize,
 }
 
 /// The expiry times of the elements that a part lacks, in milliseconds of Unix time.
@@ -199,8 +199,8 @@ pub(crate) trait Large: Sized {
     /// A hash of the content that does not depend on how it came to be.
     fn digest(&self) -> u64;
 
-    /// Prefetches one step of the lookup of the element with this hash. See [`table::Table::prefetch`].
-    fn prefetch(&self, _step: LookupStage, _hash: u32) {}
+    /// Prefetches one step of the lookup of the element with this hash. See [`table::Table::warm_cache`].
+    fn warm_cache(&self, _step: LookupStage, _hash: u32) {}
 }
 
 /// What the records of a large value hold. The data set weighs, walks and copies values by it.

@@ -438,8 +438,8 @@ impl Large for SetTable {
     }
 
     #[inline]
-    fn prefetch(&self, step: LookupStage, hash: u32) {
-        self.members.prefetch(step, hash);
+    fn warm_cache(&self, step: LookupStage, hash: u32) {
+        self.members.warm_cache(step, hash);
     }
 
     fn digest(&self) -> u64 {

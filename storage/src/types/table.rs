@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 pub use self::draw::HashRange;
 pub(crate) use self::draw::drawn_from;
 use super::room::clone_with_room;
-use crate::prefetch;
+use crate::cpu_cache;
 
 /// In which order the entries of a table come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,9 +133,9 @@ impl<'a, T> Probable<'a, T> {
 
     /// Prefetches the entry.
     #[inline]
-    pub fn prefetch(&self) {
+    pub fn warm_cache(&self) {
         if let Some(entry) = self.segment.entries.get(self.place) {
-            prefetch::object(entry);
+            cpu_cache::object(entry);
         }
     }
 }
@@ -328,25 +328,25 @@ impl<T> Table<T> {
     /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived. `owned` prefetches the
     /// memory that an entry owns.
     #[inline]
-    pub fn prefetch(&self, step: LookupStage, hash: u32, owned: impl FnOnce(&T)) {
+    pub fn warm_cache(&self, step: LookupStage, hash: u32, owned: impl FnOnce(&T)) {
         match (step, self) {
-            (LookupStage::Directory, Self::Many(directory)) => prefetch::object(&**directory),
-            (LookupStage::Prefix, Self::Many(directory)) => directory.prefetch_prefix(hash),
+            (LookupStage::Directory, Self::Many(directory)) => cpu_cache::object(&**directory),
+            (LookupStage::Prefix, Self::Many(directory)) => directory.warm_prefix(hash),
             (LookupStage::Segment, Self::Many(directory)) => {
                 if let Some(segment) = directory.segment(hash) {
-                    prefetch::object(segment);
+                    cpu_cache::object(segment);
                 }
             }
             (LookupStage::Directory | LookupStage::Prefix | LookupStage::Segment, Self::One(_)) => {
             }
             (LookupStage::Hashes, _) => {
                 if let Some(segment) = self.segment(hash) {
-                    prefetch::object(segment.hashes.as_slice());
+                    cpu_cache::object(segment.hashes.as_slice());
                 }
             }
             (LookupStage::Place, _) => {
                 if let Some(place) = self.probable(hash) {
-                    place.prefetch();
+                    place.warm_cache();
                 }
             }
             (LookupStage::Entry, _) => {
@@ -507,9 +507,9 @@ impl<T> SegmentDirectory<T> {
     }
 
     #[inline]
-    fn prefetch_prefix(&self, hash: u32) {
+    fn warm_prefix(&self, hash: u32) {
         if let Some(number) = self.by_prefix.get(Self::prefix(hash, self.depth)) {
-            prefetch::object(number);
+            cpu_cache::object(number);
         }
     }
 

@@ -331,7 +331,7 @@ impl<'a> SortedSetRef<'a> {
             Self::Listpack(_) => None,
             Self::Tree(tree) => {
                 let (entries, arena) = (tree.range(ranks), tree.members.arena());
-                entries.clone().for_each(|it| arena.prefetch(it.address));
+                entries.clone().for_each(|it| arena.warm_cache(it.address));
                 Some(entries.map(|it| it.member(arena).bytes()))
             }
         };

@@ -86,7 +86,7 @@ fn randomness_comes_from_the_entry() {
 }
 
 #[test]
-fn expired_keys_are_removed_counted_and_told() {
+fn expired_keys_are_removed_counted_and_reported() {
     let mut bench = Bench::memory();
     bench.dataset.observers_mut().record_events(true);
     let at_ms = bench.now_ms + 100;
@@ -303,7 +303,7 @@ fn views_report_which_expired_keys_they_met() {
 }
 
 #[test]
-fn lookups_that_do_not_touch_are_no_uses() {
+fn no_touch_lookups_do_not_count_as_accesses() {
     let mut bench = Bench::memory();
     bench.set(b"k", b"v");
     bench.now_ms += 60_000;
@@ -330,7 +330,7 @@ fn lookups_that_do_not_touch_are_no_uses() {
 }
 
 #[test]
-fn a_large_collection_changes_its_name_and_not_its_elements() {
+fn renaming_a_large_collection_does_not_rewrite_its_elements() {
     let mut bench = Bench::memory().raised();
     bench
         .entry(0, |txn| {

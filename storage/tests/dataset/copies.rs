@@ -143,7 +143,7 @@ fn a_large_copy_comes_into_memory_by_itself() {
     assert_eq!(lazy.dataset.stats().resident, 1);
     let load = lazy.dataset.next_load().unwrap().expect("it is due");
     lazy.dataset
-        .admit_loaded(load.read(|_| ()).unwrap().expect("it fits"))
+        .install_loaded(load.read(|_| ()).unwrap().expect("it fits"))
         .unwrap();
     assert_eq!(lazy.dataset.stats().resident, 2);
     assert_eq!(

@@ -62,7 +62,7 @@ fn evict(bench: &mut Bench) -> Vec<u64> {
 }
 
 #[test]
-fn what_was_used_lately_or_often_stays() {
+fn recently_or_frequently_used_keys_stay() {
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu] {
         let mut bench = filled(policy);
         let left = evict(&mut bench);
@@ -81,14 +81,14 @@ fn what_was_used_lately_or_often_stays() {
 }
 
 #[test]
-fn without_an_order_all_have_the_same_chance() {
+fn random_eviction_is_uniform() {
     let left = evict(&mut filled(EvictionPolicy::AllKeysRandom));
     let lower = left.iter().filter(|&&n| n < KEYS / 2).count() as f64 / left.len() as f64;
     assert!((0.45..0.55).contains(&lower), "{lower}");
 }
 
 #[test]
-fn volatile_policies_spare_what_does_not_expire() {
+fn volatile_policies_spare_keys_without_an_expiry() {
     for policy in [
         EvictionPolicy::VolatileLru,
         EvictionPolicy::VolatileLfu,
@@ -110,7 +110,7 @@ fn volatile_policies_spare_what_does_not_expire() {
 }
 
 #[test]
-fn what_expires_next_goes_first() {
+fn the_key_that_expires_next_is_evicted_first() {
     let left = evict(&mut filled(EvictionPolicy::VolatileTtl));
     let expiring = left.iter().filter(|&&n| n % 2 == 0);
     let (sooner, later): (Vec<u64>, Vec<u64>) = expiring.partition(|&&n| n < KEYS / 2);
@@ -124,7 +124,7 @@ fn what_expires_next_goes_first() {
 
 /// What a store has taken in stays until the operator agrees; then it is cut down to the limit.
 #[test]
-fn a_store_is_no_cache_because_its_policy_changes() {
+fn changing_the_policy_does_not_make_a_store_a_cache() {
     let mut bench = filled(EvictionPolicy::NoEviction);
     let used = bench.dataset.data_bytes();
     bench.limit(|it| it.policy = EvictionPolicy::AllKeysLru);
@@ -167,7 +167,7 @@ fn a_cache_needs_no_consent() {
 
 /// A replica that has loaded a little more than the limit, as its leader had just then, is a cache as well.
 #[test]
-fn who_does_not_choose_learns_from_deletions() {
+fn a_follower_learns_from_evictions_that_it_is_a_cache() {
     let mut bench = filled(EvictionPolicy::NoEviction);
     bench.dataset.set_cache_role(false, false);
     let used = bench.dataset.data_bytes();

@@ -60,7 +60,7 @@ fn step(
 }
 
 #[test]
-fn a_long_step_of_a_walk_is_read_without_the_lock() {
+fn a_long_scan_step_is_read_without_the_lock() {
     // Less than the hash takes.
     let bench = filled(1 << 20);
     let hot = {

@@ -1,6 +1,6 @@
 //! Large collections that are loaded while commands change them: the loaded value has all the changes.
 
-use storage::dataset::{Admission, CollectionLoad, ElementNames, KeyNeed, Selection, Txn};
+use storage::dataset::{CollectionLoad, ElementNames, KeyNeed, LoadOutcome, Selection, Txn};
 use storage::ids::DbIndex;
 use storage::random;
 use storage::types::stream::IdRequest;
@@ -90,14 +90,14 @@ pub(super) fn finish(
     meanwhile(bench, 0);
     let mut loaded = load.read(|_| ()).unwrap().expect("it fits");
     for nth in 1.. {
-        match bench.dataset.admit_loaded(loaded).unwrap() {
-            Admission::Behind(behind, changes) => {
+        match bench.dataset.install_loaded(loaded).unwrap() {
+            LoadOutcome::Behind(behind, changes) => {
                 loaded = *behind;
                 meanwhile(bench, nth);
                 loaded.catch_up(&changes).unwrap();
             }
-            Admission::Admitted => return true,
-            Admission::Left => return false,
+            LoadOutcome::Installed => return true,
+            LoadOutcome::Left => return false,
         }
     }
     unreachable!("it ends")
@@ -114,7 +114,7 @@ fn ask_for_all(bench: &mut Bench) {
 }
 
 #[test]
-fn after_a_start_none_is_loaded_once_memory_has_been_full() {
+fn warm_up_loads_no_collection_once_memory_has_been_full() {
     let mut bench = filled();
     ask_for_all(&mut bench);
     assert!(load_next(&mut bench, |_, _| ()));
@@ -125,7 +125,7 @@ fn after_a_start_none_is_loaded_once_memory_has_been_full() {
 }
 
 #[test]
-fn what_changes_meanwhile_is_in_it() {
+fn a_load_includes_concurrent_changes() {
     let (mut bench, mut in_memory) = (filled(), filled());
     ask_for_all(&mut bench);
     let (mut seed, mut other_seed) = (1, 1);
@@ -189,7 +189,7 @@ pub(super) fn grow(txn: &mut Txn<'_>, key: &[u8], number: u64) {
 }
 
 #[test]
-fn lists_and_streams_come_back_while_they_grow() {
+fn lists_and_streams_are_loaded_while_they_grow() {
     for key in [&b"list"[..], b"stream"] {
         let filled = || {
             let mut bench = Bench::memory();
@@ -224,7 +224,7 @@ fn remove_all(bench: &mut Bench) {
 }
 
 #[test]
-fn what_is_gone_or_replaced_or_in_memory_already_is_left() {
+fn a_load_is_dropped_if_its_key_was_deleted_replaced_or_loaded() {
     let replace_all = |bench: &mut Bench| {
         remove_all(bench);
         for key in KEYS {
@@ -252,7 +252,7 @@ fn what_is_gone_or_replaced_or_in_memory_already_is_left() {
 }
 
 #[test]
-fn what_is_used_much_comes_back() {
+fn frequently_used_collections_are_loaded_again() {
     let mut bench = filled();
     let selection: [Selection<ElementNames<'static>>; 2] = [
         Selection::Elements(ElementNames::new()),

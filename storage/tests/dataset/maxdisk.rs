@@ -67,7 +67,7 @@ fn count(bench: &Bench, keys: impl Iterator<Item = u64>) -> u64 {
 }
 
 #[test]
-fn keys_in_use_outlive_newer_ones_that_are_not() {
+fn keys_in_use_outlive_newer_unused_keys() {
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu] {
         let (mut bench, mut chooser) = (filled(policy), DiskChooser::default());
         let (step, own, reported) = (KEYS / 8, 0..KEYS / 8, KEYS / 8..KEYS / 4);
@@ -111,7 +111,7 @@ fn keys_in_use_outlive_a_much_lower_limit() {
 }
 
 #[test]
-fn of_keys_that_were_all_used_those_in_memory_go_last() {
+fn among_used_keys_those_in_memory_are_evicted_last() {
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu] {
         let mut bench = filled(policy);
         (0..KEYS).for_each(|n| drop(bench.get(0, &key(n))));
@@ -127,7 +127,7 @@ fn of_keys_that_were_all_used_those_in_memory_go_last() {
 }
 
 #[test]
-fn a_second_command_right_after_a_write_is_no_use() {
+fn a_lookup_right_after_a_write_does_not_count_as_an_access() {
     let (mut bench, mut chooser) = (filled(EvictionPolicy::AllKeysLru), DiskChooser::default());
     let used = 0..KEYS / 20;
     used.clone().for_each(|n| drop(bench.get(0, &key(n))));
@@ -160,7 +160,7 @@ fn there_are_victims_even_if_all_keys_are_in_use_or_changing() {
 }
 
 #[test]
-fn volatile_policies_spare_what_does_not_expire() {
+fn volatile_policies_spare_keys_without_an_expiry() {
     for policy in [
         EvictionPolicy::VolatileLru,
         EvictionPolicy::VolatileLfu,
@@ -178,7 +178,7 @@ fn volatile_policies_spare_what_does_not_expire() {
 }
 
 #[test]
-fn what_expires_next_goes_first() {
+fn the_key_that_expires_next_is_evicted_first() {
     let mut bench = filled(EvictionPolicy::VolatileTtl);
     let most = bench.dataset.used_disk() * 8 / 10;
     limit(&mut bench, most, EvictionPolicy::VolatileTtl);
@@ -243,7 +243,7 @@ fn a_store_becomes_a_cache_only_if_it_is_known_to_fit_or_with_consent() {
 }
 
 #[test]
-fn the_count_goes_on_through_changes_and_restarts() {
+fn disk_usage_is_tracked_through_changes_and_restarts() {
     let mut bench = Bench::memory().raised();
     let rewrite = |bench: &mut Bench, bytes| {
         (0..400).for_each(|n| bench.set(&key(n), &vec![b'v'; bytes]));

@@ -749,7 +749,7 @@ proptest! {
     #![proptest_config(config(64))]
 
     #[test]
-    fn the_data_set_is_what_the_model_says(ops in proptest::collection::vec(op(), 1..120)) {
+    fn the_data_set_matches_the_model(ops in proptest::collection::vec(op(), 1..120)) {
         check_all(Bench::memory().raised(), &ops, 8);
     }
 }
@@ -758,7 +758,7 @@ proptest! {
     #![proptest_config(config(4))]
 
     #[test]
-    fn on_the_lsm_too(ops in proptest::collection::vec(op(), 50..150)) {
+    fn the_data_set_matches_the_model_on_the_lsm_engine(ops in proptest::collection::vec(op(), 50..150)) {
         check_all(Bench::lsm().raised(), &ops, 20);
     }
 }

@@ -489,7 +489,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn are_as_in_memory(steps in proptest::collection::vec(step(), 1..60)) {
+    fn ranks_on_disk_match_those_in_memory(steps in proptest::collection::vec(step(), 1..60)) {
         let (mut cold, mut hot) = (World::new(), World::new());
         // Large from the beginning.
         let all: Vec<(u8, i8)> = (0..36).map(|n| (n, (n % 10) as i8 - 5)).collect();
@@ -520,7 +520,7 @@ proptest! {
 
 /// Members of one score: members `from` on, before `to`.
 #[test]
-fn members_of_one_score_are_found_by_their_own_order() {
+fn members_with_equal_scores_are_found_in_lexical_order() {
     let mut world = World::new();
     let all: Vec<(u8, i8)> = (0..39).map(|n| (n, 3)).collect();
     world.add(&all);
@@ -643,7 +643,7 @@ fn fetched(fetch: Fetch) -> Fetched {
 }
 
 #[test]
-fn what_is_far_from_both_ends_is_fetched_without_the_lock() {
+fn ranks_far_from_both_ends_are_fetched_without_the_lock() {
     const MEMBERS: usize = 40_000;
     let name = |n: usize| format!("member {n:05}").into_bytes();
     let mut bench = Bench::memory();

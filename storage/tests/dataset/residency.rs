@@ -103,7 +103,7 @@ fn a_collection_that_is_gone_before_the_checkpoint_is_not_written() {
 }
 
 #[test]
-fn a_cleanup_goes_on_behind_what_it_has_deleted() {
+fn a_cleanup_resumes_after_the_last_deleted_record() {
     let (mut bench, engine) = counting();
     add_scores(&mut bench, b"z", 30_000);
     bench.checkpoint();
@@ -133,7 +133,7 @@ fn while_memory_is_complete_a_miss_costs_no_disk_read() {
 }
 
 #[test]
-fn a_key_that_is_used_much_on_disk_is_promoted_once() {
+fn a_frequently_used_cold_key_is_promoted_once() {
     let (mut bench, engine) = counting();
     (0..100).for_each(|n| bench.set(&key(n), b"value"));
     bench.checkpoint();
@@ -162,7 +162,7 @@ fn a_key_that_is_used_much_on_disk_is_promoted_once() {
 }
 
 #[test]
-fn a_promotion_does_not_bring_back_what_its_reader_saw() {
+fn a_promotion_does_not_restore_a_stale_value() {
     let delete = |bench: &mut Bench| assert!(bench.entry(0, |txn| txn.remove(b"{a}read")).unwrap());
     let overwrite = |bench: &mut Bench| bench.set(b"{a}read", b"new");
     let flush = |bench: &mut Bench| bench.entry(0, |txn| txn.flush_db());
@@ -242,7 +242,7 @@ fn a_collection_is_too_large_from_the_same_limit_in_memory_and_on_disk() {
 
 /// On average one use in eight loads a string. The larger a collection is, the more rarely a use of its parts loads it.
 #[test]
-fn what_is_used_once_on_disk_stays_there() {
+fn a_cold_key_used_once_stays_on_disk() {
     let (mut bench, _) = counting();
     (0..8000).for_each(|n| bench.set(&key(n), b"value"));
     bench
@@ -275,7 +275,7 @@ fn what_is_used_once_on_disk_stays_there() {
 }
 
 #[test]
-fn above_its_limit_memory_drops_what_was_not_used_for_long() {
+fn above_the_limit_long_unused_values_leave_memory() {
     let (mut bench, _) = counting();
     for n in 0..20_000 {
         bench.set(&key(n), &[b'v'; 100]);
@@ -318,7 +318,7 @@ fn above_its_limit_memory_drops_what_was_not_used_for_long() {
 }
 
 #[test]
-fn room_is_made_for_what_is_about_to_come_and_no_more_than_half() {
+fn room_is_made_for_incoming_data_up_to_half_of_memory() {
     let mut bench = Bench::memory();
     (0..20_000).for_each(|n| bench.set(&key(n), &[b'v'; 100]));
     bench.checkpoint();
@@ -341,7 +341,7 @@ fn room_is_made_for_what_is_about_to_come_and_no_more_than_half() {
 }
 
 #[test]
-fn what_is_not_durable_yet_is_never_dropped() {
+fn values_are_never_dropped_before_they_are_durable() {
     let (mut bench, engine) = counting();
     (0..2000).for_each(|n| bench.set(&key(n), b"first"));
     let checkpoint = bench.dataset.freeze().unwrap();
@@ -445,7 +445,7 @@ fn a_flush_hides_records_and_names_them_obsolete_once_durable() {
 }
 
 #[test]
-fn warm_up_stops_at_the_limit_and_goes_on_when_it_is_raised() {
+fn warm_up_stops_at_the_limit_and_continues_when_it_is_raised() {
     let (mut bench, _) = counting();
     (0..5000).for_each(|n| bench.set(&key(n), &[b'v'; 200]));
     bench.checkpoint();

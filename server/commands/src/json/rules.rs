@@ -77,7 +77,7 @@ impl Rules {
         let level = ctx.txn.level();
         Self {
             is_exact: level >= EXACT_JSON,
-            is_copied: ctx.txn.holds_expiry(),
+            is_copied: ctx.txn.suspends_expiry(),
             module: ctx.txn.json_module().filter(|_| level >= EXACT_JSON),
             meter: Meter::new(Budget::of_txn(ctx.txn), level >= BOUNDED_COMMANDS),
         }

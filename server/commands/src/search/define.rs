@@ -48,7 +48,7 @@ pub fn prefixes_of(dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> Vec<Bytes>
 /// The indexes of the command's database. A Region's copy of the catalog must not change by itself.
 fn indexes<'c>(ctx: &'c WriteContext<'_, '_>) -> CommandResult<&'c Indexes> {
     let dataset = ctx.txn.dataset();
-    match dataset.shard().is_sharded() && ctx.txn.holds_expiry() {
+    match dataset.shard().is_sharded() && ctx.txn.suspends_expiry() {
         true => Err(CommandError::reply(
             "ERR the indexes of a Redis Cluster are not copied. Do not change them until the switch",
         )),

@@ -121,7 +121,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .effects(effects::delivered)
     .newer_form(&read::WITH_CLAIM)
     .cost(Cost::Of(costs::xreadgroup))
-    .waits(read::FOR_NEWS)
+    .waits(read::FOR_NEW_ENTRIES)
     .work(Work::Some(read::count_delivered))
     .in_steps(read::each_stream)
     .delivers()
@@ -234,7 +234,7 @@ fn look<R>(
 
 /// Whether the command comes from a primary or an append-only file. Expiry is suspended only for such commands.
 fn is_replayed(ctx: &WriteContext<'_, '_>) -> bool {
-    ctx.txn.holds_expiry()
+    ctx.txn.suspends_expiry()
 }
 
 /// The delivery count after one more delivery.

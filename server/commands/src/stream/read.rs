@@ -161,7 +161,7 @@ pub(super) const FOR_ENTRIES: Blocking = Blocking {
 };
 
 /// How XREADGROUP waits.
-pub(super) const FOR_NEWS: Blocking = Blocking {
+pub(super) const FOR_NEW_ENTRIES: Blocking = Blocking {
     keys: Keys::of(KEYS_OF_GROUP),
     timeout_ms: |args| Request::parse(&mut Args::new(args), true).ok()?.block_ms,
     wants: |args| {

@@ -299,7 +299,7 @@ impl Execution<'_, '_> {
         // The writes so far of the open transaction, if there is one.
         let mut executed_writes = None::<usize>;
         let mut stop = None;
-        self.txn.hold_expiry(true);
+        self.txn.suspend_expiry(true);
         for (executed, args) in framing::iter(&request.commands).enumerate() {
             if executed_writes.is_none() {
                 if may_stop && executed > 0 && self.txn.reserved_bytes() >= FULL_BYTES {
@@ -353,7 +353,7 @@ impl Execution<'_, '_> {
                 }
             }
         }
-        self.txn.hold_expiry(false);
+        self.txn.suspend_expiry(false);
         if let Some(error) = &failures.first {
             Writer::new(&mut self.replies, Protocol::Resp2).error(error);
         }

@@ -155,7 +155,7 @@ impl EventHistoryState {
 
 impl EventHistory {
     /// Restarts after the data set's last entry. The entries up to that one were not executed here.
-    pub(crate) fn begin_behind(&self, dataset: &Dataset) {
+    pub(crate) fn begin_after(&self, dataset: &Dataset) {
         let (applied, state) = (
             LogIndex(dataset.apply_state().applied_index),
             &mut *self.state.lock(),
@@ -236,7 +236,7 @@ impl EventHistory {
     }
 
     /// Waits until an executed entry later than `after` has records.
-    pub async fn until_news(&self, after: LogIndex) {
+    pub async fn until_new_records(&self, after: LogIndex) {
         self.until(|state| {
             let first = state.records.partition_point(|it| it.index <= after);
             state

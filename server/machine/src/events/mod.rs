@@ -104,7 +104,7 @@ pub struct EventQueue {
     awaited: AtomicU64,
     waiting: Mutex<Vec<(MessageOrigin, RegionEvent)>>,
     /// The events of a script or transaction that may still be undone.
-    held_back: Mutex<Option<Vec<RegionEvent>>>,
+    buffered: Mutex<Option<Vec<RegionEvent>>>,
     /// A lower limit than [`MOST_WAITING`].
     most_waiting: Option<usize>,
     arrived: Notify,
@@ -136,7 +136,7 @@ impl EventQueue {
     pub(crate) fn beside(&self, dataset: &Dataset, is_placed: bool) -> Self {
         let applied = dataset.apply_state().applied_index;
         let history = is_placed.then(EventHistory::default);
-        history.iter().for_each(|it| it.begin_behind(dataset));
+        history.iter().for_each(|it| it.begin_after(dataset));
         Self {
             begun: applied.into(),
             executed: applied.into(),
@@ -338,7 +338,7 @@ impl EventQueue {
             let gap =
                 RegionEvent::Gap("this node skipped log entries when it installed a snapshot");
             match &self.history {
-                Some(history) => history.begin_behind(dataset),
+                Some(history) => history.begin_after(dataset),
                 None => self.add(MessageOrigin::InEntry(self.region, applied), [gap]),
             }
             self.last_commit
@@ -387,30 +387,31 @@ impl EventQueue {
     }
 
     /// Keeps the next events and messages of the present entry from subscribers.
-    pub(crate) fn hold_back(&self) {
-        *self.held_back.lock() = Some(Vec::new());
+    pub(crate) fn begin_buffering(&self) {
+        *self.buffered.lock() = Some(Vec::new());
     }
 
-    /// Queues the events and messages since [`Self::hold_back`] if they `count`, and drops them otherwise.
-    pub(crate) fn end_holding_back(&self, count: bool) {
-        let mut held = self.held_back.lock().take().unwrap_or_default();
+    /// Queues the events and messages since [`Self::begin_buffering`] if they `count`, and drops them otherwise.
+    pub(crate) fn end_buffering(&self, count: bool) {
+        let mut buffered = self.buffered.lock().take().unwrap_or_default();
         // These markers are for the whole entry.
-        held.retain(|it| count || matches!(it, RegionEvent::Behind(_) | RegionEvent::Moved { .. }));
-        if !held.is_empty() {
-            self.add(self.present_entry(), held);
+        buffered
+            .retain(|it| count || matches!(it, RegionEvent::Behind(_) | RegionEvent::Moved { .. }));
+        if !buffered.is_empty() {
+            self.add(self.present_entry(), buffered);
         }
     }
 
     fn add(&self, origin: MessageOrigin, events: impl IntoIterator<Item = RegionEvent>) {
-        if let (MessageOrigin::InEntry(..), Some(held)) = (origin, &mut *self.held_back.lock()) {
+        if let (MessageOrigin::InEntry(..), Some(buffered)) = (origin, &mut *self.buffered.lock()) {
             let most = self.most_waiting.unwrap_or(MOST_WAITING);
             for event in events {
-                if held.len() == most {
-                    held.push(RegionEvent::Gap(TOO_FAST));
+                if buffered.len() == most {
+                    buffered.push(RegionEvent::Gap(TOO_FAST));
                 }
                 // Messages have reserved their memory.
-                if held.len() < most || !matches!(event, RegionEvent::Event(..)) {
-                    held.push(event);
+                if buffered.len() < most || !matches!(event, RegionEvent::Event(..)) {
+                    buffered.push(event);
                 }
             }
             return;

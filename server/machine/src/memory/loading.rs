@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use base::insight::LatencyEvent;
-use storage::dataset::{Admission, CollectionLoad};
+use storage::dataset::{CollectionLoad, LoadOutcome};
 
 use crate::Machine;
 use crate::memory::clearing::Clearing;
@@ -13,7 +13,7 @@ impl Machine {
     /// Otherwise the result gives the room for a reply that holds the whole collection.
     pub fn load(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, started) = (load.id(), Instant::now());
-        let loaded = self.read_and_admit(load);
+        let loaded = self.read_and_install(load);
         self.insight
             .events
             .record(LatencyEvent::Loading, started.elapsed());
@@ -23,21 +23,21 @@ impl Machine {
         loaded
     }
 
-    fn read_and_admit(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
+    fn read_and_install(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, mut clearing) = (load.id(), Clearing::new(self));
         let Some(mut loaded) = load.read(|read| clearing.has_read(read))? else {
             self.change().end_load(id);
             return Ok(None);
         };
         loop {
-            let admission = self.change().admit_loaded(loaded)?;
+            let admission = self.change().install_loaded(loaded)?;
             match admission {
-                Admission::Behind(behind, changes) => {
+                LoadOutcome::Behind(behind, changes) => {
                     loaded = *behind;
                     loaded.catch_up(&changes)?;
                 }
-                Admission::Admitted => return Ok(Some(clearing)),
-                Admission::Left => return Ok(None),
+                LoadOutcome::Installed => return Ok(Some(clearing)),
+                LoadOutcome::Left => return Ok(None),
             }
         }
     }

@@ -282,7 +282,7 @@ fn speculative_writes_have_the_same_effects() {
 }
 
 #[test]
-fn a_result_is_void_when_a_source_changes_or_expires() {
+fn a_result_is_discarded_when_a_source_changes_or_expires() {
     for (before, meanwhile, holds) in [
         ("del other", "set other 1", true),
         ("set result 1", "del result", true),
@@ -304,7 +304,7 @@ fn a_result_is_void_when_a_source_changes_or_expires() {
 }
 
 #[test]
-fn a_result_is_void_when_the_groups_of_its_stream_change() {
+fn a_result_is_discarded_when_the_groups_of_its_stream_change() {
     let deliver = "xreadgroup group g second streams big >";
     let both = "xreadgroup group g second streams big other > >";
     for (commands, meanwhile, holds) in [
@@ -397,7 +397,7 @@ fn few_results_are_held_at_once() {
 }
 
 #[test]
-fn only_much_work_is_long() {
+fn only_large_writes_count_as_long() {
     let replica = Replica::open(MemoryEngine::new(), 1000);
     let mut words = Pair::new(1);
     let members = |pair: &str| -> String {

@@ -46,7 +46,7 @@ impl KeptReply {
 
 impl KeptReplies {
     /// Restarts after the data set's last entry.
-    pub(crate) fn begin_behind(&self, dataset: &Dataset) {
+    pub(crate) fn begin_after(&self, dataset: &Dataset) {
         let applied = dataset.apply_state();
         self.0.lock().seen_after = (LogIndex(applied.applied_index), applied.applied_term);
     }

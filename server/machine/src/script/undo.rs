@@ -36,7 +36,7 @@ impl Execution<'_, '_> {
     /// Begins a script, or a transaction that may have one.
     pub(crate) fn begin_undoable(&mut self) {
         self.around.events.gather_so_far(&mut self.txn);
-        self.around.events.hold_back();
+        self.around.events.begin_buffering();
         self.txn.set_savepoint();
         self.undoable_from = Some(self.replies.len());
     }
@@ -48,7 +48,7 @@ impl Execution<'_, '_> {
         };
         let error = self.around.abort.take();
         self.around.events.gather_so_far(&mut self.txn);
-        self.around.events.end_holding_back(error.is_none());
+        self.around.events.end_buffering(error.is_none());
         let Some(error) = error else {
             self.txn.release_savepoint();
             return Ok(());

@@ -5,7 +5,7 @@
 //!
 //! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `crate::waits::blocked_clients`). One fsync serves both.
 //! 2. After an entry has touched its key ([`Waits::check`]). This covers the cases that the first way cannot foresee. The request that
-//!    pushed the element is answered only when the blocked client is served ([`Waits::hold`]).
+//!    pushed the element is answered only when the blocked client is served ([`Waits::delay_answer`]).
 //! 3. When a pending entry of a stream becomes idle enough for it (`alarms`).
 //!
 //! The work for a write grows with the clients that it serves, not with the clients that wait.
@@ -81,7 +81,7 @@ pub struct Waits {
     /// The number of blocked clients. Usually zero, and then callers skip the queue.
     count: AtomicUsize,
     has_readers: AtomicBool,
-    holds_answers: AtomicBool,
+    delays_answers: AtomicBool,
     queue: Mutex<WaitQueue>,
     /// Signals that a client can be served, or that a key must be checked again.
     work: Notify,
@@ -151,10 +151,10 @@ impl Waits {
         dataset.observers_mut().record_touches(!self.is_empty());
     }
 
-    /// Holds back a response of the entry being executed, until the clients that [`Self::check`] finds next are served. So the pusher's next
+    /// Delays a response of the entry being executed, until the clients that [`Self::check`] finds next are served. So the pusher's next
     /// command comes after their pops.
-    pub fn hold(&self, answer: Responder) {
-        self.change(|queue| queue.held.push(answer));
+    pub fn delay_answer(&self, answer: Responder) {
+        self.change(|queue| queue.delayed.push(answer));
     }
 
     /// Answers the clients that only read, in the middle of an entry.
@@ -170,7 +170,7 @@ impl Waits {
     /// Finds the clients that can be served now. Call it after an entry is executed.
     #[inline]
     pub fn check(&self, dataset: &mut Dataset) -> storage::Result<()> {
-        if self.is_empty() && !self.holds_answers.load(Ordering::Relaxed) {
+        if self.is_empty() && !self.delays_answers.load(Ordering::Relaxed) {
             return Ok(());
         }
         let touches = dataset.observers_mut().take_touches();
@@ -243,8 +243,8 @@ impl Waits {
         let before = self.count.swap(queue.len(), Ordering::Relaxed);
         self.has_readers
             .store(queue.has_readers(), Ordering::Relaxed);
-        self.holds_answers
-            .store(!queue.held.is_empty(), Ordering::Relaxed);
+        self.delays_answers
+            .store(!queue.delayed.is_empty(), Ordering::Relaxed);
         let (has_work, is_shorter) = (queue.has_work(), queue.len() < before);
         let released = std::mem::take(&mut queue.released);
         drop(queue);

@@ -33,9 +33,9 @@ const TIME_TO_TAKE_MS: u64 = 50;
 pub type Responder = Box<dyn FnOnce() + Send>;
 
 /// The delayed responses of one entry. They are sent when the last waiter that delays them is done.
-pub(super) struct HeldAnswers(Mutex<Vec<Responder>>);
+pub(super) struct DelayedAnswers(Mutex<Vec<Responder>>);
 
-impl Drop for HeldAnswers {
+impl Drop for DelayedAnswers {
     fn drop(&mut self) {
         self.0.get_mut().drain(..).for_each(|answer| answer());
     }
@@ -57,7 +57,7 @@ pub(super) struct Waiter {
     state: WaiterState,
     /// The key for which the waiter was called. `None` while it is idle.
     called_for: Option<Bytes>,
-    holds: Option<Arc<HeldAnswers>>,
+    delays: Option<Arc<DelayedAnswers>>,
     /// How its wait ends if its request finds nothing.
     leaves: Option<Waited>,
     sender: oneshot::Sender<Waited>,
@@ -80,7 +80,7 @@ impl Waiter {
             condition,
             state: WaiterState::Idle,
             called_for: None,
-            holds: None,
+            delays: None,
             leaves: None,
             sender,
         }
@@ -122,9 +122,9 @@ pub(super) struct WaitQueue {
     pub(super) alarms: Alarms,
     due: Vec<QueuePosition>,
     /// The delayed responses of the entry that is being executed.
-    pub(super) held: Vec<Responder>,
+    pub(super) delayed: Vec<Responder>,
     /// To be dropped without the lock.
-    pub(super) released: Vec<Arc<HeldAnswers>>,
+    pub(super) released: Vec<Arc<DelayedAnswers>>,
 }
 
 impl WaitQueue {
@@ -374,8 +374,8 @@ impl WaitQueue {
         dataset: &Dataset,
         now_ms: u64,
     ) -> storage::Result<()> {
-        let held = (!self.held.is_empty()).then(|| std::mem::take(&mut self.held));
-        let held = held.map(|answers| Arc::new(HeldAnswers(Mutex::new(answers))));
+        let delayed = (!self.delayed.is_empty()).then(|| std::mem::take(&mut self.delayed));
+        let delayed = delayed.map(|answers| Arc::new(DelayedAnswers(Mutex::new(answers))));
         for key in std::mem::take(&mut self.touched) {
             let mut alarm_ms: Option<u64> = None;
             for LineName(_, id) in self.lines_of_blocked_clients(&key, None) {
@@ -397,13 +397,13 @@ impl WaitQueue {
                         self.remove(turn, Waited::Served(RaftCmdResponse::default()));
                         alarm_ms = Some(alarm_ms.unwrap_or(u64::MAX).min(now_ms + TIME_TO_TAKE_MS));
                     } else {
-                        self.call(turn, &key).holds.clone_from(&held);
+                        self.call(turn, &key).delays.clone_from(&delayed);
                     }
                 }
             }
             self.alarms.set(&key, alarm_ms);
         }
-        self.released.extend(held);
+        self.released.extend(delayed);
         Ok(())
     }
 
@@ -417,7 +417,7 @@ impl WaitQueue {
     /// Call when a called waiter returns or leaves. True if its key must be checked again.
     fn end_call(&mut self, turn: QueuePosition) -> bool {
         let waiter = self.waiters.get_mut(&turn).expect("it is in the queue");
-        self.released.extend(waiter.holds.take());
+        self.released.extend(waiter.delays.take());
         let key = waiter.called_for.take();
         key.map(|key| self.touched.insert(key)).is_some()
     }

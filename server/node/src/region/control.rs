@@ -1,7 +1,7 @@
 //! The operations on a Region for operators, backups and a stopping node.
 
 use commands::error::CommandResult;
-use raftstore::{Error, LogHold};
+use raftstore::{Error, LogPin};
 use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::read::stored_entries;
@@ -30,8 +30,8 @@ impl Region {
     }
 
     /// Keeps entries until backups have them. `None` without backups.
-    pub fn log_hold(&self) -> Option<&LogHold> {
-        self.router.log_hold()
+    pub fn log_pin(&self) -> Option<&LogPin> {
+        self.router.log_pin()
     }
 
     /// Asks all replicas to sync their logs up to `index`. [`Self::status`] shows when they have.

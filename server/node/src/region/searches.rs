@@ -19,7 +19,7 @@ use storage::dataset::{Dataset, Resource, SearchIndex};
 use storage::proto::command::Request;
 
 use super::batch::first_command;
-use super::indexing::{LOCK_PATIENCE, SLICE, is_in};
+use super::indexing::{LOCK_TIMEOUT, SLICE, is_in};
 use super::{CommandReader, OnDisk, Region};
 use crate::store::unreadable;
 
@@ -30,7 +30,7 @@ pub(super) const AT_ONCE: usize = 8;
 const LAST_CHANGES: usize = 2048;
 
 /// FT.INFO goes on with a backfill for this long, so that it shows a small index as complete.
-const INFO_PATIENCE: Duration = Duration::from_millis(50);
+const INFO_BACKFILL_TIME: Duration = Duration::from_millis(50);
 
 /// Whether a request has a command that reads an index.
 pub(super) fn has_search(request: &Request) -> bool {
@@ -141,7 +141,7 @@ impl<'s> Search<'s> {
 
     /// The Region's lock and the time, for the holder of the index's lock. `None` if the lock is busy.
     fn lock_region(&self) -> Result<Option<(RwLockReadGuard<'s, Dataset>, u64)>, Stop> {
-        let Some(dataset) = self.region.try_memory(LOCK_PATIENCE) else {
+        let Some(dataset) = self.region.try_memory(LOCK_TIMEOUT) else {
             return Ok(self.check_time().map(|()| None)?);
         };
         if !dataset.shard().accepts(self.request) {
@@ -184,7 +184,7 @@ impl<'s> Search<'s> {
             }
             let may_answer = lag == Lag::None
                 || (self.command.accepts(lag)
-                    && (lag == Lag::NoRoom || self.began.elapsed() > INFO_PATIENCE));
+                    && (lag == Lag::NoRoom || self.began.elapsed() > INFO_BACKFILL_TIME));
             let is_hopeless = lag == Lag::NoRoom && !dataset.limit(Resource::Indexes).has_victims();
             if !may_answer && (is_hopeless || self.check_time().is_err()) {
                 return Err(Command::not_ready(
@@ -268,7 +268,7 @@ impl Unlocked<'_> {
         } = self.search;
         if self.dataset.is_none() {
             self.dataset = region
-                .try_memory(LOCK_PATIENCE)
+                .try_memory(LOCK_TIMEOUT)
                 .filter(|it| is_in(it, reader.db, index));
         }
         let dataset = self

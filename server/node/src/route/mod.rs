@@ -82,7 +82,7 @@ pub struct Regions {
     remote_waiters: Arc<wait::RemoteWaiters>,
     shares: Arc<share::Shares>,
     coordinator: Arc<Coordinator>,
-    verdicts: Arc<script_reach::ScriptVerdicts>,
+    reach_cache: Arc<script_reach::ScriptReachCache>,
     cursors: Arc<search::Cursors>,
     /// The search indexes were complete at some time since the start.
     had_indexes_built: Arc<AtomicBool>,
@@ -101,7 +101,7 @@ impl Regions {
             remote_waiters: Arc::default(),
             shares: Arc::default(),
             coordinator: Arc::default(),
-            verdicts: Arc::default(),
+            reach_cache: Arc::default(),
             cursors: Arc::default(),
             had_indexes_built: Arc::default(),
         };

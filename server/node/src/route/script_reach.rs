@@ -21,24 +21,24 @@ const STRAYS_FOR_NS: u64 = 60_000_000_000;
 
 /// What a node knows of scripts. A result is true if the script keeps to its slot.
 #[derive(Default)]
-pub(super) struct ScriptVerdicts {
-    of_texts: Verdicts,
-    of_runs: Verdicts,
+pub(super) struct ScriptReachCache {
+    of_texts: ReachTable,
+    of_runs: ReachTable,
     /// By script, slot and time, because other programs may use the same script within their hash tags.
-    of_recent_runs: Verdicts,
+    of_recent_runs: ReachTable,
     has_undone_any: AtomicBool,
 }
 
 /// Each place has the hash of a script's name, with the result in its lowest bit.
-struct Verdicts([AtomicU64; PLACES]);
+struct ReachTable([AtomicU64; PLACES]);
 
-impl Default for Verdicts {
+impl Default for ReachTable {
     fn default() -> Self {
         Self([const { AtomicU64::new(0) }; PLACES])
     }
 }
 
-impl Verdicts {
+impl ReachTable {
     fn place(&self, hash: u64) -> &AtomicU64 {
         &self.0[(hash >> 32) as usize % PLACES]
     }
@@ -60,7 +60,7 @@ impl Verdicts {
     }
 }
 
-/// The hash of a call among [`ScriptVerdicts::of_recent_runs`].
+/// The hash of a call among [`ScriptReachCache::of_recent_runs`].
 fn recent(hash: u64, call: Call<'_>) -> u64 {
     let slot = call.keys().next().map(slot_of).unwrap_or_default();
     SipHasher13::new_with_keys(hash, monotonic_ns() / STRAYS_FOR_NS).hash(&slot.0.to_le_bytes())
@@ -70,14 +70,14 @@ impl Regions {
     /// Whether a script is expected to use only keys of one slot, if it declares no others.
     pub(super) fn keeps_to_its_slot(&self, call: Call<'_>) -> bool {
         let has_tag = machine::have_one_hash_tag(call.keys());
-        let has_undone_any = self.verdicts.has_undone_any.load(Ordering::Relaxed);
+        let has_undone_any = self.reach_cache.has_undone_any.load(Ordering::Relaxed);
         if has_tag && !has_undone_any {
             return true;
         }
         self.identify(call).is_none_or(|(program, hash)| {
             (!has_undone_any
                 || self
-                    .verdicts
+                    .reach_cache
                     .of_recent_runs
                     .get(recent(hash, call))
                     .is_none())
@@ -88,22 +88,22 @@ impl Regions {
     /// Whether a script has ever left its slot, or else has neither a run nor its text in its favour.
     pub(super) fn is_in_doubt(&self, call: Call<'_>) -> bool {
         self.identify(call).is_some_and(|(program, hash)| {
-            let keeps = self.verdicts.of_runs.get(hash);
+            let keeps = self.reach_cache.of_runs.get(hash);
             !keeps.unwrap_or_else(|| self.is_proven(program, call.args[1], hash))
         })
     }
 
     /// Notes how a script has ended in an entry.
     pub(super) fn note_run(&self, call: Call<'_>, was_undone: bool) {
-        let (Some((_, hash)), verdicts) = (self.identify(call), &self.verdicts) else {
+        let (Some((_, hash)), reach_cache) = (self.identify(call), &self.reach_cache) else {
             return;
         };
-        if was_undone || verdicts.of_runs.get(hash).is_none() {
-            verdicts.of_runs.set(hash, !was_undone);
+        if was_undone || reach_cache.of_runs.get(hash).is_none() {
+            reach_cache.of_runs.set(hash, !was_undone);
         }
         if was_undone {
-            verdicts.of_recent_runs.set(recent(hash, call), false);
-            verdicts.has_undone_any.store(true, Ordering::Relaxed);
+            reach_cache.of_recent_runs.set(recent(hash, call), false);
+            reach_cache.has_undone_any.store(true, Ordering::Relaxed);
         }
     }
 
@@ -116,14 +116,14 @@ impl Regions {
     }
 
     fn is_proven(&self, program: Program, name: &[u8], hash: u64) -> bool {
-        let known = self.verdicts.of_texts.get(hash);
+        let known = self.reach_cache.of_texts.get(hash);
         known.unwrap_or_else(|| self.check_script(program, name, hash))
     }
 
     /// Checks a script that only a remote Region has.
     pub(super) fn note_script(&self, source: &[u8]) {
         let name = hex::encode(script::digest(source));
-        self.verdicts.of_texts.check(
+        self.reach_cache.of_texts.check(
             self.hash_of(NamedBy::Digest, name.as_bytes()),
             source,
             false,
@@ -133,7 +133,7 @@ impl Regions {
     #[cold]
     fn check_script(&self, program: Program, name: &[u8], hash: u64) -> bool {
         if program.named_by == NamedBy::Source {
-            return self.verdicts.of_texts.check(hash, name, false);
+            return self.reach_cache.of_texts.check(hash, name, false);
         }
         let is_library = program.named_by == NamedBy::Function;
         let source = self
@@ -141,7 +141,7 @@ impl Regions {
             .iter()
             .find_map(|it| machine::source_of(&it.memory(), program, name));
         // Another node may know more, so a script that is missing here is in doubt.
-        source.is_some_and(|source| self.verdicts.of_texts.check(hash, &source, is_library))
+        source.is_some_and(|source| self.reach_cache.of_texts.check(hash, &source, is_library))
     }
 
     fn hash_of(&self, named_by: NamedBy, name: &[u8]) -> u64 {

@@ -62,7 +62,7 @@ pub(crate) struct ApplyProgress {
     /// Bytes of entries that either of them has executed since the last checkpoint began.
     pub(crate) bytes: Arc<AtomicUsize>,
     /// The worker delays entries until a checkpoint is durable.
-    pub(crate) holds_back: Arc<AtomicBool>,
+    pub(crate) delays_entries: Arc<AtomicBool>,
 }
 
 /// Executes tasks on the driver's thread, or hands them to the worker.
@@ -150,7 +150,7 @@ impl Executor {
             || task.takes_long()
             || self.in_flight > 0
             || (self.machine.may_be_cold() && self.may_read_too_much(&task, bytes))
-            || self.progress.holds_back.load(Ordering::Relaxed)
+            || self.progress.delays_entries.load(Ordering::Relaxed)
         {
             return self.hand_over(task);
         }
@@ -375,7 +375,10 @@ mod tests {
     #[test]
     fn the_worker_gets_all_entries_while_it_delays_some() {
         let mut executor = executor();
-        executor.progress.holds_back.store(true, Ordering::Relaxed);
+        executor
+            .progress
+            .delays_entries
+            .store(true, Ordering::Relaxed);
         executor.execute(task(1, b"value", false));
         assert!(matches!(
             outcome(&mut executor).1[..],

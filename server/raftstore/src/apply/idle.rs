@@ -43,7 +43,7 @@ pub(crate) struct IdleWatch {
     /// Bytes executed since the last freeze, as of the last write that was noticed.
     seen_bytes: usize,
     /// Bytes executed since memory was last given back.
-    untidy_bytes: usize,
+    bytes_since_release: usize,
 }
 
 impl IdleWatch {
@@ -52,7 +52,7 @@ impl IdleWatch {
             since: now,
             cpu: None,
             seen_bytes: 0,
-            untidy_bytes: 0,
+            bytes_since_release: 0,
         }
     }
 
@@ -75,7 +75,7 @@ impl IdleWatch {
         if !(self.seen_bytes..=self.seen_bytes + TRICKLE_BYTES).contains(&applied_bytes) {
             // A smaller count means that there was a freeze.
             let more = applied_bytes.checked_sub(self.seen_bytes);
-            self.untidy_bytes += more.unwrap_or(applied_bytes);
+            self.bytes_since_release += more.unwrap_or(applied_bytes);
             self.seen_bytes = applied_bytes;
             self.go_on(now);
             return IdleWork::None;
@@ -92,9 +92,9 @@ impl IdleWatch {
                 false => IdleWork::Checkpoint,
             };
         }
-        if self.untidy_bytes >= TIDY_BYTES {
+        if self.bytes_since_release >= TIDY_BYTES {
             self.go_on(now);
-            self.untidy_bytes = 0;
+            self.bytes_since_release = 0;
             return IdleWork::Tidy;
         }
         IdleWork::None
@@ -213,7 +213,7 @@ mod tests {
         let mut idle_watch = IdleWatch::new(now);
         let _ = idle_watch.check(now, idle, 2 * MB, 0, LIMIT);
         let _ = idle_watch.check(now, idle, MB / 2, 0, LIMIT);
-        assert_eq!(idle_watch.untidy_bytes, 2 * MB + MB / 2);
+        assert_eq!(idle_watch.bytes_since_release, 2 * MB + MB / 2);
         now += PAUSE;
         assert_eq!(
             idle_watch.check(now, idle, MB / 2, 0, LIMIT),

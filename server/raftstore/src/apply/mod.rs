@@ -54,7 +54,7 @@ const DROP_BUDGET: usize = 1024;
 const IDLE: Duration = Duration::from_millis(100);
 
 /// After this long without work, the worker polls only at each [`beat::SLOW`], unless there may be cold keys.
-const DOZE_AFTER: Duration = Duration::from_secs(2);
+const SLOW_POLL_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a worker that is never idle does a slice of upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
@@ -303,7 +303,7 @@ pub(crate) struct ApplyWorker {
     pub(crate) loader: Loader,
     pub(crate) idle_watch: IdleWatch,
     /// Messages that wait until the current checkpoint is durable, because the next write set is already too large.
-    pub(crate) held: VecDeque<ApplyMessage>,
+    pub(crate) delayed: VecDeque<ApplyMessage>,
 }
 
 /// Detects that moves have ended: no key was purged between two checks for dead records. Also paces those checks.
@@ -373,7 +373,7 @@ impl ApplyWorker {
             }
             idle = if busy {
                 Duration::ZERO
-            } else if worked_at.elapsed() < DOZE_AFTER || self.machine.may_be_cold() {
+            } else if worked_at.elapsed() < SLOW_POLL_AFTER || self.machine.may_be_cold() {
                 IDLE
             } else {
                 beat::until_next(beat::SLOW)
@@ -395,23 +395,23 @@ impl ApplyWorker {
         self.machine.dataset()
     }
 
-    /// Handles a message, or holds it back if the worker is behind or already holds others.
+    /// Handles a message, or delays it if the worker is behind or already delays others.
     fn receive(&mut self, message: ApplyMessage) {
         let frees = matches!(
             message,
             ApplyMessage::CheckpointDone(_) | ApplyMessage::CleanupDone(_)
         );
-        if frees || (self.held.is_empty() && !self.is_behind()) {
+        if frees || (self.delayed.is_empty() && !self.is_behind()) {
             self.handle(message);
         } else {
-            self.held.push_back(message);
+            self.delayed.push_back(message);
         }
     }
 
-    /// Handles held messages until the worker is behind again.
+    /// Handles delayed messages until the worker is behind again.
     fn release(&mut self) {
-        while !self.held.is_empty() && !self.is_behind() {
-            if let Some(message) = self.held.pop_front() {
+        while !self.delayed.is_empty() && !self.is_behind() {
+            if let Some(message) = self.delayed.pop_front() {
                 self.handle(message);
             }
         }
@@ -420,7 +420,7 @@ impl ApplyWorker {
     /// True when a checkpoint is under way and the new write set already exceeds its limit. Unsaved records cannot be dropped from memory,
     /// so writers must then wait for the disk.
     fn is_behind(&self) -> bool {
-        // On a nearly full disk, the checkpoint may be waiting for the deletions that would be held back. Other writes are rare then.
+        // On a nearly full disk, the checkpoint may be waiting for the deletions that would be delayed. Other writes are rare then.
         if !self.checkpointing || self.options.reserve.headroom_bytes() == 0 {
             return false;
         }
@@ -440,12 +440,12 @@ impl ApplyWorker {
             .owe(&self.budget.debt, dataset.unsaved_bytes() as u64);
     }
 
-    /// Publishes whether entries are held back, so that the driver does not execute any itself.
+    /// Publishes whether entries are delayed, so that the driver does not execute any itself.
     fn publish_is_behind(&self) {
-        let holds_back = !self.held.is_empty() || self.is_behind();
+        let delays_entries = !self.delayed.is_empty() || self.is_behind();
         self.progress
-            .holds_back
-            .store(holds_back, Ordering::Relaxed);
+            .delays_entries
+            .store(delays_entries, Ordering::Relaxed);
     }
 
     /// Small entries may change much data, and a node that catches up gets many at once. So a task pauses for checkpoints.
@@ -463,7 +463,7 @@ impl ApplyWorker {
             self.store.push(StoreMessage::Applied(applied));
         } else {
             self.store.push(StoreMessage::AppliedSome(applied));
-            self.held.push_front(ApplyMessage::Task(task));
+            self.delayed.push_front(ApplyMessage::Task(task));
         }
         if !has_room() {
             self.owe();
@@ -783,7 +783,7 @@ mod tests {
                 reserve: Arc::new(reserve),
                 checkpoint_bytes: 1,
                 checkpoint_interval: Duration::ZERO,
-                log_hold: None,
+                log_pin: None,
                 active_expire: Arc::default(),
             },
             checkpointing: false,
@@ -801,7 +801,7 @@ mod tests {
             budget,
             loader: Loader::default(),
             idle_watch: IdleWatch::new(Instant::now()),
-            held: VecDeque::new(),
+            delayed: VecDeque::new(),
         };
         (worker, jobs)
     }
@@ -852,21 +852,21 @@ mod tests {
     }
 
     #[test]
-    fn what_has_changed_is_checkpointed_otherwise() {
+    fn pending_changes_start_a_checkpoint() {
         let (mut worker, jobs) = worker(&Arc::default());
         worker.maybe_checkpoint();
         assert!(matches!(jobs.try_recv(), Ok(CheckpointJob::Checkpoint(_))));
     }
 
     #[test]
-    fn an_idle_region_looks_for_dead_records_ever_more_seldom() {
+    fn an_idle_region_looks_for_dead_records_less_and_less_often() {
         let mut purges = Purges::default();
         assert_eq!((0..60).filter(|_| purges.is_due(LogIndex(5))).count(), 6);
         assert!(purges.is_due(LogIndex(6)));
     }
 
     #[test]
-    fn what_moves_leave_is_reclaimed_once_when_they_have_ended_and_are_on_disk() {
+    fn space_is_reclaimed_once_after_moves_have_finished_and_are_on_disk() {
         let mut purges = Purges::default();
         let checks = [(0, 0), (5, 9), (20, 9), (20, 9), (20, 30), (20, 30)];
         let is_thorough = checks.map(|(last, checkpoint)| {

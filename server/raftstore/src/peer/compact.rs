@@ -14,9 +14,9 @@ const CATCH_UP_FACTOR: u64 = 8;
 
 /// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the value.
 #[derive(Clone, Debug, Default)]
-pub struct LogHold(Arc<AtomicU64>);
+pub struct LogPin(Arc<AtomicU64>);
 
-impl LogHold {
+impl LogPin {
     /// Releases the entries before `index`.
     pub fn keep_from(&self, index: LogIndex) {
         self.0.store(index.get(), Ordering::Relaxed);
@@ -55,7 +55,7 @@ impl Peer {
         let limit = self.log_retention().saturating_mul(CATCH_UP_FACTOR);
         let has_room =
             self.raw.store().log_bytes() <= limit && self.disks.own_room == DiskRoom::Enough;
-        let pin = self.log_hold.as_ref().filter(|_| has_room);
+        let pin = self.log_pin.as_ref().filter(|_| has_room);
         LogIndex(pin.map_or(u64::MAX, |pin| {
             pin.0.load(Ordering::Relaxed).saturating_sub(1)
         }))

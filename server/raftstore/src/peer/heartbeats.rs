@@ -78,7 +78,7 @@ impl Peer {
             return self.forget_silent_leader(now);
         }
         self.heartbeats.quiet_ticks += 1;
-        self.note_news(now);
+        self.note_changes(now);
         if self.raw.raft.election_elapsed == 0 && self.is_resting() {
             self.excuse_voters();
         }
@@ -98,7 +98,7 @@ impl Peer {
     }
 
     /// Awaits all members if anything has changed. Call it before heartbeats leave.
-    pub(crate) fn note_news(&mut self, now: Now) {
+    pub(crate) fn note_changes(&mut self, now: Now) {
         let news = HeartbeatState {
             last_index: self.raw.raft.raft_log.last_index(),
             committed: self.raw.raft.raft_log.committed,

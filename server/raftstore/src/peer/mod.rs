@@ -47,7 +47,7 @@ use crate::membership::live_members::LiveMembers;
 use crate::membership::roles::Roles;
 use crate::membership::{Members, PendingRemovals};
 use crate::peer::commit_notices::CommitNotices;
-use crate::peer::compact::LogHold;
+use crate::peer::compact::LogPin;
 use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
 use crate::peer::heartbeats::Heartbeats;
@@ -118,7 +118,7 @@ pub struct Peer {
     pub(crate) leaving: PendingRemovals,
     /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
     pub(crate) may_be_cold: Arc<AtomicBool>,
-    pub(crate) log_hold: Option<LogHold>,
+    pub(crate) log_pin: Option<LogPin>,
     /// The time by which keys expire.
     pub(crate) time: Arc<LogicalTime>,
     pub(crate) clocks: Clocks,
@@ -195,7 +195,7 @@ impl Peer {
             waits: Arc::default(),
             leaving: PendingRemovals::default(),
             may_be_cold: Arc::default(),
-            log_hold: None,
+            log_pin: None,
             time: Arc::default(),
             clocks: Clocks::default(),
             applied,

@@ -69,11 +69,11 @@ impl Proposal {
     }
 }
 
-/// Wraps a callback, so that it runs after the blocked clients that its entry can serve: see [`Waits::hold`].
+/// Wraps a callback, so that it runs after the blocked clients that its entry can serve: see [`Waits::delay_answer`].
 fn answered_after_pops(callback: Callback, waits: &Arc<Waits>) -> Callback {
     let waits = Arc::clone(waits);
     Box::new(move |result| match result {
-        Ok(_) => waits.hold(Box::new(move || callback(result))),
+        Ok(_) => waits.delay_answer(Box::new(move || callback(result))),
         Err(_) => callback(result),
     })
 }

@@ -328,7 +328,7 @@ impl Peer {
     fn send_all(&mut self, messages: Vec<Message>, now: Now, out: &mut dyn Outbox) {
         let is_beat = |message: &Message| message.get_msg_type() == MessageType::MsgHeartbeat;
         let beat = messages.iter().any(is_beat).then(|| {
-            self.note_news(now);
+            self.note_changes(now);
             self.beat()
         });
         for message in messages {

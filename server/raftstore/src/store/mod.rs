@@ -36,7 +36,7 @@ use crate::election::disk::Volume;
 use crate::logger::region_span;
 use crate::membership::Members;
 use crate::peer::Peer;
-use crate::peer::compact::LogHold;
+use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
 use crate::store::driver::{Driver, DriverOutbox};
 use crate::store::drivers::{DriverLock, StoreLoop, WakeReason};
@@ -61,7 +61,7 @@ pub struct StoreOptions {
     /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: Arc<AtomicBool>,
     /// Keeps entries in the log for backups, if backups are enabled.
-    pub log_hold: Option<LogHold>,
+    pub log_pin: Option<LogPin>,
 }
 
 /// The store thread's interface to the network. No method may block.
@@ -161,7 +161,7 @@ impl StoreThread {
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(&machine);
         peer.share_time(Arc::clone(&self.time));
-        peer.log_hold.clone_from(&options.log_hold);
+        peer.log_pin.clone_from(&options.log_pin);
         let inbox = Arc::new(Inbox::new(Arc::clone(&self.driver_lock.calls)));
         let apply = Arc::new(MpscQueue::default());
         let (checkpoints, checkpoint_jobs) = unbounded();
@@ -179,7 +179,7 @@ impl StoreThread {
             time,
             checkpointed_ms: Arc::new(AtomicU64::new(Now::read().wall_ms)),
             disk_low: Arc::default(),
-            log_hold: options.log_hold.clone(),
+            log_pin: options.log_pin.clone(),
             driver_lock: Arc::clone(&self.driver_lock),
         };
         let progress = ApplyProgress::default();
@@ -205,7 +205,7 @@ impl StoreThread {
             budget: self.budget.join(&machine, &apply, &options.reserve),
             loader: Loader::default(),
             idle_watch: IdleWatch::new(Instant::now()),
-            held: VecDeque::new(),
+            delayed: VecDeque::new(),
         };
 
         let to_apply = apply.clone();

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::apply::{ApplyMessage, ReadCallback};
 use crate::error::Error;
-use crate::peer::compact::LogHold;
+use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
 use crate::peer::propose::Proposal;
 use crate::status::{Leadership, Status};
@@ -34,7 +34,7 @@ pub struct RaftRouter {
     pub(crate) checkpointed_ms: Arc<AtomicU64>,
     /// Whether this node leads and accepts only deletions, because disks are nearly full.
     pub(crate) disk_low: Arc<AtomicBool>,
-    pub(crate) log_hold: Option<LogHold>,
+    pub(crate) log_pin: Option<LogPin>,
     /// The lock that a thread needs to drive this node's Peers.
     pub(crate) driver_lock: Arc<DriverLock>,
 }
@@ -107,8 +107,8 @@ impl RaftRouter {
     }
 
     /// The hold that keeps this Region's entries for backups, if backups are enabled.
-    pub fn log_hold(&self) -> Option<&LogHold> {
-        self.log_hold.as_ref()
+    pub fn log_pin(&self) -> Option<&LogPin> {
+        self.log_pin.as_ref()
     }
 
     /// Calls back when local memory reflects everything that was acknowledged anywhere before this call.

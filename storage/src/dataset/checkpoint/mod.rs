@@ -15,10 +15,10 @@ use prost::Message;
 use super::Dataset;
 use super::format::record::{self, PhysicalDb, RecordKey};
 use super::format::system;
+use crate::cpu_cache::WARM_KEYS;
 use crate::dataset::cold::sweep::expiry_of_large;
 use crate::engine::Engine;
 use crate::ids::{ALL_DB_COUNT, LogIndex, RegionId};
-use crate::prefetch::WARM_KEYS;
 use crate::proto::store::RegionLocalState;
 use crate::{Result, keys};
 use disk_usage::{DiskUsage, FlushIndexes};
@@ -116,7 +116,8 @@ impl Checkpoint {
         copies.sort_unstable_by_key(|copy| copy.place);
         let data = || {
             let changed = order.chunks(WARM_KEYS).flat_map(|next| {
-                next.iter().for_each(|&(record, set)| set.prefetch(record));
+                next.iter()
+                    .for_each(|&(record, set)| set.warm_cache(record));
                 next.iter().map(|&(record, set)| set.record(record))
             });
             let copied = copies.iter().flat_map(|copy| copy.records());

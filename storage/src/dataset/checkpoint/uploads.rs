@@ -63,7 +63,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<Uploads> {
 impl Dataset {
     /// Discards the abandoned uploads. It runs before each entry, and uses that entry's time.
     #[cold]
-    pub(crate) fn bury_abandoned_uploads(&mut self) {
+    pub(crate) fn discard_abandoned_uploads(&mut self) {
         let mut uploads = std::mem::take(&mut self.uploads);
         uploads.retain(|_, upload| {
             let is_alive = self.now_ms() < upload.last_part_ms + ABANDONED_MS;

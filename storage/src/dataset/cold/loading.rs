@@ -103,11 +103,11 @@ pub struct Loaded {
 }
 
 /// The state of a loaded collection that commands may have changed during its load.
-pub enum Admission {
-    /// The caller applies these changes without the lock, and then calls [`Dataset::admit_loaded`] again.
+pub enum LoadOutcome {
+    /// The caller applies these changes without the lock, and then calls [`Dataset::install_loaded`] again.
     Behind(Box<Loaded>, ChangedElements),
     /// The collection is in memory now.
-    Admitted,
+    Installed,
     /// The load is discarded: the collection is gone, is in memory already, or has changed too much.
     Left,
 }
@@ -355,13 +355,13 @@ impl Dataset {
     }
 
     /// Takes a loaded collection into memory, or returns the changes since its load began.
-    pub fn admit_loaded(&mut self, mut loaded: Loaded) -> Result<Admission> {
+    pub fn install_loaded(&mut self, mut loaded: Loaded) -> Result<LoadOutcome> {
         let (id, place) = (loaded.subject.id, loaded.subject.place);
         // The data set in which the load began may have been replaced.
         let followed = self.database_mut(id.db).write_set.followed(id.number);
         let Some(followed) = followed.filter(|followed| !followed.is_lost()) else {
             self.end_load(id);
-            return Ok(Admission::Left);
+            return Ok(LoadOutcome::Left);
         };
         let (keys, is_behind) = followed.take(CHANGES_AT_ONCE);
         let mut changes = ChangedElements(Vec::with_capacity(keys.len()));
@@ -376,12 +376,12 @@ impl Dataset {
             };
             let Some(newest) = newest else {
                 self.end_load(id);
-                return Ok(Admission::Left);
+                return Ok(LoadOutcome::Left);
             };
             changes.0.push((Bytes::from(key.into_vec()), newest));
         }
         if is_behind {
-            return Ok(Admission::Behind(Box::new(loaded), changes));
+            return Ok(LoadOutcome::Behind(Box::new(loaded), changes));
         }
         self.end_load(id);
         let key = &loaded.subject.key;
@@ -389,18 +389,18 @@ impl Dataset {
         let now = self.read_cold(id.db, at, key)?;
         let is_cold = self.database(id.db).find(at, key).is_none();
         let Some(now) = now.filter(|now| is_cold && !now.encoding.is_flat()) else {
-            return Ok(Admission::Left);
+            return Ok(LoadOutcome::Left);
         };
         let (own, meta) = now.elements(id.db, at.slot)?;
         // Changes that came in several batches may contradict each other. The load is then discarded.
         let is_whole =
             own == place && loaded.catch_up(&changes).is_ok() && loaded.object.finish(meta).is_ok();
         if !is_whole {
-            return Ok(Admission::Left);
+            return Ok(LoadOutcome::Left);
         }
         let Loaded { subject, object } = loaded;
-        self.admit_large((at, &subject.key), place, object, now.expire_at_ms);
-        Ok(Admission::Admitted)
+        self.install_large((at, &subject.key), place, object, now.expire_at_ms);
+        Ok(LoadOutcome::Installed)
     }
 
     /// Ends a load, whatever its result, and stops tracking its changes.

@@ -149,7 +149,7 @@ impl Dataset {
     }
 
     /// Takes a record into memory.
-    pub(super) fn admit(
+    pub(super) fn install_record(
         &mut self,
         db: PhysicalDb,
         at: Position,
@@ -158,7 +158,7 @@ impl Dataset {
     ) -> Result<()> {
         if !stored.encoding.is_flat() {
             let (place, object) = self.read_elements(db, at.slot, stored)?;
-            self.admit_large((at, key), place, object, stored.expire_at_ms);
+            self.install_large((at, key), place, object, stored.expire_at_ms);
             return Ok(());
         }
         let parts = Flat {
@@ -174,7 +174,7 @@ impl Dataset {
     }
 
     /// Takes a large collection into memory after its elements were read.
-    pub(super) fn admit_large(
+    pub(super) fn install_large(
         &mut self,
         (at, key): (Position, &[u8]),
         place: ElementPlace,
@@ -205,7 +205,7 @@ impl Dataset {
     }
 
     /// Loads a record that no client waits for. If that would take long, it is left to the loader thread.
-    fn admit_now_or_later(
+    fn load_now_or_later(
         &mut self,
         db: PhysicalDb,
         at: Position,
@@ -214,11 +214,11 @@ impl Dataset {
         room: LoadRoom,
     ) -> Result<()> {
         if stored.encoding.is_flat() {
-            return self.admit(db, at, key, stored);
+            return self.install_record(db, at, key, stored);
         }
         let (place, _) = stored.elements(db, at.slot)?;
         match self.read_if_short(db, at.slot, stored, LOADED_MAX_ELEMENTS + 1)? {
-            Some(object) => self.admit_large((at, key), place, object, stored.expire_at_ms),
+            Some(object) => self.install_large((at, key), place, object, stored.expire_at_ms),
             None => self.residency.loads.push(db, key, room),
         }
         Ok(())

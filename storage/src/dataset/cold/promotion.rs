@@ -139,7 +139,7 @@ impl Dataset {
                 None => self.read_if_cold(db, at, &key)?,
             };
             if let Some(stored) = stored {
-                self.admit_now_or_later(db, at, &key, &stored, LoadRoom::Share)?;
+                self.load_now_or_later(db, at, &key, &stored, LoadRoom::Share)?;
             }
         }
         Ok(seen)

@@ -174,7 +174,7 @@ impl Dataset {
             self.moving.arrived.insert((db, key.into()));
             return Ok(());
         }
-        self.admit_now_or_later(db, at, key, &stored, LoadRoom::Free)?;
+        self.load_now_or_later(db, at, key, &stored, LoadRoom::Free)?;
         if self.capacity.is_memory_cache()
             && let Some(entry) = self.database(db).find(at, key)
         {

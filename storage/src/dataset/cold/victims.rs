@@ -302,7 +302,7 @@ impl Dataset {
             (EvictionPolicy::VolatileTtl, _) => candidate.expire_at_ms?,
             // All keys may count as used, as when each gets an EXPIRE after its write. The memory then knows better which still are.
             (_, Some(entry)) if last_use != LastUse::Unknown => {
-                u64::MAX - 1 - policy.badness(entry, self.now_ms(), random)
+                u64::MAX - 1 - policy.eviction_score(entry, self.now_ms(), random)
             }
             _ => candidate.written.get(),
         };

@@ -13,7 +13,7 @@ use crate::types::{
     self, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
     Records, collected, expiries_of_meta,
 };
-use crate::{Error, Result, prefetch};
+use crate::{Error, Result, cpu_cache};
 
 macro_rules! large_values {
     ($($name:ident = $code:literal, $word:literal, $type:ty, $ref:ty, $read:ident $(, $edit:ident)?;)*) => {
@@ -111,13 +111,13 @@ macro_rules! large_values {
             }
 
             /// Prefetches the object itself.
-            pub(crate) fn prefetch_object(&self) {
-                match self { $(Self::$name(object) => prefetch::object(&**object),)* }
+            pub(crate) fn warm_object(&self) {
+                match self { $(Self::$name(object) => cpu_cache::object(&**object),)* }
             }
 
             /// Prefetches the memory that one step of a lookup of this hash will read.
-            pub(crate) fn prefetch(&self, step: LookupStage, hash: u32) {
-                match self { $(Self::$name(object) => object.prefetch(step, hash),)* }
+            pub(crate) fn warm_cache(&self, step: LookupStage, hash: u32) {
+                match self { $(Self::$name(object) => object.warm_cache(step, hash),)* }
             }
 
             /// A copy of the collection, for another key.

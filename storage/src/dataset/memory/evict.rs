@@ -69,7 +69,7 @@ impl EvictionPolicy {
     }
 
     /// The higher the result, the sooner the key is evicted.
-    pub(crate) fn badness(self, entry: &Entry, now_ms: u64, random: &mut u64) -> u64 {
+    pub(crate) fn eviction_score(self, entry: &Entry, now_ms: u64, random: &mut u64) -> u64 {
         let access = entry.access();
         match self {
             Self::NoEviction => 0,
@@ -146,7 +146,7 @@ impl Chooser {
         candidates.retain(|(_, entry)| !is_expired(entry.expire_at_ms(), now_ms));
         let mut candidates: Vec<(u64, PhysicalDb, &Entry)> = candidates
             .into_iter()
-            .map(|(db, entry)| (policy.badness(entry, now_ms, &mut random), db, entry))
+            .map(|(db, entry)| (policy.eviction_score(entry, now_ms, &mut random), db, entry))
             .collect();
         let one_of = match policy {
             // With a choice as strict as the others, a popular key that expires soon would be evicted and missed again and again.
@@ -154,7 +154,7 @@ impl Chooser {
             _ => KEYS_PER_SAMPLE * samples.max(1),
         };
         let most = candidates.len().div_ceil(one_of);
-        candidates.sort_unstable_by_key(|(badness, ..)| Reverse(*badness));
+        candidates.sort_unstable_by_key(|(eviction_score, ..)| Reverse(*eviction_score));
         let (mut victims, mut freed) = (Vec::new(), 0);
         for (_, db, entry) in candidates.into_iter().take(most) {
             if freed >= bytes {

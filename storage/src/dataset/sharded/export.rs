@@ -1,8 +1,10 @@
 //! Reads the keys of moving slots in chunks, while commands go on changing them.
 //!
-//! An export passes over the keys once. The write set notes which records change meanwhile, and these records are sent again until no
-//! change is left. So the target has the source's exact data once the slots are held and one more chunk is complete. A large collection is
-//! sent as its element records: it is never loaded, and a change costs only the elements that it has touched.
+//! 1. The *pass* scans the slots once, and sends every key. Meanwhile the write set lists the records that change, in [`Departures`].
+//! 2. The changed records are sent again. A chunk is *complete* if it leaves nothing to send.
+//! 3. The source holds the slots, which stops all changes. After the next complete chunk, the target has exactly the source's data.
+//!
+//! A large collection is sent as its element records. It is never loaded, and a change resends only the elements that it has touched.
 //!
 //! An export is local to one node, and ends with its process. The move is then aborted.
 
@@ -30,11 +32,11 @@ use crate::shard::Slots;
 use crate::types::{Encoding, Kind};
 use crate::{Error, Result};
 
-/// The bytes that a record counts in a chunk besides its own, for the work that it causes.
+/// The overhead that each record adds to a chunk's size. It stands for the work that the record causes.
 const RECORD_BYTES: usize = 160;
 /// The same for a packed element. It has no allocation of its own, and takes memory mainly in the target's write set.
 const PACKED_RECORD_BYTES: usize = 24;
-/// Keys that are read under one acquisition of the shared lock, for which a write may wait.
+/// The most keys that are read before the shared lock is released. Writes wait meanwhile.
 const KEYS_PER_LOCK: usize = 128;
 
 /// The next keys for the target.
@@ -117,12 +119,12 @@ pub struct Export {
     pub(crate) packs: bool,
 }
 
-/// What an export must know of the keys that its target has.
+/// Keys that the target already has, and whose changes cannot be sent from their engine key alone.
 #[derive(Clone, Default)]
 pub(crate) struct KnownKeys {
     /// The large collections, by the engine keys of their own records.
     pub(crate) places: BTreeMap<Vec<u8>, ElementPlace>,
-    /// The long keys. Their truncated engine keys cannot name them.
+    /// The full names of long keys. An engine key holds only the start of such a name.
     pub(crate) long_keys: BTreeMap<(PhysicalDb, Position), BTreeSet<Vec<u8>>>,
 }
 
@@ -236,7 +238,7 @@ impl Export {
         } else if let Some((db, from)) = self.unvisited.pop_front() {
             self.visit(dataset, db, from, chunk)?;
         } else {
-            let Some(changed) = self.departures.lock().take_key_behind(&self.last_change) else {
+            let Some(changed) = self.departures.lock().take_key_after(&self.last_change) else {
                 return Ok(false);
             };
             self.make_due(dataset, &changed)?;
@@ -245,7 +247,7 @@ impl Export {
         Ok(true)
     }
 
-    /// Passes over some keys of one slot.
+    /// Continues the pass in one slot. Small values go into the chunk at once; large ones and long keys are queued.
     fn visit(
         &mut self,
         dataset: &Dataset,
@@ -435,7 +437,7 @@ pub(crate) fn type_of(moved: &MovedKey) -> Result<(Kind, Encoding)> {
     Ok((kind, encoding.ok_or_else(|| malformed("no such encoding"))?))
 }
 
-/// The database that another Region has named.
+/// Validates a database number from another Region.
 pub(crate) fn database_of(db: u32) -> Result<DbIndex> {
     let known = u8::try_from(db).ok().filter(|db| *db < DB_COUNT);
     known
@@ -443,7 +445,7 @@ pub(crate) fn database_of(db: u32) -> Result<DbIndex> {
         .ok_or_else(|| malformed("no such database"))
 }
 
-/// The error for a key that no export has made.
+/// The error for a malformed [`MovedKey`].
 pub(crate) fn malformed(what: &str) -> Error {
     Error::corrupt("piece of a move", what)
 }

@@ -43,7 +43,7 @@ impl Txn<'_> {
             if !stored.encoding.is_flat() {
                 return self.remove_fields_on_disk(at, key, stored);
             }
-            self.admit(db, at, key, &stored)?;
+            self.install_record(db, at, key, &stored)?;
         }
         let entry = self.dataset.database(db).find(at, key);
         let next = entry.and_then(|entry| entry.next_field_expiry_ms());

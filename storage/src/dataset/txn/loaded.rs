@@ -33,7 +33,7 @@ pub(super) struct LoadedKeys {
 
 impl Txn<'_> {
     /// Takes a record into memory.
-    pub(super) fn admit(
+    pub(super) fn install_record(
         &mut self,
         db: PhysicalDb,
         at: Position,
@@ -41,7 +41,7 @@ impl Txn<'_> {
         stored: &Stored,
     ) -> Result<()> {
         let before = self.dataset.database(db).entry_bytes();
-        self.dataset.admit(db, at, key, stored)?;
+        self.dataset.install_record(db, at, key, stored)?;
         if self.has_savepoint() && stored.payload.len() > LARGE_BYTES {
             self.dataset
                 .database_mut(db)

@@ -109,7 +109,7 @@ impl Txn<'_> {
         }
         if stored.encoding.is_flat() {
             // Load the flat value now, so that the command does not read it again.
-            self.admit(db, at, key, &stored)?;
+            self.install_record(db, at, key, &stored)?;
             return Ok(None);
         }
         if is_expired(next, self.expiry_ms) {

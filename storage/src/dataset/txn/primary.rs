@@ -33,15 +33,15 @@ impl Txn<'_> {
     }
 
     /// Sets whether commands see expired keys and fields. Commands from a primary must see them.
-    pub fn hold_expiry(&mut self, holds: bool) {
+    pub fn suspend_expiry(&mut self, holds: bool) {
         self.unfocus();
         self.expiry_ms = if holds { 0 } else { self.now_ms };
-        self.holds_expiry = holds;
+        self.suspends_expiry = holds;
     }
 
     /// Whether commands see expired keys and fields. If so, another server has already executed the current commands.
-    pub fn holds_expiry(&self) -> bool {
-        self.holds_expiry
+    pub fn suspends_expiry(&self) -> bool {
+        self.suspends_expiry
     }
 
     /// Sets the module that has executed the next JSON commands on another server. They follow its rules.

@@ -5,10 +5,10 @@
 use smallvec::SmallVec;
 
 use super::Txn;
+use crate::cpu_cache::WARM_KEYS;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::collection::ElementRecords;
-use crate::prefetch::WARM_KEYS;
 use crate::types::{Edit, KeyHasher};
 
 /// Longer keys are not remembered.

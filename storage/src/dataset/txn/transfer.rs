@@ -164,7 +164,7 @@ impl Txn<'_> {
         {
             return Ok(Some(Residence::Disk(outline)));
         }
-        self.admit(db, at, key, &stored)?;
+        self.install_record(db, at, key, &stored)?;
         Ok(Some(Residence::Memory))
     }
 

@@ -65,7 +65,7 @@ impl Dataset {
     fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
         match self.read_if_cold(db, at, key)? {
             Some(stored) if self.takes_long(db, at.slot, &stored)? => Ok(false),
-            Some(stored) => self.admit(db, at, key, &stored).map(|()| true),
+            Some(stored) => self.install_record(db, at, key, &stored).map(|()| true),
             None => Ok(true),
         }
     }

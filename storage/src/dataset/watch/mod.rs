@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_is_news_only_for_who_saw_the_key() {
+    fn a_deletion_is_a_change_only_if_the_watched_key_existed() {
         let mut recent = RecentChanges::default();
         recent.note(LogIndex(5), KeyChange::new(DB, at(1), Happened::Deleted));
         let key = place(DB, at(1));
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn what_concerns_a_database_concerns_its_keys() {
+    fn a_change_of_a_database_affects_all_its_keys() {
         let mut recent = RecentChanges::default();
         let (key, other) = (place(DB, at(1)), place(DbIndex(4), at(1)));
         recent.note(LogIndex(5), KeyChange::of_database(DB, Happened::Flushed));
@@ -620,7 +620,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_any_more_may_have_changed() {
+    fn keys_count_as_changed_once_their_history_is_dropped() {
         let mut recent = RecentChanges::default();
         for index in 1..=MOST_ENTRIES + 100 {
             recent.note(

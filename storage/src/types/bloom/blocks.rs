@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::MAX_BYTES;
 use super::header::Header;
 use super::probes::Bit;
-use crate::prefetch::{self, WARM_KEYS};
+use crate::cpu_cache::{self, WARM_KEYS};
 use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
 use crate::{Error, Result};
 
@@ -123,7 +123,7 @@ impl Blocks {
             let numbers = bits.iter().map(|bit| (bit.at / BLOCK_BYTES) as u32);
             let numbers: SmallVec<[u32; WARM_KEYS]> = numbers.collect();
             for number in &numbers {
-                prefetch::object(self.block(*number as usize));
+                cpu_cache::object(self.block(*number as usize));
             }
             edit.warm(&numbers);
             bits.iter().for_each(|bit| self.set(*bit, edit));

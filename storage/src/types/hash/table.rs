@@ -413,8 +413,8 @@ impl Large for HashTable {
     }
 
     #[inline]
-    fn prefetch(&self, step: LookupStage, hash: u32) {
-        self.fields.prefetch(step, hash);
+    fn warm_cache(&self, step: LookupStage, hash: u32) {
+        self.fields.warm_cache(step, hash);
     }
 
     fn digest(&self) -> u64 {

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use smallvec::SmallVec;
 
 use super::{Cursors, LookupStage, Segment, Table};
-use crate::{prefetch, random};
+use crate::{cpu_cache, random};
 
 /// A random entry is drawn from a window of the hash space. On average a window holds between half this many entries and this many.
 const WINDOW_ENTRIES: u64 = 48;
@@ -147,14 +147,16 @@ impl<T> Table<T> {
         for step in LookupStage::TO_HASHES {
             hashes
                 .iter()
-                .for_each(|&hash| self.prefetch(step, hash, |_| ()));
+                .for_each(|&hash| self.warm_cache(step, hash, |_| ()));
         }
         let draw = |&(mut seed): &u64| {
             let drawn = self.draw(absent, complete, &mut || random::next(&mut seed), &by_key);
             drawn.ok().flatten()
         };
         let drawn: SmallVec<[_; USUAL_SEEDS]> = seeds.iter().filter_map(draw).collect();
-        drawn.iter().for_each(|(_, entry)| prefetch::object(*entry));
+        drawn
+            .iter()
+            .for_each(|(_, entry)| cpu_cache::object(*entry));
         drawn
     }
 

@@ -159,7 +159,7 @@ impl ZSetTree {
         let here = self.ranking.count_while(self.members.arena(), before);
         match &self.absent {
             None => here,
-            Some(absent) if here > 1 => here + absent.scores.before + absent.scores.behind_first,
+            Some(absent) if here > 1 => here + absent.scores.before + absent.scores.after_first,
             Some(absent) => here + absent.scores.before,
         }
     }
@@ -305,8 +305,8 @@ impl Large for ZSetTree {
     }
 
     #[inline]
-    fn prefetch(&self, step: LookupStage, hash: u32) {
-        self.members.prefetch(step, hash);
+    fn warm_cache(&self, step: LookupStage, hash: u32) {
+        self.members.warm_cache(step, hash);
     }
 
     fn digest(&self) -> u64 {

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn others_evict_if_that_region_does_not() {
+    fn other_regions_evict_if_the_responsible_one_does_not() {
         let [_, busy, small] = parts([(9_000, 9_000, 0), (15_000, 15_000, 9), (1_000, 1_000, 0)]);
         assert!(busy > 0 && small == 0);
         assert_eq!(

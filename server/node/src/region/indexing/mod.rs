@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// How often indexes that lack room look for it.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the holder of an index's lock waits for the Region's. An entry that has the Region's lock may be waiting for the index.
-pub(super) const LOCK_PATIENCE: Duration = Duration::from_millis(20);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// What the last round has found.
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub(super) struct Indexing {
     lags: AtomicBool,
     lacks_room: AtomicBool,
     /// A write has waited in vain for evictions. No other waits until there is room again.
-    has_waited_in_vain: AtomicBool,
+    has_timed_out: AtomicBool,
     /// Stands in while the Region's lock is busy.
     last_status: Mutex<IndexStatus>,
     files: graph_files::GraphFiles,
@@ -156,7 +156,7 @@ fn round(region: &Region) -> bool {
     };
     state.lacks_room.store(status.lacks_room, Ordering::Relaxed);
     state
-        .has_waited_in_vain
+        .has_timed_out
         .fetch_and(status.lacks_room, Ordering::Relaxed);
     if bytes_to_evict > 0 {
         region.rouse_eviction();
@@ -177,7 +177,7 @@ fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<Lag
         return Some(Lag::None);
     }
     let mut contents = lock.write();
-    let dataset = region.try_memory(LOCK_PATIENCE)?;
+    let dataset = region.try_memory(LOCK_TIMEOUT)?;
     if !is_in(&dataset, db, index) {
         return Some(Lag::None);
     }
@@ -233,6 +233,6 @@ impl Region {
         let goes_on = |it: &Dataset| {
             self.indexing.status(it).backfills > 0 && it.index_room() != IndexRoom::None
         };
-        self.machine.has_indexes() && self.try_memory(LOCK_PATIENCE).is_none_or(|it| goes_on(&it))
+        self.machine.has_indexes() && self.try_memory(LOCK_TIMEOUT).is_none_or(|it| goes_on(&it))
     }
 }

@@ -14,7 +14,7 @@ use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
 use storage::proto::command::{Lack, Request};
 use tokio::time::sleep;
 
-use super::{LOCK_PATIENCE, PAUSE, ROUND};
+use super::{LOCK_TIMEOUT, PAUSE, ROUND};
 use crate::region::Region;
 use crate::region::failure::INDEXES_ARE_FULL;
 
@@ -79,7 +79,7 @@ impl Region {
         while self.indexing.lags.load(Ordering::Relaxed) && began.elapsed() < 2 * ROUND {
             sleep(PAUSE).await;
         }
-        let in_vain = &self.indexing.has_waited_in_vain;
+        let timed_out = &self.indexing.has_timed_out;
         loop {
             let (room, evicts) = {
                 let dataset = self.memory();
@@ -88,10 +88,10 @@ impl Region {
             };
             match growth {
                 _ if room == IndexRoom::Free => return Ok(()),
-                _ if evicts && !in_vain.load(Ordering::Relaxed) => {
+                _ if evicts && !timed_out.load(Ordering::Relaxed) => {
                     match began.elapsed() < EVICTION_TIMEOUT {
                         true => sleep(PAUSE).await,
-                        false => in_vain.store(true, Ordering::Relaxed),
+                        false => timed_out.store(true, Ordering::Relaxed),
                     }
                 }
                 Growth::ByScript => break,
@@ -118,7 +118,7 @@ impl Region {
         };
         let began = Instant::now();
         while self
-            .try_memory(LOCK_PATIENCE)
+            .try_memory(LOCK_TIMEOUT)
             .is_none_or(|it| is_pending(&it))
             && began.elapsed() < EVICTION_TIMEOUT
         {

@@ -38,7 +38,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<FeedUpd
                     .until_executed(unrecorded.max(LogIndex(awaited)))
                     .await
             }
-            None => history.until_news(after).await,
+            None => history.until_new_records(after).await,
         }
     };
     let mut leaders = region.subscribe_leader();

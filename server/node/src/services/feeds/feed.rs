@@ -87,7 +87,7 @@ impl Feed<'_> {
                 ..needs
             };
             self.request_retention(needs);
-            match self.next_news(&target, demand, needs).await {
+            match self.next_update(&target, demand, needs).await {
                 // The response was made for needs that have changed since.
                 Ok(Some(_)) if review(self.shared) != demand => {}
                 Ok(Some(news)) if news.leads => {
@@ -152,7 +152,7 @@ impl Feed<'_> {
     }
 
     /// Polls the leader. Returns `None` if the poll must be repeated with another leader or other parameters.
-    async fn next_news(
+    async fn next_update(
         &self,
         target: &Target,
         demand: Demand,

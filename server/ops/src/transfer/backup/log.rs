@@ -175,7 +175,7 @@ impl<'s> RegionLog<'s> {
 
 /// Lets the log drop the entries before `index`.
 pub(super) fn keep_from(region: &Region, index: u64) {
-    if let Some(hold) = region.log_hold() {
+    if let Some(hold) = region.log_pin() {
         hold.keep_from(LogIndex(index));
     }
 }

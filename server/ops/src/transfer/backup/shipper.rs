@@ -149,7 +149,7 @@ impl<'a> Shipper<'a> {
                 && let Some(place) = &mut self.place
                 && place.write_head()?
             {
-                place.hold_logs(self.shared);
+                place.pin_logs(self.shared);
                 self.report();
             }
         }
@@ -331,7 +331,7 @@ impl<'a> Shipper<'a> {
         let Some(place) = &mut self.place else {
             return Ok(());
         };
-        place.hold_logs(shared);
+        place.pin_logs(shared);
         let Some(last) = place.last else {
             return Ok(());
         };
@@ -394,7 +394,7 @@ impl<'a> Shipper<'a> {
         let publish = |place: &mut SeriesPosition<'a>| {
             if writes_head {
                 place.write_head()?;
-                place.hold_logs(shared);
+                place.pin_logs(shared);
             }
             Ok(())
         };

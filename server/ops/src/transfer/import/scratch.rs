@@ -47,7 +47,7 @@ impl Scratch {
     /// Executes a [batch](machine::framing) of data commands in database `db`. Returns their replies, concatenated.
     pub(crate) fn execute(&self, db: u32, commands: Bytes) -> anyhow::Result<Bytes> {
         let transaction = Transaction {
-            holds_expiry: true,
+            suspends_expiry: true,
             json_module: self.json_module,
             ..Transaction::default()
         };

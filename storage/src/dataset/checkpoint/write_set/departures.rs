@@ -80,7 +80,7 @@ impl Departures {
     }
 
     /// Takes the next changed key after `last`, wrapping around, so that a busy key cannot starve the others.
-    pub(crate) fn take_key_behind(&mut self, last: &[u8]) -> Option<EngineKey> {
+    pub(crate) fn take_key_after(&mut self, last: &[u8]) -> Option<EngineKey> {
         let after = self.keys.range([last, &[0]].concat()..).next();
         let next = after.or(self.keys.first())?.clone();
         self.keys.take(&next)

@@ -78,8 +78,8 @@ impl FrozenSet {
     }
 
     /// Prefetches one of [`Self::records`].
-    pub(crate) fn prefetch(&self, record: FrozenRecord) {
-        self.records.prefetch(record.place);
+    pub(crate) fn warm_cache(&self, record: FrozenRecord) {
+        self.records.warm_cache(record.place);
     }
 
     /// The engine key of one of [`Self::records`].

@@ -5,7 +5,7 @@
 use std::num::NonZeroU32;
 
 use super::RecordPlace;
-use crate::prefetch;
+use crate::cpu_cache;
 
 /// The fewest buckets of an index that has any.
 const MIN_BUCKETS: usize = 16;
@@ -68,10 +68,10 @@ impl Index {
 
     /// Prefetches the memory that a lookup of this hash reads.
     #[inline]
-    pub(super) fn prefetch(&self, hash: u32) {
+    pub(super) fn warm_cache(&self, hash: u32) {
         let from_home = self.buckets.get(self.home(Tag::of(hash))..);
         if let Some(buckets) = from_home.and_then(<[IndexBucket]>::first_chunk::<4>) {
-            prefetch::object(buckets);
+            cpu_cache::object(buckets);
         }
     }
 

@@ -36,9 +36,9 @@ use self::index::{BUCKET_BYTES, Index};
 pub use self::indexed::{Indexes, SearchIndex};
 pub(crate) use self::undo::{Former, UndoLog};
 use super::copies::PendingCopies;
+use crate::cpu_cache;
 use crate::dataset::format::record::order::ScoreChange;
 use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
-use crate::prefetch;
 
 /// Values above this are marked instead of copied at every write.
 pub(crate) const LARGE_BYTES: usize = 4096;
@@ -134,10 +134,10 @@ impl ChunkedRecords {
     }
 
     #[inline]
-    fn prefetch(&self, place: RecordPlace) {
+    fn warm_cache(&self, place: RecordPlace) {
         let chunk = self.chunks.get(place.chunk as usize);
         if let Some(record) = chunk.and_then(|chunk| chunk.as_ref().get(place.offset as usize..)) {
-            prefetch::object(record.get(..USUAL_BYTES).unwrap_or(record));
+            cpu_cache::object(record.get(..USUAL_BYTES).unwrap_or(record));
         }
     }
 
@@ -312,24 +312,24 @@ impl WriteSet {
 
     /// Prefetches the index bucket of the key with this hash.
     #[inline]
-    pub(crate) fn prefetch_place(&self, hash: u32) {
-        self.records.index.prefetch(hash);
+    pub(crate) fn warm_place(&self, hash: u32) {
+        self.records.index.warm_cache(hash);
     }
 
-    /// Prefetches the record of the key with this hash. Call it after [`Self::prefetch_place`].
+    /// Prefetches the record of the key with this hash. Call it after [`Self::warm_place`].
     #[inline]
-    pub(crate) fn prefetch_record(&self, hash: u32) {
+    pub(crate) fn warm_record(&self, hash: u32) {
         if let Some(place) = self.records.index.find(hash, |_| true) {
-            self.records.prefetch(place);
+            self.records.warm_cache(place);
         }
     }
 
     /// Prefetches the buckets and then the records of several keys, so that the waits overlap.
     #[inline]
     pub(crate) fn warm(&self, hashes: impl Iterator<Item = u32>) {
-        let hashes: SmallVec<[u32; prefetch::WARM_KEYS]> = hashes.collect();
-        hashes.iter().for_each(|&hash| self.prefetch_place(hash));
-        hashes.iter().for_each(|&hash| self.prefetch_record(hash));
+        let hashes: SmallVec<[u32; cpu_cache::WARM_KEYS]> = hashes.collect();
+        hashes.iter().for_each(|&hash| self.warm_place(hash));
+        hashes.iter().for_each(|&hash| self.warm_record(hash));
     }
 
     /// Frees the sorted indexes of a collection's changed records. Once the collection is in memory, no reader needs them.

@@ -210,13 +210,8 @@ impl<'d> ElementReader<'d> {
         Ok(Some(members))
     }
 
-    /// A part with `members`. `before` other members precede them, and `behind_first` others follow the first one.
-    fn part_of(
-        &self,
-        members: &[(f64, Bytes)],
-        before: usize,
-        behind_first: usize,
-    ) -> PartElements {
+    /// A part with `members`. `before` other members precede them, and `after_first` others follow the first one.
+    fn part_of(&self, members: &[(f64, Bytes)], before: usize, after_first: usize) -> PartElements {
         let mut part = PartElements::default();
         let records = members.iter();
         let records = records.map(|(score, member)| {
@@ -226,7 +221,7 @@ impl<'d> ElementReader<'d> {
         part.records.extend(records);
         part.missing.scores = Some(MissingScores {
             before,
-            behind_first,
+            after_first,
             ..MissingScores::default()
         });
         part

@@ -89,8 +89,8 @@ impl Entry {
 
     /// Prefetches the entry, without reading it.
     #[inline]
-    pub(crate) fn prefetch(&self) {
-        self.0.prefetch();
+    pub(crate) fn warm_cache(&self) {
+        self.0.warm_cache();
     }
 
     /// A copy of a flat entry under another key. `None` for a large collection.

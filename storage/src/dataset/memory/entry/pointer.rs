@@ -5,7 +5,7 @@ use std::ptr::NonNull;
 
 use super::BoxedEntry;
 use super::packed::Packed;
-use crate::prefetch;
+use crate::cpu_cache;
 
 /// The bits of an address that are 0, because both forms are aligned.
 const TAG: usize = 0b111;
@@ -94,10 +94,10 @@ impl Pointer {
 
     /// Prefetches the target, without reading it.
     #[inline]
-    pub(super) fn prefetch(&self) {
+    pub(super) fn warm_cache(&self) {
         match self.split() {
-            (start, 0) => prefetch::bytes(start, size_of::<BoxedEntry>()),
-            (start, tag) => prefetch::bytes(start, tag * TAG_UNIT_BYTES),
+            (start, 0) => cpu_cache::bytes(start, size_of::<BoxedEntry>()),
+            (start, tag) => cpu_cache::bytes(start, tag * TAG_UNIT_BYTES),
         }
     }
 }

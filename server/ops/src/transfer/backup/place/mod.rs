@@ -64,7 +64,7 @@ impl<'r> SeriesPosition<'r> {
     /// The start of a series, after the entries that are executed now.
     pub(super) fn start(shared: &Shared, series: Series<'r>) -> anyhow::Result<Self> {
         let mut place = Self::new(series);
-        place.hold_logs(shared);
+        place.pin_logs(shared);
         place.head.index = RegionLog::root(shared).log_status().applied_index;
         for log in RegionLog::others(shared)? {
             let index = log
@@ -178,7 +178,7 @@ impl<'r> SeriesPosition<'r> {
     }
 
     /// Lets the logs drop entries only up to the stored head. After a restart only the head may show where to continue: objects are pruned.
-    pub(super) fn hold_logs(&self, shared: &Shared) {
+    pub(super) fn pin_logs(&self, shared: &Shared) {
         for region in shared.regions.each() {
             log::keep_from(&region, saved_index(&self.stored, region.id()));
         }
