@@ -22,7 +22,7 @@ impl StreamLog {
         let Some(value) = record else {
             return Some(());
         };
-        self.install_record(&mut GroupNames::new(), kind, rest, value)?;
+        self.load_record(&mut GroupNames::new(), kind, rest, value)?;
         for id in deleted {
             self.set_deleted_record(&id.to_bytes(), Some(&[]))?;
         }
@@ -36,7 +36,7 @@ impl StreamLog {
         if record.is_some() {
             // The entry may be marked as deleted already.
             return match node.mark_of(id) {
-                Some(_) => self.install_record(&mut GroupNames::new(), DELETED, rest, &[]),
+                Some(_) => self.load_record(&mut GroupNames::new(), DELETED, rest, &[]),
                 None => Some(()),
             };
         }
@@ -54,7 +54,7 @@ impl StreamLog {
             self.bytes -= name.len() + NAMED_BYTES;
         }
         if let Some(value) = record {
-            self.install_record(&mut GroupNames::new(), GROUP, name, value)?;
+            self.load_record(&mut GroupNames::new(), GROUP, name, value)?;
             if let (Some(before), Some(now)) = (before, self.groups.get_mut(name)) {
                 (now.consumers, now.pending) = (before.consumers, before.pending);
                 now.by_age = before.by_age;
@@ -73,7 +73,7 @@ impl StreamLog {
             pending = before.pending;
         }
         if let Some(value) = record {
-            self.install_record(&mut numbers, CONSUMER, rest, value)?;
+            self.load_record(&mut numbers, CONSUMER, rest, value)?;
             let group = self.groups.get_mut(&name[..])?;
             group.consumers.get_mut(consumer)?.pending = pending;
         }
@@ -97,7 +97,7 @@ impl StreamLog {
             self.bytes -= PENDING_BYTES;
         }
         match record {
-            Some(value) => self.install_record(&mut numbers, kind, rest, value),
+            Some(value) => self.load_record(&mut numbers, kind, rest, value),
             None => Some(()),
         }
     }

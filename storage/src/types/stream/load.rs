@@ -243,7 +243,7 @@ impl StreamLog {
         for element in elements {
             let (key, value) = element?;
             let (kind, rest) = split_key(&key)?;
-            log.install_record(&mut numbers, kind, rest, &value)
+            log.load_record(&mut numbers, kind, rest, &value)
                 .ok_or_else(|| corrupt(&key))?;
         }
         Ok((log, len))
@@ -267,7 +267,7 @@ impl StreamLog {
     }
 
     /// Loads a record. Nodes must come first, then groups, and then consumers, pending entries and deleted entries.
-    pub(super) fn install_record(
+    pub(super) fn load_record(
         &mut self,
         numbers: &mut GroupNames,
         kind: u32,
