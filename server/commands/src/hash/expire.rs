@@ -110,7 +110,11 @@ pub(super) fn expire_field(
     Outcome::Set
 }
 
-fn expire_by(
+/// - HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
+/// - HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
+/// - HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
+/// - HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
+pub(super) fn expire_by(
     command: &str,
     unit: Unit,
     ctx: &mut WriteContext<'_, '_>,
@@ -165,42 +169,6 @@ fn write_codes(
     }
 }
 
-/// HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
-pub(super) fn hexpire(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("hexpire", Unit::Seconds, ctx, args, out)
-}
-
-/// HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
-pub(super) fn hpexpire(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("hpexpire", Unit::Millis, ctx, args, out)
-}
-
-/// HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
-pub(super) fn hexpireat(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("hexpireat", Unit::AtSeconds, ctx, args, out)
-}
-
-/// HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
-pub(super) fn hpexpireat(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("hpexpireat", Unit::AtMillis, ctx, args, out)
-}
-
 /// HPERSIST key FIELDS numfields field [field ...]
 pub(super) fn hpersist(
     ctx: &mut WriteContext<'_, '_>,
@@ -240,7 +208,11 @@ pub(super) fn persist_field(hash: &mut Hash, field: &[u8], edit: &mut Edit<'_>) 
     }
 }
 
-fn reply_expiries(
+/// - HTTL key FIELDS numfields field [field ...]
+/// - HPTTL key FIELDS numfields field [field ...]
+/// - HEXPIRETIME key FIELDS numfields field [field ...]
+/// - HPEXPIRETIME key FIELDS numfields field [field ...]
+pub(super) fn reply_expiries(
     unit: Unit,
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -260,40 +232,4 @@ fn reply_expiries(
         });
     }
     Ok(())
-}
-
-/// HTTL key FIELDS numfields field [field ...]
-pub(super) fn httl(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    reply_expiries(Unit::Seconds, ctx, args, out)
-}
-
-/// HPTTL key FIELDS numfields field [field ...]
-pub(super) fn hpttl(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    reply_expiries(Unit::Millis, ctx, args, out)
-}
-
-/// HEXPIRETIME key FIELDS numfields field [field ...]
-pub(super) fn hexpiretime(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    reply_expiries(Unit::AtSeconds, ctx, args, out)
-}
-
-/// HPEXPIRETIME key FIELDS numfields field [field ...]
-pub(super) fn hpexpiretime(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    reply_expiries(Unit::AtMillis, ctx, args, out)
 }

@@ -13,11 +13,13 @@ use storage::types::{HashRef, Item};
 
 use super::context::{ReadContext, WriteContext};
 use super::cost::{self, Cost};
+use super::docs::Doc;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
+use super::expiry::Unit;
 use super::key_specs::{DELETE, INSERT, INSPECT, MODIFY, READ, TAKE, UPDATE};
 use super::needs;
-use super::spec::{DataCommand, Group};
+use super::spec::{DataCommand, Group, ReadFn, WriteFn};
 use super::traits::UnixTime;
 use super::unchanged;
 
@@ -48,18 +50,18 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::walked),
     DataCommand::read(docs::HRANDFIELD, -2, HASH, &[READ], read::hrandfield)
         .selecting(needs::shown_at_random),
-    DataCommand::read(docs::HTTL, -5, HASH, &[READ], expire::httl)
-        .selecting(needs::fields)
-        .fast(),
-    DataCommand::read(docs::HPTTL, -5, HASH, &[READ], expire::hpttl)
-        .selecting(needs::fields)
-        .fast(),
-    DataCommand::read(docs::HEXPIRETIME, -5, HASH, &[READ], expire::hexpiretime)
-        .selecting(needs::fields)
-        .fast(),
-    DataCommand::read(docs::HPEXPIRETIME, -5, HASH, &[READ], expire::hpexpiretime)
-        .selecting(needs::fields)
-        .fast(),
+    ttl_row(docs::HTTL, |ctx, args, out| {
+        expire::reply_expiries(Unit::Seconds, ctx, args, out)
+    }),
+    ttl_row(docs::HPTTL, |ctx, args, out| {
+        expire::reply_expiries(Unit::Millis, ctx, args, out)
+    }),
+    ttl_row(docs::HEXPIRETIME, |ctx, args, out| {
+        expire::reply_expiries(Unit::AtSeconds, ctx, args, out)
+    }),
+    ttl_row(docs::HPEXPIRETIME, |ctx, args, out| {
+        expire::reply_expiries(Unit::AtMillis, ctx, args, out)
+    }),
     DataCommand::write(docs::HSET, -4, HASH, &[UPDATE], write::hset)
         .effects(rules::same)
         .selecting(needs::members_with_values)
@@ -91,32 +93,20 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::one_member)
         .deny_oom()
         .fast(),
-    DataCommand::write(docs::HEXPIRE, -6, HASH, &[UPDATE], expire::hexpire)
-        .effects(rules::listed_fields::<1>)
-        .newer_form(&options::NEWER_EXPIRE)
-        .selecting(needs::fields)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::HPEXPIRE, -6, HASH, &[UPDATE], expire::hpexpire)
-        .effects(rules::listed_fields::<1>)
-        .newer_form(&options::NEWER_EXPIRE)
-        .selecting(needs::fields)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::HEXPIREAT, -6, HASH, &[UPDATE], expire::hexpireat)
-        .effects(rules::listed_fields::<1>)
-        .newer_form(&options::NEWER_EXPIRE)
-        .selecting(needs::fields)
-        .deny_oom()
-        .fast()
-        .unix_time(&UnixTime::Second(1_000, "hpexpireat")),
-    DataCommand::write(docs::HPEXPIREAT, -6, HASH, &[UPDATE], expire::hpexpireat)
-        .effects(rules::listed_fields::<1>)
-        .newer_form(&options::NEWER_EXPIRE)
-        .selecting(needs::fields)
-        .deny_oom()
-        .fast()
-        .unix_time(&UnixTime::Second(1, "hpexpireat")),
+    expire_row(docs::HEXPIRE, |ctx, args, out| {
+        expire::expire_by("hexpire", Unit::Seconds, ctx, args, out)
+    }),
+    expire_row(docs::HPEXPIRE, |ctx, args, out| {
+        expire::expire_by("hpexpire", Unit::Millis, ctx, args, out)
+    }),
+    expire_row(docs::HEXPIREAT, |ctx, args, out| {
+        expire::expire_by("hexpireat", Unit::AtSeconds, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1_000, "hpexpireat")),
+    expire_row(docs::HPEXPIREAT, |ctx, args, out| {
+        expire::expire_by("hpexpireat", Unit::AtMillis, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1, "hpexpireat")),
     DataCommand::write(docs::HPERSIST, -5, HASH, &[UPDATE], expire::hpersist)
         .effects(rules::listed_fields::<1>)
         .selecting(needs::fields)
@@ -139,6 +129,23 @@ pub static COMMANDS: &[DataCommand] = &[
         .newer_form(&options::NEWER_SET)
         .unix_time(&options::TIME_OF_SET),
 ];
+
+/// A command that reads the expiries of fields.
+const fn ttl_row(doc: &'static Doc, handler: ReadFn) -> DataCommand {
+    DataCommand::read(doc, -5, HASH, &[READ], handler)
+        .selecting(needs::fields)
+        .fast()
+}
+
+/// A command that sets the expiries of fields.
+const fn expire_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, -6, HASH, &[UPDATE], handler)
+        .effects(rules::listed_fields::<1>)
+        .newer_form(&options::NEWER_EXPIRE)
+        .selecting(needs::fields)
+        .deny_oom()
+        .fast()
+}
 
 /// Returns the object as a hash. Refuses another type.
 fn hash<'o>(object: &'o Object<'_>) -> CommandResult<HashRef<'o>> {

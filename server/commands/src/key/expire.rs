@@ -9,7 +9,11 @@ use crate::error::{CommandError, CommandResult};
 use crate::expiry::{Conditions, Unit};
 use crate::number::parse_i64;
 
-fn expire_by(
+/// - EXPIRE key seconds [NX | XX | GT | LT]
+/// - PEXPIRE key milliseconds [NX | XX | GT | LT]
+/// - EXPIREAT key unix-time-seconds [NX | XX | GT | LT]
+/// - PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]
+pub(super) fn expire_by(
     command: &str,
     unit: Unit,
     ctx: &mut WriteContext<'_, '_>,
@@ -52,42 +56,6 @@ fn expire_by(
     }
     out.integer(1);
     Ok(())
-}
-
-/// EXPIRE key seconds [NX | XX | GT | LT]
-pub(super) fn expire(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("expire", Unit::Seconds, ctx, args, out)
-}
-
-/// PEXPIRE key milliseconds [NX | XX | GT | LT]
-pub(super) fn pexpire(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("pexpire", Unit::Millis, ctx, args, out)
-}
-
-/// EXPIREAT key unix-time-seconds [NX | XX | GT | LT]
-pub(super) fn expireat(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("expireat", Unit::AtSeconds, ctx, args, out)
-}
-
-/// PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]
-pub(super) fn pexpireat(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    expire_by("pexpireat", Unit::AtMillis, ctx, args, out)
 }
 
 /// PERSIST key

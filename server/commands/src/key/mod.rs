@@ -18,11 +18,13 @@ use storage::level::REPLICATION;
 use super::args::Args;
 use super::cost::{self, Cost};
 use super::databases::DbUse;
+use super::docs::Doc;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
+use super::expiry::Unit;
 use super::key_specs::{CREATE, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, REMOVE, TAKE, UPDATE};
 use super::needs;
-use super::spec::{DataCommand, Flags, Group};
+use super::spec::{DataCommand, Flags, Group, WriteFn};
 use super::spread::{Cover, Join, Spread};
 use super::traits::{Time, UnixTime};
 use super::unchanged;
@@ -60,24 +62,20 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::keys_themselves)
         .ignores_values()
         .fast(),
-    DataCommand::write(docs::EXPIRE, -3, KEY, &[UPDATE], expire::expire)
-        .effects(rules::expiry)
-        .selecting(needs::key_itself)
-        .fast(),
-    DataCommand::write(docs::PEXPIRE, -3, KEY, &[UPDATE], expire::pexpire)
-        .effects(rules::expiry)
-        .selecting(needs::key_itself)
-        .fast(),
-    DataCommand::write(docs::EXPIREAT, -3, KEY, &[UPDATE], expire::expireat)
-        .effects(rules::expiry)
-        .selecting(needs::key_itself)
-        .fast()
-        .unix_time(&UnixTime::Second(1_000, "pexpireat")),
-    DataCommand::write(docs::PEXPIREAT, -3, KEY, &[UPDATE], expire::pexpireat)
-        .effects(rules::expiry)
-        .selecting(needs::key_itself)
-        .fast()
-        .unix_time(&UnixTime::Second(1, "pexpireat")),
+    expire_row(docs::EXPIRE, |ctx, args, out| {
+        expire::expire_by("expire", Unit::Seconds, ctx, args, out)
+    }),
+    expire_row(docs::PEXPIRE, |ctx, args, out| {
+        expire::expire_by("pexpire", Unit::Millis, ctx, args, out)
+    }),
+    expire_row(docs::EXPIREAT, |ctx, args, out| {
+        expire::expire_by("expireat", Unit::AtSeconds, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1_000, "pexpireat")),
+    expire_row(docs::PEXPIREAT, |ctx, args, out| {
+        expire::expire_by("pexpireat", Unit::AtMillis, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1, "pexpireat")),
     DataCommand::read(docs::TTL, 2, KEY, &[READ], expire::ttl)
         .selecting(needs::key_itself)
         .fast(),
@@ -183,6 +181,14 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::container(docs::OBJECT, KEY, OBJECT),
     DataCommand::container(docs::MEMORY, SERVER, MEMORY),
 ];
+
+/// A command that sets the expiry of a key.
+const fn expire_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, -3, KEY, &[UPDATE], handler)
+        .effects(rules::expiry)
+        .selecting(needs::key_itself)
+        .fast()
+}
 
 static OBJECT: &[DataCommand] = &[
     DataCommand::read(docs::OBJECT_ENCODING, 3, KEY, SECOND, introspect::encoding)

@@ -76,25 +76,9 @@ fn put_back(end: End, reply: &Frame) -> Option<Vec<Vec<u8>>> {
     Some(command)
 }
 
-/// BLPOP key [key ...] timeout
-pub(super) fn blpop(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop(ctx, args, End::Head, out)
-}
-
-/// BRPOP key [key ...] timeout
-pub(super) fn brpop(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop(ctx, args, End::Tail, out)
-}
-
-fn pop(
+/// - BLPOP key [key ...] timeout
+/// - BRPOP key [key ...] timeout
+pub(super) fn pop(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     end: End,

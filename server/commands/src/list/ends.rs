@@ -10,43 +10,11 @@ use super::super::take::{Wanted, optional_count};
 use super::{end, length, list, pop_one, popped, pushed};
 use crate::budget::{self, Budget};
 
-/// LPUSH key element [element ...]
-pub(super) fn lpush(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    push(ctx, args, out, End::Head, false)
-}
-
-/// RPUSH key element [element ...]
-pub(super) fn rpush(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    push(ctx, args, out, End::Tail, false)
-}
-
-/// LPUSHX key element [element ...]
-pub(super) fn lpushx(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    push(ctx, args, out, End::Head, true)
-}
-
-/// RPUSHX key element [element ...]
-pub(super) fn rpushx(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    push(ctx, args, out, End::Tail, true)
-}
-
-fn push(
+/// - LPUSH key element [element ...]
+/// - RPUSH key element [element ...]
+/// - LPUSHX key element [element ...]
+/// - RPUSHX key element [element ...]
+pub(super) fn push(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
@@ -71,25 +39,9 @@ fn push(
     Ok(())
 }
 
-/// LPOP key [count]
-pub(super) fn lpop(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop(ctx, args, out, "lpop", End::Head)
-}
-
-/// RPOP key [count]
-pub(super) fn rpop(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop(ctx, args, out, "rpop", End::Tail)
-}
-
-fn pop(
+/// - LPOP key [count]
+/// - RPOP key [count]
+pub(super) fn pop(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,

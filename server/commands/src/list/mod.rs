@@ -15,11 +15,12 @@ use storage::types::{End, ListRef};
 use super::args::{self, Args};
 use super::context::WriteContext;
 use super::cost::{self, Cost};
+use super::docs::Doc;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, INSERT, INSPECT, KeySpec, READ, TAKE, UPDATE};
 use super::needs::{index_span, key_itself};
-use super::spec::{DataCommand, Group};
+use super::spec::{DataCommand, Group, WriteFn};
 use super::traits::Time;
 use super::unchanged;
 use super::waiting::{self, AFTER_TIMEOUT, BEFORE_TIMEOUT};
@@ -37,61 +38,65 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::LINDEX, 3, LIST, &[READ], position::lindex).selecting(needs::index),
     DataCommand::read(docs::LRANGE, 4, LIST, &[READ], position::lrange).selecting(index_span),
     DataCommand::read(docs::LPOS, -3, LIST, &[READ], find::lpos).cost(Cost::Of(cost::lpos)),
-    DataCommand::write(docs::LPUSH, -3, LIST, &[INSERT], ends::lpush)
-        .effects(rules::same)
-        .brings(waiting::each_argument)
-        .selecting(needs::added_first)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::RPUSH, -3, LIST, &[INSERT], ends::rpush)
-        .effects(rules::same)
-        .brings(waiting::each_argument)
-        .selecting(needs::added_last)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::LPUSHX, -3, LIST, &[INSERT], ends::lpushx)
-        .effects(rules::same)
-        .selecting(needs::added_first)
-        .probe(unchanged::NOTHING_TO_ADD_TO)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::RPUSHX, -3, LIST, &[INSERT], ends::rpushx)
-        .effects(rules::same)
-        .selecting(needs::added_last)
-        .probe(unchanged::NOTHING_TO_ADD_TO)
-        .deny_oom()
-        .fast(),
-    DataCommand::write(docs::LPOP, -2, LIST, &[TAKE], ends::lpop)
-        .effects(rules::same)
-        .work(Work::Some(work::count))
-        .selecting(needs::first)
-        .time(Time::LongIf(args::has_large_count))
-        .probe(unchanged::NOTHING_TO_TAKE)
-        .fast(),
-    DataCommand::write(docs::RPOP, -2, LIST, &[TAKE], ends::rpop)
-        .effects(rules::same)
-        .work(Work::Some(work::count))
-        .selecting(needs::last)
-        .time(Time::LongIf(args::has_large_count))
-        .probe(unchanged::NOTHING_TO_TAKE)
-        .fast(),
+    push_row(docs::LPUSH, |ctx, args, out| {
+        ends::push(ctx, args, out, End::Head, false)
+    })
+    .brings(waiting::each_argument)
+    .selecting(needs::added_first),
+    push_row(docs::RPUSH, |ctx, args, out| {
+        ends::push(ctx, args, out, End::Tail, false)
+    })
+    .brings(waiting::each_argument)
+    .selecting(needs::added_last),
+    push_row(docs::LPUSHX, |ctx, args, out| {
+        ends::push(ctx, args, out, End::Head, true)
+    })
+    .selecting(needs::added_first)
+    .probe(unchanged::NOTHING_TO_ADD_TO),
+    push_row(docs::RPUSHX, |ctx, args, out| {
+        ends::push(ctx, args, out, End::Tail, true)
+    })
+    .selecting(needs::added_last)
+    .probe(unchanged::NOTHING_TO_ADD_TO),
+    DataCommand::write(docs::LPOP, -2, LIST, &[TAKE], |ctx, args, out| {
+        ends::pop(ctx, args, out, "lpop", End::Head)
+    })
+    .effects(rules::same)
+    .work(Work::Some(work::count))
+    .selecting(needs::first)
+    .time(Time::LongIf(args::has_large_count))
+    .probe(unchanged::NOTHING_TO_TAKE)
+    .fast(),
+    DataCommand::write(docs::RPOP, -2, LIST, &[TAKE], |ctx, args, out| {
+        ends::pop(ctx, args, out, "rpop", End::Tail)
+    })
+    .effects(rules::same)
+    .work(Work::Some(work::count))
+    .selecting(needs::last)
+    .time(Time::LongIf(args::has_large_count))
+    .probe(unchanged::NOTHING_TO_TAKE)
+    .fast(),
     DataCommand::write(docs::LMPOP, -4, LIST, &[TAKE.counted(1)], ends::lmpop)
         .effects(rules::popped)
         .work(Work::Some(work::last_count))
         .time(Time::LongIf(args::has_large_count))
         .selecting(needs::ends),
-    DataCommand::write(docs::BLPOP, -3, LIST, BEFORE_TIMEOUT, blocking::blpop)
-        .effects(rules::popped)
-        .selecting(needs::heads)
-        .time(Time::Quick)
-        .waits(blocking::FOR_HEAD)
-        .since(WAITS),
-    DataCommand::write(docs::BRPOP, -3, LIST, BEFORE_TIMEOUT, blocking::brpop)
-        .effects(rules::popped)
-        .selecting(needs::tails)
-        .time(Time::Quick)
-        .waits(blocking::FOR_TAIL)
-        .since(WAITS),
+    DataCommand::write(docs::BLPOP, -3, LIST, BEFORE_TIMEOUT, |ctx, args, out| {
+        blocking::pop(ctx, args, End::Head, out)
+    })
+    .effects(rules::popped)
+    .selecting(needs::heads)
+    .time(Time::Quick)
+    .waits(blocking::FOR_HEAD)
+    .since(WAITS),
+    DataCommand::write(docs::BRPOP, -3, LIST, BEFORE_TIMEOUT, |ctx, args, out| {
+        blocking::pop(ctx, args, End::Tail, out)
+    })
+    .effects(rules::popped)
+    .selecting(needs::tails)
+    .time(Time::Quick)
+    .waits(blocking::FOR_TAIL)
+    .since(WAITS),
     DataCommand::write(docs::BLMPOP, -5, LIST, AFTER_TIMEOUT, blocking::blmpop)
         .effects(rules::popped)
         .selecting(needs::ends_after_timeout)
@@ -139,6 +144,14 @@ pub static COMMANDS: &[DataCommand] = &[
         .waits(blocking::FOR_SOURCE)
         .since(WAITS),
 ];
+
+/// A command that adds elements at one end.
+const fn push_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, -3, LIST, &[INSERT], handler)
+        .effects(rules::same)
+        .deny_oom()
+        .fast()
+}
 
 /// Returns the object as a list. Refuses another type.
 fn list<'o>(object: &'o Object<'_>) -> CommandResult<ListRef<'o>> {

@@ -23,34 +23,10 @@ use crate::spec::Group;
 /// With more sets than this, SUNION and SDIFF collect members in a hash set, instead of looking them up in each set.
 const ASKED_SETS: usize = 3;
 
-/// SINTER key [key ...]
-pub(super) fn sinter(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Intersect, ctx, args, out)
-}
-
-/// SUNION key [key ...]
-pub(super) fn sunion(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Unite, ctx, args, out)
-}
-
-/// SDIFF key [key ...]
-pub(super) fn sdiff(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Subtract, ctx, args, out)
-}
-
-fn answer(
+/// - SINTER key [key ...]
+/// - SUNION key [key ...]
+/// - SDIFF key [key ...]
+pub(super) fn answer(
     operation: Operation,
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -107,34 +83,10 @@ pub(super) fn sintercard(
     Ok(())
 }
 
-/// SINTERSTORE destination key [key ...]
-pub(super) fn sinterstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store(Operation::Intersect, "sinterstore", ctx, args, out)
-}
-
-/// SUNIONSTORE destination key [key ...]
-pub(super) fn sunionstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store(Operation::Unite, "sunionstore", ctx, args, out)
-}
-
-/// SDIFFSTORE destination key [key ...]
-pub(super) fn sdiffstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store(Operation::Subtract, "sdiffstore", ctx, args, out)
-}
-
-fn store(
+/// - SINTERSTORE destination key [key ...]
+/// - SUNIONSTORE destination key [key ...]
+/// - SDIFFSTORE destination key [key ...]
+pub(super) fn store(
     operation: Operation,
     event: &'static str,
     ctx: &mut WriteContext<'_, '_>,

@@ -8,6 +8,7 @@ mod member;
 use storage::dataset::{Object, Taken};
 use storage::types::SetRef;
 
+use super::algebra::Operation;
 use super::args;
 use super::cost::{self, Cost};
 use super::effects::rules;
@@ -20,6 +21,7 @@ use super::unchanged;
 use super::work::{self, Work};
 
 const SET: Group = Group::Set;
+const SOURCES: &[KeySpec] = &[READ.from(1)];
 /// Destination, sources.
 const STORED: &[KeySpec] = &[OVERWRITE, READ.from(2)];
 
@@ -40,8 +42,10 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::walked),
     DataCommand::read(docs::SRANDMEMBER, -2, SET, &[READ], draw::srandmember)
         .selecting(needs::shown_at_random),
-    DataCommand::read(docs::SINTER, -2, SET, &[READ.from(1)], algebra::sinter)
-        .cost(Cost::Combines(Work::Smallest)),
+    DataCommand::read(docs::SINTER, -2, SET, SOURCES, |ctx, args, out| {
+        algebra::answer(Operation::Intersect, ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(
         docs::SINTERCARD,
         -3,
@@ -50,10 +54,14 @@ pub static COMMANDS: &[DataCommand] = &[
         algebra::sintercard,
     )
     .cost(Cost::Combines(Work::Smallest)),
-    DataCommand::read(docs::SUNION, -2, SET, &[READ.from(1)], algebra::sunion)
-        .cost(Cost::Combines(Work::All)),
-    DataCommand::read(docs::SDIFF, -2, SET, &[READ.from(1)], algebra::sdiff)
-        .cost(Cost::Combines(Work::First)),
+    DataCommand::read(docs::SUNION, -2, SET, SOURCES, |ctx, args, out| {
+        algebra::answer(Operation::Unite, ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::All)),
+    DataCommand::read(docs::SDIFF, -2, SET, SOURCES, |ctx, args, out| {
+        algebra::answer(Operation::Subtract, ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::First)),
     DataCommand::write(docs::SADD, -3, SET, &[INSERT], member::sadd)
         .effects(rules::same)
         .selecting(needs::all_members)
@@ -82,25 +90,29 @@ pub static COMMANDS: &[DataCommand] = &[
         -3,
         SET,
         &[UPDATE, READ.from(2)],
-        algebra::sinterstore,
+        |ctx, args, out| algebra::store(Operation::Intersect, "sinterstore", ctx, args, out),
     )
     .effects(rules::first_key)
     .cost(Cost::Combines(Work::Smallest))
     .work(Work::Smallest)
     .overwrites(0)
     .deny_oom(),
-    DataCommand::write(docs::SUNIONSTORE, -3, SET, STORED, algebra::sunionstore)
-        .effects(rules::first_key)
-        .cost(Cost::Combines(Work::All))
-        .work(Work::All)
-        .overwrites(0)
-        .deny_oom(),
-    DataCommand::write(docs::SDIFFSTORE, -3, SET, STORED, algebra::sdiffstore)
-        .effects(rules::first_key)
-        .cost(Cost::Combines(Work::First))
-        .work(Work::First)
-        .overwrites(0)
-        .deny_oom(),
+    DataCommand::write(docs::SUNIONSTORE, -3, SET, STORED, |ctx, args, out| {
+        algebra::store(Operation::Unite, "sunionstore", ctx, args, out)
+    })
+    .effects(rules::first_key)
+    .cost(Cost::Combines(Work::All))
+    .work(Work::All)
+    .overwrites(0)
+    .deny_oom(),
+    DataCommand::write(docs::SDIFFSTORE, -3, SET, STORED, |ctx, args, out| {
+        algebra::store(Operation::Subtract, "sdiffstore", ctx, args, out)
+    })
+    .effects(rules::first_key)
+    .cost(Cost::Combines(Work::First))
+    .work(Work::First)
+    .overwrites(0)
+    .deny_oom(),
 ];
 
 /// Returns the object as a set. Refuses another type.

@@ -58,34 +58,10 @@ enum Reply {
 /// Scores and members.
 type Scored = Vec<(f64, Vec<u8>)>;
 
-/// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
-pub(super) fn zunion(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Unite, "zunion", ctx, args, out)
-}
-
-/// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
-pub(super) fn zinter(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Intersect, "zinter", ctx, args, out)
-}
-
-/// ZDIFF numkeys key [key ...] [WITHSCORES]
-pub(super) fn zdiff(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(Operation::Subtract, "zdiff", ctx, args, out)
-}
-
-fn answer(
+/// - ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
+/// - ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
+/// - ZDIFF numkeys key [key ...] [WITHSCORES]
+pub(super) fn answer(
     operation: Operation,
     name: &'static str,
     ctx: &ReadContext<'_>,
@@ -134,34 +110,10 @@ pub(super) fn zintercard(
     Ok(())
 }
 
-/// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
-pub(super) fn zunionstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store_result(Operation::Unite, "zunionstore", ctx, args, out)
-}
-
-/// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
-pub(super) fn zinterstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store_result(Operation::Intersect, "zinterstore", ctx, args, out)
-}
-
-/// ZDIFFSTORE destination numkeys key [key ...]
-pub(super) fn zdiffstore(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    store_result(Operation::Subtract, "zdiffstore", ctx, args, out)
-}
-
-fn store_result(
+/// - ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// - ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
+/// - ZDIFFSTORE destination numkeys key [key ...]
+pub(super) fn store_result(
     operation: Operation,
     name: &'static str,
     ctx: &mut WriteContext<'_, '_>,

@@ -51,25 +51,9 @@ fn put_back(_: &[&[u8]], reply: &Frame) -> Option<Vec<Vec<u8>>> {
     Some(command)
 }
 
-/// BZPOPMIN key [key ...] timeout
-pub(super) fn bzpopmin(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop_one(ctx, args, End::Min, out)
-}
-
-/// BZPOPMAX key [key ...] timeout
-pub(super) fn bzpopmax(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop_one(ctx, args, End::Max, out)
-}
-
-fn pop_one(
+/// - BZPOPMIN key [key ...] timeout
+/// - BZPOPMAX key [key ...] timeout
+pub(super) fn pop_one(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     end: End,

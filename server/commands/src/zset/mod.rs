@@ -17,10 +17,13 @@ use storage::dataset::{Object, Taken};
 use storage::level::WAITS;
 use storage::types::{Item, SortedSetRef};
 
+use self::pop::End;
+use super::algebra::Operation;
 use super::args;
 use super::budget;
 use super::context::WriteContext;
 use super::cost::{self, Cost};
+use super::docs::Doc;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, TAKE, UPDATE};
@@ -28,7 +31,7 @@ use super::needs::{
     all_members, key_itself, member_after_number, one_member, shown_at_random, walked,
 };
 use super::reply::write_item;
-use super::spec::{DataCommand, Group};
+use super::spec::{DataCommand, Group, ReadFn, WriteFn};
 use super::traits::Time;
 use super::unchanged;
 use super::waiting::{AFTER_TIMEOUT, BEFORE_TIMEOUT};
@@ -68,39 +71,46 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(walked),
     DataCommand::read(docs::ZRANDMEMBER, -2, ZSET, &[READ], member::zrandmember)
         .selecting(shown_at_random),
-    DataCommand::read(docs::ZRANGE, -4, ZSET, &[READ], range::zrange).selecting(needs::range),
-    DataCommand::read(docs::ZRANGEBYSCORE, -4, ZSET, &[READ], range::zrangebyscore)
-        .selecting(needs::by_score),
-    DataCommand::read(docs::ZRANGEBYLEX, -4, ZSET, &[READ], range::zrangebylex)
-        .selecting(needs::by_member),
-    DataCommand::read(docs::ZREVRANGE, -4, ZSET, &[READ], range::zrevrange)
-        .selecting(needs::range_backwards),
-    DataCommand::read(
-        docs::ZREVRANGEBYSCORE,
-        -4,
-        ZSET,
-        &[READ],
-        range::zrevrangebyscore,
-    )
+    range_row(docs::ZRANGE, |ctx, args, out| {
+        range::answer(ctx, args, range::ANY, out)
+    })
+    .selecting(needs::range),
+    range_row(docs::ZRANGEBYSCORE, |ctx, args, out| {
+        range::answer(ctx, args, range::SCORES, out)
+    })
+    .selecting(needs::by_score),
+    range_row(docs::ZRANGEBYLEX, |ctx, args, out| {
+        range::answer(ctx, args, range::MEMBERS, out)
+    })
+    .selecting(needs::by_member),
+    range_row(docs::ZREVRANGE, |ctx, args, out| {
+        range::answer(ctx, args, range::RANKS_BACKWARDS, out)
+    })
+    .selecting(needs::range_backwards),
+    range_row(docs::ZREVRANGEBYSCORE, |ctx, args, out| {
+        range::answer(ctx, args, range::SCORES_BACKWARDS, out)
+    })
     .selecting(needs::by_score_backwards),
-    DataCommand::read(
-        docs::ZREVRANGEBYLEX,
-        -4,
-        ZSET,
-        &[READ],
-        range::zrevrangebylex,
-    )
+    range_row(docs::ZREVRANGEBYLEX, |ctx, args, out| {
+        range::answer(ctx, args, range::MEMBERS_BACKWARDS, out)
+    })
     .selecting(needs::by_member_backwards),
-    DataCommand::read(docs::ZUNION, -3, ZSET, COUNTED, algebra::zunion)
-        .newer_form(&algebra::COUNTING)
-        .cost(Cost::Combines(Work::All)),
-    DataCommand::read(docs::ZINTER, -3, ZSET, COUNTED, algebra::zinter)
-        .newer_form(&algebra::COUNTING)
-        .cost(Cost::Combines(Work::Smallest)),
+    DataCommand::read(docs::ZUNION, -3, ZSET, COUNTED, |ctx, args, out| {
+        algebra::answer(Operation::Unite, "zunion", ctx, args, out)
+    })
+    .newer_form(&algebra::COUNTING)
+    .cost(Cost::Combines(Work::All)),
+    DataCommand::read(docs::ZINTER, -3, ZSET, COUNTED, |ctx, args, out| {
+        algebra::answer(Operation::Intersect, "zinter", ctx, args, out)
+    })
+    .newer_form(&algebra::COUNTING)
+    .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::ZINTERCARD, -3, ZSET, COUNTED, algebra::zintercard)
         .cost(Cost::Combines(Work::Smallest)),
-    DataCommand::read(docs::ZDIFF, -3, ZSET, COUNTED, algebra::zdiff)
-        .cost(Cost::Combines(Work::First)),
+    DataCommand::read(docs::ZDIFF, -3, ZSET, COUNTED, |ctx, args, out| {
+        algebra::answer(Operation::Subtract, "zdiff", ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::First)),
     DataCommand::write(docs::ZADD, -4, ZSET, &[UPDATE], add::zadd)
         .effects(rules::same)
         .brings(add::count_members)
@@ -119,71 +129,48 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(all_members)
         .probe(unchanged::NO_RANKED)
         .fast(),
-    DataCommand::write(
-        docs::ZREMRANGEBYRANK,
-        4,
-        ZSET,
-        &[DELETE],
-        remove::zremrangebyrank,
-    )
+    removal_row(docs::ZREMRANGEBYRANK, remove::zremrangebyrank)
+        .work(Work::Some(remove::count_by_rank))
+        .selecting(needs::removed_ranks),
+    removal_row(docs::ZREMRANGEBYSCORE, remove::zremrangebyscore)
+        .work(Work::Some(remove::count_by_score))
+        .selecting(needs::removed_scores),
+    removal_row(docs::ZREMRANGEBYLEX, remove::zremrangebylex)
+        .work(Work::Some(remove::count_by_member))
+        .selecting(needs::removed_members),
+    DataCommand::write(docs::ZPOPMIN, -2, ZSET, &[TAKE], |ctx, args, out| {
+        pop::pop_of_one(ctx, args, End::Min, out)
+    })
     .effects(rules::same)
-    .work(Work::Some(remove::count_by_rank))
-    .selecting(needs::removed_ranks),
-    DataCommand::write(
-        docs::ZREMRANGEBYSCORE,
-        4,
-        ZSET,
-        &[DELETE],
-        remove::zremrangebyscore,
-    )
+    .work(Work::Some(work::count))
+    .selecting(needs::lowest)
+    .takes(Taken::First)
+    .time(Time::LongIf(args::has_large_count))
+    .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
+    .fast(),
+    DataCommand::write(docs::ZPOPMAX, -2, ZSET, &[TAKE], |ctx, args, out| {
+        pop::pop_of_one(ctx, args, End::Max, out)
+    })
     .effects(rules::same)
-    .work(Work::Some(remove::count_by_score))
-    .selecting(needs::removed_scores),
-    DataCommand::write(
-        docs::ZREMRANGEBYLEX,
-        4,
-        ZSET,
-        &[DELETE],
-        remove::zremrangebylex,
-    )
-    .effects(rules::same)
-    .work(Work::Some(remove::count_by_member))
-    .selecting(needs::removed_members),
-    DataCommand::write(docs::ZPOPMIN, -2, ZSET, &[TAKE], pop::zpopmin)
-        .effects(rules::same)
-        .work(Work::Some(work::count))
-        .selecting(needs::lowest)
-        .takes(Taken::First)
-        .time(Time::LongIf(args::has_large_count))
-        .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
-        .fast(),
-    DataCommand::write(docs::ZPOPMAX, -2, ZSET, &[TAKE], pop::zpopmax)
-        .effects(rules::same)
-        .work(Work::Some(work::count))
-        .selecting(needs::highest)
-        .takes(Taken::Last)
-        .time(Time::LongIf(args::has_large_count))
-        .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
-        .fast(),
+    .work(Work::Some(work::count))
+    .selecting(needs::highest)
+    .takes(Taken::Last)
+    .time(Time::LongIf(args::has_large_count))
+    .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
+    .fast(),
     DataCommand::write(docs::ZMPOP, -4, ZSET, &[TAKE.counted(1)], pop::zmpop)
         .effects(rules::popped)
         .work(Work::Some(work::last_count))
         .time(Time::LongIf(args::has_large_count))
         .selecting(needs::ends),
-    DataCommand::write(docs::BZPOPMIN, -3, ZSET, BEFORE_TIMEOUT, blocking::bzpopmin)
-        .effects(rules::popped)
-        .selecting(needs::lowest_of_each)
-        .time(Time::Quick)
-        .waits(blocking::FOR_KEYS)
-        .since(WAITS)
-        .fast(),
-    DataCommand::write(docs::BZPOPMAX, -3, ZSET, BEFORE_TIMEOUT, blocking::bzpopmax)
-        .effects(rules::popped)
-        .selecting(needs::highest_of_each)
-        .time(Time::Quick)
-        .waits(blocking::FOR_KEYS)
-        .since(WAITS)
-        .fast(),
+    blocking_row(docs::BZPOPMIN, |ctx, args, out| {
+        blocking::pop_one(ctx, args, End::Min, out)
+    })
+    .selecting(needs::lowest_of_each),
+    blocking_row(docs::BZPOPMAX, |ctx, args, out| {
+        blocking::pop_one(ctx, args, End::Max, out)
+    })
+    .selecting(needs::highest_of_each),
     DataCommand::write(docs::BZMPOP, -5, ZSET, AFTER_TIMEOUT, blocking::bzmpop)
         .effects(rules::popped)
         .selecting(needs::ends_after_timeout)
@@ -201,27 +188,52 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(needs::stored_range)
     .overwrites(0)
     .deny_oom(),
-    DataCommand::write(docs::ZUNIONSTORE, -4, ZSET, STORED, algebra::zunionstore)
-        .effects(rules::first_key)
-        .newer_form(&algebra::COUNTING)
-        .cost(Cost::Combines(Work::All))
-        .work(Work::All)
-        .overwrites(0)
-        .deny_oom(),
-    DataCommand::write(docs::ZINTERSTORE, -4, ZSET, STORED, algebra::zinterstore)
-        .effects(rules::first_key)
-        .newer_form(&algebra::COUNTING)
-        .cost(Cost::Combines(Work::Smallest))
-        .work(Work::Smallest)
-        .overwrites(0)
-        .deny_oom(),
-    DataCommand::write(docs::ZDIFFSTORE, -4, ZSET, STORED, algebra::zdiffstore)
-        .effects(rules::first_key)
-        .cost(Cost::Combines(Work::First))
-        .work(Work::First)
-        .overwrites(0)
-        .deny_oom(),
+    store_row(docs::ZUNIONSTORE, |ctx, args, out| {
+        algebra::store_result(Operation::Unite, "zunionstore", ctx, args, out)
+    })
+    .newer_form(&algebra::COUNTING)
+    .cost(Cost::Combines(Work::All))
+    .work(Work::All),
+    store_row(docs::ZINTERSTORE, |ctx, args, out| {
+        algebra::store_result(Operation::Intersect, "zinterstore", ctx, args, out)
+    })
+    .newer_form(&algebra::COUNTING)
+    .cost(Cost::Combines(Work::Smallest))
+    .work(Work::Smallest),
+    store_row(docs::ZDIFFSTORE, |ctx, args, out| {
+        algebra::store_result(Operation::Subtract, "zdiffstore", ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::First))
+    .work(Work::First),
 ];
+
+/// A command that reads a range of members.
+const fn range_row(doc: &'static Doc, handler: ReadFn) -> DataCommand {
+    DataCommand::read(doc, -4, ZSET, &[READ], handler)
+}
+
+/// A command that removes a range of members.
+const fn removal_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, 4, ZSET, &[DELETE], handler).effects(rules::same)
+}
+
+/// A command that waits for one member.
+const fn blocking_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, -3, ZSET, BEFORE_TIMEOUT, handler)
+        .effects(rules::popped)
+        .time(Time::Quick)
+        .waits(blocking::FOR_KEYS)
+        .since(WAITS)
+        .fast()
+}
+
+/// A command that combines sets and stores the result.
+const fn store_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, -4, ZSET, STORED, handler)
+        .effects(rules::first_key)
+        .overwrites(0)
+        .deny_oom()
+}
 
 /// Returns the object as a sorted set. Refuses another type.
 pub(super) fn zset<'o>(object: &'o Object<'_>) -> CommandResult<SortedSetRef<'o>> {

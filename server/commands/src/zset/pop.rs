@@ -17,25 +17,9 @@ pub(super) enum End {
     Max,
 }
 
-/// ZPOPMIN key [count]
-pub(super) fn zpopmin(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop_of_one(ctx, args, End::Min, out)
-}
-
-/// ZPOPMAX key [count]
-pub(super) fn zpopmax(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    pop_of_one(ctx, args, End::Max, out)
-}
-
-fn pop_of_one(
+/// - ZPOPMIN key [count]
+/// - ZPOPMAX key [count]
+pub(super) fn pop_of_one(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     end: End,

@@ -35,61 +35,13 @@ const fn fixed(by: By, reverse: bool) -> Form {
     }
 }
 
-/// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
-pub(super) fn zrange(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, ANY, out)
-}
-
-/// ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]
-pub(super) fn zrangebyscore(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, SCORES, out)
-}
-
-/// ZRANGEBYLEX key min max [LIMIT offset count]
-pub(super) fn zrangebylex(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, MEMBERS, out)
-}
-
-/// ZREVRANGE key start stop [WITHSCORES]
-pub(super) fn zrevrange(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, RANKS_BACKWARDS, out)
-}
-
-/// ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]
-pub(super) fn zrevrangebyscore(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, SCORES_BACKWARDS, out)
-}
-
-/// ZREVRANGEBYLEX key max min [LIMIT offset count]
-pub(super) fn zrevrangebylex(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    answer(ctx, args, MEMBERS_BACKWARDS, out)
-}
-
-fn answer(
+/// - ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
+/// - ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]
+/// - ZRANGEBYLEX key min max [LIMIT offset count]
+/// - ZREVRANGE key start stop [WITHSCORES]
+/// - ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]
+/// - ZREVRANGEBYLEX key max min [LIMIT offset count]
+pub(super) fn answer(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     form: Form,
