@@ -61,8 +61,11 @@ fn take_argument<'a>(mut rest: &'a [u8], scratch: &mut Vec<u8>) -> Result<&'a [u
     loop {
         match rest {
             [] => return Ok(rest),
-            [b'"', tail @ ..] => return take_double_quoted(tail, scratch),
-            [b'\'', tail @ ..] => return take_single_quoted(tail, scratch),
+            [b'"' | b'\'', ..] => {
+                let tail = unquote(rest, scratch)
+                    .filter(|tail| tail.first().copied().is_none_or(is_space));
+                return tail.ok_or(Violation::UnbalancedQuotes);
+            }
             [byte, ..] if ends_argument(*byte) => return Ok(rest),
             [byte, tail @ ..] => {
                 scratch.push(*byte);
@@ -72,47 +75,26 @@ fn take_argument<'a>(mut rest: &'a [u8], scratch: &mut Vec<u8>) -> Result<&'a [u
     }
 }
 
-fn take_double_quoted<'a>(
-    mut rest: &'a [u8],
-    scratch: &mut Vec<u8>,
-) -> Result<&'a [u8], Violation> {
+/// Unescapes the quoted string at the start of `text` into `word`. The first byte must be `"` or `'`.
+///
+/// Returns the text after the closing quote, or `None` if the quote is not closed.
+pub fn unquote<'a>(text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+    let (&quote, mut rest) = text.split_first()?;
     loop {
         let byte;
-        (byte, rest) = match rest {
-            [] => return Err(Violation::UnbalancedQuotes),
-            [b'"', tail @ ..] => return after_closing_quote(tail),
-            [b'\\', b'x', high, low, tail @ ..]
+        (byte, rest) = match (quote, rest) {
+            (_, []) => return None,
+            (_, [byte, tail @ ..]) if *byte == quote => return Some(tail),
+            (b'"', [b'\\', b'x', high, low, tail @ ..])
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
                 (hex_value(*high) << 4 | hex_value(*low), tail)
             }
-            [b'\\', escaped, tail @ ..] => (unescape(*escaped), tail),
-            [byte, tail @ ..] => (*byte, tail),
+            (b'"', [b'\\', escaped, tail @ ..]) => (unescape(*escaped), tail),
+            (b'\'', [b'\\', b'\'', tail @ ..]) => (b'\'', tail),
+            (_, [byte, tail @ ..]) => (*byte, tail),
         };
-        scratch.push(byte);
-    }
-}
-
-fn take_single_quoted<'a>(
-    mut rest: &'a [u8],
-    scratch: &mut Vec<u8>,
-) -> Result<&'a [u8], Violation> {
-    loop {
-        let byte;
-        (byte, rest) = match rest {
-            [] => return Err(Violation::UnbalancedQuotes),
-            [b'\'', tail @ ..] => return after_closing_quote(tail),
-            [b'\\', b'\'', tail @ ..] => (b'\'', tail),
-            [byte, tail @ ..] => (*byte, tail),
-        };
-        scratch.push(byte);
-    }
-}
-
-fn after_closing_quote(rest: &[u8]) -> Result<&[u8], Violation> {
-    match rest.first() {
-        Some(byte) if !is_space(*byte) => Err(Violation::UnbalancedQuotes),
-        _ => Ok(rest),
+        word.push(byte);
     }
 }
 

@@ -58,5 +58,6 @@ pub use command::encode_command;
 pub use double::DoubleBuffer;
 pub use error::ProtocolError;
 pub use frame::{Frame, FrameDecoder, FrameError};
+pub use inline::unquote;
 pub use request::{Arguments, Limits, Request, RequestParser};
-pub use writer::{Mark, Protocol, Writer};
+pub use writer::{MapFields, Mark, Protocol, Writer};

@@ -13,6 +13,16 @@ pub enum Protocol {
     Resp3,
 }
 
+impl Protocol {
+    /// The number that `HELLO` takes.
+    pub fn version(self) -> u8 {
+        match self {
+            Self::Resp2 => 2,
+            Self::Resp3 => 3,
+        }
+    }
+}
+
 /// A place in the output to which [`Writer::truncate`] can return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(usize);
@@ -25,6 +35,31 @@ pub struct Mark(usize);
 pub struct Writer<'a> {
     out: &'a mut BytesMut,
     protocol: Protocol,
+}
+
+/// Writes and counts the fields of a [`Writer::map_of`].
+#[derive(Debug)]
+pub struct MapFields<'f, 'w> {
+    out: &'f mut Writer<'w>,
+    count: usize,
+}
+
+impl<'w> MapFields<'_, 'w> {
+    /// Writes a name. The caller writes its value.
+    pub fn field(&mut self, name: &str) -> &mut Writer<'w> {
+        self.count += 1;
+        self.out.field(name)
+    }
+
+    /// Writes a name and a text.
+    pub fn text(&mut self, name: &str, value: &str) {
+        self.field(name).bulk(value.as_bytes());
+    }
+
+    /// Writes a name and a number.
+    pub fn number(&mut self, name: &str, value: u64) {
+        self.field(name).integer(value as i64);
+    }
 }
 
 /// The longest header: a kind, a sign, 20 digits and the line's end.
@@ -151,6 +186,14 @@ impl<'a> Writer<'a> {
         });
     }
 
+    /// A bulk string, or null for `None`.
+    pub fn bulk_or_null(&mut self, payload: Option<impl AsRef<[u8]>>) {
+        match payload {
+            Some(payload) => self.bulk(payload.as_ref()),
+            None => self.null(),
+        }
+    }
+
     /// No value, where there might have been an array.
     pub fn null_array(&mut self) {
         self.out.extend_from_slice(if self.is_resp3() {
@@ -166,10 +209,33 @@ impl<'a> Writer<'a> {
         push_header(self.out, b'*', len);
     }
 
+    /// An array of bulk strings.
+    pub fn bulks(&mut self, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+        self.array(items.len());
+        items.for_each(|item| self.bulk(item.as_ref()));
+    }
+
     /// A map of `pairs` pairs. Keys and values follow alternately, so twice as many replies.
     pub fn map(&mut self, pairs: usize) {
         let (kind, len) = self.map_header(pairs);
         push_header(self.out, kind, len);
+    }
+
+    /// A map whose fields are counted as they are added.
+    pub fn map_of(&mut self, write: impl FnOnce(&mut MapFields<'_, '_>)) {
+        let mark = self.mark();
+        let mut fields = MapFields {
+            out: self,
+            count: 0,
+        };
+        write(&mut fields);
+        fields.out.map_since(mark, fields.count);
+    }
+
+    /// The name of a field of a map. The caller writes its value.
+    pub fn field(&mut self, name: &str) -> &mut Self {
+        self.bulk(name.as_bytes());
+        self
     }
 
     /// A set of `len` replies, which follow.

@@ -43,6 +43,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// [`Error::Full`] if the disk or the quota is used up, and otherwise [`Error::Io`].
+    pub(crate) fn full_or_io(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,
+            _ => Self::Io(error),
+        }
+    }
+
     /// Shorthand for [`Error::Corrupt`].
     pub fn corrupt(what: &'static str, detail: impl Into<String>) -> Self {
         Self::Corrupt {

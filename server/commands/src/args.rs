@@ -88,7 +88,7 @@ impl<'a> Args<'a> {
     }
 
     /// Takes the next argument if it is one of these words, and sets that word's flag. Returns whether it took one.
-    pub(crate) fn set_flag(&mut self, flags: &mut [(&str, &mut bool)]) -> bool {
+    pub fn set_flag(&mut self, flags: &mut [(&str, &mut bool)]) -> bool {
         let found = flags.iter_mut().find(|(word, _)| self.flag(word));
         found.map(|(_, flag)| **flag = true).is_some()
     }

@@ -237,19 +237,12 @@ impl Part {
             sort: FieldMessage::unnamed(row.sort),
             fields: row.fields.into_iter().map(FieldMessage::of).collect(),
         };
-        let Self {
-            definition,
-            statistics,
-            summary,
-            total,
-            rows,
-        } = self;
         PartMessage {
-            definition,
-            statistics,
-            summary,
-            total,
-            rows: rows.into_iter().map(row).collect(),
+            definition: self.definition,
+            statistics: self.statistics,
+            summary: self.summary,
+            total: self.total,
+            rows: self.rows.into_iter().map(row).collect(),
         }
         .encode_to_vec()
     }
@@ -267,19 +260,13 @@ impl Part {
                 .map(|it| (it.name.clone(), it.into_value()))
                 .collect(),
         };
-        let PartMessage {
-            definition,
-            statistics,
-            summary,
-            total,
-            rows,
-        } = PartMessage::decode(bytes).ok()?;
+        let part = PartMessage::decode(bytes).ok()?;
         Some(Self {
-            definition,
-            statistics,
-            summary,
-            total,
-            rows: rows.into_iter().map(row).collect(),
+            definition: part.definition,
+            statistics: part.statistics,
+            summary: part.summary,
+            total: part.total,
+            rows: part.rows.into_iter().map(row).collect(),
         })
     }
 }

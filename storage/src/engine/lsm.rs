@@ -46,7 +46,6 @@ pub(crate) mod writeback;
 mod zeros;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, OnceLock};
@@ -627,14 +626,7 @@ fn engine_error(error: fjall::Error) -> Error {
             );
         }
     };
-    io_error(io)
-}
-
-fn io_error(io: io::Error) -> Error {
-    match io.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full,
-        _ => Error::Io(io),
-    }
+    Error::full_or_io(io)
 }
 
 #[cfg(test)]
@@ -807,7 +799,7 @@ mod tests {
         let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
         let first = engine
             .failure
-            .record(Error::Io(io::Error::other("the disk is gone")));
+            .record(Error::Io(std::io::Error::other("the disk is gone")));
         assert!(matches!(first, Error::Io(_)));
         assert!(matches!(engine.check(), Err(Error::Engine(_))));
         let mut batch = WriteBatch::new();

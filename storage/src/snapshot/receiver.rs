@@ -63,7 +63,7 @@ impl SnapshotReceiver {
         let Some(file) = &mut self.file else {
             return Err(self.corrupt("it is finished".to_owned()));
         };
-        file.write_all(&chunk.bytes).map_err(full_or_io)?;
+        file.write_all(&chunk.bytes).map_err(Error::full_or_io)?;
         self.next_sequence += 1;
         self.bytes += chunk.bytes.len() as u64;
         self.last_seen = chunk.last;
@@ -76,7 +76,7 @@ impl SnapshotReceiver {
             return Err(self.corrupt("its last chunk has not arrived".to_owned()));
         }
         if let Some(file) = self.file.take() {
-            file.finish().map_err(full_or_io)?;
+            file.finish().map_err(Error::full_or_io)?;
         }
         let received = ReceivedSnapshot::open(&self.partial)?;
         if (received.index(), received.term()) != (self.index, self.term) {
@@ -122,7 +122,7 @@ fn create_partial(finished: &Path) -> Result<(PacedFile, PathBuf)> {
         {
             Ok(file) => return Ok((PacedFile::new(file), partial)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(full_or_io(error)),
+            Err(error) => return Err(Error::full_or_io(error)),
         }
     }
     Err(Error::corrupt(
@@ -132,11 +132,4 @@ fn create_partial(finished: &Path) -> Result<(PacedFile, PathBuf)> {
             finished.display()
         ),
     ))
-}
-
-fn full_or_io(error: io::Error) -> Error {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full,
-        _ => Error::Io(error),
-    }
 }

@@ -186,8 +186,7 @@ impl LogEntry {
             CommandContext::Lua => "lua",
         };
         out.map(10);
-        out.bulk(b"count");
-        out.integer(self.count as i64);
+        out.field("count").integer(self.count as i64);
         for (name, text) in [
             ("reason", reason.as_bytes()),
             ("context", context.as_bytes()),
@@ -197,17 +196,15 @@ impl LogEntry {
             out.bulk(name.as_bytes());
             out.bulk(text);
         }
-        out.bulk(b"age-seconds");
-        out.double(now_ms.saturating_sub(self.updated_ms) as f64 / 1000.0);
-        out.bulk(b"client-info");
-        out.bulk(self.client.as_bytes());
+        out.field("age-seconds")
+            .double(now_ms.saturating_sub(self.updated_ms) as f64 / 1000.0);
+        out.field("client-info").bulk(self.client.as_bytes());
         for (name, number) in [
             ("entry-id", self.id),
             ("timestamp-created", self.created_ms),
             ("timestamp-last-updated", self.updated_ms),
         ] {
-            out.bulk(name.as_bytes());
-            out.integer(number as i64);
+            out.field(name).integer(number as i64);
         }
     }
 }

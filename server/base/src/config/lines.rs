@@ -18,73 +18,18 @@ fn word_of<'a>(text: &'a str, word: &mut Vec<u8>) -> Option<&'a str> {
     let mut at = 0;
     while let Some(&byte) = bytes.get(at) {
         match byte {
-            b'"' => return after_quote(text, double_quoted(bytes, at + 1, word)?),
-            b'\'' => return after_quote(text, single_quoted(bytes, at + 1, word)?),
+            b'"' | b'\'' => {
+                let rest = resp::unquote(&bytes[at..], word)?;
+                // The closing quote must end the word.
+                let ends_word = rest.first().is_none_or(u8::is_ascii_whitespace);
+                return text.get(text.len() - rest.len()..).filter(|_| ends_word);
+            }
             _ if byte.is_ascii_whitespace() => break,
             _ => word.push(byte),
         }
         at += 1;
     }
     text.get(at..)
-}
-
-/// The text from `at` on, which follows a closing quote. That quote must end the word.
-fn after_quote(text: &str, at: usize) -> Option<&str> {
-    let next = text.as_bytes().get(at);
-    let ends_word = next.is_none_or(u8::is_ascii_whitespace);
-    text.get(at..).filter(|_| ends_word)
-}
-
-fn double_quoted(bytes: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {
-    loop {
-        match *bytes.get(at)? {
-            b'"' => return Some(at + 1),
-            b'\\' => {
-                let next = *bytes.get(at + 1)?;
-                if next == b'x'
-                    && let Some(value) = hex(bytes.get(at + 2)).zip(hex(bytes.get(at + 3)))
-                {
-                    word.push(value.0 << 4 | value.1);
-                    at += 4;
-                    continue;
-                }
-                word.push(match next {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => other,
-                });
-                at += 2;
-            }
-            byte => {
-                word.push(byte);
-                at += 1;
-            }
-        }
-    }
-}
-
-fn single_quoted(bytes: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {
-    loop {
-        match *bytes.get(at)? {
-            b'\'' => return Some(at + 1),
-            b'\\' if bytes.get(at + 1) == Some(&b'\'') => {
-                word.push(b'\'');
-                at += 2;
-            }
-            byte => {
-                word.push(byte);
-                at += 1;
-            }
-        }
-    }
-}
-
-fn hex(byte: Option<&u8>) -> Option<u8> {
-    let digit = char::from(*byte?).to_digit(16)?;
-    u8::try_from(digit).ok()
 }
 
 /// Writes one value so that [`split`] reads it back: in quotes only when it must be.

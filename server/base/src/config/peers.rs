@@ -169,11 +169,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
             ));
         }
     }
-    let ids = list
-        .iter()
-        .map(|peer| peer.store_id.to_string())
-        .collect::<Vec<_>>()
-        .join(", ");
+    let ids = crate::os::logging::list(list.iter().map(|peer| peer.store_id));
     if settings.own_address().is_none() && !settings.join.is_empty() {
         // A joining node need not be in the list.
         return check_secret(settings);

@@ -27,14 +27,10 @@ pub fn write_modules(level: Level, out: &mut Writer<'_>) {
     out.array(modules(level).len());
     for (name, version) in modules(level) {
         out.map(4);
-        out.bulk(b"name");
-        out.bulk(name.as_bytes());
-        out.bulk(b"ver");
-        out.integer(*version);
-        out.bulk(b"path");
-        out.bulk(b"");
-        out.bulk(b"args");
-        out.array(0);
+        out.field("name").bulk(name.as_bytes());
+        out.field("ver").integer(*version);
+        out.field("path").bulk(b"");
+        out.field("args").array(0);
     }
 }
 

@@ -288,10 +288,7 @@ impl Client {
     }
 
     pub(super) fn set_protocol(&self, protocol: Protocol) {
-        self.protocol.store(
-            if protocol == Protocol::Resp3 { 3 } else { 2 },
-            Ordering::Relaxed,
-        );
+        self.protocol.store(protocol.version(), Ordering::Relaxed);
     }
 
     /// Notes the registry's id of the command that runs, or that ran last.

@@ -1,6 +1,6 @@
 //! The replies of COMMAND INFO and COMMAND DOCS, for commands of any kind of handler.
 
-use resp::Writer;
+use resp::{MapFields, Writer};
 
 use super::{Argument, Doc, of};
 use crate::key_specs::{KeySpec, Place};
@@ -129,11 +129,13 @@ pub(super) fn times_shown(key: &KeySpec) -> usize {
 fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
     out.map(3 + usize::from(key.notes.is_some()));
     if let Some(notes) = key.notes {
-        write_text("notes", notes, out);
+        out.field("notes").bulk(notes.as_bytes());
     }
-    out.bulk(b"flags");
     let variable = key.variable.map(|_| "variable_flags");
-    write_words(key.flags.iter().copied().chain(variable), out);
+    write_words(
+        key.flags.iter().copied().chain(variable),
+        out.field("flags"),
+    );
     out.bulk(b"begin_search");
     match key.place {
         Place::Range { first, last, step } => {
@@ -142,9 +144,8 @@ fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
         }
         Place::Counted { at, step } => {
             write_search("index", &[("index", at)], out);
-            out.bulk(b"find_keys");
             let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", step)];
-            write_search("keynum", &numbers, out);
+            write_search("keynum", &numbers, out.field("find_keys"));
         }
         // Otherwise a client's search could mistake the argument of another option for the word.
         Place::Behind(words) if words.before_others.is_empty() => {
@@ -161,151 +162,112 @@ fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
         }
         Place::Behind(_) | Place::Lookups => {
             write_search("unknown", &[], out);
-            out.bulk(b"find_keys");
-            write_search("unknown", &[], out);
+            write_search("unknown", &[], out.field("find_keys"));
         }
     }
 }
 
 fn write_keyword(keyword: &str, from: i32, out: &mut Writer<'_>) {
     out.map(2);
-    write_text("type", "keyword", out);
-    out.bulk(b"spec");
-    out.map(2);
-    write_text("keyword", keyword, out);
-    out.bulk(b"startfrom");
-    out.integer(from.into());
+    out.field("type").bulk(b"keyword");
+    out.field("spec").map(2);
+    out.field("keyword").bulk(keyword.as_bytes());
+    out.field("startfrom").integer(from.into());
 }
 
 /// `last` counts from the first key, or from the end if negative. A `limit` of 2 stands for half of the arguments.
 fn write_range(last: i32, step: i32, limit: i32, out: &mut Writer<'_>) {
-    out.bulk(b"find_keys");
     let numbers = [("lastkey", last), ("keystep", step), ("limit", limit)];
-    write_search("range", &numbers, out);
+    write_search("range", &numbers, out.field("find_keys"));
 }
 
 fn write_search(kind: &str, numbers: &[(&str, i32)], out: &mut Writer<'_>) {
     out.map(2);
-    write_text("type", kind, out);
-    out.bulk(b"spec");
-    out.map(numbers.len());
+    out.field("type").bulk(kind.as_bytes());
+    out.field("spec").map(numbers.len());
     for (name, number) in numbers {
-        out.bulk(name.as_bytes());
-        out.integer((*number).into());
+        out.field(name).integer((*number).into());
     }
-}
-
-fn write_text(name: &str, text: &str, out: &mut Writer<'_>) {
-    out.bulk(name.as_bytes());
-    out.bulk(text.as_bytes());
 }
 
 /// One value of COMMAND DOCS's map: the documentation of a command, with that of its subcommands.
 pub fn write_docs(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
-    let start = out.mark();
     let doc = of(spec.name);
-    let mut fields = 0;
-    if let Some(doc) = doc {
-        write_text("summary", doc.summary, out);
-        write_text("since", doc.since, out);
-        fields += 2;
-    }
-    write_text("group", spec.group.name(), out);
-    fields += 1;
-    if let Some(module) = spec.group.module() {
-        write_text("module", module, out);
-        fields += 1;
-    }
-    fields += doc.map_or(0, |doc| write_details(doc, out));
-    if !subcommands.is_empty() {
-        out.bulk(b"subcommands");
-        out.map(subcommands.len());
-        for subcommand in subcommands {
-            out.bulk(subcommand.name.as_bytes());
-            write_docs(subcommand, &[], out);
+    out.map_of(|map| {
+        if let Some(doc) = doc {
+            map.text("summary", doc.summary);
+            map.text("since", doc.since);
         }
-        fields += 1;
-    }
-    out.map_since(start, fields);
+        map.text("group", spec.group.name());
+        write_optional("module", spec.group.module(), map);
+        if let Some(doc) = doc {
+            write_details(doc, map);
+        }
+        if !subcommands.is_empty() {
+            let out = map.field("subcommands");
+            out.map(subcommands.len());
+            for subcommand in subcommands {
+                write_docs(subcommand, &[], out.field(subcommand.name));
+            }
+        }
+    });
 }
 
-/// Writes the fields after the group, and returns their number.
-fn write_details(doc: &Doc, out: &mut Writer<'_>) -> usize {
-    let mut fields = 0;
-    if let Some(complexity) = doc.complexity {
-        write_text("complexity", complexity, out);
-        fields += 1;
-    }
+/// Writes the fields after the group.
+fn write_details(doc: &Doc, map: &mut MapFields<'_, '_>) {
+    write_optional("complexity", doc.complexity, map);
     let flags = [
         (doc.deprecated.is_some(), "deprecated"),
         (doc.system, "syscmd"),
     ];
-    fields += write_flags("doc_flags", &flags, out);
+    write_flags("doc_flags", &flags, map);
     if let Some((since, replaced_by)) = doc.deprecated {
-        write_text("deprecated_since", since, out);
-        write_text("replaced_by", replaced_by, out);
-        fields += 2;
+        map.text("deprecated_since", since);
+        map.text("replaced_by", replaced_by);
     }
-    if !doc.arguments.is_empty() {
-        out.bulk(b"arguments");
-        write_arguments(doc.arguments, out);
-        fields += 1;
-    }
-    fields
+    write_arguments(doc.arguments, map);
 }
 
-/// Writes the field `name` with the flags that are set, if there are any. Returns the number of fields written.
-fn write_flags(name: &str, flags: &[(bool, &'static str)], out: &mut Writer<'_>) -> usize {
+fn write_optional(name: &str, text: Option<&str>, map: &mut MapFields<'_, '_>) {
+    if let Some(text) = text {
+        map.text(name, text);
+    }
+}
+
+/// Writes the field `name` with the flags that are set, if there are any.
+fn write_flags(name: &str, flags: &[(bool, &'static str)], map: &mut MapFields<'_, '_>) {
     let mut set = flags.iter().filter(|(is_set, _)| *is_set).peekable();
-    if set.peek().is_none() {
-        return 0;
-    }
-    out.bulk(name.as_bytes());
-    write_words(set.map(|(_, word)| *word), out);
-    1
-}
-
-fn write_arguments(arguments: &[Argument], out: &mut Writer<'_>) {
-    out.array(arguments.len());
-    for argument in arguments {
-        write_argument(argument, out);
+    if set.peek().is_some() {
+        write_words(set.map(|(_, word)| *word), map.field(name));
     }
 }
 
-fn write_argument(argument: &Argument, out: &mut Writer<'_>) {
-    let start = out.mark();
-    let mut fields = 0;
-    let mut text = |name: &str, text: Option<&str>, out: &mut Writer<'_>| {
-        if let Some(text) = text {
-            write_text(name, text, out);
-            fields += 1;
+fn write_arguments(arguments: &[Argument], map: &mut MapFields<'_, '_>) {
+    if !arguments.is_empty() {
+        let out = map.field("arguments");
+        out.array(arguments.len());
+        for argument in arguments {
+            out.map_of(|map| write_argument(argument, map));
         }
-    };
-    text("name", Some(argument.name), out);
-    text("type", Some(argument.kind.name()), out);
-    let nested = argument.nested();
-    let shown_as = argument
-        .shown_as
-        .or(nested.is_empty().then_some(argument.name));
-    text("display_text", shown_as, out);
-    if let Some(spec) = argument.key_spec() {
-        out.bulk(b"key_spec_index");
-        out.integer(spec as i64);
     }
-    text("token", argument.token, out);
-    text("since", argument.since, out);
-    text("deprecated_since", argument.deprecated_since, out);
-    fields += usize::from(argument.key_spec().is_some());
+}
+
+fn write_argument(argument: &Argument, map: &mut MapFields<'_, '_>) {
+    map.text("name", argument.name);
+    map.text("type", argument.kind.name());
+    let own_name = argument.nested().is_empty().then_some(argument.name);
+    write_optional("display_text", argument.shown_as.or(own_name), map);
+    if let Some(spec) = argument.key_spec() {
+        map.field("key_spec_index").integer(spec as i64);
+    }
+    write_optional("token", argument.token, map);
+    write_optional("since", argument.since, map);
+    write_optional("deprecated_since", argument.deprecated_since, map);
     let flags = [
         (argument.optional, "optional"),
         (argument.multiple, "multiple"),
         (argument.token_each, "multiple_token"),
     ];
-    fields += write_flags("flags", &flags, out);
-    if !nested.is_empty() {
-        out.bulk(b"arguments");
-        write_arguments(nested, out);
-        fields += 1;
-    }
-    out.map_since(start, fields);
+    write_flags("flags", &flags, map);
+    write_arguments(argument.nested(), map);
 }

@@ -58,9 +58,8 @@ pub(super) fn geohash(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    for_each_place(ctx, args, out, |place, out| match place {
-        Some(point) => out.bulk(&point.text()),
-        None => out.null(),
+    for_each_place(ctx, args, out, |place, out| {
+        out.bulk_or_null(place.map(|point| point.text()))
     })
 }
 
@@ -111,9 +110,6 @@ pub(super) fn geodist(
     let set = object.as_ref().map(zset).transpose()?;
     let hash = |member: &[u8]| ctx.view.element_hash(member);
     let places = set.and_then(|set| Some((place(set, from, hash)?, place(set, to, hash)?)));
-    match places {
-        Some((from, to)) => out.bulk(distance_text(distance_m(from, to) / unit_m).as_bytes()),
-        None => out.null(),
-    }
+    out.bulk_or_null(places.map(|(from, to)| distance_text(distance_m(from, to) / unit_m)));
     Ok(())
 }

@@ -93,10 +93,7 @@ pub(super) fn arrpop(
     if !rules.is_exact && results.is_legacy && results.part_in_array {
         results.each.reverse();
     }
-    results.write(NOT_AN_ARRAY, out, |popped, out| match popped {
-        Some(text) => out.bulk(&text),
-        None => out.null(),
-    })
+    results.write(NOT_AN_ARRAY, out, |popped, out| out.bulk_or_null(popped))
 }
 
 /// JSON.ARRTRIM key path start stop

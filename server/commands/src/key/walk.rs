@@ -46,10 +46,7 @@ pub(super) fn scan(
     });
     out.array(2);
     out.bulk_integer(next as i64);
-    out.array(found.len());
-    for found in found {
-        out.bulk(&found.key);
-    }
+    out.bulks(found.iter().map(|found| &found.key));
     Ok(())
 }
 
@@ -59,10 +56,7 @@ pub(super) fn randomkey(
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    match ctx.view.random_key(ctx.random())? {
-        Some(key) => out.bulk(&key),
-        None => out.null(),
-    }
+    out.bulk_or_null(ctx.view.random_key(ctx.random())?);
     Ok(())
 }
 

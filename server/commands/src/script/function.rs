@@ -267,30 +267,21 @@ fn list(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
         }
         found += 1;
         out.map(3 + usize::from(with_code));
-        out.bulk(b"library_name");
-        out.bulk(name);
-        out.bulk(b"engine");
-        out.bulk(b"LUA");
-        out.bulk(b"functions");
+        out.field("library_name").bulk(name);
+        out.field("engine").bulk(b"LUA");
         let functions = library(program, edition).functions();
-        out.array(functions.len());
+        out.field("functions").array(functions.len());
         for function in functions {
             out.map(3);
-            out.bulk(b"name");
-            out.bulk(function.name.as_bytes());
-            out.bulk(b"description");
-            match &function.description {
-                Some(text) => out.bulk(text),
-                None => out.null(),
-            }
-            out.bulk(b"flags");
+            out.field("name").bulk(function.name.as_bytes());
+            out.field("description")
+                .bulk_or_null(function.description.as_ref());
             let flags = function.flags.names();
-            out.set(flags.len());
+            out.field("flags").set(flags.len());
             flags.iter().for_each(|flag| out.simple(flag));
         }
         if with_code {
-            out.bulk(b"library_code");
-            out.bulk(&program.source);
+            out.field("library_code").bulk(&program.source);
         }
     }
     out.array_since(start, found);

@@ -11,16 +11,13 @@ pub(super) fn write(command: &Command<'_>, total: u64, rows: &[Row], out: &mut W
         Verb::Aggregate => write_rows(total, rows, out),
         Verb::Hybrid => {
             out.map(4);
-            out.bulk(b"total_results");
-            out.integer(total as i64);
-            out.bulk(b"results");
-            out.array(rows.len());
+            out.field("total_results").integer(total as i64);
+            out.field("results").array(rows.len());
             rows.iter().for_each(|it| write_fields(it, out));
-            out.bulk(b"warnings");
-            out.array(0);
+            out.field("warnings").array(0);
 
-            out.bulk(b"execution_time");
-            out.double(command.began.elapsed().as_secs_f64() * 1000.0);
+            out.field("execution_time")
+                .double(command.began.elapsed().as_secs_f64() * 1000.0);
         }
         Verb::Info | Verb::TagValues | Verb::Keys => {
             out.set(rows.len());

@@ -203,10 +203,7 @@ fn answer(
         return Ok(());
     }
     source.for_each_value(elements.iter(), &options.get, |value| {
-        match value {
-            Some(value) => out.bulk(value),
-            None => out.null(),
-        }
+        out.bulk_or_null(value);
         Ok(())
     })
 }

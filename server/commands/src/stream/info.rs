@@ -40,15 +40,10 @@ pub(super) fn stream(
     write_number("length", stream.len() as u64, out);
     write_number("radix-tree-keys", stream.nodes() as u64, out);
     write_number("radix-tree-nodes", stream.nodes() as u64 + 1, out);
-    let mut id = |name: &str, id: StreamId| {
-        out.bulk(name.as_bytes());
-        write_id(id, out);
-    };
-    id("last-generated-id", stream.last_id());
-    id("max-deleted-entry-id", stream.max_deleted_id());
+    write_id(stream.last_id(), out.field("last-generated-id"));
+    write_id(stream.max_deleted_id(), out.field("max-deleted-entry-id"));
     write_number("entries-added", stream.entries_added(), out);
-    out.bulk(b"recorded-first-entry-id");
-    write_id(stream.first_id(), out);
+    write_id(stream.first_id(), out.field("recorded-first-entry-id"));
     match count {
         Some(count) => write_full(stream, count, level, out),
         None => write_ends(stream, out),
@@ -61,8 +56,7 @@ pub(super) fn stream(
 
 /// Writes a field of a map whose value is a number.
 fn write_number(name: &str, number: u64, out: &mut Writer<'_>) {
-    out.bulk(name.as_bytes());
-    out.integer(number as i64);
+    out.field(name).integer(number as i64);
 }
 
 fn idmp_fields(stream: StreamRef<'_>) -> [(&'static str, u64); 6] {
@@ -123,14 +117,14 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
         stream.entries(StreamId::MIN..=StreamId::MAX).take(count),
         out,
     );
-    out.bulk(b"groups");
-    out.array(stream.groups().len());
+    out.field("groups").array(stream.groups().len());
     for (name, group) in stream.groups() {
         out.map(7 + usize::from(level >= REDIS_8));
-        write_group(stream, name, group, level, out);
+        out.field("name").bulk(name);
+        write_id(group.last_id, out.field("last-delivered-id"));
+        write_progress(stream, group, level, out);
         write_number("pel-count", group.pending.len() as u64, out);
-        out.bulk(b"pending");
-        out.array(group.pending.len().min(count));
+        out.field("pending").array(group.pending.len().min(count));
         for (&id, pending) in group.pending.iter().take(count) {
             out.array(4);
             write_id(id, out);
@@ -138,8 +132,7 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
             out.integer(pending.delivered_ms as i64);
             out.integer(pending.count as i64);
         }
-        out.bulk(b"consumers");
-        out.array(group.consumers.len());
+        out.field("consumers").array(group.consumers.len());
         for (name, consumer) in &group.consumers {
             write_consumer(name, consumer, group, count, out);
         }
@@ -147,21 +140,6 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
             write_number("nacked-count", group.released().count() as u64, out);
         }
     }
-}
-
-/// Name, last id, entries read and lag of a group.
-fn write_group(
-    stream: StreamRef<'_>,
-    name: &[u8],
-    group: &Group,
-    level: Level,
-    out: &mut Writer<'_>,
-) {
-    out.bulk(b"name");
-    out.bulk(name);
-    out.bulk(b"last-delivered-id");
-    write_id(group.last_id, out);
-    write_progress(stream, group, level, out);
 }
 
 fn write_progress(stream: StreamRef<'_>, group: &Group, level: Level, out: &mut Writer<'_>) {
@@ -185,11 +163,10 @@ fn write_consumer(
     out: &mut Writer<'_>,
 ) {
     out.map(5);
-    out.bulk(b"name");
-    out.bulk(name);
+    out.field("name").bulk(name);
     write_number("seen-time", consumer.seen_ms, out);
-    out.bulk(b"active-time");
-    out.integer(consumer.active_ms.map_or(-1, |at_ms| at_ms as i64));
+    out.field("active-time")
+        .integer(consumer.active_ms.map_or(-1, |at_ms| at_ms as i64));
     write_number("pel-count", consumer.pending.len() as u64, out);
     out.bulk(b"pending");
     let pending = consumer.pending.iter().take(count);
@@ -216,12 +193,10 @@ pub(super) fn groups(
     out.array(stream.groups().len());
     for (name, group) in stream.groups() {
         out.map(6);
-        out.bulk(b"name");
-        out.bulk(name);
+        out.field("name").bulk(name);
         write_number("consumers", group.consumers.len() as u64, out);
         write_number("pending", group.pending.len() as u64, out);
-        out.bulk(b"last-delivered-id");
-        write_id(group.last_id, out);
+        write_id(group.last_id, out.field("last-delivered-id"));
         write_progress(stream, group, ctx.view.dataset().level(), out);
     }
     Ok(())
@@ -242,13 +217,12 @@ pub(super) fn consumers(
     out.array(group.consumers.len());
     for (name, consumer) in &group.consumers {
         out.map(4);
-        out.bulk(b"name");
-        out.bulk(name);
+        out.field("name").bulk(name);
         write_number("pending", consumer.pending.len() as u64, out);
         write_number("idle", elapsed_ms(now_ms, consumer.seen_ms), out);
-        out.bulk(b"inactive");
         let inactive = consumer.active_ms.map(|at_ms| elapsed_ms(now_ms, at_ms));
-        out.integer(inactive.map_or(-1, |ms| ms as i64));
+        out.field("inactive")
+            .integer(inactive.map_or(-1, |ms| ms as i64));
     }
     Ok(())
 }

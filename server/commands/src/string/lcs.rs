@@ -112,8 +112,7 @@ fn write_runs<'r>(
 ) {
     let runs: Vec<&Run> = runs.collect();
     out.map(2);
-    out.bulk(b"matches");
-    out.array(runs.len());
+    out.field("matches").array(runs.len());
     for run in runs {
         out.array(2 + usize::from(with_len));
         for range in [&run.left, &run.right] {
@@ -125,8 +124,7 @@ fn write_runs<'r>(
             out.integer(run.left.len() as i64);
         }
     }
-    out.bulk(b"len");
-    out.integer(longest.into());
+    out.field("len").integer(longest.into());
 }
 
 /// The table for backtracking, with one bit for each pair of prefixes.

@@ -66,25 +66,9 @@ pub(super) fn zmscore(
     Ok(())
 }
 
-/// ZRANK key member [WITHSCORE]
-pub(super) fn zrank(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    rank(ctx, args, false, out)
-}
-
-/// ZREVRANK key member [WITHSCORE]
-pub(super) fn zrevrank(
-    ctx: &ReadContext<'_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    rank(ctx, args, true, out)
-}
-
-fn rank(
+/// - ZRANK key member [WITHSCORE]
+/// - ZREVRANK key member [WITHSCORE]
+pub(super) fn rank(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     reverse: bool,
@@ -109,15 +93,12 @@ fn rank(
         Some((rank, score))
     });
     match found {
-        Some((rank, score)) => {
-            if with_score {
-                out.array(2);
-            }
+        Some((rank, score)) if with_score => {
+            out.array(2);
             out.integer(rank as i64);
-            if with_score {
-                out.double(score);
-            }
+            out.double(score);
         }
+        Some((rank, _)) => out.integer(rank as i64),
         None if with_score => out.null_array(),
         None => out.null(),
     }

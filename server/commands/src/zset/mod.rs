@@ -53,12 +53,16 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::ZMSCORE, -3, ZSET, &[READ], member::zmscore)
         .selecting(all_members)
         .fast(),
-    DataCommand::read(docs::ZRANK, -3, ZSET, &[READ], member::zrank)
-        .selecting(needs::rank)
-        .fast(),
-    DataCommand::read(docs::ZREVRANK, -3, ZSET, &[READ], member::zrevrank)
-        .selecting(needs::rank)
-        .fast(),
+    DataCommand::read(docs::ZRANK, -3, ZSET, &[READ], |ctx, args, out| {
+        member::rank(ctx, args, false, out)
+    })
+    .selecting(needs::rank)
+    .fast(),
+    DataCommand::read(docs::ZREVRANK, -3, ZSET, &[READ], |ctx, args, out| {
+        member::rank(ctx, args, true, out)
+    })
+    .selecting(needs::rank)
+    .fast(),
     DataCommand::read(docs::ZCOUNT, 4, ZSET, &[READ], member::zcount)
         .selecting(needs::counted_scores)
         .fast(),

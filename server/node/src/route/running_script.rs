@@ -102,24 +102,18 @@ fn stats(region: &Region, out: &mut Writer<'_>) {
     match region.long_run().now() {
         Some(now) => {
             out.map(3);
-            out.bulk(b"name");
-            out.bulk(now.function.unwrap_or_default().as_bytes());
-            out.bulk(b"command");
-            out.array(now.command.len());
-            now.command.iter().for_each(|arg| out.bulk(arg));
-            out.bulk(b"duration_ms");
-            out.integer(now.since.elapsed().as_millis() as i64);
+            out.field("name")
+                .bulk(now.function.unwrap_or_default().as_bytes());
+            out.field("command").bulks(now.command.iter());
+            out.field("duration_ms")
+                .integer(now.since.elapsed().as_millis() as i64);
         }
         None => out.null(),
     }
     let dataset = region.memory();
     let kept = Kept::of(&dataset);
-    out.bulk(b"engines");
-    out.map(1);
-    out.bulk(b"LUA");
-    out.map(2);
-    out.bulk(b"libraries_count");
-    out.integer(kept.libraries as i64);
-    out.bulk(b"functions_count");
-    out.integer(kept.functions as i64);
+    out.field("engines").map(1);
+    out.field("LUA").map(2);
+    out.field("libraries_count").integer(kept.libraries as i64);
+    out.field("functions_count").integer(kept.functions as i64);
 }

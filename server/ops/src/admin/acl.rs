@@ -11,7 +11,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
 use node::services::registry::Lookup;
 use node::services::{AdminCall, AdminCommand, Shared, users};
-use resp::Writer;
+use resp::{MapFields, Writer};
 
 use super::answer::{self, subcommand_now};
 use super::{ANY_TIME, row};
@@ -136,44 +136,31 @@ fn getuser(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
     };
     let user = user.with_requirepass(call.shared.store.config.load().requirepass.expose());
     let (flags, selectors) = (user.flags(), user.selectors());
-    out.map(3 + fields_of(&selectors[0]));
-    out.bulk(b"flags");
-    out.set(flags.len());
-    flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
-    out.bulk(b"passwords");
-    write_all(
-        user.passwords()
-            .unwrap_or_default()
-            .iter()
-            .map(|hash| hash.as_bytes()),
-        out,
-    );
-    write_selector(&selectors[0], out);
-    out.bulk(b"selectors");
-    out.array(selectors.len() - 1);
-    for selector in &selectors[1..] {
-        out.map(fields_of(selector));
-        write_selector(selector, out);
-    }
+    let passwords = user.passwords().unwrap_or_default();
+    out.map_of(|map| {
+        let out = map.field("flags");
+        out.set(flags.len());
+        flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
+        map.field("passwords")
+            .bulks(passwords.iter().map(|hash| hash.as_bytes()));
+        write_selector(&selectors[0], map);
+        let out = map.field("selectors");
+        out.array(selectors.len() - 1);
+        for selector in &selectors[1..] {
+            out.map_of(|map| write_selector(selector, map));
+        }
+    });
     Ok(())
 }
 
-/// How many fields a selector has. As in Redis, `databases` is left out if it allows all.
-fn fields_of(selector: &Selector) -> usize {
-    3 + usize::from(selector.describe_databases().is_some())
-}
-
-fn write_selector(selector: &Selector, out: &mut Writer<'_>) {
-    out.bulk(b"commands");
-    out.bulk(&selector.describe_commands());
-    out.bulk(b"keys");
-    out.bulk(&selector.describe_keys());
-    out.bulk(b"channels");
-    out.bulk(&selector.describe_channels());
+/// As in Redis, `databases` is left out if the selector allows all.
+fn write_selector(selector: &Selector, map: &mut MapFields<'_, '_>) {
+    map.field("commands").bulk(&selector.describe_commands());
+    map.field("keys").bulk(&selector.describe_keys());
+    map.field("channels").bulk(&selector.describe_channels());
     if let Some(databases) = selector.describe_databases() {
-        out.bulk(b"databases");
         // Valkey shows no rule for an empty list, as for keys and channels.
-        out.bulk(if databases == b"resetdbs" {
+        map.field("databases").bulk(if databases == b"resetdbs" {
             b""
         } else {
             &databases
@@ -363,6 +350,5 @@ fn int_or(args: &mut Args<'_>, default: i64) -> CommandResult<i64> {
 
 fn write_all(texts: impl Iterator<Item = impl AsRef<[u8]>>, out: &mut Writer<'_>) {
     let texts: Vec<_> = texts.collect();
-    out.array(texts.len());
-    texts.iter().for_each(|text| out.bulk(text.as_ref()));
+    out.bulks(texts.iter());
 }

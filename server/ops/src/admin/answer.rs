@@ -55,32 +55,4 @@ pub fn try_encode(
     Ok(reply)
 }
 
-/// Writes a map whose fields are counted as they are added.
-pub fn map(out: &mut Writer<'_>, write: impl FnOnce(&mut MapFields<'_, '_>)) {
-    let mark = out.mark();
-    let mut fields = MapFields { out, count: 0 };
-    write(&mut fields);
-    fields.out.map_since(mark, fields.count);
-}
-
-/// Writes and counts the fields of a [`map`].
-pub struct MapFields<'f, 'w> {
-    out: &'f mut Writer<'w>,
-    count: usize,
-}
-
-impl<'w> MapFields<'_, 'w> {
-    /// Writes a name. The caller writes its value.
-    pub fn field(&mut self, name: &str) -> &mut Writer<'w> {
-        self.count += 1;
-        self.out.bulk(name.as_bytes());
-        self.out
-    }
-
-    /// Writes a name and a number.
-    pub fn number(&mut self, name: &str, value: u64) {
-        self.field(name).integer(value as i64);
-    }
-}
-
 pub use commands::script::help_lines as help;

@@ -4,7 +4,7 @@
 
 use base::insight::command_log::Logged;
 use base::insight::{CommandLog, STAGES};
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
@@ -70,11 +70,6 @@ fn optional_count(args: &mut Args<'_>) -> CommandResult<usize> {
     }
 }
 
-fn write_args(args: &[Bytes], out: &mut Writer<'_>) {
-    out.array(args.len());
-    args.iter().for_each(|arg| out.bulk(arg));
-}
-
 fn write_entries(entries: Vec<Logged>, out: &mut Writer<'_>) {
     out.array(entries.len());
     for Logged { amount, command } in entries {
@@ -82,7 +77,7 @@ fn write_entries(entries: Vec<Logged>, out: &mut Writer<'_>) {
         for number in [command.id, command.unix_ms / 1000, amount] {
             out.integer(number as i64);
         }
-        write_args(&command.args, out);
+        out.bulks(command.args.iter());
         out.bulk(command.address.as_bytes());
         out.bulk(command.client_name.as_bytes());
     }
@@ -111,14 +106,14 @@ async fn stages(call: AdminCall) -> CommandResult<BytesMut> {
     encode(&call, |out| {
         out.array(entries.len());
         for (store, entry) in entries {
-            answer::map(out, |map| {
+            out.map_of(|map| {
                 map.number("node", store.get());
                 map.number("id", entry.id);
                 map.number("time-unix-ms", entry.unix_ms);
-                write_args(&entry.args, map.field("command"));
-                map.field("user").bulk(entry.user.as_bytes());
-                map.field("client-addr").bulk(entry.address.as_bytes());
-                map.field("client-name").bulk(entry.client_name.as_bytes());
+                map.field("command").bulks(entry.args.iter());
+                map.text("user", &entry.user);
+                map.text("client-addr", &entry.address);
+                map.text("client-name", &entry.client_name);
                 map.number("batch", entry.batch);
                 map.number("duration-us", entry.duration_us);
                 for (stage, us) in STAGES.iter().zip(&entry.stages_us) {

@@ -50,8 +50,7 @@ fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
     });
     out.map(found.len());
     for (name, value) in found {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
+        out.field(name).bulk(value.as_bytes());
     }
     Ok(())
 }

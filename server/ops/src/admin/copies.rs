@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node::health::report::{Reports, TIMEOUT, Topic};
 use node::route::Target;
-use node::services::Shared;
+use node::services::{Shared, members};
 use raftstore::Role;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::insight::{RegionReport, Report};
@@ -147,18 +147,7 @@ fn replicas<'r>(
 
 /// The reports of a Region's voters besides its leader.
 fn followers<'r>(target: &Target, reports: &'r [Report]) -> impl Iterator<Item = &'r RegionReport> {
-    let voters: Vec<_> = match target {
-        Target::Replica(region) => {
-            let members = region.status().members;
-            members
-                .list
-                .iter()
-                .filter(|it| it.voter)
-                .map(|it| it.store)
-                .collect()
-        }
-        Target::Remote(remote) => remote.placement().taken().collect(),
-    };
+    let voters = members::voters(target);
     let leader = target.leader();
     let follows = move |store| leader.is_some_and(|it| it != store) && voters.contains(&store);
     replicas(target, reports).filter_map(move |(store, it)| follows(store).then_some(it))

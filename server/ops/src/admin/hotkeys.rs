@@ -13,11 +13,11 @@ use commands::spec::Flags;
 use node::health::report::Reports;
 use node::services::{AdminCall, AdminCommand};
 use raftstore::clock::wall_ms;
-use resp::Writer;
+use resp::{MapFields, Writer};
 use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
-use super::answer::{self, MapFields, subcommand_now};
+use super::answer::{self, subcommand_now};
 use super::{ANY_TIME, row};
 
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
@@ -148,10 +148,10 @@ async fn get(call: AdminCall) -> CommandResult<BytesMut> {
     let out = &mut Writer::new(&mut reply, call.protocol);
     out.array(1);
     if let Some(recorded) = call.shared.store.insight.recorder.recorded() {
-        answer::map(out, |map| write_recorded(&recorded, map));
+        out.map_of(|map| write_recorded(&recorded, map));
     } else {
         let spots = Reports::collect(&call.shared).await.hot_spots();
-        answer::map(out, |map| write_sampled(&spots, map));
+        out.map_of(|map| write_sampled(&spots, map));
     }
     Ok(reply)
 }

@@ -102,10 +102,7 @@ fn list(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
         .iter()
         .filter(|entry| filter.accepts(entry))
         .collect::<Vec<_>>();
-    out.array(matching.len());
-    for entry in matching {
-        out.bulk(entry.spec.name.as_bytes());
-    }
+    out.bulks(matching.iter().map(|entry| entry.spec.name));
     Ok(())
 }
 
@@ -153,10 +150,7 @@ impl CommandFilter {
 fn getkeys(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let request = args.rest();
     let (_, positions) = keys_of(registry, request)?;
-    out.array(positions.len());
-    for position in positions {
-        out.bulk(request[position]);
-    }
+    out.bulks(positions.into_iter().map(|at| request[at]));
     Ok(())
 }
 

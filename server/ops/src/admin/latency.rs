@@ -142,10 +142,10 @@ fn histogram(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
         .insight
         .counts
         .by_id(registry.entries().len());
-    answer::map(out, |commands| {
+    out.map_of(|commands| {
         for (entry, times) in registry.entries().iter().zip(&times) {
             if times.latency.count() > 0 && (names.is_empty() || ids.contains(&entry.id)) {
-                answer::map(commands.field(entry.spec.name), |map| {
+                commands.field(entry.spec.name).map_of(|map| {
                     map.number("calls", times.latency.count());
                     write_buckets(&times.latency, map.field("histogram_usec"));
                 });

@@ -7,7 +7,7 @@ use node::health::findings;
 use node::services::{AdminCall, AdminCommand};
 use resp::Writer;
 
-use super::answer::{self, subcommand_now};
+use super::answer::subcommand_now;
 use super::info::{gather, text::human};
 use super::row;
 
@@ -26,7 +26,7 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
     let facts = gather::facts(&call.shared);
     let (used, resident) = (facts.used_bytes(), facts.memory.resident_bytes);
     let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
-    answer::map(out, |map| {
+    out.map_of(|map| {
         map.number("peak.allocated", facts.peak_bytes);
         map.number("total.allocated", used);
         for absent in [
@@ -42,18 +42,13 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
         map.number("overhead.total", facts.clients.memory_bytes);
         let keys: u64 = facts.databases.iter().map(|db| db.keys).sum();
         map.number("keys.count", keys);
-        map.number("keys.resident", facts.resident_keys);
-        map.number(
-            "keys.bytes-per-key",
-            facts
-                .dataset_bytes
-                .checked_div(facts.resident_keys)
-                .unwrap_or(0),
-        );
-        map.number("dataset.bytes", facts.dataset_bytes);
-        map.number("dataset.unsaved", facts.waiting_bytes);
+        map.number("keys.resident", facts.data.resident);
+        let per_key = facts.data.memory_bytes.checked_div(facts.data.resident);
+        map.number("keys.bytes-per-key", per_key.unwrap_or(0));
+        map.number("dataset.bytes", facts.data.memory_bytes);
+        map.number("dataset.unsaved", facts.data.waiting_bytes);
         map.field("dataset.percentage")
-            .double(100.0 * ratio(facts.dataset_bytes, used));
+            .double(100.0 * ratio(facts.data.memory_bytes, used));
         map.field("peak.percentage")
             .double(100.0 * ratio(used, facts.peak_bytes));
         map.field("fragmentation").double(ratio(resident, used));
@@ -71,9 +66,9 @@ fn doctor(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
         "{}\nThe process takes {}: data {}, clients {}; the rest is the program, the log and caches. {} of {keys} keys are in memory.\n",
         findings::describe(&findings::of_memory(&call.shared)),
         human(facts.memory.resident_bytes),
-        human(facts.dataset_bytes),
+        human(facts.data.memory_bytes),
         human(facts.clients.memory_bytes),
-        facts.resident_keys,
+        facts.data.resident,
     );
     out.verbatim("txt", text.as_bytes());
     Ok(())

@@ -71,10 +71,7 @@ fn names(space: Space, call: AdminCall) -> AdminFuture {
         }
         let pattern = call.args.get(2).map(Vec::as_slice);
         let names = subscribed(&call, space, pattern).await;
-        encode(&call, |out| {
-            out.array(names.len());
-            names.iter().for_each(|name| out.bulk(name));
-        })
+        encode(&call, |out| out.bulks(names.iter()))
     })
 }
 

@@ -3,7 +3,6 @@
 use commands::error::CommandError;
 use commands::spec::{Flags, Group};
 use node::services::{AdminCall, AdminCommand, AdminFuture};
-use resp::Protocol;
 
 /// Rows of containers whose other subcommands are data commands.
 pub static SUBCOMMANDS: &[AdminCommand] = &[
@@ -19,15 +18,10 @@ const fn row(name: &'static str) -> AdminCommand {
 
 fn about_scripts(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let protocol = if call.protocol == Protocol::Resp3 {
-            3
-        } else {
-            2
-        };
         let reply = call
             .shared
             .regions
-            .ask_about_script(protocol, &call.slices())
+            .ask_about_script(call.protocol.version().into(), &call.slices())
             .await;
         match reply.strip_prefix(b"-") {
             Some(error) => Err(CommandError::quoting([error.trim_ascii_end()])),

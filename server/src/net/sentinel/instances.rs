@@ -127,7 +127,6 @@ pub(super) fn sentinel(
 pub(super) fn write(fields: &InstanceFields, out: &mut Writer<'_>) {
     out.map(fields.len());
     for (name, value) in fields {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
+        out.field(name).bulk(value.as_bytes());
     }
 }

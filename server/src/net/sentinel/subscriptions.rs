@@ -79,10 +79,7 @@ impl SentinelSubscriptions {
 fn confirm(word: &str, name: Option<&[u8]>, count: usize, out: &mut Writer<'_>) {
     out.push(3);
     out.bulk(word.as_bytes());
-    match name {
-        Some(name) => out.bulk(name),
-        None => out.null(),
-    }
+    out.bulk_or_null(name);
     out.integer(count as i64);
 }
 

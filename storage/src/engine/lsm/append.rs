@@ -11,10 +11,10 @@ use std::time::Duration;
 use fjall::{Keyspace, OwnedWriteBatch};
 use parking_lot::Mutex;
 
+use super::engine_error;
 use super::failure::EngineFailure;
 use super::journal::{self, Batches, JournalContent, newest_journal};
 use super::zeros::Zeros;
-use super::{engine_error, io_error};
 use crate::engine::reserve::reserve_blocks;
 use crate::{Error, Result};
 
@@ -132,7 +132,7 @@ impl JournalEnd {
     fn allocate(&mut self, bytes: u64) -> Result<()> {
         if let Some((_, file)) = &self.journal
             && let Err(Error::Full) =
-                reserve_blocks(file, self.written_bytes, bytes).map_err(io_error)
+                reserve_blocks(file, self.written_bytes, bytes).map_err(Error::full_or_io)
         {
             return Err(Error::Full);
         }

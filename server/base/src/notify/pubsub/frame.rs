@@ -35,8 +35,7 @@ impl PushFrame {
         };
         match keys {
             Some(keys) => {
-                out.array(keys.len());
-                keys.iter().for_each(|key| out.bulk(key));
+                out.bulks(keys.iter());
             }
             None => out.null(),
         }
@@ -58,8 +57,7 @@ impl PushFrame {
         let bytes = parts.iter().map(|part| part.len()).sum::<usize>();
         let mut encoded = BytesMut::with_capacity(bytes + ENVELOPE_BYTES);
         let mut out = Writer::new(&mut encoded, Protocol::Resp2);
-        out.array(parts.len());
-        parts.iter().for_each(|part| out.bulk(part));
+        out.bulks(parts.iter());
         Self(encoded.freeze().split_off(1))
     }
 

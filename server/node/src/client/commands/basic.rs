@@ -127,20 +127,13 @@ fn protocol(version: &[u8]) -> CommandResult<Protocol> {
 fn greet(session: &Session, shared: &Shared, out: &mut Writer<'_>) {
     let level = shared.regions.root().level();
     out.map(if session.is_sentinel { 6 } else { 7 });
-    out.bulk(b"server");
-    out.bulk(b"redis");
-    out.bulk(b"version");
-    out.bulk(version::redis_version(level).as_bytes());
-    out.bulk(b"proto");
-    out.integer(if session.protocol == Protocol::Resp3 {
-        3
-    } else {
-        2
-    });
-    out.bulk(b"id");
-    out.integer(session.client.id as i64);
-    out.bulk(b"mode");
-    out.bulk(if session.is_sentinel {
+    out.field("server").bulk(b"redis");
+    out.field("version")
+        .bulk(version::redis_version(level).as_bytes());
+    out.field("proto")
+        .integer(session.protocol.version().into());
+    out.field("id").integer(session.client.id as i64);
+    out.field("mode").bulk(if session.is_sentinel {
         b"sentinel"
     } else if shared.store.cluster_enabled {
         b"cluster"
@@ -148,8 +141,7 @@ fn greet(session: &Session, shared: &Shared, out: &mut Writer<'_>) {
         b"standalone"
     });
     if !session.is_sentinel {
-        out.bulk(b"role");
-        out.bulk(if shared.says_replica() {
+        out.field("role").bulk(if shared.says_replica() {
             b"replica"
         } else {
             b"master"

@@ -7,7 +7,7 @@ use commands::args::Args;
 use commands::error::CommandResult;
 use commands::key_specs::CHANNEL;
 use commands::spec::{Flags, Group};
-use resp::{Protocol, Writer};
+use resp::Writer;
 
 use crate::client::redirect;
 use crate::services::registry::CommandHandler;
@@ -128,14 +128,8 @@ fn leave<'n>(
 }
 
 fn confirm(space: Space, word: &str, name: Option<&[u8]>, session: &Session, out: &mut Writer<'_>) {
-    match out.protocol() {
-        Protocol::Resp2 => out.array(3),
-        Protocol::Resp3 => out.push(3),
-    }
+    out.push(3);
     out.bulk(word.as_bytes());
-    match name {
-        Some(name) => out.bulk(name),
-        None => out.null(),
-    }
+    out.bulk_or_null(name);
     out.integer(session.subscriptions.confirmed(space) as i64);
 }

@@ -111,25 +111,19 @@ pub(super) fn slots(layout: &ClusterLayout, out: &mut Writer<'_>) {
 
 fn slot_node(member: &MemberInfo, layout: &ClusterLayout, out: &mut Writer<'_>) {
     out.array(4);
-    match layout.members.endpoint(member) {
-        Some(endpoint) => out.bulk(endpoint.as_bytes()),
-        None => out.null(),
-    }
+    out.bulk_or_null(layout.members.endpoint(member));
     out.integer(member.port.into());
     out.bulk(member.name.as_bytes());
     // The endpoints of the other types.
     let preferred = layout.members.endpoint_type;
-    let has_ip = preferred != EndpointType::Ip;
-    let has_name = preferred != EndpointType::Hostname && !member.hostname.is_empty();
-    out.map(usize::from(has_ip) + usize::from(has_name));
-    if has_ip {
-        out.bulk(b"ip");
-        out.bulk(member.host.as_bytes());
-    }
-    if has_name {
-        out.bulk(b"hostname");
-        out.bulk(member.hostname.as_bytes());
-    }
+    out.map_of(|map| {
+        if preferred != EndpointType::Ip {
+            map.text("ip", &member.host);
+        }
+        if preferred != EndpointType::Hostname && !member.hostname.is_empty() {
+            map.text("hostname", &member.hostname);
+        }
+    });
 }
 
 fn ends(slots: &RangeInclusive<u16>, out: &mut Writer<'_>) {
@@ -147,13 +141,11 @@ pub(super) fn shards(layout: &ClusterLayout, out: &mut Writer<'_>) {
             .flat_map(|member| layout.slots_of(member))
             .collect();
         out.map(2);
-        out.bulk(b"slots");
-        out.array(2 * ranges.len());
+        out.field("slots").array(2 * ranges.len());
         for slots in ranges {
             ends(slots, out);
         }
-        out.bulk(b"nodes");
-        out.array(members.len());
+        out.field("nodes").array(members.len());
         for member in members {
             shard_node(member, layout, out);
         }
@@ -161,43 +153,24 @@ pub(super) fn shards(layout: &ClusterLayout, out: &mut Writer<'_>) {
 }
 
 fn shard_node(member: &MemberInfo, layout: &ClusterLayout, out: &mut Writer<'_>) {
-    let hostname = hostname(member);
-    let ports = [
-        (&b"port"[..], member.plain_port()),
-        (b"tls-port", member.tls_port),
-    ];
-    let ports: Vec<_> = ports.iter().filter(|(_, port)| *port != 0).collect();
-    out.map(6 + ports.len() + usize::from(hostname.is_some()));
-    out.bulk(b"id");
-    out.bulk(member.name.as_bytes());
-    for (name, port) in ports {
-        out.bulk(name);
-        out.integer((*port).into());
-    }
-    out.bulk(b"ip");
-    out.bulk(member.host.as_bytes());
-    out.bulk(b"endpoint");
-    out.bulk(
-        layout
-            .members
-            .endpoint(member)
-            .unwrap_or_default()
-            .as_bytes(),
-    );
-    if let Some(name) = hostname {
-        out.bulk(b"hostname");
-        out.bulk(name.as_bytes());
-    }
-    out.bulk(b"role");
-    out.bulk(if layout.is_master(member) {
-        b"master"
-    } else {
-        b"replica"
+    let endpoint = layout.members.endpoint(member);
+    let is_master = layout.is_master(member);
+    out.map_of(|map| {
+        map.text("id", &member.name);
+        for (name, port) in [("port", member.plain_port()), ("tls-port", member.tls_port)] {
+            if port != 0 {
+                map.number(name, port.into());
+            }
+        }
+        map.text("ip", &member.host);
+        map.text("endpoint", endpoint.unwrap_or_default());
+        if let Some(name) = hostname(member) {
+            map.text("hostname", name);
+        }
+        map.text("role", if is_master { "master" } else { "replica" });
+        map.number("replication-offset", member.offset);
+        map.text("health", if member.is_lost { "fail" } else { "online" });
     });
-    out.bulk(b"replication-offset");
-    out.integer(member.offset as i64);
-    out.bulk(b"health");
-    out.bulk(if member.is_lost { b"fail" } else { b"online" });
 }
 
 #[cfg(test)]

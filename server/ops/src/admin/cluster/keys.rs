@@ -45,10 +45,7 @@ pub(super) async fn get(call: AdminCall) -> CommandResult<BytesMut> {
         .map(|(_, keys)| keys)
         .transpose()?
         .unwrap_or_default();
-    encode(&call, |out| {
-        out.array(keys.len());
-        keys.iter().for_each(|key| out.bulk(key));
-    })
+    encode(&call, |out| out.bulks(keys.iter()))
 }
 
 /// CLUSTER SLOT-STATS SLOTSRANGE first last | ORDERBY KEY-COUNT [LIMIT count] [ASC | DESC], as without `cluster-slot-stats-enabled`.
@@ -76,7 +73,7 @@ pub(super) async fn stats(call: AdminCall) -> CommandResult<BytesMut> {
         for (slot, keys) in found {
             out.array(2);
             out.integer(slot.get().into());
-            answer::map(out, |fields| fields.number("key-count", keys));
+            out.map_of(|fields| fields.number("key-count", keys));
         }
     })
 }

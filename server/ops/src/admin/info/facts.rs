@@ -14,6 +14,7 @@ use node::services::imports::ImportsFacts;
 use node::services::saves::SavesFacts;
 use node::store::stats::Rates;
 use raftstore::Status;
+use storage::dataset::DatasetStats;
 use storage::ids::StoreId;
 use storage::level::Level;
 use storage::proto::shard::Master;
@@ -44,18 +45,8 @@ pub struct InfoFacts {
     pub clients: ClientFacts,
     /// Memory of the process and of the machine.
     pub memory: ProcessMemory,
-    /// Bytes that the data set accounts for.
-    pub dataset_bytes: u64,
-    /// The size of the data on disk, if `maxdisk` is set.
-    pub used_disk_bytes: u64,
-    /// Whether that size still leaves out older data.
-    pub is_counting_disk: bool,
-    /// Keys that are in memory.
-    pub resident_keys: u64,
-    /// Search indexes.
-    pub indexes: u64,
-    /// The memory of their contents on this node.
-    pub index_bytes: u64,
+    /// The sum over this node's Regions. The counters include Regions that have ended.
+    pub data: DatasetStats,
     /// Those that this node is building.
     pub index_status: IndexStatus,
     /// The cluster's id.
@@ -64,8 +55,6 @@ pub struct InfoFacts {
     pub scripts: Kept,
     /// Memory of the Lua states that run them.
     pub lua_bytes: u64,
-    /// Bytes of the data set that wait to be written to disk.
-    pub waiting_bytes: u64,
     /// The highest observed memory of the data set and the clients together.
     pub peak_bytes: u64,
     /// The state of checkpoints, RDB files and imports.
@@ -125,6 +114,11 @@ pub struct InfoFacts {
 }
 
 impl InfoFacts {
+    /// The hits of keys that were in memory.
+    pub fn keyspace_hits_memory(&self) -> u64 {
+        self.data.hits.saturating_sub(self.data.disk_hits)
+    }
+
     /// The number of keys in all databases.
     pub fn keys(&self) -> u64 {
         self.regions.iter().filter_map(RegionFacts::keys).sum()
@@ -142,7 +136,7 @@ impl InfoFacts {
 
     /// `used_memory`: the data set and the buffers of clients.
     pub fn used_bytes(&self) -> u64 {
-        self.dataset_bytes + self.clients.memory_bytes
+        self.data.memory_bytes + self.clients.memory_bytes
     }
 }
 
@@ -157,8 +151,6 @@ pub struct ClientFacts {
     pub subscribers: usize,
     /// Clients that watch keys.
     pub watching: usize,
-    /// The keys that they watch, each counted once.
-    pub watched_keys: u64,
     /// Figures of CLIENT TRACKING: the clients, and what they cache.
     pub tracking: Figures,
     /// Clients whose command waits for other clients, or for the end of CLIENT PAUSE.
@@ -204,40 +196,22 @@ pub struct CounterFacts {
     pub rejected_connections: u64,
     /// Full syncs of replicas of Redis, partial ones, and refused partial ones.
     pub syncs: [u64; 3],
-    pub expired_keys: u64,
-    pub evicted_keys: u64,
     pub evicted_clients: u64,
-    pub evicted_scripts: u64,
     pub client_query_buffer_limit_disconnections: u64,
     pub client_output_buffer_limit_disconnections: u64,
-    pub expired_subkeys: u64,
     /// Time during which data exceeded its limit and keys had to be evicted.
     pub eviction_exceeded_ms: u64,
-    pub keyspace_hits: u64,
-    pub keyspace_hits_disk: u64,
-    pub keyspace_misses: u64,
     pub error_replies: u64,
     pub lazyfree_pending_objects: u64,
     pub lazyfreed_objects: u64,
     /// Refused logins, commands, keys, channels and databases.
     pub acl_denials: [u64; 5],
-    /// Objects read from the LSM because they were not in memory.
-    pub objects_loaded: u64,
-    /// Objects dropped from memory because of `maxmemory`.
-    pub objects_dropped: u64,
     pub follower_reads: u64,
     pub follower_read_backoffs: u64,
     pub cross_region_transactions: u64,
     pub cross_region_batches: u64,
     pub cross_region_runs: u64,
     pub cross_region_waits: u64,
-}
-
-impl CounterFacts {
-    /// The hits of keys that were in memory.
-    pub fn keyspace_hits_memory(&self) -> u64 {
-        self.keyspace_hits.saturating_sub(self.keyspace_hits_disk)
-    }
 }
 
 /// One command in `commandstats`.

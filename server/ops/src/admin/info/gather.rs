@@ -48,7 +48,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
     let unix_time = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    let (commands, clients) = (commands(shared), clients(shared, &data));
+    let (commands, clients) = (commands(shared), clients(shared));
     InfoFacts {
         level: root.level(),
         config_file: config_file.unwrap_or_default(),
@@ -58,18 +58,11 @@ pub fn facts(shared: &Shared) -> InfoFacts {
         uptime_seconds: shared.store.started.elapsed().as_secs(),
         peak_bytes: peak_bytes(shared, data.memory_bytes + clients.memory_bytes),
         clients,
-        used_disk_bytes: data.used_disk_bytes,
-        is_counting_disk: data.is_counting_disk,
-        resident_keys: data.resident,
-        indexes: data.indexes,
-        index_bytes: data.index_bytes,
         index_status: shared.regions.index_status(),
         cluster_id: shared.store.cluster_id,
         memory: process::memory(),
-        dataset_bytes: data.memory_bytes,
         scripts,
         lua_bytes: lua_bytes(),
-        waiting_bytes: data.waiting_bytes,
         persistence: Persistence {
             is_loading: is_loading(&raft) || shared.imports.progress().is_some(),
             is_checkpointing: regions.iter().any(|region| region.is_checkpointing),
@@ -111,13 +104,14 @@ pub fn facts(shared: &Shared) -> InfoFacts {
         region_count: 1 + shard.map().regions.len(),
         shard_replicas: shard.map().replicas,
         missing_copies: findings::missing_copies(shared),
+        data,
         regions,
         raft,
         settings,
     }
 }
 
-fn clients(shared: &Shared, data: &DatasetStats) -> ClientFacts {
+fn clients(shared: &Shared) -> ClientFacts {
     let all = shared.clients.all();
     let buffers = || all.iter().map(|client| client.buffers());
     let largest = |bytes: Option<usize>| bytes.unwrap_or_default() as u64;
@@ -127,7 +121,6 @@ fn clients(shared: &Shared, data: &DatasetStats) -> ClientFacts {
         subscribed: Space::ALL.map(|space| shared.pubsub.broker.count(space)),
         subscribers: all.iter().filter(|it| it.subscribed.is_any()).count(),
         watching: all.iter().filter(|it| it.watched_keys() > 0).count(),
-        watched_keys: data.watched_keys,
         blocked: shared.clients.waiting(),
         with_timeout: all
             .iter()
@@ -196,27 +189,18 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         ]
         .map(|count| count.load(Ordering::Relaxed)),
         rejected_connections: stats.rejected_connections.load(Ordering::Relaxed),
-        expired_keys: data.expired_keys,
-        evicted_keys: data.evicted_keys,
         evicted_clients: stats.evicted_clients.load(Ordering::Relaxed),
-        evicted_scripts: data.evicted_scripts,
         client_query_buffer_limit_disconnections: stats
             .query_limit_disconnections
             .load(Ordering::Relaxed),
         client_output_buffer_limit_disconnections: stats
             .output_limit_disconnections
             .load(Ordering::Relaxed),
-        expired_subkeys: data.expired_fields,
         eviction_exceeded_ms: stats.eviction_exceeded_us.load(Ordering::Relaxed) / 1000,
-        keyspace_hits: data.hits,
-        keyspace_hits_disk: data.disk_hits,
-        keyspace_misses: data.misses,
         error_replies: stats.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
         lazyfree_pending_objects: data.garbage + insight.objects_to_free.load(Ordering::Acquire),
         lazyfreed_objects: insight.objects_freed.load(Ordering::Relaxed),
         acl_denials: shared.store.users.log.totals(),
-        objects_loaded: data.loads,
-        objects_dropped: data.dropped,
         follower_reads: stats.follower_reads.load(Ordering::Relaxed),
         follower_read_backoffs: stats.follower_read_backoffs.load(Ordering::Relaxed),
         cross_region_transactions: crossing.transactions.load(Ordering::Relaxed),

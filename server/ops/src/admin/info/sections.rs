@@ -117,7 +117,7 @@ fn clients(facts: &InfoFacts, text: &mut Text) {
     text.field("pubsub_clients", facts.clients.subscribers);
     text.field("watching_clients", facts.clients.watching);
     text.field("clients_in_timeout_table", facts.clients.with_timeout);
-    text.field("total_watched_keys", facts.clients.watched_keys);
+    text.field("total_watched_keys", facts.data.watched_keys);
     text.field("total_blocking_keys", facts.clients.awaited_keys);
 }
 
@@ -133,10 +133,10 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
     text.bytes("used_memory_peak", peak);
     text.field("used_memory_peak_perc", percent(used, peak));
     text.field("used_memory_overhead", facts.clients.memory_bytes);
-    text.field("used_memory_dataset", facts.dataset_bytes);
+    text.field("used_memory_dataset", facts.data.memory_bytes);
     text.field(
         "used_memory_dataset_perc",
-        percent(facts.dataset_bytes, used),
+        percent(facts.data.memory_bytes, used),
     );
     text.field("mem_clients_slaves", 0);
     text.field("mem_clients_normal", facts.clients.memory_bytes);
@@ -161,7 +161,7 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
         "mem_total_replication_buffers",
         "mem_aof_buffer",
     ]);
-    text.field("mem_not_counted_for_evict", facts.waiting_bytes);
+    text.field("mem_not_counted_for_evict", facts.data.waiting_bytes);
     text.field("mem_allocator", "mimalloc");
     text.field("active_defrag_running", 0);
     text.field(
@@ -169,12 +169,12 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
         facts.counters.lazyfree_pending_objects,
     );
     text.field("lazyfreed_objects", facts.counters.lazyfreed_objects);
-    text.field("keys_in_memory", facts.resident_keys);
+    text.field("keys_in_memory", facts.data.resident);
     text.field("block_cache_size", facts.settings.block_cache_size_bytes);
     text.bytes("maxdisk", facts.settings.maxdisk_bytes);
     if facts.settings.maxdisk_bytes > 0 {
-        text.bytes("used_disk", facts.used_disk_bytes);
-        text.flag("used_disk_counting", facts.is_counting_disk);
+        text.bytes("used_disk", facts.data.used_disk_bytes);
+        text.flag("used_disk_counting", facts.data.is_counting_disk);
     }
 }
 
@@ -288,11 +288,11 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
         kilobytes(counters.rates.output_bytes),
     );
     text.field("rejected_connections", counters.rejected_connections);
-    text.field("expired_keys", counters.expired_keys);
-    text.field("expired_subkeys", counters.expired_subkeys);
-    text.field("evicted_keys", counters.evicted_keys);
+    text.field("expired_keys", facts.data.expired_keys);
+    text.field("expired_subkeys", facts.data.expired_fields);
+    text.field("evicted_keys", facts.data.evicted_keys);
     text.field("evicted_clients", counters.evicted_clients);
-    text.field("evicted_scripts", counters.evicted_scripts);
+    text.field("evicted_scripts", facts.data.evicted_scripts);
     text.field(
         "client_query_buffer_limit_disconnections",
         counters.client_query_buffer_limit_disconnections,
@@ -305,8 +305,8 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
         "total_eviction_exceeded_time",
         counters.eviction_exceeded_ms,
     );
-    text.field("keyspace_hits", counters.keyspace_hits);
-    text.field("keyspace_misses", counters.keyspace_misses);
+    text.field("keyspace_hits", facts.data.hits);
+    text.field("keyspace_misses", facts.data.misses);
     let [channels, patterns, shard_channels] = facts.clients.subscribed;
     text.field("pubsub_channels", channels);
     text.field("pubsub_patterns", patterns);
@@ -343,10 +343,10 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     {
         text.field(&format!("acl_access_denied_{what}"), count);
     }
-    text.field("keyspace_hits_memory", counters.keyspace_hits_memory());
-    text.field("keyspace_hits_disk", counters.keyspace_hits_disk);
-    text.field("objects_loaded", counters.objects_loaded);
-    text.field("objects_dropped", counters.objects_dropped);
+    text.field("keyspace_hits_memory", facts.keyspace_hits_memory());
+    text.field("keyspace_hits_disk", facts.data.disk_hits);
+    text.field("objects_loaded", facts.data.loads);
+    text.field("objects_dropped", facts.data.dropped);
     text.field("follower_reads", counters.follower_reads);
     text.field("follower_read_backoffs", counters.follower_read_backoffs);
     text.field(
@@ -393,8 +393,8 @@ fn modules(facts: &InfoFacts, text: &mut Text) {
 }
 
 fn search(facts: &InfoFacts, text: &mut Text) {
-    text.field("search_number_of_indexes", facts.indexes);
-    text.field("search_used_memory_indexes", facts.index_bytes);
+    text.field("search_number_of_indexes", facts.data.indexes);
+    text.field("search_used_memory_indexes", facts.data.index_bytes);
     text.field(
         "search_number_of_active_indexes_indexing",
         facts.index_status.backfills,

@@ -9,6 +9,7 @@ use node::services::backups::BackupFacts;
 use node::services::imports::{ImportProgress, ImportsFacts};
 use node::services::saves::SavesFacts;
 use raftstore::Status;
+use storage::dataset::DatasetStats;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::level;
 use transport::{LinkStatus, SnapshotProgress};
@@ -32,8 +33,6 @@ fn facts() -> InfoFacts {
         replicas: Replicas::of(&raft),
         lease_ns: 300_000_000,
         waiting_clients: 2,
-        indexes: 2,
-        index_bytes: 4096,
         index_status: Default::default(),
         is_cache: false,
         differing: Vec::new(),
@@ -64,7 +63,6 @@ fn facts() -> InfoFacts {
             subscribed: [3, 2, 1],
             subscribers: 1,
             watching: 0,
-            watched_keys: 0,
             blocked: 0,
             with_timeout: 0,
             awaited_keys: 0,
@@ -74,14 +72,17 @@ fn facts() -> InfoFacts {
         },
         peak_bytes: 20,
         memory: process::memory(),
-        dataset_bytes: 5,
-        used_disk_bytes: 0,
-        is_counting_disk: false,
-        resident_keys: 2,
+        data: DatasetStats {
+            memory_bytes: 5,
+            resident: 2,
+            waiting_bytes: 1,
+            indexes: 2,
+            index_bytes: 4096,
+            ..DatasetStats::default()
+        },
         lua_bytes: 0,
         cluster_id: [7; 16],
         scripts: Default::default(),
-        waiting_bytes: 1,
         persistence: Persistence {
             is_loading: false,
             is_checkpointing: false,

@@ -20,15 +20,11 @@ pub(super) async fn import(call: AdminCall) -> CommandResult<BytesMut> {
     let mut args = Args::new(&slices);
     let name = args.bytes()?;
     let (mut replace, mut skip_unreadable) = (false, false);
-    while !args.is_empty() {
-        if args.flag("REPLACE") {
-            replace = true;
-        } else if args.flag("SKIP-UNREADABLE") {
-            skip_unreadable = true;
-        } else {
-            return Err(CommandError::SYNTAX);
-        }
-    }
+    while args.set_flag(&mut [
+        ("REPLACE", &mut replace),
+        ("SKIP-UNREADABLE", &mut skip_unreadable),
+    ]) {}
+    args.finish()?;
     let path = path(&call.shared.store.config.snapshot(), name)?;
     let importing = call.shared.imports.begin(&String::from_utf8_lossy(name));
     let importing =

@@ -121,10 +121,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut>
         out.array(3);
         out.integer(store.get() as i64);
         out.bulk(cluster_id.as_bytes());
-        out.array(members.len());
-        for member in &members {
-            out.bulk(member.to_string().as_bytes());
-        }
+        out.bulks(members.iter().map(PeerAddress::to_string));
     })
 }
 

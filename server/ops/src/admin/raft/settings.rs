@@ -37,12 +37,12 @@ pub(super) async fn get(call: &AdminCall, patterns: &[&[u8]]) -> CommandResult<B
         patterns.is_empty() || patterns.iter().any(matches)
     };
     encode(call, |out| {
-        answer::map(out, |fields| {
+        out.map_of(|fields| {
             for row in directives::cluster_wide() {
                 if let Some(set) = settings.values.get(row.name)
                     && (is_asked(&row.name) || row.aliases.iter().any(is_asked))
                 {
-                    fields.field(row.name).bulk(set.value.as_bytes());
+                    fields.text(row.name, &set.value);
                 }
             }
         });

@@ -84,15 +84,12 @@ impl<'a> Options<'a> {
             } else if args.flag("PREFIX") {
                 let prefix = args.bytes().map_err(|_| CommandError::SYNTAX)?;
                 options.prefixes.push(prefix);
-            } else if args.flag("BCAST") {
-                options.broadcast = true;
-            } else if args.flag("OPTIN") {
-                options.opt_in = true;
-            } else if args.flag("OPTOUT") {
-                options.opt_out = true;
-            } else if args.flag("NOLOOP") {
-                options.no_loop = true;
-            } else {
+            } else if !args.set_flag(&mut [
+                ("BCAST", &mut options.broadcast),
+                ("OPTIN", &mut options.opt_in),
+                ("OPTOUT", &mut options.opt_out),
+                ("NOLOOP", &mut options.no_loop),
+            ]) {
                 return Err(CommandError::SYNTAX);
             }
         }
@@ -254,16 +251,13 @@ pub(super) fn trackinginfo(
         }
     }
     out.map(3);
-    out.bulk(b"flags");
-    out.set(flags.len());
+    out.field("flags").set(flags.len());
     flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
-    out.bulk(b"redirect");
-    out.integer(line::redirect(&session.client, shared));
-    out.bulk(b"prefixes");
+    out.field("redirect")
+        .integer(line::redirect(&session.client, shared));
     let prefixes = options
         .map(|(options, _)| options.prefixes)
         .unwrap_or_default();
-    out.array(prefixes.len());
-    prefixes.iter().for_each(|prefix| out.bulk(prefix));
+    out.field("prefixes").bulks(prefixes.iter());
     Ok(())
 }
