@@ -2,7 +2,7 @@
 
 use resp::Writer;
 use storage::dataset::{Object, View};
-use storage::level::{Level, NEWEST, READS_OF_7_4, REDIS_8};
+use storage::level::{Level, NEWEST, REDIS_8};
 use storage::types::stream::StreamId;
 
 use super::super::args::{Args, QUICK_COUNT};
@@ -239,7 +239,7 @@ pub(super) fn xread(
         let stream = object.as_ref().map(stream).transpose()?;
         after.push(match id {
             b"$" => stream.map_or(StreamId::MIN, |stream| stream.last_id()),
-            b"+" if ctx.may_answer_as(READS_OF_7_4) => {
+            b"+" => {
                 let before_last = stream.and_then(|stream| stream.last_entry_id()?.previous());
                 before_last.unwrap_or(StreamId::MAX)
             }
