@@ -75,6 +75,8 @@ def control(server: Server, order: str) -> None:
 
 def fill_disk(client: Client) -> None:
     """Writes the keys for --cold, and waits until most of them are only on disk."""
+    # The search for expired keys on disk costs by the second, not by the command.
+    client.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     client.send_all(encode("SET", f"key:{number:012}", VALUE) for number in range(COLD_KEYS))
     client.call("CONFIG", "SET", "maxmemory", COLD_MAXMEMORY)
     until("the keys leave memory", lambda: int(client.info("memory")["keys_in_memory"]) < COLD_KEYS // 2, pause_seconds=1)
@@ -86,7 +88,8 @@ def print_counts(session: Session, contender: Contender, profiles: Path, depth: 
     options = ("--tool=callgrind", "--collect-bus=yes", "--collect-systime=yes", "--compress-strings=no", "--separate-recs=1")
     wrapper = (str(find_program("valgrind")), *options, "--instr-atstart=no", f"--callgrind-out-file={profile}")
     # Under callgrind every command would be slow enough for the slow log.
-    launched = session.launcher.single(replace(contender, wrapper=wrapper), "--slowlog-log-slower-than", "100000000")
+    directives = ("--slowlog-log-slower-than", "100000000", "--enable-debug-command", "local")
+    launched = session.launcher.single(replace(contender, wrapper=wrapper), *directives)
     with launched as group, ExitStack() as stack:
         clients = [stack.enter_context(group.leader.connect()) for _ in range(CLIENTS)]
         if cold:
