@@ -162,10 +162,9 @@ fn memory(entry: &RegistryEntry, first: usize, shared: &Shared, args: &[&[u8]]) 
         None => shared.regions.any(Region::is_full),
     };
     if entry.spec.flags.has(Flags::DENYOOM) && is_full() {
-        Err(shared.regions.error_when_full())
-    } else {
-        Ok(())
+        shared.regions.refuse_if_full()?;
     }
+    Ok(())
 }
 
 /// `min-replicas-to-write`. A script is refused when it writes.

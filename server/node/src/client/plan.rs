@@ -86,10 +86,10 @@ pub(super) fn check_room(regions: &Regions, batch: &CommandBatch) -> Result<(), 
     let is_full =
         |call: Call<'_>| call.command.spec.flags.has(Flags::DENYOOM) && regions.is_full_for(call);
     if regions.any(Region::is_full) && Call::any(&batch.request, is_full) {
-        Err(regions.error_when_full())
-    } else if batch.properties.needs_memory && regions.any(Region::is_low_on_disk) {
-        Err(CommandError::DISK_FULL)
-    } else {
-        Ok(())
+        regions.refuse_if_full()?;
     }
+    if batch.properties.needs_memory && regions.any(Region::is_low_on_disk) {
+        return Err(CommandError::DISK_FULL);
+    }
+    Ok(())
 }

@@ -7,6 +7,7 @@ use base::session::{Multi, MultiQueue, ReplyMode, SessionWatch};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
+use storage::proto::command::Lack;
 
 use resp::Writer;
 use storage::level::TRANSACTIONS;
@@ -15,7 +16,6 @@ use super::builder::{self, BatchBuilder};
 use super::dispatch::{Dispatch, Passed, gate};
 use super::plan;
 use super::runner::PipelineRunner;
-use crate::region::Region;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
@@ -317,8 +317,7 @@ impl PipelineRunner<'_> {
                     Dispatch::Transaction(_, found, _) if found == verb
                 )
         };
-        let is_short = self.shared.regions.any(Region::is_full)
-            || self.shared.regions.any(Region::is_low_on_disk);
+        let is_short = self.shared.regions.any(|it| it.lack() != Lack::Nothing);
         // CLIENT CACHING applies only to the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
         if is_short

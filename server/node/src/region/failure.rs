@@ -12,6 +12,7 @@ use machine::framing;
 use raftstore::HELD_TOO_LONG;
 use resp::{Protocol, Writer};
 use storage::ids::StoreId;
+use storage::proto::command::Lack;
 use transport::ForwardError;
 
 /// Why a batch got no replies from the Region that it was sent to.
@@ -90,6 +91,17 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// The refusal of a write that needs room.
+    #[inline]
+    pub fn of_lack(lack: Lack) -> Option<Self> {
+        match lack {
+            Lack::Memory => Some(Self::OutOfMemory),
+            Lack::Maxdisk => Some(Self::AboveMaxdisk),
+            Lack::Disk => Some(Self::DiskFull),
+            Lack::Nothing | Lack::Replicas => None,
+        }
+    }
+
     /// Most reasons travel between nodes as text.
     fn of_reason(reason: String) -> Self {
         match reason.as_str() {

@@ -9,12 +9,11 @@ use raftstore::{Leadership, Status};
 use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
-use storage::proto::command::RaftCmdResponse;
+use storage::proto::command::{Lack, RaftCmdResponse};
 use storage::proto::store::{LinkState, Primary};
 use tokio::sync::watch;
 
 use super::Region;
-use super::failure::Refusal;
 
 impl Region {
     /// The status that the store thread published last, at most one tick old.
@@ -85,16 +84,15 @@ impl Region {
         self.machine.pressure().is_full() && self.leads()
     }
 
-    /// Whether it is `maxdisk` that the data exceeds while the Region [is full](Self::is_full).
-    pub fn is_limited_by_maxdisk(&self) -> bool {
-        self.store.config.load().maxdisk_bytes > 0 || self.machine.pressure().has_full_follower()
-    }
-
-    /// Why a write is refused while the Region is full.
-    pub fn refusal_when_full(&self) -> Refusal {
-        match self.is_limited_by_maxdisk() {
-            true => Refusal::AboveMaxdisk,
-            false => Refusal::OutOfMemory,
+    /// The room that this node lacks as leader. A [full](Self::is_full) Region comes before a [low disk](Self::is_low_on_disk).
+    #[inline]
+    pub fn lack(&self) -> Lack {
+        match self.is_full() {
+            true if self.store.config.load().maxdisk_bytes > 0 => Lack::Maxdisk,
+            true if self.machine.pressure().has_full_follower() => Lack::Maxdisk,
+            true => Lack::Memory,
+            false if self.is_low_on_disk() => Lack::Disk,
+            false => Lack::Nothing,
         }
     }
 

@@ -15,7 +15,6 @@ use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 use storage::shard::commit::step_of;
 
 use super::batch::{BatchProperties, CommandBatch, response_of};
-use super::failure::Refusal;
 use super::obstacle::{BatchRun, Goal, may_propose};
 use super::{Region, ResponseFuture, gather};
 
@@ -126,14 +125,10 @@ impl Region {
                 .pressure()
                 .note_release(changes.encoded_len() as u64);
         }
-        if self.is_full() {
-            request.set_lack(match self.refusal_when_full() {
-                Refusal::AboveMaxdisk if self.level() >= MAXDISK => Lack::Maxdisk,
-                Refusal::AboveMaxdisk => Lack::Disk,
-                _ => Lack::Memory,
-            });
-        } else if self.is_low_on_disk() {
-            request.set_lack(Lack::Disk);
+        match self.lack() {
+            Lack::Nothing => {}
+            Lack::Maxdisk if self.level() < MAXDISK => request.set_lack(Lack::Disk),
+            lack => request.set_lack(lack),
         }
     }
 }

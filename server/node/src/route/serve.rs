@@ -18,7 +18,7 @@ use transport::{ForwardError, ForwardReply, LinkRoom};
 use super::Regions;
 use super::wait::still_waiting;
 use crate::region::batch::{BatchProperties, CommandBatch};
-use crate::region::failure::to_forward_error;
+use crate::region::failure::{Refusal, to_forward_error};
 use crate::region::{Region, WaitTimes, header_of};
 
 /// How long a write is held back during a pause, before it is sent again. Attempts that are shorter than the other node's
@@ -98,10 +98,10 @@ impl Regions {
         // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
             !batch.reads_only() && batch.is_one_script() && !batch.request.keeps_copies;
-        if region.is_full() && is_refused_when_full(&batch) {
-            reply(Err(region.refusal_when_full().into()));
-        } else if region.is_low_on_disk() && properties.needs_memory {
-            reply(Err(ForwardError::Full));
+        if let Some(refusal) = Refusal::of_lack(region.lack())
+            && is_refused(&batch, &refusal)
+        {
+            reply(Err(refusal.into()));
         } else if may_only_read && region.has_leader_duties() {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
@@ -149,10 +149,12 @@ impl Regions {
     }
 }
 
-/// Whether a full Region refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
+/// Whether the refusal applies to the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
 /// pipeline need that too, because an earlier command may free memory.
-fn is_refused_when_full(batch: &CommandBatch) -> bool {
-    batch.properties.needs_memory || (batch.has_several() && batch.properties.runs_script)
+fn is_refused(batch: &CommandBatch, refusal: &Refusal) -> bool {
+    let is_full = !matches!(refusal, Refusal::DiskFull);
+    batch.properties.needs_memory
+        || (is_full && batch.has_several() && batch.properties.runs_script)
 }
 
 /// Counts the time of a write from its arrival, because this clock means nothing to the other node.

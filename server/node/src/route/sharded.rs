@@ -76,11 +76,12 @@ impl Regions {
                 .map_or_else(|| !is_remote(), |region| region.is_full())
     }
 
-    /// The error for a write that a [full](Region::is_full) Region refuses.
+    /// Fails with the error for a write, if a Region is [full](Region::is_full).
     #[cold]
-    pub fn error_when_full(&self) -> CommandError {
+    pub fn refuse_if_full(&self) -> Result<(), CommandError> {
         let full = self.each().into_iter().find(|region| region.is_full());
-        Failure::Refused(full.as_ref().unwrap_or(&self.root).refusal_when_full()).into()
+        let refusal = full.and_then(|region| Refusal::of_lack(region.lack()));
+        refusal.map_or(Ok(()), |it| Err(Failure::Refused(it).into()))
     }
 
     /// Whether this node knows of a move of a slot that is not over.

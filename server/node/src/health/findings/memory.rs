@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use base::insight::process;
+use storage::proto::command::Lack;
 use storage::proto::insight::Finding;
 
 use super::{finding, is_nearly};
@@ -15,7 +16,7 @@ const LARGE_BUFFERS_BYTES: u64 = 256 << 20;
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(full) = shared.regions.each().iter().find(|region| region.is_full()) {
-        found.push(match full.is_limited_by_maxdisk() {
+        found.push(match full.lack() == Lack::Maxdisk {
             true => finding(
                 "The data exceeds maxdisk and no key may be evicted, so writes are refused.",
                 "Delete keys, raise maxdisk, or choose another maxmemory-policy. INFO memory shows each node's used_disk.",

@@ -461,15 +461,8 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         if member.request.lack() != Lack::Replicas {
             member.request.set_lack(lack);
         }
-        let refusal = match lack {
-            Lack::Memory => Refusal::OutOfMemory,
-            Lack::Maxdisk => Refusal::AboveMaxdisk,
-            Lack::Disk => Refusal::DiskFull,
-            Lack::Nothing | Lack::Replicas => return None,
-        };
-        member
-            .needs_memory
-            .then_some(Err(Failure::Refused(refusal)))
+        let refusal = Refusal::of_lack(lack).filter(|_| member.needs_memory)?;
+        Some(Err(Failure::Refused(refusal)))
     }
 
     /// Runs the first members, as many as fit. There are no effects if a slot was missing, or the changes are too large.
