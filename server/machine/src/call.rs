@@ -355,9 +355,9 @@ impl<'a> Call<'a> {
                 if !around.makes_replies {
                     return Ok(());
                 }
-                let view = txn
-                    .view()
-                    .noting_missed(around.reports_misses && txn.dataset().records_events());
+                let view = txn.view().noting_missed(
+                    around.reports_misses && txn.dataset().observers().records_events(),
+                );
                 let mut context = ReadContext::new(view, seed, around.skew);
                 context.in_script = around.in_script;
                 answer(out, |out| handler(&context, &mut cursor, out))?;

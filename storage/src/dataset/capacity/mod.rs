@@ -162,9 +162,4 @@ impl Dataset {
         self.capacity.set_limits(limits);
         self.update_cache_presumption();
     }
-
-    /// Whether key events are recorded.
-    pub fn records_events(&self) -> bool {
-        self.observers.records_events()
-    }
 }
