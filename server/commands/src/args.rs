@@ -21,7 +21,7 @@ impl<'a> Args<'a> {
     }
 
     /// A cursor after the argument at position `at`.
-    pub fn behind(all: &'a [&'a [u8]], at: usize) -> Self {
+    pub fn after(all: &'a [&'a [u8]], at: usize) -> Self {
         Self { all, next: at + 1 }
     }
 

@@ -68,7 +68,7 @@ pub enum Place {
         step: i32,
     },
     /// After one of these words.
-    Behind(&'static Words),
+    After(&'static Words),
     /// The first half of the arguments after the word STREAMS. In a valid request the word is at this position or later.
     Streams(i32),
     /// All arguments after the word KEYS, instead of the range: MIGRATE.
@@ -90,7 +90,7 @@ impl Place {
                 (first..=last).contains(&position) && (position - first) % step == 0
             }
             Self::Counted { at, .. } | Self::Streams(at) => position > at,
-            Self::Behind(_) | Self::Listed => true,
+            Self::After(_) | Self::Listed => true,
             Self::Lookups => false,
         }
     }
@@ -133,9 +133,9 @@ impl KeySpec {
         self.placed(Place::Counted { at, step: 1 })
     }
 
-    /// The key after one of `words`: [`Place::Behind`].
-    pub const fn behind(self, words: &'static Words) -> Self {
-        self.placed(Place::Behind(words))
+    /// The key after one of `words`: [`Place::After`].
+    pub const fn after(self, words: &'static Words) -> Self {
+        self.placed(Place::After(words))
     }
 
     /// Makes the flags depend on the arguments: [`Self::variable`].

@@ -90,8 +90,8 @@ pub(super) fn members_after_flags<'a>(
         // `Args` skips the key as if it were the command's name.
         let mut flags = Args::new(&args[1..]);
         while take_flag(&mut flags) {}
-        let behind = rest.len() - flags.remaining();
-        let members = rest[behind..].iter().skip(before).step_by(before + 1);
+        let after = rest.len() - flags.remaining();
+        let members = rest[after..].iter().skip(before).step_by(before + 1);
         members.copied().collect()
     })
 }
@@ -183,7 +183,7 @@ pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
 /// A scan over elements: key cursor [option ...]
 pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |_| {
-        Some(match walk(&mut Args::behind(args, 1)) {
+        Some(match walk(&mut Args::after(args, 1)) {
             Ok((cursor, count)) => Selection::Walk { cursor, count },
             Err(_) => nothing(),
         })

@@ -80,7 +80,7 @@ impl Keys {
                     keys.last = last;
                 }
                 Place::Counted { at, step } => (keys.counted, keys.counted_step) = (at, step),
-                Place::Behind(words) => keys.words = Some(words),
+                Place::After(words) => keys.words = Some(words),
                 // Options may come in any order, so the search begins at the first.
                 Place::Streams(_) => keys.streams = 1,
                 Place::Listed => keys.or_listed = true,
@@ -186,7 +186,7 @@ mod tests {
             before_key: &["A", "c"],
             before_others: &[("b", 1), ("2", 1)],
         };
-        assert_eq!(positions(&[READ, READ.behind(&WORDS)], 5), [1]);
+        assert_eq!(positions(&[READ, READ.after(&WORDS)], 5), [1]);
         let before = Words {
             before_others: &[],
             ..WORDS

@@ -47,7 +47,7 @@ pub(super) const NO_SCORES: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 4,
     is_used: |args| {
-        let mut options = Args::behind(args, 2);
+        let mut options = Args::after(args, 2);
         Options::parse(&mut options, &["NOSCORES"]).is_ok_and(|options| options.names_only)
     },
 };

@@ -178,7 +178,7 @@ impl DataCommand {
         if !dataset.work().is_long(factor * all) {
             return 0;
         }
-        let some = first.work(count(view, &first, &mut Args::behind(args, at)).unwrap_or(0));
+        let some = first.work(count(view, &first, &mut Args::after(args, at)).unwrap_or(0));
         let pays = stores || some * EDITED_FROM_ONE_IN >= all;
         if pays { factor * some } else { 0 }
     }

@@ -375,7 +375,7 @@ impl Machine {
     }
 
     /// Wakes [`Self::until_indexes_lag`].
-    pub fn rouse_indexes(&self) {
+    pub fn wake_indexes(&self) {
         self.indexes_changed.notify_one();
     }
 

@@ -152,8 +152,8 @@ pub(crate) fn fits(pattern: &[char], word: &[char]) -> bool {
             (Some(&letter), _) if letter == '?' || letter == word[in_word] => {
                 (at, in_word) = (at + 1, in_word + 1)
             }
-            (_, Some((behind, from))) => {
-                (at, in_word, last_star) = (behind, from + 1, Some((behind, from + 1)))
+            (_, Some((after, from))) => {
+                (at, in_word, last_star) = (after, from + 1, Some((after, from + 1)))
             }
             (_, None) => return false,
         }

@@ -107,11 +107,11 @@ fn count_ones(string: StringRef<'_>, bits: &Range<usize>) -> u64 {
         u64::from((byte & mask).count_ones())
     };
     let before = beside(bytes.start, !(0xff >> (bits.start % 8)));
-    let behind = match bits.end % 8 {
+    let after = match bits.end % 8 {
         0 => 0,
         used => beside(bytes.end - 1, 0xff >> used),
     };
-    ones - before - behind
+    ones - before - after
 }
 
 fn ones_of(bytes: &[u8]) -> u64 {

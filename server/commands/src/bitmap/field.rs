@@ -59,8 +59,8 @@ impl Step {
         let bytes = self.bytes();
         let byte = |at| u128::from(string.byte(at).unwrap_or(0));
         let window = bytes.clone().fold(0, |window, at| window << 8 | byte(at));
-        let behind = bytes.end * 8 - self.at - self.width.bits as usize;
-        (bytes, window, behind)
+        let after = bytes.end * 8 - self.at - self.width.bits as usize;
+        (bytes, window, after)
     }
 
     /// As many ones as the field has bits.
@@ -69,14 +69,14 @@ impl Step {
     }
 
     fn read(&self, string: StringRef<'_>) -> i64 {
-        let (_, window, behind) = self.window(string);
-        self.width.value((window >> behind & self.ones()) as u64)
+        let (_, window, after) = self.window(string);
+        self.width.value((window >> after & self.ones()) as u64)
     }
 
     fn write(&self, string: &mut StringValue, value: i64, edit: &mut Edit<'_>) {
-        let (bytes, window, behind) = self.window(string.as_ref());
-        let others = window & !(self.ones() << behind);
-        let window = others | (value as u128 & self.ones()) << behind;
+        let (bytes, window, after) = self.window(string.as_ref());
+        let others = window & !(self.ones() << after);
+        let window = others | (value as u128 & self.ones()) << after;
         let window = window.to_be_bytes();
         let first = window.len() - bytes.len();
         string.write(bytes.start, &window[first..], edit);

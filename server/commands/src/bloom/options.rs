@@ -163,7 +163,7 @@ fn rate(args: &mut Args<'_>) -> CommandResult<Option<f64>> {
 /// The needs of BF.INSERT. Invalid options are refused whatever the filter holds.
 pub(super) fn inserted_items<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
-        let count = Insertion::parse(&mut Args::behind(args, 1)).map_or(0, |it| it.items.len());
+        let count = Insertion::parse(&mut Args::after(args, 1)).map_or(0, |it| it.items.len());
         Some(Selection::Elements(rest[rest.len() - count..].into()))
     })
 }

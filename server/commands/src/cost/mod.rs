@@ -144,11 +144,11 @@ impl DataCommand {
                 {
                     view.focus(needs.into_iter().map(candidates::of), 0);
                 }
-                visits::places(&view, args[at], count, Args::behind(args, at))
+                visits::places(&view, args[at], count, Args::after(args, at))
             }
             (Cost::Sorts(count), Some(at)) => {
                 let lookups = sort::key_lookups(args);
-                visits::sorting(&view, args[at], count, Args::behind(args, at), lookups)
+                visits::sorting(&view, args[at], count, Args::after(args, at), lookups)
             }
             (Cost::Grows | Cost::Places(_) | Cost::Sorts(_), None) => Ok(0),
         };

@@ -149,7 +149,7 @@ fn end_by_sign(number: i64) -> End {
 
 /// LREM key count element
 pub(crate) fn lrem(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let count = Args::behind(args, 1).int()?;
+    let count = Args::after(args, 1).int()?;
     let (from, times) = (end_by_sign(count), count.unsigned_abs());
     list_search(view, (args[1], args[3]), from, times, u64::MAX)
 }
@@ -178,13 +178,13 @@ pub(crate) fn keys(view: &View<'_>, _: &[&[u8]]) -> CommandResult<u64> {
 
 /// SCAN cursor [option ...]
 pub(crate) fn key_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let count = scan::key_count(&mut Args::behind(args, 1))?;
+    let count = scan::key_count(&mut Args::after(args, 1))?;
     Ok(view.len().min(count as u64) * KEY_WALKED)
 }
 
 /// HSCAN, SSCAN or ZSCAN key cursor [option ...]
 pub(crate) fn element_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let count = scan::element_count(&mut Args::behind(args, 2), view.dataset().level())?;
+    let count = scan::element_count(&mut Args::after(args, 2), view.dataset().level())?;
     Ok(len_at(view, args[1])?.min(count as u64) * SCANNED)
 }
 

@@ -121,7 +121,7 @@ fn write_words(words: impl Iterator<Item = &'static str>, out: &mut Writer<'_>) 
 /// Redis has a key spec for each word that a key may follow.
 pub(super) fn times_shown(key: &KeySpec) -> usize {
     match key.place {
-        Place::Behind(words) => words.before_key.len(),
+        Place::After(words) => words.before_key.len(),
         _ => 1,
     }
 }
@@ -148,7 +148,7 @@ fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
             write_search("keynum", &numbers, out.field("find_keys"));
         }
         // Otherwise a client's search could mistake the argument of another option for the word.
-        Place::Behind(words) if words.before_others.is_empty() => {
+        Place::After(words) if words.before_others.is_empty() => {
             write_keyword(words.before_key[nth], words.from as i32, out);
             write_range(0, 1, 0, out);
         }
@@ -160,7 +160,7 @@ fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
             write_keyword("KEYS", -2, out);
             write_range(-1, 1, 0, out);
         }
-        Place::Behind(_) | Place::Lookups => {
+        Place::After(_) | Place::Lookups => {
             write_search("unknown", &[], out);
             write_search("unknown", &[], out.field("find_keys"));
         }

@@ -47,8 +47,8 @@ static AFTER_MEMBER: Words = Words {
     from: 5,
     ..AFTER_CENTRE
 };
-const AROUND_CENTRE: &[KeySpec] = &[READ, OVERWRITE.behind(&AFTER_CENTRE)];
-const AROUND_MEMBER: &[KeySpec] = &[READ, OVERWRITE.behind(&AFTER_MEMBER)];
+const AROUND_CENTRE: &[KeySpec] = &[READ, OVERWRITE.after(&AFTER_CENTRE)];
+const AROUND_MEMBER: &[KeySpec] = &[READ, OVERWRITE.after(&AFTER_MEMBER)];
 
 /// The geo commands.
 pub static COMMANDS: &[DataCommand] = &[

@@ -101,7 +101,7 @@ fn found<'a>(args: &[&'a [u8]], at: usize, command: Command) -> Option<KeyNeeds<
             Some(cell::Point::of_score(0.0))
         },
     };
-    let options = Options::parse(&mut Args::behind(args, at), within, command);
+    let options = Options::parse(&mut Args::after(args, at), within, command);
     let near = options.ok().and_then(|options| {
         let shape = options.shape()?;
         let near = Near {

@@ -57,8 +57,8 @@ fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
 
 fn has_option_after<const STEP: usize>(args: &[&[u8]]) -> bool {
     let list = (2..args.len()).find(|&at| is_fields(args[at]));
-    let behind = list.and_then(|at| args.get(at + data_len::<STEP>(args, at)));
-    behind.is_some_and(|arg| is_one_of(arg, WORDS))
+    let after = list.and_then(|at| args.get(at + data_len::<STEP>(args, at)));
+    after.is_some_and(|arg| is_one_of(arg, WORDS))
 }
 
 /// Takes all arguments, and returns the fields' arguments. `list` takes those after FIELDS. `option` takes an option if one is next.

@@ -68,7 +68,7 @@ pub(super) fn read(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 
 /// JSON.GET
 pub(super) fn get(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let options = Options::parse(&mut Args::behind(args, 1), Protocol::Resp3)?;
+    let options = Options::parse(&mut Args::after(args, 1), Protocol::Resp3)?;
     of_paths(
         view,
         options.paths.iter().map(|path| (args[1], *path)),

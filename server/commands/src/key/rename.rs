@@ -129,7 +129,7 @@ pub(super) fn copy_effects(
         return rules::same(write, txn, effects);
     }
     let here = txn.db();
-    let options = copy_options(&mut Args::behind(write.args, 2), here);
+    let options = copy_options(&mut Args::after(write.args, 2), here);
     txn.select(options.map_or(here, |(to_db, _)| to_db));
     let added = rules::second_key(write, txn, effects);
     txn.select(here);

@@ -142,16 +142,16 @@ impl<'s> Script<'s> {
 
     /// The value that the variable at `at` gets there. `None` if it is only read.
     fn assigned_at(&self, at: usize) -> Option<Value> {
-        let (mut before, mut behind, mut nth) = (&self.tokens[..at], self.from(at + 1), 0);
+        let (mut before, mut after, mut nth) = (&self.tokens[..at], self.from(at + 1), 0);
         while let [rest @ .., Name(_), Sign(b",")] = before
             && nth < MOST_EXPRESSION_TOKENS
         {
             (before, nth) = (rest, nth + 1);
         }
-        while let [Sign(b","), Name(_), rest @ ..] = behind {
-            behind = rest;
+        while let [Sign(b","), Name(_), rest @ ..] = after {
+            after = rest;
         }
-        match (before, behind) {
+        match (before, after) {
             ([.., Name(b"function")], _) => Some(Value::Other),
             ([.., Sign(b"(")], [Sign(b")" | b","), ..]) if is_definition(before) => {
                 Some(Value::Other)
@@ -175,7 +175,7 @@ impl<'s> Script<'s> {
                     .nth(nth)
                     .map_or(Value::Other, |it| self.value(it)),
             ),
-            _ if self.from(at + 1).starts_with(&[Sign(b",")]) && is_assigned(behind) => {
+            _ if self.from(at + 1).starts_with(&[Sign(b",")]) && is_assigned(after) => {
                 Some(Value::Other)
             }
             _ => None,
@@ -207,18 +207,18 @@ impl<'s> Script<'s> {
         let Some(name) = self.variable(at) else {
             return true;
         };
-        let behind = match self.from(at) {
+        let after = match self.from(at) {
             [
                 Name(b"redis" | b"server"),
                 Sign(b"."),
                 Name(b"call" | b"pcall"),
-                behind @ ..,
-            ] => behind,
-            [Name(b"redis" | b"server"), behind @ ..] => return behind.starts_with(&[Sign(b".")]),
-            [_, behind @ ..] if self.names.get(name) == Some(&Value::Call) => behind,
+                after @ ..,
+            ] => after,
+            [Name(b"redis" | b"server"), after @ ..] => return after.starts_with(&[Sign(b".")]),
+            [_, after @ ..] if self.names.get(name) == Some(&Value::Call) => after,
             _ => return !REFLECTION.contains(&name),
         };
-        match (&self.tokens[..at], behind) {
+        match (&self.tokens[..at], after) {
             (_, [Sign(b"("), arguments @ ..]) => self.has_only_declared_keys(arguments),
             (_, [Sign(b"="), ..]) => true,
             ([.., Name(b"local"), alias, Sign(b"=")], _) => self.value(&[*alias]) == Value::Call,
@@ -295,12 +295,12 @@ fn is_definition(tokens: &[Token<'_>]) -> bool {
 }
 
 /// Whether these tokens, which follow a name, are the rest of the left side of an assignment.
-fn is_assigned(mut behind: &[Token<'_>]) -> bool {
+fn is_assigned(mut after: &[Token<'_>]) -> bool {
     loop {
-        behind = match behind {
+        after = match after {
             [Sign(b"," | b"." | b":"), Name(_), rest @ ..] | [Sign(b","), rest @ ..] => rest,
-            [Sign(b"[" | b"("), ..] => after_brackets(behind),
-            _ => return behind.starts_with(&[Sign(b"=")]),
+            [Sign(b"[" | b"("), ..] => after_brackets(after),
+            _ => return after.starts_with(&[Sign(b"=")]),
         }
     }
 }
@@ -358,9 +358,9 @@ fn expressions<'t, 's>(tokens: &'t [Token<'s>]) -> impl Iterator<Item = &'t [Tok
             is_whole = nesting(token) < 0 || !(is_operator || matches!(token, Sign(_)));
             ends || depth < 0
         };
-        let (expression, behind) =
+        let (expression, after) =
             tokens.split_at(tokens.iter().position(ends).unwrap_or(tokens.len()));
-        rest = behind.strip_prefix(&[Sign(b",")]);
+        rest = after.strip_prefix(&[Sign(b",")]);
         Some(expression)
     })
 }

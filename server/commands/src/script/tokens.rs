@@ -21,9 +21,9 @@ pub(super) fn of(source: &[u8]) -> Vec<Token<'_>> {
         false => source,
     };
     let mut tokens = Vec::new();
-    while let Some((token, behind)) = next(rest.trim_ascii_start()) {
+    while let Some((token, after)) = next(rest.trim_ascii_start()) {
         tokens.extend(token);
-        rest = behind;
+        rest = after;
     }
     tokens
 }

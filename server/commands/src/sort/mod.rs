@@ -39,7 +39,7 @@ static STORE: Words = Words {
     before_others: &[("LIMIT", 2), ("GET", 1), ("BY", 1)],
 };
 const STORED: KeySpec = OVERWRITE
-    .behind(&STORE)
+    .after(&STORE)
     .notes("STORE may stand anywhere among the options");
 const LOOKUPS: KeySpec = READ
     .placed(Place::Lookups)

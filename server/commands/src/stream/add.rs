@@ -32,7 +32,7 @@ pub(super) static NEWER_TRIM: NewerForm = NewerForm {
 /// Parses the options of XADD or XTRIM, the name first. Uses default limits, so `limit` may differ from the one in force.
 fn options_of<'a>(args: &'a [&'a [u8]], is_add: bool) -> Option<AddOptions<'a>> {
     parse::options(
-        &mut Args::behind(args, 1),
+        &mut Args::after(args, 1),
         Syntax::widest(is_add),
         &Limits::default(),
     )

@@ -17,7 +17,7 @@ const PASSED: u64 = 30;
 pub(super) fn trim<const IS_ADD: bool>(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let fixed = if IS_ADD { 0 } else { FUEL_OF_SEARCH };
     let syntax = Syntax::at(view.dataset().level(), IS_ADD);
-    let options = parse::options(&mut Args::behind(args, 1), syntax, &Limits::default());
+    let options = parse::options(&mut Args::after(args, 1), syntax, &Limits::default());
     if !options.is_ok_and(|it| it.keep.is_some() && it.references == Some(References::Acked)) {
         return Ok(fixed);
     }

@@ -33,7 +33,7 @@ pub(super) fn same_alone(
 /// XADD with the id that the entry got, then its IDMP record, then the trim.
 pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let (db, key, reply) = (txn.db(), write.args[1], write.decoded_reply());
-    let mut args = Args::behind(write.args, 1);
+    let mut args = Args::after(write.args, 1);
     let options = parse::options(&mut args, Syntax::widest(true), txn.limits());
     let (Some(id), Ok(options)) = (reply.as_bytes(), options) else {
         return Ok(());
@@ -165,7 +165,7 @@ fn deletion(
     effects: &mut Effects,
 ) -> Result<()> {
     let (key, reply) = (write.args[1], write.decoded_reply());
-    let mut options = Args::behind(write.args, 1 + usize::from(group.is_some()));
+    let mut options = Args::after(write.args, 1 + usize::from(group.is_some()));
     let Ok(Deletion { references, ids }) = Deletion::parse(&mut options) else {
         return Ok(());
     };
@@ -208,11 +208,11 @@ pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effe
             b"COUNT" | b"BLOCK" => 2,
             _ => 1,
         };
-        let (option, behind) = rest.split_at(len.min(rest.len()));
+        let (option, after) = rest.split_at(len.min(rest.len()));
         if word != b"BLOCK" {
             kept.extend_from_slice(option);
         }
-        rest = behind;
+        rest = after;
     }
     effects.push(txn.db(), &kept);
     Ok(())

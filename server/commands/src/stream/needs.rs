@@ -16,7 +16,7 @@ fn parsed<'a>(
     args: &[&'a [u8]],
     parse: impl FnOnce(&mut Args<'_>) -> CommandResult<Selection<ElementNames<'a>>>,
 ) -> Option<KeyNeeds<'a>> {
-    let selection = parse(&mut Args::behind(args, 1));
+    let selection = parse(&mut Args::after(args, 1));
     at_key(args, |_| Some(selection.unwrap_or_else(|_| nothing())))
 }
 
@@ -37,7 +37,7 @@ pub(super) fn deleted<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>>
 
 /// XDELEX. `None` if it needs the groups: no part has them.
 pub(super) fn deleted_alone<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    match Deletion::parse(&mut Args::behind(args, 1)) {
+    match Deletion::parse(&mut Args::after(args, 1)) {
         Ok(deletion) if deletion.references != References::Keep => None,
         deletion => parsed(args, |_| parse::ids(deletion?.ids).map(Selection::Delete)),
     }
@@ -86,7 +86,7 @@ fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<El
 
 /// `None` if the trim needs the groups.
 fn kept<'a>(args: &[&'a [u8]], is_add: bool, limits: &Limits) -> Option<KeyNeeds<'a>> {
-    let mut after_key = Args::behind(args, 1);
+    let mut after_key = Args::after(args, 1);
     let options = parse::options(&mut after_key, Syntax::widest(is_add), limits);
     if options.as_ref().is_ok_and(AddOptions::looks_at_groups) {
         return None;

@@ -11,11 +11,11 @@ use super::set;
 pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
         let start = parse_i64(rest.first()?);
-        let behind = start.and_then(|start| start.checked_add(rest.get(1)?.len() as i64));
-        Some(match (start, behind) {
-            (Some(start @ 0..), Some(behind)) if behind > start => Selection::Range {
+        let after = start.and_then(|start| start.checked_add(rest.get(1)?.len() as i64));
+        Some(match (start, after) {
+            (Some(start @ 0..), Some(after)) if after > start => Selection::Range {
                 start,
-                stop: behind - 1,
+                stop: after - 1,
             },
             _ => nothing(),
         })

@@ -89,7 +89,7 @@ impl Rules {
 
 /// How many members the arguments of ZADD or ZINCRBY name.
 pub(super) fn count_members(args: &[&[u8]]) -> usize {
-    let (mut args, mut rules) = (Args::behind(args, 1), Rules::default());
+    let (mut args, mut rules) = (Args::after(args, 1), Rules::default());
     while rules.take(&mut args) {}
     args.remaining() / 2
 }

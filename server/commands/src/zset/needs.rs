@@ -127,7 +127,7 @@ pub(super) fn stored_range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds
 }
 
 fn queried<'a>(args: &[&'a [u8]], form: Form) -> Option<KeyNeeds<'a>> {
-    let query = Query::parse(&mut Args::behind(args, 1), form).ok();
+    let query = Query::parse(&mut Args::after(args, 1), form).ok();
     at_key(args, |_| query?.selection())
 }
 

@@ -446,7 +446,7 @@ impl<'c> PipelineRunner<'c> {
     ) {
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
-        let mut cursor = Args::behind(args, first - 1);
+        let mut cursor = Args::after(args, first - 1);
         let mut out = Writer::new(self.out, self.session.protocol);
         let result = (command.handler)(self.session, self.shared, &mut cursor, &mut out);
         self.show(entry, args);

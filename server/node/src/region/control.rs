@@ -59,7 +59,7 @@ impl Region {
         self.machine.note_cold(&dataset);
         self.machine.pressure().check(&dataset);
         drop(dataset);
-        self.rouse_eviction();
+        self.wake_eviction();
         Ok(result)
     }
 

@@ -65,7 +65,7 @@ impl Exceeded {
 }
 
 impl Region {
-    /// Ready when an entry has exceeded the limit, or at [`Self::rouse_eviction`].
+    /// Ready when an entry has exceeded the limit, or at [`Self::wake_eviction`].
     pub async fn until_eviction_is_due(&self) {
         self.machine.pressure().risen().await;
     }
@@ -128,7 +128,7 @@ impl Region {
         {
             asked.bytes = asked.bytes.max(excess.bytes);
             asked.index_bytes = excess.index_bytes;
-            self.rouse_eviction();
+            self.wake_eviction();
         }
     }
 
@@ -159,8 +159,8 @@ impl Region {
     }
 
     /// Wakes eviction, because the limit or the policy may have changed.
-    pub fn rouse_eviction(&self) {
-        self.machine.pressure().rouse();
+    pub fn wake_eviction(&self) {
+        self.machine.pressure().wake();
     }
 
     /// Sets whether this node chooses the keys to evict, and whether other nodes dispute its policy. Also returns whether the data exceeds

@@ -135,7 +135,7 @@ pub fn adopt(shared: &Shared) -> bool {
         return false;
     }
     shared.settings.adopted.send_replace(settings.version);
-    shared.regions.root().rouse_eviction();
+    shared.regions.root().wake_eviction();
     true
 }
 

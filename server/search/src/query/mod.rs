@@ -99,8 +99,8 @@ pub(crate) enum PatternKind {
 }
 
 impl PatternKind {
-    fn of_stars(before: bool, behind: bool) -> Self {
-        match (before, behind) {
+    fn of_stars(before: bool, after: bool) -> Self {
+        match (before, after) {
             (false, false) => Self::Whole,
             (false, true) => Self::Prefix,
             (true, false) => Self::Suffix,

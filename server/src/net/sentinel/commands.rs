@@ -121,7 +121,7 @@ async fn of_the_connection(
         connection.session.closing |= connection.session.client.closes_after_reply();
         return Ok(());
     };
-    let mut cursor = Args::behind(args, first - 1);
+    let mut cursor = Args::after(args, first - 1);
     let mut out = Writer::new(&mut connection.out, connection.session.protocol);
     (command.handler)(&mut connection.session, shared, &mut cursor, &mut out)?;
     if name == "reset" {

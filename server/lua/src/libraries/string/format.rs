@@ -27,9 +27,9 @@ pub(super) extern "C-unwind" fn format(lua: Stack) -> c_int {
     while let Some(at) = rest.iter().position(|byte| *byte == b'%') {
         whole.add(&rest[..at]);
         rest = &rest[at + 1..];
-        if let Some((b'%', behind)) = rest.split_first() {
+        if let Some((b'%', after)) = rest.split_first() {
             whole.add(b"%");
-            rest = behind;
+            rest = after;
             continue;
         }
         argument += 1;

@@ -233,7 +233,7 @@ impl Pressure {
     }
 
     /// Wakes [`Self::risen`], because the limit or the policy has changed.
-    pub fn rouse(&self) {
+    pub fn wake(&self) {
         self.own.risen.notify_one();
     }
 

@@ -69,7 +69,7 @@ pub(super) async fn serve(region: Arc<Region>) {
     }
     files.has_caught_up.store(true, Ordering::Relaxed);
     if region.machine.has_indexes() {
-        region.machine.rouse_indexes();
+        region.machine.wake_indexes();
     }
     loop {
         files.changed.notified().await;

@@ -159,7 +159,7 @@ fn round(region: &Region) -> bool {
         .has_timed_out
         .fetch_and(status.lacks_room, Ordering::Relaxed);
     if bytes_to_evict > 0 {
-        region.rouse_eviction();
+        region.wake_eviction();
     }
     state.files.note_change();
     // `count` gives each graph its turn.

@@ -422,8 +422,8 @@ impl Hnsw {
             .links(node, layer)
             .iter()
             .partition(|it| self.dead.contains(**it));
-        let behind = dead.iter().flat_map(|it| self.links(*it, layer)).copied();
-        let mut candidates: Vec<_> = behind
+        let after = dead.iter().flat_map(|it| self.links(*it, layer)).copied();
+        let mut candidates: Vec<_> = after
             .filter(|it| *it != node && !self.dead.contains(*it) && !kept.contains(it))
             .collect();
         candidates.sort_unstable();
