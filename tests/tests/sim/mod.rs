@@ -5,6 +5,7 @@ mod catch_up;
 mod clocks;
 mod consistency;
 mod cross_region;
+mod eviction;
 mod golden;
 mod heartbeats;
 mod levels;

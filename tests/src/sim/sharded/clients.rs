@@ -110,6 +110,7 @@ impl Store {
             9 | 10 => self.push_job().await,
             // The pop gets its own connection, because it may block for a long time.
             11 | 12 => drop(self.spawn(Self::pop_job)),
+            13 if self.scene.cache.is_some() => drop(self.fill(10, 200).await),
             13 => self.take_lock().await,
             // Each flush stops all moves for a second, so they are rare.
             14 if self.scene.any(0..40) == 0 => self.flush_counters().await,

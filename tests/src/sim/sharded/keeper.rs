@@ -71,6 +71,9 @@ impl Store {
         if scene.placing.is_some() {
             self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
         }
+        if scene.cache.is_some() {
+            self.spawn(|store| until_ended(alive.subscribe(), store.keep_room(region)));
+        }
         self.kept.borrow_mut().alive.insert(region, alive);
         Ok(())
     }

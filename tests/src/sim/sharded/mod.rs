@@ -14,11 +14,13 @@
 //! | `clients`, `jobs`, `sets` | pipelines and transactions; blocked clients, keys that expire, and flushes; large sets |
 //! | `transactions`, `coordinator` | clients whose transactions cross Regions; the node's side of their coordinator |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
+//! | `cache` | eviction, and its checkers |
 //! | `checks`, `rest` | invariants after every entry; invariants at rest, when no work is left |
 //! | `world`, `placed`, [`swarm`] | the methods that tests call; those for placed clusters; random runs |
 //! | `large`, `meter` | clusters of hundreds of nodes; what an idle node costs |
 
 mod balancing;
+mod cache;
 mod checks;
 mod clients;
 mod coordinator;

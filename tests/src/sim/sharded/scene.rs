@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use storage::ids::{SLOT_COUNT, StoreId};
 
+use super::cache::Cache;
 use super::checks::{Record, Summary};
 use super::jobs::Jobs;
 use super::meter::Meter;
@@ -28,6 +29,8 @@ pub(super) struct Scene {
     pub(super) options: Options,
     /// `None` in a world without placement and without membership changes.
     pub(super) placing: Option<Placing>,
+    /// `None` in a store.
+    pub(super) cache: Option<Cache>,
     /// `shard-replicas`, as it is set now.
     pub(super) replicas: Cell<u32>,
     pub(super) tasks: Tasks,
@@ -65,6 +68,7 @@ impl Scene {
         let scene = Self {
             options,
             placing,
+            cache: None,
             replicas: placing.map_or(0, |it| it.replicas).into(),
             tasks: Tasks::default(),
             network: Network::new(NetworkFaults::RELIABLE).into(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use storage::dataset::{EvictionPolicy, Resource};
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
 use storage::level::{self, Level};
@@ -59,6 +60,19 @@ pub fn run_upgrade(seed: u64, executes: Level) -> Summary {
         .run_until("the newest level in all Regions", || {
             swarm.levels() == [level::NEWEST].into()
         });
+    swarm.world.finish()
+}
+
+/// One run of a cache, whose limit changes now and then.
+pub fn run_cache(seed: u64, resource: Resource, policy: EvictionPolicy) -> Summary {
+    let options = options(seed, STORES[seed as usize % STORES.len()], Sabotage::None);
+    let mut swarm = Swarm::begin(ShardedWorld::of_cache(options, resource, policy));
+    for _ in 0..5 {
+        swarm.run_rounds(ROUNDS / 6);
+        swarm.world.limit_below_use(0);
+    }
+    swarm.run_rounds(ROUNDS / 6);
+    swarm.world.check_eviction();
     swarm.world.finish()
 }
 

@@ -41,6 +41,8 @@ impl Wake for Notifier {
 #[derive(Default)]
 pub(super) struct Tasks {
     time_ns: Cell<u64>,
+    /// Whether woken tasks run oldest first. Writers wait for eviction on a tokio `watch`, which wakes them in a random order.
+    pub(super) sorts_woken: bool,
     /// The counter that numbers tasks and timers.
     sequence: Cell<u64>,
     all: RefCell<BTreeMap<u64, Task>>,
@@ -116,6 +118,9 @@ impl Tasks {
 
     /// Runs the next event. If there is none before `end_ns`, advances the time to `end_ns` and returns false.
     pub(super) fn step_until(&self, end_ns: u64) -> bool {
+        if self.sorts_woken {
+            self.woken.lock().make_contiguous().sort_unstable();
+        }
         let woken = self.woken.lock().pop_front();
         if let Some(task) = woken {
             self.poll(task);
