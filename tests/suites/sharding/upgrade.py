@@ -71,7 +71,9 @@ class Upgrade:
             lead(node)
             self.writers.wait_for_a_round()
         if self.is_sharded:
-            until("all nodes lead slots", lambda: all(map(leads_slots, self.cluster.nodes)))
+            # Moves may leave one of four Regions without slots.
+            if self.scene == "sharded" or not self.moves.arrived:
+                until("all nodes lead slots", lambda: all(map(leads_slots, self.cluster.nodes)))
             goal = self.moves.arrived + 2
             with self.moves as operator:
                 while self.moves.arrived < goal and not operator.done():
