@@ -95,7 +95,7 @@ pub struct ReadEffects {
     /// Monitors must see those commands too.
     pub is_monitored: bool,
     /// The tracking client that caches the replies, if any.
-    pub keeper: TrackingClient,
+    pub tracking_client: TrackingClient,
     /// The user who runs scripts.
     pub caller: Caller,
     /// The databases that scripts may select.
@@ -250,8 +250,8 @@ impl<'a> Call<'a> {
                 }
             }
         };
-        if effects.keeper.is_any() && ran == Ran::Answered && self.is_tracked() {
-            effects.keeper.has_read(self.keys());
+        if effects.tracking_client.is_any() && ran == Ran::Answered && self.is_tracked() {
+            effects.tracking_client.has_read(self.keys());
         }
         if let Some(used) = context.view.take_used() {
             let db = context.view.db();
@@ -306,7 +306,7 @@ impl<'a> Call<'a> {
     pub fn apply(
         &self,
         txn: &mut Txn<'_>,
-        around: &ApplyContext<'_>,
+        context: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         let limits = txn.limits();
@@ -315,29 +315,29 @@ impl<'a> Call<'a> {
             Some(Some(needs)) => txn.focus(needs),
             Some(None) if self.command.is_for_strings() => {
                 txn.focus_on_strings();
-                let applied = self.apply_focused(txn, around, out);
+                let applied = self.apply_focused(txn, context, out);
                 // That focus covers all keys. Blocked clients run next, and must see their collections.
                 txn.unfocus();
                 return applied;
             }
             _ => txn.unfocus(),
         }
-        self.apply_focused(txn, around, out)
+        self.apply_focused(txn, context, out)
     }
 
     fn apply_focused(
         &self,
         txn: &mut Txn<'_>,
-        around: &ApplyContext<'_>,
+        context: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         let mut cursor = self.cursor();
         if self.is_search()
-            && let Err(error) = self.prepare_search(txn, around)
+            && let Err(error) = self.prepare_search(txn, context)
         {
             return answer(out, |_| Err(error));
         }
-        let is_read_only = txn.dataset().primary().is_some() && !around.is_of_primary;
+        let is_read_only = txn.dataset().primary().is_some() && !context.is_of_primary;
         let handler = match self.command.handler {
             _ if is_read_only && self.command.spec.flags.has(Flags::WRITE) => {
                 return answer(out, |_| Err(CommandError::READ_ONLY));
@@ -349,66 +349,66 @@ impl<'a> Call<'a> {
             DataHandler::Read(handler) => {
                 // All replicas draw this seed. Otherwise later writes would draw different numbers.
                 let seed = txn.random();
-                if around.invalidations.keeper.is_any() {
-                    around.invalidations.keeper.has_read(self.keys());
+                if context.invalidations.tracking_client.is_any() {
+                    context.invalidations.tracking_client.has_read(self.keys());
                 }
-                if !around.makes_replies {
+                if !context.makes_replies {
                     return Ok(());
                 }
                 let view = txn.view().noting_missed(
-                    around.reports_misses && txn.dataset().observers().records_events(),
+                    context.reports_misses && txn.dataset().observers().records_events(),
                 );
-                let mut context = ReadContext::new(view, seed, around.skew);
-                context.in_script = around.in_script;
-                answer(out, |out| handler(&context, &mut cursor, out))?;
-                let missed = context.view.take_missed();
-                drop(context);
+                let mut ctx = ReadContext::new(view, seed, context.skew);
+                ctx.in_script = context.in_script;
+                answer(out, |out| handler(&ctx, &mut cursor, out))?;
+                let missed = ctx.view.take_missed();
+                drop(ctx);
                 txn.notify_missed(missed);
                 Ok(())
             }
             DataHandler::Write(handler) => {
                 let answered = answer(out, |out| {
-                    around
+                    context
                         .databases
                         .check(self.command.spec.databases, self.args)?;
                     let (mark, changes) = (out.mark(), txn.changes());
-                    let is_reported = around.events.overwrites_are_wanted();
+                    let is_reported = context.events.overwrites_are_wanted();
                     let overwrites = is_reported
                         .then(|| Overwrites::before(self, txn))
                         .transpose()?;
                     if self.command.traits.work.is_none() || !self.replay(txn, out)? {
-                        let effects = around.effects.map(|effects| (effects, around.skew));
+                        let effects = context.effects.map(|effects| (effects, context.skew));
                         handler(&mut WriteContext { txn, effects }, &mut cursor, out)?;
                     }
                     if let Some(overwrites) = overwrites {
                         overwrites.notify(txn)?;
                     }
                     txn.note_reply(out.since(mark));
-                    if let Some(effects) = around.effects {
+                    if let Some(effects) = context.effects {
                         let write = Write {
                             spec: &self.command.spec,
                             args: self.args,
                             reply: out.since(mark),
                             has_event: txn.changes() != changes,
-                            skew: around.skew,
+                            skew: context.skew,
                         };
                         effects.borrow_mut().add_write(&write, txn)?;
                     }
                     Ok(())
                 });
-                around.invalidations.notify(txn);
+                context.invalidations.notify(txn);
                 // Track the keys after the command's own change, which invalidates only older copies.
-                if around.invalidations.keeper.is_any() && self.is_tracked() {
-                    around.invalidations.keeper.has_read(self.keys());
+                if context.invalidations.tracking_client.is_any() && self.is_tracked() {
+                    context.invalidations.tracking_client.has_read(self.keys());
                 }
-                if around.in_script {
-                    around.events.gather_so_far(txn);
+                if context.in_script {
+                    context.events.gather_so_far(txn);
                 }
                 answered
             }
             DataHandler::Program(program) => answer(out, |out| {
-                around.events.gather_so_far(txn);
-                script::apply(program, self.args, txn, around, out)
+                context.events.gather_so_far(txn);
+                script::apply(program, self.args, txn, context, out)
             }),
             DataHandler::Either { .. } | DataHandler::Container => {
                 answer(out, |_| Err(CommandError::SYNTAX))
@@ -418,13 +418,13 @@ impl<'a> Call<'a> {
 
     /// Lets a search see the entry's earlier writes, and checks its user.
     #[cold]
-    fn prepare_search(&self, txn: &mut Txn<'_>, around: &ApplyContext<'_>) -> CommandResult {
+    fn prepare_search(&self, txn: &mut Txn<'_>, context: &ApplyContext<'_>) -> CommandResult {
         txn.settle_indexes();
-        match around.is_of_primary {
+        match context.is_of_primary {
             true => Ok(()),
             false => Caller::new(
-                around.users,
-                &around.applied_users.load().of_request(around.user),
+                context.users,
+                &context.applied_users.load().of_request(context.user),
             )
             .check_index(txn.dataset(), txn.db(), self.args),
         }

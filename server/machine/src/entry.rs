@@ -113,7 +113,7 @@ impl Machine {
         Execution {
             machine: self,
             header: &header,
-            around: ApplyContext {
+            context: ApplyContext {
                 skew: ClockSkew::new(header.now_ms, header.ahead_ms),
                 makes_replies: is_answered || keeps_replies,
                 reports_misses: is_answered && self.events.misses_are_wanted(),

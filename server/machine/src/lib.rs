@@ -439,7 +439,7 @@ struct Execution<'d, 'a> {
     machine: &'a Machine,
     header: &'a RequestHeader,
     txn: Txn<'d>,
-    around: ApplyContext<'a>,
+    context: ApplyContext<'a>,
     /// The replies of the present request.
     replies: BytesMut,
     /// The present request has found nothing, and stays blocked.
@@ -496,8 +496,8 @@ impl Execution<'_, '_> {
         let mut current = 0;
         self.end_atomic_unit();
         for (number, request) in requests.iter().enumerate() {
-            let behind = &requests[number + 1..];
-            let has_blocked_clients = behind.first().is_some_and(|next| next.waiting.is_some());
+            let after = &requests[number + 1..];
+            let has_blocked_clients = after.first().is_some_and(|next| next.waiting.is_some());
             let (kind, meets_pause) = (RequestKind::of(request), self.meets_pause(request));
             let is_elsewhere = !self.txn.dataset().accepts(request);
             if has_blocked_clients
@@ -511,7 +511,7 @@ impl Execution<'_, '_> {
                 }
                 current = number;
                 if !matches!(kind, RequestKind::Waiting(_)) {
-                    self.standby = EntryWaiters::of(behind, self.txn.level());
+                    self.standby = EntryWaiters::of(after, self.txn.level());
                 }
                 match kind {
                     RequestKind::Waiting(_) => self.serve(request)?,
@@ -608,7 +608,7 @@ impl Execution<'_, '_> {
     #[inline]
     fn end_atomic_unit(&mut self) {
         self.txn.begin_atomic_unit();
-        if let Some(effects) = self.around.effects {
+        if let Some(effects) = self.context.effects {
             let mut effects = effects.borrow_mut();
             effects.add_removals(&mut self.txn);
             effects.end_atomic_unit();
@@ -618,17 +618,17 @@ impl Execution<'_, '_> {
     /// Finishes an executed request, and builds its response if one is needed.
     fn respond(&mut self, request: &Request) {
         self.end_atomic_unit();
-        self.around.invalidations.by(request.client).announce();
+        self.context.invalidations.by(request.client).announce();
         self.has_strayed = false;
         let is_postponed = std::mem::take(&mut self.has_stopped) && self.replies.is_empty();
-        if self.around.makes_replies {
+        if self.context.makes_replies {
             let replies = self.replies.split().freeze();
             let mut response = RaftCmdResponse {
                 replies,
                 db: request.db,
                 is_postponed,
                 still_waits: std::mem::take(&mut self.still_waits),
-                events_index: self.around.events.newest().get(),
+                events_index: self.context.events.newest().get(),
                 pause: self.pause.take().map(Box::new),
                 elsewhere: self.elsewhere.take(),
                 newer_batch: self.txn.dataset().commits().newer_batch(request),
@@ -695,19 +695,19 @@ impl Execution<'_, '_> {
         }
         let held_bytes = self.replies.len();
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
-        let keeper = self.around.invalidations.keeper_of(request);
-        let around = ApplyContext {
+        let tracking_client = self.context.invalidations.tracking_client_of(request);
+        let context = ApplyContext {
             lack: request.lack(),
             databases: DbCount::of(request),
             user: &request.user,
             invalidations: self
-                .around
+                .context
                 .invalidations
                 .by(request.client)
-                .kept_by(&keeper),
-            ..self.around
+                .kept_by(&tracking_client),
+            ..self.context
         };
-        call.apply_bounded((request, held_bytes), &mut self.txn, &around, &mut out)?;
+        call.apply_bounded((request, held_bytes), &mut self.txn, &context, &mut out)?;
         if is_undoable {
             self.end_undoable()?;
         }

@@ -99,7 +99,7 @@ impl Execution<'_, '_> {
                 .flatten()
                 .map(|call| call.command.handler)
             {
-                _ if execution.around.abort.get().is_some() => {}
+                _ if execution.context.abort.get().is_some() => {}
                 Some(DataHandler::Program(program)) => {
                     let mut out = Writer::new(&mut execution.replies, protocol(request.protocol));
                     script::write_killed(program, &mut out);
@@ -147,7 +147,7 @@ impl Execution<'_, '_> {
             channel: message.channel[..].into(),
             text: message.text[..].into(),
         };
-        let events = self.around.events;
+        let events = self.context.events;
         events.gather_so_far(&mut self.txn);
         events.publish(messages.iter().map(event).collect());
     }

@@ -125,7 +125,7 @@ pub struct Request {
     pub client: u64,
     /// the client also caches the reads of these commands
     #[prost(bool, tag = "26")]
-    pub keeps_copies: bool,
+    pub tracks_reads: bool,
     /// its first command concerns the clients of the receiving node; never in the log
     #[prost(bool, tag = "27")]
     pub about_clients: bool,
@@ -181,7 +181,7 @@ pub struct Request {
     >,
     /// pairs of Region and index: entries whose messages reach subscribers before this request's
     #[prost(uint64, repeated, tag = "71")]
-    pub behind: ::prost::alloc::vec::Vec<u64>,
+    pub after: ::prost::alloc::vec::Vec<u64>,
     /// `commands` is a tinykv.remote.Question: never in the log
     #[prost(bool, tag = "72")]
     pub about_region: bool,
@@ -578,7 +578,7 @@ pub struct RaftCmdResponse {
     /// if not 0, a batch after `known_batch` may have changed the slots. This is the newest one decided
     #[prost(uint64, tag = "21")]
     pub newer_batch: u64,
-    /// of a cross-Region request with `keeps_copies`, unless they are too many
+    /// of a cross-Region request with `tracks_reads`, unless they are too many
     #[prost(message, optional, boxed, tag = "22")]
     pub script_reads: ::core::option::Option<::prost::alloc::boxed::Box<ScriptReads>>,
 }

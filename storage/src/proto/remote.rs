@@ -261,7 +261,7 @@ pub mod feed_item {
         #[prost(message, tag = "2")]
         Message(super::FeedMessage),
         #[prost(message, tag = "3")]
-        Behind(super::LogPositionList),
+        After(super::LogPositionList),
         #[prost(message, tag = "4")]
         Moved(super::Moved),
         #[prost(message, tag = "5")]

@@ -172,7 +172,7 @@ impl Session {
         let hears_of_prefixes =
             self.tracks.mode == Some(crate::notify::tracking::TrackingMode::Prefixes);
         match self.reads {
-            Reads::Leader if self.tracks.keeps_copies() || hears_of_prefixes => Reads::Here,
+            Reads::Leader if self.tracks.tracks_reads() || hears_of_prefixes => Reads::Here,
             reads => reads,
         }
     }

@@ -18,7 +18,7 @@ pub struct ClientTracking {
 impl ClientTracking {
     /// Whether the client caches the keys that its next command reads.
     #[inline]
-    pub fn keeps_copies(self) -> bool {
+    pub fn tracks_reads(self) -> bool {
         match self.mode {
             None | Some(TrackingMode::Prefixes) => false,
             Some(TrackingMode::Reads) => true,
@@ -29,8 +29,8 @@ impl ClientTracking {
 
     /// Puts the client's id into the request, if the client's node needs it when it executes the entry.
     pub(super) fn mark(self, request: &mut Request, client: u64) {
-        request.keeps_copies = self.keeps_copies();
-        if request.keeps_copies || (self.no_loop && self.mode.is_some()) {
+        request.tracks_reads = self.tracks_reads();
+        if request.tracks_reads || (self.no_loop && self.mode.is_some()) {
             request.client = client;
         }
     }
@@ -47,7 +47,7 @@ mod tests {
             no_loop: false,
             has_chosen,
         };
-        let keeps = |mode| [false, true].map(|chosen| tracks(mode, chosen).keeps_copies());
+        let keeps = |mode| [false, true].map(|chosen| tracks(mode, chosen).tracks_reads());
         assert_eq!(keeps(None), [false, false]);
         assert_eq!(keeps(Some(TrackingMode::Reads)), [true, true]);
         assert_eq!(keeps(Some(TrackingMode::ChosenReads)), [false, true]);
@@ -65,7 +65,7 @@ mod tests {
                 has_chosen: false,
             };
             tracks.mark(&mut request, 7);
-            (request.client, request.keeps_copies)
+            (request.client, request.tracks_reads)
         };
         assert_eq!(marked(None, false), (0, false));
         assert_eq!(marked(Some(TrackingMode::Reads), false), (7, true));

@@ -179,7 +179,7 @@ impl Execution<'_, '_> {
             let known = known.cloned().unwrap_or_default();
             let primary = self.advance(request, entry, reported, known)?;
             self.txn.set_primary(primary);
-            self.around.invalidations.notify(&mut self.txn);
+            self.context.invalidations.notify(&mut self.txn);
             self.machine.note_primary(self.txn.dataset());
         }
         if self.replies.is_empty() {
@@ -289,11 +289,11 @@ impl Execution<'_, '_> {
         mut db: DbIndex,
         may_stop: bool,
     ) -> storage::Result<(Failures, Option<EarlyStop>)> {
-        let around = ApplyContext {
+        let context = ApplyContext {
             is_of_primary: true,
             makes_replies: true,
-            effects: self.around.effects.filter(|_| !db.is_staging()),
-            ..self.around
+            effects: self.context.effects.filter(|_| !db.is_staging()),
+            ..self.context
         };
         let (mut reply, mut failures) = (bytes::BytesMut::new(), Failures::default());
         // The writes so far of the open transaction, if there is one.
@@ -313,8 +313,8 @@ impl Execution<'_, '_> {
                 Some(Replicated::Select(selected)) => db = selected,
                 Some(Replicated::Publish(space, channel, text)) => {
                     let (channel, text) = (channel.into(), text.into());
-                    around.events.gather_so_far(&mut self.txn);
-                    around.events.publish(vec![RegionEvent::Message {
+                    context.events.gather_so_far(&mut self.txn);
+                    context.events.publish(vec![RegionEvent::Message {
                         space,
                         channel,
                         text,
@@ -335,7 +335,7 @@ impl Execution<'_, '_> {
                         budget::reserve_small_collections(&mut self.txn, command, args)
                     });
                     if !is_refused(checked, &mut out)? {
-                        call.apply(&mut self.txn, &around, &mut out)?;
+                        call.apply(&mut self.txn, &context, &mut out)?;
                     }
                     if let Some(error) = reply.strip_prefix(b"-") {
                         failures.add(&call, error, executed_writes.unwrap_or(0));

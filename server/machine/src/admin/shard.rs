@@ -74,7 +74,7 @@ impl Execution<'_, '_> {
             Some(Action::TurnOn(_)) => self.machine.backlog.end(),
             _ => {}
         }
-        self.around.invalidations.notify(&mut self.txn);
+        self.context.invalidations.notify(&mut self.txn);
         self.machine.note_commits(self.txn.dataset());
         let (shard, is_frequent) = (
             self.txn.dataset().shard(),
@@ -84,7 +84,7 @@ impl Execution<'_, '_> {
             shard,
             !is_frequent || shard.catalog() != self.machine.shard().catalog(),
         );
-        let state = (self.around.makes_replies && !is_frequent).then(|| shard.to_state());
+        let state = (self.context.makes_replies && !is_frequent).then(|| shard.to_state());
         ShardCommandResult {
             took_effect,
             state,

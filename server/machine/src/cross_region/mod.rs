@@ -122,7 +122,7 @@ impl Execution<'_, '_> {
             }
             Some(Step::Release(changes)) => {
                 let counts = self.txn.release_slots(changes)?;
-                let invalidations = self.around.invalidations.by(changes.writer);
+                let invalidations = self.context.invalidations.by(changes.writer);
                 invalidations.notify(&mut self.txn);
                 invalidations.announce();
                 self.serve_readers()?;
@@ -164,7 +164,7 @@ impl Execution<'_, '_> {
             let origin = committed.origin.unwrap_or_default();
             let response = RaftCmdResponse {
                 replies: committed.replies.clone(),
-                events_index: self.around.events.newest().get(),
+                events_index: self.context.events.newest().get(),
                 index: self.txn.index().get(),
                 ..RaftCmdResponse::default()
             };

@@ -117,7 +117,7 @@ impl PrivateRun {
             (self.data.writes(), self.messages.len()),
             RaftCmdResponse::default(),
         );
-        self.data.list_script_reads(request.keeps_copies);
+        self.data.list_script_reads(request.tracks_reads);
         {
             let dataset = &mut *self.machine.dataset.write();
             let index = LogIndex(dataset.apply_state().applied_index).next();
@@ -182,7 +182,7 @@ impl PrivateRun {
                     text: text.into(),
                 }),
                 RegionEvent::Gap(_) => self.has_gap = true,
-                RegionEvent::Behind(_) | RegionEvent::Moved { .. } => {}
+                RegionEvent::After(_) | RegionEvent::Moved { .. } => {}
             }
         }
     }
@@ -205,7 +205,7 @@ fn for_entry(request: &Request, header: &RequestHeader) -> Request {
             .unwrap_or_else(|| request.commands.clone()),
         region: 0,
         slots: Vec::new(),
-        keeps_copies: false,
+        tracks_reads: false,
         ..request.clone()
     };
     if let Some(transaction) = &mut request.transaction {

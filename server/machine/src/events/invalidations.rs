@@ -17,7 +17,7 @@ pub struct Invalidations<'r> {
     /// The id of the client that sent the commands, if tracking needs it; else 0.
     client: u64,
     /// That client, if it caches the keys that the commands read.
-    pub keeper: &'r TrackingClient,
+    pub tracking_client: &'r TrackingClient,
 }
 
 static NOBODY: TrackingClient = TrackingClient::NOBODY;
@@ -29,7 +29,7 @@ impl<'r> Invalidations<'r> {
             tracking,
             history,
             client: 0,
-            keeper: &NOBODY,
+            tracking_client: &NOBODY,
         }
     }
 
@@ -39,17 +39,20 @@ impl<'r> Invalidations<'r> {
     }
 
     /// Sets the client that caches the keys that are read.
-    pub fn kept_by<'k>(self, keeper: &'k TrackingClient) -> Invalidations<'k>
+    pub fn kept_by<'k>(self, tracking_client: &'k TrackingClient) -> Invalidations<'k>
     where
         'r: 'k,
     {
-        Invalidations { keeper, ..self }
+        Invalidations {
+            tracking_client,
+            ..self
+        }
     }
 
     /// The client of a request, if it caches the keys that the request reads.
     #[inline]
-    pub fn keeper_of(self, request: &Request) -> TrackingClient {
-        match request.keeps_copies && self.tracking.is_any() {
+    pub fn tracking_client_of(self, request: &Request) -> TrackingClient {
+        match request.tracks_reads && self.tracking.is_any() {
             true => TrackingClient::new(self.tracking, request.client),
             false => TrackingClient::default(),
         }

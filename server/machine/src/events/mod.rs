@@ -3,7 +3,7 @@
 //! Each event names its entry. A node may execute an entry long after the client got its reply, and clients that have subscribed in between
 //! must not receive the event.
 //!
-//! Each Region has its own events. [`RegionEvent::Behind`] and [`RegionEvent::Moved`] mark where their order depends on another Region.
+//! Each Region has its own events. [`RegionEvent::After`] and [`RegionEvent::Moved`] mark where their order depends on another Region.
 //!
 //! In a placed Region, the events of entries go into its [`EventHistory`] instead, and all nodes read them from there.
 
@@ -50,7 +50,7 @@ pub enum RegionEvent {
     /// The events up to here are lost, for this reason.
     Gap(&'static str),
     /// The messages that follow must be delivered after the messages of these entries.
-    Behind(LogPositions),
+    After(LogPositions),
     /// A move has taken slots away, or has brought some.
     Moved {
         /// The id of the move.
@@ -99,7 +99,7 @@ pub struct EventQueue {
     /// The source of the move that was open before the present entry.
     source: AtomicU64,
     /// The index of an entry, and the log positions that its messages must follow.
-    behind: Mutex<Option<(LogIndex, LogPositions)>>,
+    after: Mutex<Option<(LogIndex, LogPositions)>>,
     /// Each entry up to this one wakes [`Self::arrived`].
     awaited: AtomicU64,
     waiting: Mutex<Vec<(MessageOrigin, RegionEvent)>>,
@@ -278,9 +278,9 @@ impl EventQueue {
         let mut positions = LogPositions::default();
         requests
             .iter()
-            .for_each(|request| positions.raise_to(&request.behind));
+            .for_each(|request| positions.raise_to(&request.after));
         if !positions.is_empty() {
-            *self.behind.lock() = Some((self.begun(), positions));
+            *self.after.lock() = Some((self.begun(), positions));
         }
     }
 
@@ -361,13 +361,13 @@ impl EventQueue {
         if !messages.is_empty() {
             let index = self.begun();
             self.note_newest(index);
-            let behind = self
-                .behind
+            let after = self
+                .after
                 .lock()
                 .take()
                 .filter(|(entry, _)| *entry == index);
-            let behind = behind.map(|(_, positions)| RegionEvent::Behind(positions));
-            self.add(self.present_entry(), behind.into_iter().chain(messages));
+            let after = after.map(|(_, positions)| RegionEvent::After(positions));
+            self.add(self.present_entry(), after.into_iter().chain(messages));
         }
     }
 
@@ -396,7 +396,7 @@ impl EventQueue {
         let mut buffered = self.buffered.lock().take().unwrap_or_default();
         // These markers are for the whole entry.
         buffered
-            .retain(|it| count || matches!(it, RegionEvent::Behind(_) | RegionEvent::Moved { .. }));
+            .retain(|it| count || matches!(it, RegionEvent::After(_) | RegionEvent::Moved { .. }));
         if !buffered.is_empty() {
             self.add(self.present_entry(), buffered);
         }

@@ -53,7 +53,7 @@ impl Call<'_> {
         &self,
         (request, held_bytes): (&Request, usize),
         txn: &mut Txn<'_>,
-        around: &ApplyContext<'_>,
+        context: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         txn.make_room();
@@ -76,7 +76,7 @@ impl Call<'_> {
                     txn,
                     &ApplyContext {
                         makes_replies: false,
-                        ..*around
+                        ..*context
                     },
                     out,
                 )?;
@@ -93,7 +93,7 @@ impl Call<'_> {
         {
             return Ok(());
         }
-        self.apply(txn, around, out)?;
+        self.apply(txn, context, out)?;
         // A script counts its own reply: only the script knows whether that reply is the same on all replicas.
         if writes && !self.runs_script() {
             txn.count_reply(out.since(start).len());

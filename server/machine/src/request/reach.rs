@@ -128,7 +128,7 @@ pub(crate) struct KeyScope {
 
 impl KeyScope {
     /// `None` without sharding: a script may then use any key.
-    pub(crate) fn around(declared: &[&[u8]], dataset: &Dataset) -> Option<Self> {
+    pub(crate) fn of_declared(declared: &[&[u8]], dataset: &Dataset) -> Option<Self> {
         let across = dataset.missing_slots();
         (across.is_some() || dataset.shard().is_sharded()).then(|| Self {
             slot: declared.first().map(|key| slot_of(key)),

@@ -33,12 +33,12 @@ impl FuelMeter {
         &mut self,
         call: Call<'_>,
         txn: &mut Txn<'_>,
-        around: &ApplyContext<'_>,
+        context: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<u64> {
         txn.make_room();
         if txn.level() < SCRIPT_WORK {
-            return call.apply(txn, around, out).map(|()| 0);
+            return call.apply(txn, context, out).map(|()| 0);
         }
         if is_refused(reserve_arguments(call, txn), out)? {
             return Ok(0);
@@ -53,7 +53,7 @@ impl FuelMeter {
         let Call { command, args, .. } = call;
         let estimate = command.estimate(txn.view_of(txn.db()), args)?;
         let start = out.mark();
-        call.apply(txn, around, out)?;
+        call.apply(txn, context, out)?;
         command.fuel_used(estimate, &txn.view_of(txn.db()), args, out.since(start))
     }
 

@@ -513,7 +513,7 @@ pub(crate) fn read(
     let mut host = ReadOnlyRun {
         running: RunContext {
             rights,
-            fence: KeyScope::around(given.keys, view.dataset()),
+            fence: KeyScope::of_declared(given.keys, view.dataset()),
             out_of_scope: None,
             caller: effects.caller.clone(),
             db: view.db(),
@@ -574,7 +574,7 @@ struct Applying<'t, 'a> {
     txn: &'t mut Txn<'a>,
     args: &'t [&'t [u8]],
     function: Option<String>,
-    around: &'t ApplyContext<'t>,
+    context: &'t ApplyContext<'t>,
     /// When it turned out to be long.
     first_pause: Option<Instant>,
     /// The entry's seed when the script diverged. Later commands go on with it.
@@ -611,26 +611,26 @@ impl Host for Applying<'_, '_> {
             &converted[..]
         };
         let txn = &mut *self.txn;
-        let around = ApplyContext {
+        let context = ApplyContext {
             makes_replies: true,
             in_script: true,
-            ..*self.around
+            ..*self.context
         };
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
             // A replay of the log may not have built the index yet.
-            let has_other_runs = around.has_other_members || call.is_search();
+            let has_other_runs = context.has_other_members || call.is_search();
             if call.command.traits.is_local && has_other_runs {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
             txn.dataset()
                 .note_script_reads(|| call.is_tracked().then(|| call.keys()));
             txn.select(db);
-            Ok((Ran::Answered, self.meter.apply(call, txn, &around, out)?))
+            Ok((Ran::Answered, self.meter.apply(call, txn, &context, out)?))
         });
         self.running.has_diverged = self.common_seed.is_some();
         if self.running.has_strayed() && self.txn.has_savepoint() {
             // An error could be caught.
-            self.around.abort.set(Some(undo::UNDONE));
+            self.context.abort.set(Some(undo::UNDONE));
             return Err(Stop);
         }
         outcome.map(|_| ()).map_err(|error| {
@@ -641,7 +641,9 @@ impl Host for Applying<'_, '_> {
 
     fn pause(&mut self) -> Result<(), Stop> {
         let first_pause = self.first_pause.get_or_insert_with(|| {
-            self.around.long_run.writes(self.function.take(), self.args);
+            self.context
+                .long_run
+                .writes(self.function.take(), self.args);
             Instant::now()
         });
         // A private run is on one node only, so it may look at the clock. Its commands are slower than their fuel says.
@@ -691,7 +693,7 @@ pub(crate) fn apply(
     program: script::Program,
     args: &[&[u8]],
     txn: &mut Txn<'_>,
-    around: &ApplyContext<'_>,
+    context: &ApplyContext<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (known, given) = named(txn.dataset(), program, args)?;
@@ -714,20 +716,20 @@ pub(crate) fn apply(
     let mut host = Applying {
         running: RunContext {
             rights: Rights::of(program, &found)?,
-            fence: KeyScope::around(given.keys, txn.dataset()),
+            fence: KeyScope::of_declared(given.keys, txn.dataset()),
             out_of_scope: None,
             caller: Caller::new(
-                around.users,
-                &around.applied_users.load().of_request(around.user),
+                context.users,
+                &context.applied_users.load().of_request(context.user),
             ),
             db,
-            databases: around.databases,
-            skew: around.skew,
-            lack: around.lack,
+            databases: context.databases,
+            skew: context.skew,
+            lack: context.lack,
             has_written: false,
             has_diverged: false,
             called: Called::new(
-                around.makes_replies && around.called.monitors().is_any(),
+                context.makes_replies && context.called.monitors().is_any(),
                 args,
             ),
             level: txn.level(),
@@ -737,7 +739,7 @@ pub(crate) fn apply(
         txn,
         args,
         function: found.name(),
-        around,
+        context,
         first_pause: None,
         common_seed: None,
         meter: FuelMeter::default(),
@@ -746,31 +748,31 @@ pub(crate) fn apply(
     let start = out.mark();
     let outcome = found.run(&run, &mut host, out);
     let failed = host.failed.take();
-    let runs_again = around.abort.get().is_some();
+    let runs_again = context.abort.get().is_some();
     if host.txn.has_savepoint() {
         if let (Some(OutOfScope::Refused(text)), Ending::Failed { .. }) =
             (host.running.out_of_scope, outcome.ending)
             && host.running.has_written
             && !host.running.has_diverged
         {
-            around.abort.set(Some(text));
+            context.abort.set(Some(text));
         } else if undo::is_undone(out.since(start)) {
             // The script's own error must not pass for that reply, or its writes would be repeated.
             out.truncate(start);
             out.error(&format!("{}.", undo::UNDONE));
         }
     }
-    around
+    context
         .events
         .publish(host.running.published.take().unwrap_or_default());
     // Count the calls only once, on the node that builds the reply.
-    if around.makes_replies && !runs_again {
+    if context.makes_replies && !runs_again {
         let mut called = std::mem::take(&mut host.running.called);
         called.end(outcome.ending, out.since(start));
-        around.called.add(called, &around.users.log);
+        context.called.add(called, &context.users.log);
     }
     if host.first_pause.is_some() {
-        around.long_run.has_written();
+        context.long_run.has_written();
     }
     match host.common_seed {
         Some(seed) => *txn.seed_mut() = seed,

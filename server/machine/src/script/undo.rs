@@ -35,8 +35,8 @@ pub(crate) fn applies_to(dataset: &Dataset) -> bool {
 impl Execution<'_, '_> {
     /// Begins a script, or a transaction that may have one.
     pub(crate) fn begin_undoable(&mut self) {
-        self.around.events.gather_so_far(&mut self.txn);
-        self.around.events.begin_buffering();
+        self.context.events.gather_so_far(&mut self.txn);
+        self.context.events.begin_buffering();
         self.txn.set_savepoint();
         self.undoable_from = Some(self.replies.len());
     }
@@ -46,9 +46,9 @@ impl Execution<'_, '_> {
         let Some(start) = self.undoable_from.take() else {
             return Ok(());
         };
-        let error = self.around.abort.take();
-        self.around.events.gather_so_far(&mut self.txn);
-        self.around.events.end_buffering(error.is_none());
+        let error = self.context.abort.take();
+        self.context.events.gather_so_far(&mut self.txn);
+        self.context.events.end_buffering(error.is_none());
         let Some(error) = error else {
             self.txn.release_savepoint();
             return Ok(());

@@ -93,7 +93,7 @@ impl Execution<'_, '_> {
         self.end_atomic_unit();
         self.serve_readers()?;
         while let Some(key) = self.standby.named.pop_front() {
-            self.around.invalidations.by(request.client).announce();
+            self.context.invalidations.by(request.client).announce();
             let lines = self.standby.keys.get_mut(&key).map(std::mem::take);
             let mut lines = lines.unwrap_or_default();
             for line in lines.values_mut() {
@@ -129,7 +129,7 @@ impl Execution<'_, '_> {
         let is_served = self.take(&blocked_client)?;
         let reply = std::mem::replace(&mut self.replies, replies_so_far);
         self.end_atomic_unit();
-        self.around
+        self.context
             .invalidations
             .by(blocked_client.client)
             .announce();

@@ -3,7 +3,7 @@
 //! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when it may find data. All replicas then
 //! execute it, or find that another client was faster and leave it waiting. There are three ways into the log:
 //!
-//! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `crate::waits::blocked_clients`). One fsync serves both.
+//! 1. After the request that names its key, in the same entry ([`Waits::after`], `crate::waits::blocked_clients`). One fsync serves both.
 //! 2. After an entry has touched its key ([`Waits::check`]). This covers the cases that the first way cannot foresee. The request that
 //!    pushed the element is answered only when the blocked client is served ([`Waits::delay_answer`]).
 //! 3. When a pending entry of a stream becomes idle enough for it (`alarms`).
@@ -20,8 +20,8 @@
 //!
 //! A client whose request is on its way into the log leaves only when the outcome is known.
 
+mod after;
 mod alarms;
-mod behind;
 pub(crate) mod blocked_clients;
 mod condition;
 mod queue;
@@ -40,7 +40,7 @@ use tokio::time::timeout;
 use crate::request::pending_requests::Outcome;
 use queue::{WaitQueue, Waiter};
 
-pub use behind::FollowingPops;
+pub use after::FollowingPops;
 pub(crate) use condition::{WaitCondition, ready_in};
 pub use condition::{is_nothing, ready};
 pub use queue::Responder;
@@ -138,10 +138,10 @@ impl Waits {
 
     /// The blocked clients that a request may bring data for.
     #[inline]
-    pub fn behind(&self, request: &Request) -> FollowingPops {
+    pub fn after(&self, request: &Request) -> FollowingPops {
         match self.is_empty() {
             true => FollowingPops::default(),
-            false => behind::find(&mut self.queue.lock(), request),
+            false => after::find(&mut self.queue.lock(), request),
         }
     }
 

@@ -298,7 +298,7 @@ impl WaitingConnection<'_> {
             }
         };
         let found = shared.regions.wait(&batch, timeout, released).await?;
-        if found.is_none() || !batch.reads_only() || !batch.request.keeps_copies {
+        if found.is_none() || !batch.reads_only() || !batch.request.tracks_reads {
             return Ok(found);
         }
         // The leader's queue has answered. Read again, because this node tracks only the keys that it has read itself.

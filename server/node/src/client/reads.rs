@@ -193,8 +193,8 @@ impl<'c> PipelineRunner<'c> {
     ) -> (usize, Option<Obstacle>) {
         let shared = self.shared;
         reader.effects.may_defer = true;
-        if self.session.tracks.keeps_copies() {
-            reader.effects.keeper =
+        if self.session.tracks.tracks_reads() {
+            reader.effects.tracking_client =
                 TrackingClient::new(&shared.store.tracking, self.session.client.id);
         }
         let dataset = region.memory();

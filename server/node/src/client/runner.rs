@@ -339,7 +339,7 @@ impl<'c> PipelineRunner<'c> {
 
     /// On a follower, tries the script of a tracking client as a read, so that this node records its keys.
     async fn read_script(&self, batch: &CommandBatch) -> Option<Bytes> {
-        if !batch.request.keeps_copies || batch.reads_only() || !batch.is_one_script() {
+        if !batch.request.tracks_reads || batch.reads_only() || !batch.is_one_script() {
             return None;
         }
         Box::pin(self.shared.regions.read_script(batch, |it| !it.leads())).await

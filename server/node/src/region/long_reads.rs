@@ -99,9 +99,9 @@ fn read(replica: &impl Replica, request: &Request) -> storage::Result<Option<Byt
         return Ok(None);
     };
     // Track the keys while still under the lock: the next change invalidates the client's copies, even before the reply is ready.
-    let keeper = std::mem::take(&mut reader.effects.keeper);
-    if keeper.is_any() {
-        keeper.has_read(keys.iter().copied());
+    let tracking_client = std::mem::take(&mut reader.effects.tracking_client);
+    if tracking_client.is_any() {
+        tracking_client.has_read(keys.iter().copied());
     }
     drop(dataset);
     let buffer = BytesMut::with_capacity(REPLY_BYTES);

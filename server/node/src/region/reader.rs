@@ -78,8 +78,9 @@ impl<'l> CommandReader<'l> {
         let db = DbIndex(request.db as u8);
         let mut reader = Self::new(region, db, request.no_touch, on_disk);
         reader.effects.databases = DbCount::of(request);
-        if request.keeps_copies {
-            reader.effects.keeper = TrackingClient::new(&region.store.tracking, request.client);
+        if request.tracks_reads {
+            reader.effects.tracking_client =
+                TrackingClient::new(&region.store.tracking, request.client);
         }
         let users = &region.store.users;
         if users.version() > 0 {
@@ -141,7 +142,7 @@ impl<'l> CommandReader<'l> {
 
     /// Runs a script for a moment, to see how it ends. Its reply is dropped, and its keys count as neither used nor tracked.
     pub fn dry_run(mut self, dataset: &Dataset, call: Call<'_>) -> storage::Result<Ran> {
-        (self.no_touch, self.effects.keeper) = (true, TrackingClient::default());
+        (self.no_touch, self.effects.tracking_client) = (true, TrackingClient::default());
         let mut reply = BytesMut::new();
         self.run(dataset, call, &mut Writer::new(&mut reply, Protocol::Resp2))
     }

@@ -154,7 +154,7 @@ fn run(replica: &impl Replica, request: &mut Request) -> storage::Result<Option<
         };
         transaction::run(request, asked, &mut trial, head, Trial::command)?;
         // Only the client's node tracks its keys, and it learns them from the entry. Published messages need an entry too.
-        trial.must_write |= request.keeps_copies || transaction::publishes(request);
+        trial.must_write |= request.tracks_reads || transaction::publishes(request);
         request.transaction.get_or_insert_default().killed = trial.killed;
     } else {
         trial.command(request.db, &first)?;

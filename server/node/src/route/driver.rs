@@ -129,7 +129,7 @@ impl Regions {
                     Event::Answer(answer)
                 }
                 Action::Done(answer) => {
-                    if sender.batch().request.keeps_copies && sender.batch().request.crosses_regions
+                    if sender.batch().request.tracks_reads && sender.batch().request.crosses_regions
                     {
                         self.invalidate_undeclared_reads(&sender.batch().request, &answer);
                     }
@@ -231,9 +231,9 @@ impl Regions {
             ));
         }
         if is_addressed && may_publish(batch) {
-            let behind = self.root.events().newest_of_all().numbers();
-            if !behind.is_empty() {
-                sender.request_mut().behind = behind;
+            let after = self.root.events().newest_of_all().numbers();
+            if !after.is_empty() {
+                sender.request_mut().after = after;
             }
         }
         Ok(Event::Ready)
@@ -404,7 +404,7 @@ impl Regions {
     #[inline]
     fn track_remote_reads(&self, sender: &Sender<'_>) {
         let request = &sender.batch().request;
-        if !request.keeps_copies || (sender.route().replica().is_some() && !request.crosses_regions)
+        if !request.tracks_reads || (sender.route().replica().is_some() && !request.crosses_regions)
         {
             return;
         }

@@ -16,8 +16,8 @@ use storage::shard::Slots;
 
 use super::RouteResult;
 use super::broadcast::{by_region, whole};
-use super::division::write_joined;
 use super::sender::{NodeView, SlotRetry};
+use super::split::write_joined;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
 

@@ -5,7 +5,7 @@
 //! | this one | the entry points: runs a batch, logs a request, catches up with the leaders |
 //! | [`sender`], `driver` | the state machine that takes one request to its leader, without I/O; the I/O for it |
 //! | `table`, `target`, `remote` | the Region of each slot; the route to a Region; the route without a replica |
-//! | [`division`], `sharded` | divides a batch among the Regions and joins the replies, without I/O; the I/O for it |
+//! | [`split`], `sharded` | divides a batch among the Regions and joins the replies, without I/O; the I/O for it |
 //! | `routed_command`, `replies` | the slot of each command; the bounds of encoded replies |
 //! | [`coordinator`], `script_reach` | transactions across Regions; which scripts need one |
 //! | `broadcast`, [`flush`] | commands about all keys |
@@ -19,7 +19,6 @@
 mod broadcast;
 mod catalog;
 pub mod coordinator;
-pub mod division;
 mod driver;
 pub mod flush;
 mod remote;
@@ -33,6 +32,7 @@ mod serve;
 mod shard_commands;
 mod sharded;
 mod share;
+pub mod split;
 mod table;
 mod target;
 mod wait;
@@ -284,7 +284,7 @@ impl Regions {
         let mut replies = BytesMut::new();
         for args in framing::iter(&batch.request.commands) {
             let single = batch.only(&args.unwrap_or_else(unreadable));
-            let reads = match single.reads_only() && single.request.keeps_copies {
+            let reads = match single.reads_only() && single.request.tracks_reads {
                 true => Reads::Here,
                 false => Reads::Leader,
             };

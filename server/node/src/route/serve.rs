@@ -97,7 +97,7 @@ impl Regions {
         batch.properties.writes |= Level(batch.request.needs_level) > region.level();
         // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
-            !batch.reads_only() && batch.is_one_script() && !batch.request.keeps_copies;
+            !batch.reads_only() && batch.is_one_script() && !batch.request.tracks_reads;
         if let Some(refusal) = Refusal::of_lack(region.lack())
             && is_refused(&batch, &refusal)
         {

@@ -1,4 +1,4 @@
-//! Runs a batch in a sharded cluster: one command goes to the Region of its slot, and a pipeline is [divided](super::division).
+//! Runs a batch in a sharded cluster: one command goes to the Region of its slot, and a pipeline is [divided](super::split).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
 
-use super::division::{BatchSplit, RegionBatch, SplitAction};
 use super::driver::may_publish;
 use super::sender::{self, Destination, NodeView, SlotRetry};
+use super::split::{BatchSplit, RegionBatch, SplitAction};
 use super::{Regions, RouteResult, Target, catalog, routed_command};
 use crate::region::Region;
 use crate::region::batch::{CommandBatch, response_of};
@@ -201,7 +201,7 @@ impl Regions {
 
     async fn run_divided(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let is_ordered = self.store.config.load().ordered_pipelines;
-        let mut division = BatchSplit::new(batch, is_ordered, self);
+        let mut split = BatchSplit::new(batch, is_ordered, self);
         // Reads after a write of their pipeline see it, as if they were in its entry.
         let reads = match reads {
             Reads::Stale(_) if !batch.reads_only() => Reads::Here,
@@ -210,7 +210,7 @@ impl Regions {
         // Scripts and transactions must be prepared, and a second attempt must wait for a leader.
         let mut may_go_at_once = !may_publish(batch);
         loop {
-            let (part, answer) = match division.next(self) {
+            let (part, answer) = match split.next(self) {
                 SplitAction::Done(response) => return Ok(response),
                 SplitAction::WaitForOwners(delay) => {
                     Box::pin(self.wait_for_owners(delay)).await;
@@ -220,8 +220,7 @@ impl Regions {
                     if std::mem::take(&mut may_go_at_once)
                         && let Some(regions) = self.all_can_write_at_once(&parts)
                     {
-                        self.write_parts_at_once(&mut division, parts, regions)
-                            .await;
+                        self.write_parts_at_once(&mut split, parts, regions).await;
                     } else {
                         let run = parts.iter().map(async |part| {
                             match self.read_exceeding_script(part).await {
@@ -230,7 +229,7 @@ impl Regions {
                             }
                         });
                         for (part, answer) in parts.iter().zip(join_all(run).await) {
-                            division.answer(&part.items, answer);
+                            split.answer(&part.items, answer);
                         }
                     }
                     continue;
@@ -245,8 +244,8 @@ impl Regions {
                 }
             };
             match answer {
-                Ok(_) => division.answer(&part.items, answer),
-                Err(failure) => division.give_up(&failure),
+                Ok(_) => split.answer(&part.items, answer),
+                Err(failure) => split.give_up(&failure),
             }
         }
     }
@@ -273,7 +272,7 @@ impl Regions {
     /// Tries each part once, without a copy and without a future of its own. The division retries the parts that had no effect.
     async fn write_parts_at_once(
         &self,
-        division: &mut BatchSplit,
+        split: &mut BatchSplit,
         parts: Vec<RegionBatch>,
         regions: Few<Arc<Region>>,
     ) {
@@ -282,7 +281,7 @@ impl Regions {
             .collect();
         while let Some((items, outcome)) = under_way.pop() {
             if let Some(answer) = self.if_final(outcome.await) {
-                division.answer(&items, answer);
+                split.answer(&items, answer);
             }
         }
     }

@@ -181,7 +181,7 @@ async fn deliver(
             shared.regions.root().events().note_subscribers(is_heard);
         }
         RegionEvent::Gap(reason) => pubsub::have_missed(shared, origin, reason),
-        RegionEvent::Behind(entries) => sequencer.follow_entries(&entries).await,
+        RegionEvent::After(entries) => sequencer.follow_entries(&entries).await,
         RegionEvent::Moved { id, source } => sequencer.follow_move(origin, id, source).await,
     }
 }

@@ -219,16 +219,16 @@ impl Peer {
             .commit_step
             .is_some()
             .then(|| self.parked.note_step(&proposal.request));
-        let behind = self.waits.behind(&proposal.request);
-        if behind.may_serve_others {
+        let after = self.waits.after(&proposal.request);
+        if after.may_serve_others {
             proposal.callback = answered_after_pops(proposal.callback, &self.waits);
         }
         self.gather(proposal, true, coalesced, now);
         // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
-        let mut pops = behind.pops;
+        let mut pops = after.pops;
         while !pops.is_empty() {
             for pop in std::mem::take(&mut pops) {
-                pops.extend(self.waits.behind(&pop.request).pops);
+                pops.extend(self.waits.after(&pop.request).pops);
                 let proposal = Proposal::of_pop(pop, &self.waits);
                 self.gather(proposal, false, coalesced, now);
             }

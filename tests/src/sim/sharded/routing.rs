@@ -16,12 +16,12 @@ use machine::Call;
 use node::region::batch::{CommandBatch, response_of};
 use node::region::failure::{self, Failure};
 use node::route::RouteResult;
-use node::route::division::{BatchSplit, SplitAction};
 use node::route::flush::{self, Flush};
 use node::route::sender::{
     Action, Destination, Event, ForwardEvent, Forwarded, Listen, NodeView, Purpose, Route,
     SentRequest,
 };
+use node::route::split::{BatchSplit, SplitAction};
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -112,9 +112,9 @@ impl Store {
                 answer => return answer,
             }
         }
-        let mut division = BatchSplit::new(batch, self.scene.any(0..4) == 0, &**self);
+        let mut split = BatchSplit::new(batch, self.scene.any(0..4) == 0, &**self);
         loop {
-            match division.next(&**self) {
+            match split.next(&**self) {
                 SplitAction::Done(response) => return Ok(response),
                 SplitAction::WaitForOwners(delay) => self.wait_for_owners(delay).await,
                 SplitAction::Parts(parts) => {
@@ -122,11 +122,11 @@ impl Store {
                         .iter()
                         .map(|part| self.run_in(part.region, &part.batch));
                     for (part, answer) in parts.iter().zip(join_all(run).await) {
-                        division.answer(&part.items, answer);
+                        split.answer(&part.items, answer);
                     }
                 }
                 SplitAction::Everywhere(Cover::Flush, part) => {
-                    division.answer(&part.items, self.flush(&part.batch).await)
+                    split.answer(&part.items, self.flush(&part.batch).await)
                 }
                 SplitAction::Everywhere(..) | SplitAction::Catalog(_) => {
                     unreachable!("all other commands of these clients have keys")

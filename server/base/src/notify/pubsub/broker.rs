@@ -277,9 +277,9 @@ mod tests {
         let broker = Broker::default();
         let start = SubscriptionStart::after(LogIndex(5), FIRST_REGION);
         // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.
-        let mut behind = LogPositions::default();
-        behind.raise(FIRST_REGION, LogIndex(6));
-        broker.note_message_after(&behind);
+        let mut after = LogPositions::default();
+        after.raise(FIRST_REGION, LogIndex(6));
+        broker.note_message_after(&after);
         broker.add(
             Space::Channels,
             b"c",

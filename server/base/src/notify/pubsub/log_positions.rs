@@ -34,7 +34,7 @@ impl LogPositions {
         self.0.is_empty()
     }
 
-    /// The form for other nodes, as in `Request::behind`: pairs of Region id and index, in one flat list.
+    /// The form for other nodes, as in `Request::after`: pairs of Region id and index, in one flat list.
     pub fn numbers(&self) -> Vec<u64> {
         self.iter()
             .flat_map(|(region, index)| [region.get(), index.get()])

@@ -556,9 +556,9 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         };
         let request = Request {
             respects_pause: Some(writers().any(|(it, _)| it.request.respects_pause())),
-            behind: writers()
+            after: writers()
                 .filter(|_| !commit.messages.is_empty())
-                .flat_map(|(it, _)| it.request.behind.clone())
+                .flat_map(|(it, _)| it.request.after.clone())
                 .collect(),
             ..self.leadership.request(Step::Commit(commit))
         };

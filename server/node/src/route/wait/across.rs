@@ -110,7 +110,7 @@ fn looks_of(batch: &CommandBatch) -> Vec<(Slot, Rc<CommandBatch>)> {
         let request = Request {
             commands: commands.freeze(),
             only_looks: !batch.reads_only(),
-            keeps_copies: false,
+            tracks_reads: false,
             ..batch.request.clone()
         };
         (slot, Rc::new(CommandBatch { request, ..*batch }))

@@ -96,7 +96,7 @@ fn items_of(record: HistoryRecord, key_events: KeyEvents, poll: &Poll) -> Vec<Is
         }) => {
             vec![published(space, channel.into(), text.into())]
         }
-        HistoryRecord::Event(RegionEvent::Behind(positions)) => vec![Is::Behind(LogPositionList {
+        HistoryRecord::Event(RegionEvent::After(positions)) => vec![Is::After(LogPositionList {
             numbers: positions.numbers(),
         })],
         HistoryRecord::Event(RegionEvent::Moved { id, source }) => vec![Is::Moved(Moved {

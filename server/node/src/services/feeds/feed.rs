@@ -223,10 +223,10 @@ impl Feed<'_> {
                     channel: it.channel[..].into(),
                     text: it.text[..].into(),
                 },
-                Some(Is::Behind(it)) => {
+                Some(Is::After(it)) => {
                     let mut positions = LogPositions::default();
                     positions.raise_to(&it.numbers);
-                    RegionEvent::Behind(positions)
+                    RegionEvent::After(positions)
                 }
                 Some(Is::Moved(it)) => RegionEvent::Moved {
                     id: it.id,

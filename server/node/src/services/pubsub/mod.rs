@@ -81,11 +81,11 @@ pub struct PubSub {
 
 /// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes.
 pub async fn publish(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Numbers {
-    let behind = order::place(shared).await;
+    let after = order::place(shared).await;
     let mut reached = Numbers::new();
     let mut since_pause = 0;
     for message in messages {
-        let receivers = order::deliver_in_order(shared, message, &behind);
+        let receivers = order::deliver_in_order(shared, message, &after);
         reached.push(receivers);
         since_pause += receivers;
         if since_pause >= DELIVERIES_AT_ONCE {
@@ -93,7 +93,7 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Nu
             tokio::task::yield_now().await;
         }
     }
-    send(shared, messages, &behind, &mut reached).await;
+    send(shared, messages, &after, &mut reached).await;
     reached
 }
 
@@ -112,14 +112,14 @@ pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[PubSubMessage<'
 async fn send(
     shared: &Arc<Shared>,
     messages: &[PubSubMessage<'_>],
-    behind: &DeliveryCondition,
+    after: &DeliveryCondition,
     reached: &mut Numbers,
 ) {
     if shared.store.transport().is_none() {
         return;
     }
     let sent = Instant::now();
-    let answers = ask_others(shared, || wire::messages(messages, behind)).await;
+    let answers = ask_others(shared, || wire::messages(messages, after)).await;
     for store in add(reached, answers) {
         liveness::missed(shared, store, sent);
     }

@@ -72,7 +72,7 @@ struct DelayedMessages {
 
 #[derive(Debug)]
 struct DelayedMessage {
-    behind: LogPositions,
+    after: LogPositions,
     space: Space,
     channel: Box<[u8]>,
     text: Box<[u8]>,
@@ -80,9 +80,9 @@ struct DelayedMessage {
 }
 
 impl DelayedMessage {
-    fn new(message: &PubSubMessage<'_>, behind: LogPositions) -> Self {
+    fn new(message: &PubSubMessage<'_>, after: LogPositions) -> Self {
         Self {
-            behind,
+            after,
             space: message.space,
             channel: message.channel.into(),
             text: message.text.into(),
@@ -214,16 +214,16 @@ fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
     }
 }
 
-/// Delivers a message now or later, after the events of the entries in `behind`. Returns how many clients it reaches.
+/// Delivers a message now or later, after the events of the entries in `after`. Returns how many clients it reaches.
 pub(super) fn deliver_in_order(
     shared: &Shared,
     message: &PubSubMessage<'_>,
-    behind: &DeliveryCondition,
+    after: &DeliveryCondition,
 ) -> u64 {
     let (order, broker) = (&shared.pubsub.order, &shared.pubsub.broker);
-    broker.note_message_after(&behind.entries);
+    broker.note_message_after(&after.entries);
     let undelivered = || {
-        behind
+        after
             .entries
             .iter()
             .filter(|(region, index)| order.progress(*region).index < *index)
@@ -248,7 +248,7 @@ pub(super) fn deliver_in_order(
     }
     if awaited.is_empty()
         && !delayed.queues.contains_key(&None)
-        && !delayed.queues.contains_key(&behind.origin)
+        && !delayed.queues.contains_key(&after.origin)
     {
         return deliver(shared, message);
     }
@@ -262,7 +262,7 @@ pub(super) fn deliver_in_order(
     delayed.bytes += message.bytes();
     delayed
         .queues
-        .entry(behind.origin)
+        .entry(after.origin)
         .or_default()
         .push_back(message);
     order.has_delayed.store(true, Ordering::Release);
@@ -279,7 +279,7 @@ pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex
         // Lock for one message at a time, because publishers wait for this lock.
         let mut delayed = order.delayed.lock();
         let Some(next) = delayed.take(|it| {
-            it.behind
+            it.after
                 .iter()
                 .filter(is_undelivered)
                 .all(|(of, _)| is_over(shared, of))
@@ -288,7 +288,7 @@ pub(super) fn delivered_up_to(shared: &Shared, region: RegionId, index: LogIndex
                 progress.index = index.max(progress.index)
             });
         };
-        for (of, entry) in next.behind.iter().filter(is_undelivered) {
+        for (of, entry) in next.after.iter().filter(is_undelivered) {
             liveness::have_missed(shared, MessageOrigin::InEntry(of, entry), HAS_ENDED);
         }
         deliver(shared, &next.message());

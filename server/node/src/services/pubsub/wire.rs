@@ -40,12 +40,12 @@ const SUBSCRIBERS: &[u8] = b"subscribers";
 const NAMES: &[u8] = b"names";
 const MISSED: &[u8] = b"missed";
 
-pub(super) fn messages(messages: &[PubSubMessage<'_>], behind: &DeliveryCondition) -> Rpc<Numbers> {
+pub(super) fn messages(messages: &[PubSubMessage<'_>], after: &DeliveryCondition) -> Rpc<Numbers> {
     let mut commands = BytesMut::new();
-    if let Some(origin) = behind.origin {
+    if let Some(origin) = after.origin {
         framing::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
     }
-    for (region, index) in behind.entries.iter() {
+    for (region, index) in after.entries.iter() {
         let index = index.get().to_le_bytes();
         match region {
             FIRST_REGION => framing::push(&mut commands, &[BEHIND, &index]),
@@ -123,7 +123,7 @@ fn space(byte: &[u8]) -> Option<Space> {
 struct MessageHeader {
     arrived: Instant,
     age: Duration,
-    behind: DeliveryCondition,
+    after: DeliveryCondition,
 }
 
 /// Runs another node's request.
@@ -136,7 +136,7 @@ pub(super) fn run_here(
     let mut header = MessageHeader {
         arrived,
         age: Duration::ZERO,
-        behind: DeliveryCondition::default(),
+        after: DeliveryCondition::default(),
     };
     for args in framing::iter(&request.commands).map_while(Result::ok) {
         // It is the only command of its request.
@@ -157,14 +157,14 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer:
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();
     match args {
         [BEHIND, index] => header
-            .behind
+            .after
             .entries
             .raise(FIRST_REGION, LogIndex(number(index))),
         [BEHIND, index, region] => header
-            .behind
+            .after
             .entries
             .raise(RegionId(number(region)), LogIndex(number(index))),
-        [FROM, store] => header.behind.origin = Some(StoreId(number(store))),
+        [FROM, store] => header.after.origin = Some(StoreId(number(store))),
         [AGE, age_us] => header.age = Duration::from_micros(number(age_us)),
         [name @ (PUBLISH | SPUBLISH), channel, text] => {
             let space = match *name {
@@ -178,7 +178,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer:
                 text,
                 origin: MessageOrigin::At(at.unwrap_or(shared.store.started)),
             };
-            answer.push(order::deliver_in_order(shared, &message, &header.behind));
+            answer.push(order::deliver_in_order(shared, &message, &header.after));
         }
         [RECEIVERS, kind, channel] => {
             if let Some(space) = space(kind) {
@@ -219,13 +219,13 @@ mod tests {
             text: b"m",
             origin: MessageOrigin::Now,
         };
-        let mut behind = DeliveryCondition::default();
-        behind.entries.raise(FIRST_REGION, LogIndex(7));
+        let mut after = DeliveryCondition::default();
+        after.entries.raise(FIRST_REGION, LogIndex(7));
         let names = ask_for_names(Space::Patterns, None);
         assert!(BatchProperties::of(&names.request(StoreId(1))).is_err());
         for question in [
             messages(&[message], &DeliveryCondition::default()),
-            messages(&[message], &behind),
+            messages(&[message], &after),
             ask_for_receivers(&message),
             ask_for_newest(FIRST_REGION),
             ask_for_subscribers(Space::Channels, &[b"c"]),

@@ -625,7 +625,7 @@ mod tests {
                 &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
             );
         }
-        let mut division = BatchSplit::new(
+        let mut split = BatchSplit::new(
             &CommandBatch::own(Request {
                 commands: commands.freeze(),
                 ..Request::default()
@@ -633,15 +633,15 @@ mod tests {
             false,
             &node,
         );
-        let SplitAction::Parts(parts) = division.next(&node) else {
+        let SplitAction::Parts(parts) = split.next(&node) else {
             panic!("no parts")
         };
-        division.answer(
+        split.answer(
             &parts[0].items,
             Ok(response_of("+OK\r\n:2\r\n*1\r\n$1\r\n2\r\n:1\r\n".into())),
         );
-        division.answer(&parts[1].items, Err(Failure::Refused(Refusal::Busy)));
-        let SplitAction::Done(response) = division.next(&node) else {
+        split.answer(&parts[1].items, Err(Failure::Refused(Refusal::Busy)));
+        let SplitAction::Done(response) = split.next(&node) else {
             panic!("a second wave")
         };
         let replies = String::from_utf8_lossy(&response.replies);

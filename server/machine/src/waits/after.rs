@@ -33,7 +33,7 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
     if let Some(Step::Release(changes)) = step_of(request) {
         return after_release(queue, changes);
     }
-    let mut behind = FollowingPops::default();
+    let mut after = FollowingPops::default();
     let (mut spare, mut bytes) = (SPARE_GUESSES, 0);
     let transaction = request.transaction.as_ref();
     let keeps_db = transaction.is_none_or(|it| it.selected.is_empty());
@@ -44,7 +44,7 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
             continue;
         };
         // A script may use keys that it does not name; FLUSHDB and SWAPDB name none.
-        behind.may_serve_others |= call.runs_script() || call.keys().next().is_none();
+        after.may_serve_others |= call.runs_script() || call.keys().next().is_none();
         if !call.command.may_end_waits() {
             continue;
         }
@@ -66,30 +66,30 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
                 {
                     sent += 1;
                     bytes += pop.request.commands.len();
-                    behind.pops.push(pop);
+                    after.pops.push(pop);
                 }
                 if count.is_none() {
                     spare -= sent.saturating_sub(1);
                 }
-                behind.may_serve_others |= count.is_none() || bytes >= MOST_BYTES;
+                after.may_serve_others |= count.is_none() || bytes >= MOST_BYTES;
             }
         }
     }
-    behind
+    after
 }
 
 /// One client for each line at a changed key. Further ones follow the entry.
 fn after_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
-    let (mut behind, mut bytes) = (FollowingPops::default(), 0);
+    let (mut after, mut bytes) = (FollowingPops::default(), 0);
     for moved in changes.keys.iter().filter(|it| it.payload.is_some()) {
         for line in queue.lines_of_blocked_clients(&moved.key, Some(moved.db)) {
             if bytes < MOST_BYTES
                 && let Some(pop) = queue.send_first(&line)
             {
                 bytes += pop.request.commands.len();
-                behind.pops.push(pop);
+                after.pops.push(pop);
             }
         }
     }
-    behind
+    after
 }
