@@ -150,7 +150,6 @@ impl ShardedWorld {
     /// Like [`Self::new`], for a cache with ample room.
     pub(super) fn of_cache(options: Options, resource: Resource, policy: EvictionPolicy) -> Self {
         let mut scene = Scene::new(options, None);
-        scene.tasks.sorts_woken = true;
         scene.cache = Some(Cache {
             resource,
             policy,

@@ -1,7 +1,7 @@
 //! Futures that run in simulated time, in one thread and always in the same order.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -29,24 +29,23 @@ struct Task {
 
 struct Notifier {
     task: u64,
-    woken: Arc<Mutex<VecDeque<u64>>>,
+    woken: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl Wake for Notifier {
     fn wake(self: Arc<Self>) {
-        self.woken.lock().push_back(self.task);
+        self.woken.lock().insert(self.task);
     }
 }
 
 #[derive(Default)]
 pub(super) struct Tasks {
     time_ns: Cell<u64>,
-    /// Whether woken tasks run oldest first. Writers wait for eviction on a tokio `watch`, which wakes them in a random order.
-    pub(super) sorts_woken: bool,
     /// The counter that numbers tasks and timers.
     sequence: Cell<u64>,
     all: RefCell<BTreeMap<u64, Task>>,
-    woken: Arc<Mutex<VecDeque<u64>>>,
+    /// They run oldest first, because a tokio `watch` wakes its waiters in a random order.
+    woken: Arc<Mutex<BTreeSet<u64>>>,
     timers: RefCell<BTreeMap<(u64, u64), Waker>>,
 }
 
@@ -118,10 +117,7 @@ impl Tasks {
 
     /// Runs the next event. If there is none before `end_ns`, advances the time to `end_ns` and returns false.
     pub(super) fn step_until(&self, end_ns: u64) -> bool {
-        if self.sorts_woken {
-            self.woken.lock().make_contiguous().sort_unstable();
-        }
-        let woken = self.woken.lock().pop_front();
+        let woken = self.woken.lock().pop_first();
         if let Some(task) = woken {
             self.poll(task);
             return true;
