@@ -205,8 +205,12 @@ impl Trial {
         let entry = entry(self.now_ms, requests.collect());
         let (keys, since) = self.watch(commands);
         for replica in [&self.region, &self.reference] {
-            replica.machine.change().observers_mut().record_events(true);
-            replica.machine.change().observers_mut().record_fields(true);
+            let mut dataset = replica.machine.change();
+            let observers = dataset.observers_mut();
+            observers.record_events(true);
+            observers.record_fields(true);
+            // Those of earlier commands are not compared.
+            observers.take_events();
         }
         let Some((replies, changes)) = run_privately(self.region.machine.dataset(), &entry) else {
             return self.directly(entry.requests);
