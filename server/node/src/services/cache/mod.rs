@@ -125,7 +125,9 @@ impl CacheState {
         else {
             return vote.is_declared || is_disputed == Some(false);
         };
-        self.is_settled = !cache.is_wanted() || (leads && cache.evicts());
+        // A new cache must be declared as soon as the level allows it: a copy of a primary may fill it at once, and end the presumption.
+        let awaits_level = cache.is_presumed() && !shared.regions.root().may_declare_cache();
+        self.is_settled = !awaits_level && (!cache.is_wanted() || (leads && cache.evicts()));
         self.is_plain_store =
             !vote.is_declared && !shared.store.config.load().maxmemory_policy.evicts();
         if self.marked != Some(cache.evicts()) {
