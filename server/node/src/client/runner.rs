@@ -342,7 +342,7 @@ impl<'c> PipelineRunner<'c> {
         if !batch.request.tracks_reads || batch.reads_only() || !batch.is_one_script() {
             return None;
         }
-        Box::pin(self.shared.regions.read_script(batch, |it| !it.leads())).await
+        Box::pin(self.shared.regions.try_as_read(batch, |it| !it.leads())).await
     }
 
     /// Hands a command that has met an obstacle to the slow path, as a batch of its own. Returns the next position.
@@ -354,9 +354,7 @@ impl<'c> PipelineRunner<'c> {
         let ran = if batch.reads_only() {
             self.show_requests(at..at + 1);
             regions.run(&batch, self.session.reads()).await
-        } else if batch.is_one_script()
-            && let Some(reply) = regions.read_script(&batch, |_| true).await
-        {
+        } else if let Some(reply) = regions.try_as_read(&batch, |_| true).await {
             self.show_requests(at..at + 1);
             Ok(response_of(reply))
         } else {

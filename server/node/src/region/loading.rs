@@ -59,8 +59,9 @@ impl ReadLoads {
         let _turn = replica.turns().load.lock().await;
         let mut loads = std::mem::take(self);
         let read = replica.on_thread(move |replica| {
-            // If the disk is at fault, the command itself meets the error.
-            loads.gave_up = !loads.read(replica.machine(), unread).unwrap_or(false);
+            loads.gave_up = !loads
+                .read(replica.machine(), unread)
+                .unwrap_or_else(give_up);
             loads
         });
         match read.await {
@@ -146,9 +147,10 @@ pub(super) async fn load_for_write(
                 reason: TOO_LARGE_TO_LOAD.to_owned(),
             });
         }
-        let loaded = replica.on_thread(move |it| load(it.machine(), db, &key));
+        let loaded =
+            replica.on_thread(move |it| load(it.machine(), db, &key).unwrap_or_else(give_up));
         // After a failure, the entry loads the collection itself.
-        if !matches!(loaded.await, Some(Ok(Some(_)))) {
+        if loaded.await.flatten().is_none() {
             return Ok(());
         }
     }
@@ -187,6 +189,12 @@ async fn may_load(replica: &impl Replica, request: &Request) -> bool {
         }
         _ => true,
     }
+}
+
+/// Ends a failed load. If the disk is at fault, the command itself meets the error.
+fn give_up<T: Default>(error: storage::Error) -> T {
+    tracing::debug!("cannot load a collection: {error}");
+    T::default()
 }
 
 /// Reads a part without taking it into memory, if that is what is needed.

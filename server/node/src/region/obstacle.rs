@@ -156,7 +156,7 @@ pub(super) fn may_propose(
 /// What is to become of a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// It is answered from memory. It has only reads, or is one script.
+    /// It is answered from memory. It has only reads, or is one script or probe.
     Read(ReadProof),
     /// It enters the log.
     Propose,

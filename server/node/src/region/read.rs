@@ -104,7 +104,7 @@ impl Region {
         Ok(replies.expect("reads need no entry"))
     }
 
-    /// Like [`Self::read`], also for a batch of one script. `None` if the script has something to write.
+    /// Like [`Self::read`], also for a batch of one script, or of one write with a probe. `None` if it has something to write.
     pub async fn try_as_read(
         self: &Arc<Self>,
         batch: &CommandBatch,

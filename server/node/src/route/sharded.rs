@@ -98,9 +98,9 @@ impl Regions {
         })
     }
 
-    /// Tries the only script of a batch as a read, if `may_run` accepts this node's replica. It needs no leader. `None` if the script
+    /// Tries a batch of one script or probe as a read, if `may_run` accepts this node's replica. It needs no leader. `None` if it
     /// has to go through [`Self::run`].
-    pub async fn read_script(
+    pub async fn try_as_read(
         &self,
         batch: &CommandBatch,
         may_run: fn(&Region) -> bool,
@@ -112,15 +112,15 @@ impl Regions {
                 region = routed_command::region_of(slot, &retry.owners);
                 sender::address(&mut batch.request, region, slot);
             }
-            match self.read_script_in(region, &batch, may_run).await {
+            match self.try_as_read_in(region, &batch, may_run).await {
                 Err(Failure::Elsewhere) => Box::pin(self.wait_for_slots(&mut retry)).await.ok()?,
                 outcome => return outcome.ok()?,
             }
         }
     }
 
-    /// [`Self::read_script`] in one Region.
-    async fn read_script_in(
+    /// [`Self::try_as_read`] in one Region.
+    async fn try_as_read_in(
         &self,
         region: RegionId,
         batch: &CommandBatch,
@@ -255,7 +255,7 @@ impl Regions {
         if !part.has_exceeded || !part.batch.is_one_script() {
             return None;
         }
-        let read = self.read_script_in(part.region, &part.batch, |_| true);
+        let read = self.try_as_read_in(part.region, &part.batch, |_| true);
         Box::pin(read).await.ok()?
     }
 
