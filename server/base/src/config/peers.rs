@@ -169,7 +169,11 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
             ));
         }
     }
-    let ids = crate::os::logging::list(list.iter().map(|peer| peer.store_id));
+    let ids = list
+        .iter()
+        .map(|peer| peer.store_id.to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     if settings.own_address().is_none() && !settings.join.is_empty() {
         // A joining node need not be in the list.
         return check_secret(settings);
