@@ -386,7 +386,7 @@ fn what_a_hosted_service_hides_is_reported_as_unchecked() {
             "unchecked sentinels: closed the connection",
             "ok types: string",
             "ok modules: none",
-            "unchecked options: forbids MONITOR",
+            "unchecked options: does not allow the user to run MONITOR",
             "unchecked events: does not know CONFIG GET",
             "verdict: incomplete (obstacles: 0, unchecked: 3,",
         ],
@@ -482,7 +482,7 @@ fn the_check_logs_in_as_the_link_does_and_changes_nothing() {
     ]);
     assert_has(
         &check(&server, source.port(), "0"),
-        &["OBSTACLE replication: forbids PSYNC"],
+        &["OBSTACLE replication: does not allow the user to run PSYNC"],
     );
     there.text(&["ACL", "SETUSER", "s3cret-user", "+psync"]);
     assert_has(
