@@ -269,7 +269,7 @@ impl Regions {
         parts.iter().map(of).collect()
     }
 
-    /// Tries each part once, without a copy and without a future of its own. The division retries the parts that had no effect.
+    /// Tries each part once, without a copy and without a future of its own. The split retries the parts that had no effect.
     async fn write_parts_at_once(
         &self,
         split: &mut BatchSplit,
