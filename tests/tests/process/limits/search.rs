@@ -16,7 +16,8 @@ pub(super) const CASES: &[Case] = &[
         Fails("FT.ALTER i SCHEMA ADD <2000|f% TAG >", LIMIT),
         Fails("FT.SEARCH i <100000|(>a<100000|)>", DEEP),
         Fails("FT.SEARCH i <100000|w%~>", "clauses"),
-        Fails("FT.SEARCH i <60000|*w*~> TIMEOUT 100", TIME),
+        // A release build reaches the limit of memory in about 100 ms.
+        Fails("FT.SEARCH i <60000|*w*~> TIMEOUT 5", TIME),
         Works("HSET long t <1000000|x~><1000000|y>"),
         Fails("FT.SEARCH i \"<2000|x~>\"", LIMIT),
         Fails("FT.SEARCH i *<100000|y>z*", LIMIT),

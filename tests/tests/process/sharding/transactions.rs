@@ -169,6 +169,9 @@ fn events_messages_and_invalidations_come_once_although_a_script_runs_again() {
     }
     assert_eq!(hear(&mut cache), ["job:2"]);
     assert_eq!(say(&mut cache, "HGET job:2 state"), "new");
+    // The script declares `a`. If this node executed the last write of `a` only later, that would invalidate it too.
+    let mut local = cluster.nodes[2].client();
+    expect(&mut local, &[("READONLY", "OK"), ("GET a", "2")]);
     assert_eq!(
         say(&mut cache, "EVAL return(redis.call('hlen','job:1')) 1 a"),
         "1"
