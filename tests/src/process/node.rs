@@ -1,7 +1,6 @@
 //! Starts, kills, pauses and restarts server processes.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Once;
@@ -9,6 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::net::TcpSocket;
 
 use super::program::program;
 use super::{Client, until};
@@ -56,11 +56,17 @@ pub fn free_port() -> u16 {
     loop {
         let nth = NEXT.fetch_add(1, Ordering::Relaxed) % PORTS;
         let port = FIRST_PORT + (start + nth) % PORTS;
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
         if is_free(port) && is_free(port + BUS_OFFSET) {
             return port;
         }
     }
+}
+
+/// The socket does not listen. A process that another test is starting may inherit it for a moment, and must not block the port.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("an option");
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }
 
 /// A server process.
