@@ -5,6 +5,12 @@ use std::fmt::{Arguments, Write};
 use storage::ids::{FIRST_REGION, RegionId};
 use tracing::Span;
 
+/// The one warning of the crate that a healthy node logs, and what it means to an operator.
+const LOST_QUORUM: (&str, &str) = (
+    "stepped down to follower since quorum is not active",
+    "this node no longer leads, because it cannot reach a majority of the voters. Check the other nodes and the network.",
+);
+
 struct TracingDrain;
 
 struct LogFields(String);
@@ -37,7 +43,7 @@ impl Drain for TracingDrain {
         // Formatting into a String cannot fail, and a log line is no reason to stop.
         let _ = values.serialize(record, &mut fields);
         let _ = record.kv().serialize(record, &mut fields);
-        let line = fields.0;
+        let line = fields.0.replace(LOST_QUORUM.0, LOST_QUORUM.1);
         match record.level() {
             slog::Level::Critical | slog::Level::Error => tracing::error!(target: "raft", "{line}"),
             slog::Level::Warning => tracing::warn!(target: "raft", "{line}"),

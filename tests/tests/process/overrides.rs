@@ -41,7 +41,7 @@ fn after_noeviction_at_a_follower_no_leader_evicts() {
         shows(
             &cluster.nodes[0],
             "LATENCY DOCTOR",
-            "all nodes follow node 3",
+            "All nodes use the value of node 3",
         );
         restart(&mut cluster.nodes[2], &[]);
         cluster

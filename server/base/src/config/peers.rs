@@ -185,7 +185,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
     }
     let Some(own) = settings.own_address() else {
         return Err(format!(
-            "node-id {} is not in cluster-peers, which has {ids}",
+            "node-id {} is not in cluster-peers: choose one of its ids ({ids})",
             settings.node_id
         ));
     };

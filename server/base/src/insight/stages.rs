@@ -14,7 +14,7 @@ pub struct WriteStage {
 pub const STAGES: [WriteStage; 5] = [
     WriteStage {
         name: "queue",
-        advice: "The write waited for its turn: behind an earlier fsync, for an election, for a collection to be loaded, or for the slots \
+        advice: "The command waited its turn: behind an earlier fsync, for an election, for a collection to be loaded, or for the slots \
                  of a transaction across Regions. Look at the other slow commands of that moment, and at the disk and the CPU of the leader.",
     },
     WriteStage {

@@ -99,7 +99,10 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
         .set(&pairs)
         .map_err(|error| CommandError::reply(error.to_string()))?;
     let names = list(texts.iter().map(|(name, _)| name));
-    tracing::info!("CONFIG SET by client {}: {names}", call.client_id);
+    tracing::info!(
+        "the client with the id {} has changed {names} by CONFIG SET",
+        call.client_id
+    );
     out.ok();
     Ok(())
 }

@@ -124,7 +124,8 @@ async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
         }
     }
     if call.shared.store.config.load().insight.latency_threshold_ms == 0 {
-        text += "\nSpikes of events are not kept. To keep them: CONFIG SET latency-monitor-threshold 20\n";
+        text += "\nThe latency monitor is off. To record slow fsyncs, checkpoints and elections: \
+                 CONFIG SET latency-monitor-threshold 20\n";
     }
     encode(&call, |out| out.verbatim("txt", text.as_bytes()))
 }

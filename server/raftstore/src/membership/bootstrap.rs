@@ -160,7 +160,7 @@ impl Bootstrap {
             let own = std::iter::once(self.me);
             self.state.initial_members = own.chain(together.iter().copied()).map(with).collect();
             tracing::info!(
-                "this node is bootstrapping the cluster with nodes {}",
+                "this node is bootstrapping the cluster; the ids of the other nodes so far: {}",
                 list(&together)
             );
         } else if self.knowing().count() < initial_members.div_ceil(2) {

@@ -67,7 +67,7 @@ impl Peer {
             && let Some(index) = self.propose_work(Upkeep::RaiseLevel(level), now)
         {
             self.levels.proposed = index;
-            tracing::info!("all nodes support level {level}: its features are turned on");
+            tracing::info!("all nodes support level {level} of features, so these are turned on");
         }
     }
 

@@ -19,7 +19,8 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
         found.push(match full.lack() == Lack::Maxdisk {
             true => finding(
                 "The data exceeds maxdisk and no key may be evicted, so writes are refused.",
-                "Delete keys, raise maxdisk, or choose another maxmemory-policy. INFO memory shows each node's used_disk.",
+                "Delete keys, raise maxdisk, or let more keys be evicted (maxmemory-policy, evict-stored-data). \
+                 INFO memory shows each node's used_disk.",
             ),
             false => finding(
                 "Memory is full and no key may be evicted, so writes are refused.",

@@ -63,7 +63,8 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     let missing = reports.missing.iter().map(|(store, why)| match why {
         NoAnswer::Silent => finding(
             format!("Node {store} does not answer."),
-            "Start it, or check the network. If it is gone for good, remove it with RAFT.NODE REMOVE, and let a new node join.",
+            "Start it, or check the network and the cluster's secret; the log says why a link fails. If it is gone for good, remove it \
+             with RAFT.NODE REMOVE once there is a leader, and let a new node join.",
         ),
         NoAnswer::Older => finding(format!("Node {store} runs an older version, and reports no statistics."), "Update it."),
     });

@@ -26,7 +26,9 @@ fn describe(difference: &Difference) -> Finding {
     let places = places.collect::<Vec<_>>().join(" and ");
     if let Some(store) = difference.followed {
         return finding(
-            format!("{name} is {places}. After CONFIG SET, all nodes follow node {store}."),
+            format!(
+                "{name} is {places}. All nodes use the value of node {store}, which got a CONFIG SET."
+            ),
             &format!(
                 "A restart of that node can undo it. Send RAFT.CLUSTER SET {name} with the value that you want to keep."
             ),
