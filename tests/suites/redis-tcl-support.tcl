@@ -12,6 +12,8 @@ proc limited_memory {} {
 proc empty_database {} {
     r config set maxmemory 0
     r flushall
+    # A checkpoint follows each flush, and would free the table of an empty database again.
+    r raft.snapshot
     # Each Region has its own table, so a sharded server needs keys of many slots.
     for {set key 0} {$key < ([info exists ::env(SHARDED)] ? 64 : 1)} {incr key} {
         r set $key 1

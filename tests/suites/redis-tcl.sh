@@ -75,6 +75,8 @@ adapt_tests() {
         's/set grpinfo .r xinfo groups/wait_for_blocked_clients_count 0; &/'
     # FLUSHALL answers before its keys are freed.
     adapt unit/lazyfree 's/assert_equal \(.s lazyfreed_objects.\) \(2\|.num_keys\)$/assert_soon {\1 == \2}/'
+    # A script across Regions answers before its keys count as used. OBJECT IDLETIME would wait for that, but DEBUG OBJECT does not.
+    adapt unit/introspection-2 's/assert_morethan .newlru \(.oldlru\)/assert_soon {[getlru foo] > \1}/'
     # Redis shows no qbuf if it has I/O threads.
     adapt unit/introspection 's/watch=0 qbuf=0 /watch=0 qbuf=26 /'
     # On a busy machine a time-out of a second may take longer, and a field may expire before the next command.
@@ -145,7 +147,10 @@ run_unit() {
     cp -a "$WORK/redis" "$3"
     left_out "$1" "not begun: " | sed 's#^#/#' >"$3/skipped"
     ! is_short || echo "/$SHORT_SKIPPED" >>"$3/skipped"
-    (cd "$3" && TERM=dumb tclsh tests/test_helper.tcl --single "$1" --baseport "$2" --portcount 40 --clients 1 --timeout 400 \
+    # The data is in memory. The tests send millions of single writes, and would spend most of their time waiting for the disk.
+    # shellcheck disable=SC2016 # The inner shell expands its arguments.
+    (cd "$3" && TERM=dumb unshare --map-root-user --mount sh -c 'mkdir -p tests/tmp && mount -t tmpfs data tests/tmp && exec "$@"' sh \
+        tclsh tests/test_helper.tcl --single "$1" --baseport "$2" --portcount 40 --clients 1 --timeout 400 \
         --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped) >"$4" 2>&1 || true
 }
 
@@ -179,6 +184,8 @@ test_unit() {
 # ---- All units ----
 
 need tclsh tcl
+need mount mount
+need unshare util-linux
 need redis-cli redis-tools
 need redis-benchmark redis-tools
 quietly locked once "$DOWNLOAD" download_tests "$KNOWN_RELEASE"

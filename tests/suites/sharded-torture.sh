@@ -26,5 +26,6 @@ else
         "${TORTURE[@]}" --placed --nodes 7 --root-voters "$voters" --cycles $(((${1:-12} + 1) / 2)) ||
             fail "in the cycles of a placed cluster whose Root has $voters voters, see above"
     done
-    "${MATRIX[@]}" --placed --nodes 7 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
+    # With three such clusters on two cores, jobs pile up faster than workers pop them across Regions.
+    "${MATRIX[@]}" --placed --nodes 7 --jobs 1 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
 fi
