@@ -220,12 +220,15 @@ fn every_file_is_declared_as_a_module() {
 #[test]
 fn nothing_is_left_half_done() {
     for (name, text) in all() {
-        // The gate runs the ignored tests of these two programs.
-        let text =
-            match name.starts_with("server/tests/") || name.starts_with("tests/tests/process/") {
-                true => text.replace("ignore = \"needs redis-server 7.0\"", ""),
-                false => text,
-            };
+        // The gate runs the ignored tests of these folders.
+        let text = if name.starts_with("server/tests/") || name.starts_with("tests/tests/process/")
+        {
+            text.replace("ignore = \"needs redis-server 7.0\"", "")
+        } else if name.starts_with("tests/tests/sim/") {
+            text.replace("ignore = \"a long search, which the gate runs\"", "")
+        } else {
+            text
+        };
         for (first, second) in MARKS {
             let mark = format!("{first}{second}");
             assert!(!text.contains(&mark), "{name} contains {mark}");

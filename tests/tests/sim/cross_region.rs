@@ -154,11 +154,13 @@ fn a_hold_that_ignores_watch_is_noticed() {
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn an_mget_that_shows_a_part_is_noticed() {
     assert_noticed_under_load(Sabotage::ReadInPart, "MGET shows a part");
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn a_participant_that_gives_up_is_noticed() {
     assert_noticed_under_load(Sabotage::ReleaseAfterTimeout, NOT_WHOLE);
 }
@@ -189,6 +191,7 @@ fn steps_that_are_not_synced_are_noticed() {
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn a_commit_without_its_entry_is_noticed() {
     assert_noticed_in(0..30, NOT_WHOLE, |seed| {
         strike(

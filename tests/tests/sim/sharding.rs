@@ -153,11 +153,13 @@ fn a_commit_outside_the_log_of_the_source_is_noticed() {
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn slots_that_are_not_checked_at_apply_are_noticed() {
     assert_swarm_notices(Sabotage::CheckSlotsOnlyAtArrival, NOT_LINEARIZABLE);
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn a_write_that_is_sent_twice_is_noticed() {
     assert_swarm_notices(Sabotage::SendTwice, NOT_LINEARIZABLE);
 }
@@ -205,6 +207,7 @@ fn a_flush_that_lets_slots_move_is_noticed() {
 }
 
 #[test]
+#[ignore = "a long search, which the gate runs"]
 fn reads_of_keys_that_have_left_are_noticed() {
     assert_swarm_notices(Sabotage::ReadForeignKeys, NOT_LINEARIZABLE);
 }
