@@ -5,7 +5,7 @@ use std::fmt::{Arguments, Write};
 use storage::ids::{FIRST_REGION, RegionId};
 use tracing::Span;
 
-/// The one warning of the crate that a healthy node logs, and what it means to an operator.
+/// The warning that the crate logs in an ordinary outage, and what it means to an operator.
 const LOST_QUORUM: (&str, &str) = (
     "stepped down to follower since quorum is not active",
     "this node no longer leads, because it cannot reach a majority of the voters. Check the other nodes and the network.",
