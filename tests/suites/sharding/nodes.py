@@ -21,6 +21,8 @@ PATIENCE_SECONDS = 120
 # On a busy machine an election can be slow. Commands wait for it instead of failing.
 DIRECTIVES = ["--bind", "127.0.0.1", "--cluster-secret", "suites", "--regions-per-node", 1, "--election-hold-ms", 15000]
 CLUSTER_ENABLED = ["--cluster-enabled", "yes"]
+# A killed process keeps its sockets while it waits for a busy disk. Beyond this time, the other nodes may miss two of its pings.
+SLOW_EXIT_SECONDS = 0.5
 
 
 def arguments(description):
@@ -82,6 +84,7 @@ class Kill:
     port: int
     began: float
     ended: float = math.inf
+    seemed_frozen: bool = False
 
 
 class Cluster:
@@ -139,6 +142,7 @@ class Cluster:
         kill = Kill(node.port, time.time())
         self.kills.append(kill)
         node.kill()
+        kill.seemed_frozen = time.time() - kill.began > SLOW_EXIT_SECONDS
         yield
         node.start()
         self.wait_until_ready()

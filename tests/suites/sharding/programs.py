@@ -5,6 +5,7 @@ list {NAME:N % LISTS}. It may do more. Then it prints one line: "N ok", "N wrong
 
 The writes of every good round must be there, once and in order. A round may fail only if it met a kill of a node that the program uses,
 and only by a broken connection. Such a round may also append twice, because libraries send commands again.
+If a node dies so slowly that it seems frozen, subscribers on the other nodes may lose their connection too.
 """
 
 import re
@@ -21,6 +22,7 @@ from nodes import until
 HERE = Path(__file__).parent
 REDIS_PY = [sys.executable, HERE / "rounds.py"]
 LISTS = 16
+SUBSCRIBER_LOST = "the subscriber has lost its connection"
 # What the libraries say of a node that is gone, or still starts.
 BROKEN = re.compile(
     "ConnectionError|BusyLoadingError|LOADING|ECONNRE|EPIPE|Connection is closed|Socket closed|broken connection"
@@ -70,7 +72,8 @@ class Program:
             raise
 
     def met_a_kill(self, one):
-        return any(kill.port in self.ports and kill.began < one.ended and one.began < kill.ended for kill in self.cluster.kills)
+        kills = (kill for kill in self.cluster.kills if kill.began < one.ended and one.began < kill.ended)
+        return any(kill.port in self.ports or (kill.seemed_frozen and SUBSCRIBER_LOST in one.outcome) for kill in kills)
 
     def check(self, client):
         good = [one for one in self.rounds if one.outcome == "ok"]

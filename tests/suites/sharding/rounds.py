@@ -15,7 +15,7 @@ from redis.cluster import ClusterNode
 from redis.exceptions import RedisClusterException
 from redis.retry import Retry
 
-from programs import LISTS
+from programs import LISTS, SUBSCRIBER_LOST
 
 PATIENCE_SECONDS = 60
 OFFER = "redis.call('RPUSH', KEYS[1], ARGV[1]) redis.call('PUBLISH', ARGV[2], ARGV[1])"
@@ -28,7 +28,10 @@ offer = client.script_load(OFFER)
 
 
 def hear(subscriber):
-    message = subscriber.get_message(timeout=PATIENCE_SECONDS)
+    try:
+        message = subscriber.get_message(timeout=PATIENCE_SECONDS)
+    except redis.ConnectionError as error:
+        raise redis.ConnectionError(f"{SUBSCRIBER_LOST}: {error}") from error
     assert message, "the subscriber stays connected, but hears nothing"
     return message["data"]
 
