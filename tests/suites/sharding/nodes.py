@@ -21,7 +21,7 @@ PATIENCE_SECONDS = 120
 # On a busy machine an election can be slow. Commands wait for it instead of failing.
 DIRECTIVES = ["--bind", "127.0.0.1", "--cluster-secret", "suites", "--regions-per-node", 1, "--election-hold-ms", 15000]
 CLUSTER_ENABLED = ["--cluster-enabled", "yes"]
-# A killed process keeps its sockets while it waits for a busy disk. Beyond this time, the other nodes may miss two of its pings.
+# On a busy machine, a killed process may close its sockets late. Beyond this time, the other nodes may miss two of its pings.
 SLOW_EXIT_SECONDS = 0.5
 
 
