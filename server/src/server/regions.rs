@@ -79,6 +79,14 @@ impl RegionManager {
                 shared.store.id
             );
         }
+        // The journal has brought back entries that had only been dropped from memory.
+        for (&id, _) in kept.lives.iter().filter(|(_, it)| it.life == Life::Ended) {
+            match life::delete_log(root.raft.as_ref(), id) {
+                // The next start tries again.
+                Err(storage::Error::Full) => {}
+                deleted => deleted?,
+            }
+        }
         // Until the node has taken part in the cluster, its initial members may change. So its Peers begin anew.
         let is_admitted = !vacant::is_new_initial_member(&root)?;
         for id in listed {

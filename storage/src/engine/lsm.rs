@@ -35,6 +35,7 @@ mod failure;
 mod flush;
 mod journal;
 mod keeper;
+mod memtable;
 mod obsolete;
 mod presync;
 mod reclaim;
@@ -266,6 +267,7 @@ impl LsmEngine {
                 appender: Arc::clone(&appender),
                 failure: Arc::clone(&failure),
                 closing,
+                obsolete: Arc::clone(&obsolete),
                 presync: presync.clone(),
                 space: space.clone(),
                 keeper: Arc::clone(&keeper),
@@ -460,15 +462,9 @@ impl Engine for LsmEngine {
     }
 
     fn forget(&self, start: &[u8], end: &[u8]) {
-        if let Some(from) = self.obsolete.forget(start, end)
-            && let Some(trimmer) = &self.trimmer
-        {
-            trimmer.trim(trim::Forgotten {
-                log: start.to_vec(),
-                logs: self.obsolete.ranges(),
-                start: from,
-                end: end.to_vec(),
-            });
+        self.obsolete.forget(start, end);
+        if let Some(trimmer) = &self.trimmer {
+            trimmer.trim(start);
         }
     }
 
@@ -633,6 +629,12 @@ fn engine_error(error: fjall::Error) -> Error {
 mod tests {
     use super::*;
 
+    /// Waits, with a bound.
+    pub(super) fn comes(happened: impl Fn() -> bool) -> bool {
+        let (_open, never) = channel::<()>();
+        (0..6000).any(|_| never.recv_timeout(trim::FLUSH_POLL_INTERVAL).is_err() && happened())
+    }
+
     fn put(engine: &LsmEngine, keys: std::ops::Range<u32>) {
         let mut batch = WriteBatch::new();
         for key in keys {
@@ -651,16 +653,15 @@ mod tests {
     }
 
     #[test]
-    fn forgotten_pairs_disappear_with_a_compaction_and_stay_in_older_views() {
+    fn forgotten_pairs_in_tables_disappear_with_a_compaction() {
         let dir = tempfile::tempdir().unwrap();
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
         put(&engine, 0..100);
-        let view = engine.view();
+        engine.keyspace.rotate_memtable_and_wait().unwrap();
         engine.forget(&0u32.to_be_bytes(), &60u32.to_be_bytes());
         assert_eq!(count(&engine), 100, "nothing happens before a compaction");
         compact(&engine);
         assert_eq!(count(&engine), 40);
-        assert_eq!(count(view.as_ref()), 100);
     }
 
     #[test]
@@ -680,72 +681,6 @@ mod tests {
         let engine = LsmEngine::open(dir.path(), options).unwrap();
         let left = (50..200u32).filter(|n| engine.get(&n.to_be_bytes()).unwrap().is_some());
         assert_eq!(left.count(), 150);
-    }
-
-    #[test]
-    fn a_large_live_memtable_is_flushed() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
-        let start = 0u32.to_be_bytes();
-        engine.forget(&start, &start);
-        let mebibyte = Bytes::from(vec![0; 1 << 20]);
-        for n in 0..65u32 {
-            let mut batch = WriteBatch::new();
-            batch.put(Bytes::copy_from_slice(&n.to_be_bytes()), mebibyte.clone());
-            engine.write(batch, Durability::Buffered).unwrap();
-        }
-        let in_memory = || engine.keyspace.tree.version_memtable_size_sum();
-        assert!(in_memory() > 64 << 20, "nobody has flushed it yet");
-        engine.forget(&start, &start);
-        let (_open, never) = channel::<()>();
-        let wait = || never.recv_timeout(std::time::Duration::from_millis(10));
-        let left = (0..3_000).map(|_| {
-            let _ = wait();
-            in_memory()
-        });
-        assert!(left.into_iter().any(|bytes| bytes < 1 << 20));
-        assert_eq!(count(&engine), 65);
-    }
-
-    #[test]
-    fn flushed_data_does_not_stay_in_memory() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
-        let start = 0u32.to_be_bytes();
-        engine.forget(&start, &start);
-        put(&engine, 0..10_000);
-        let full = engine.keyspace.tree.version_memtable_size_sum();
-        let view = engine.view();
-        engine.forget(&start, &9_990u32.to_be_bytes());
-        let (_open, never) = channel::<()>();
-        let wait = || never.recv_timeout(std::time::Duration::from_millis(10));
-        while engine.keyspace.tree.sealed_memtable_count() > 0 || count(&engine) > 10 {
-            let _ = wait();
-        }
-        assert_eq!(count(view.as_ref()), 10_000, "an older view sees all");
-        drop(view);
-        let left = (0..1_000)
-            .map(|_| {
-                let _ = wait();
-                engine.keyspace.tree.version_memtable_size_sum()
-            })
-            .find(|bytes| *bytes < full / 2);
-        assert!(left.is_some(), "{full} bytes stay in memory");
-        assert_eq!(count(&engine), 10);
-    }
-
-    #[test]
-    fn pairs_forgotten_in_memory_are_not_written_to_a_table() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
-        let start = 0u32.to_be_bytes();
-        engine.forget(&start, &start);
-        put(&engine, 0..1000);
-        engine.forget(&start, &990u32.to_be_bytes());
-        // Joins the thread that trims.
-        drop(engine);
-        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
-        assert_eq!(count(&engine), 10);
     }
 
     #[test]

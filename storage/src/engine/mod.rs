@@ -143,9 +143,11 @@ pub trait Engine: Reader + 'static {
     }
     /// [`crate::Error::Full`] when the disk has no room for an ingestion of this size.
     fn check_room(&self, bytes: u64) -> Result<()>;
-    /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without a write. Not
-    /// remembered over a restart. A later call with the same `start` replaces the earlier one. The engine may then flush the other
-    /// pairs from memory. An empty range cancels an earlier one.
+    /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without a write, and from
+    /// older views too. Older values of their keys may show meanwhile. A restart may bring them back, and ends the range. A later call with
+    /// the same `start` replaces the earlier one. The engine may then flush the other pairs from memory. An empty range cancels an earlier one.
+    ///
+    /// From the first call on, a view may also lose the values that are overwritten after it was made.
     fn forget(&self, start: &[u8], end: &[u8]);
     /// Frees the space of deleted and obsolete pairs in the background, if they make up at least this part of the data on disk. Returns at
     /// once, and does not affect reads.

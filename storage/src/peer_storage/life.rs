@@ -113,6 +113,8 @@ pub fn end(raft: &dyn Engine, id: RegionId, replica_id: u64) -> Result<LifeRecor
 /// Deletes what is left of an ended Region's log.
 pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
     let [start, end] = [0, u64::MAX].map(|index| keys::log_entry(id, LogIndex(index)));
+    // An empty range cancels the forgotten one, in which the engine would drop the deletions too.
+    raft.forget(&start, &start);
     let mut next = start.clone();
     loop {
         let mut batch = WriteBatch::new();
@@ -121,8 +123,6 @@ pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
             batch.delete(next.clone());
         }
         if batch.is_empty() {
-            // An empty range clears the engine's note of the compacted range.
-            raft.forget(&start, &start);
             return Ok(());
         }
         raft.write(batch, Durability::Synced)?;

@@ -4,9 +4,10 @@ use raft::eraftpb::{Entry, Snapshot};
 use raft::util::{NO_LIMIT, entry_approximate_size};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use super::{PeerStorage, entry};
-use crate::engine::Reader;
+use super::{PeerStorage, entry, read_optional};
+use crate::engine::{Engine, Reader};
 use crate::ids::{LogIndex, RegionId, Term};
+use crate::proto::store::RaftLocalState;
 use crate::{Error, Result, keys};
 
 /// The entries `low <= index < high` in the raft engine, up to the first one that is missing.
@@ -27,6 +28,14 @@ pub fn stored_entries(
                 .then(|| entry::decode(index, value)),
             Err(error) => Some(Err(error)),
         })
+}
+
+/// Whether the log in the raft engine is truncated at `index` or later, or is deleted. A reader other than the Peer asks this after
+/// [`stored_entries`]: up to there, the engine may show entries that were never committed.
+pub fn is_truncated(engine: &dyn Engine, region: RegionId, index: LogIndex) -> Result<bool> {
+    let state: Option<RaftLocalState> =
+        read_optional(engine, &keys::raft_state(region), "RaftLocalState")?;
+    Ok(state.is_none_or(|it| it.truncated_index >= index.get()))
 }
 
 impl PeerStorage {

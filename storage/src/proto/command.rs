@@ -692,9 +692,9 @@ pub struct RaftMessage {
     pub synced_index: u64,
     /// heartbeats: how far the logs of a majority are synced
     ///
-    /// in a leader's heartbeats: how far the logs of all members are synced
+    /// in a leader's heartbeats: the last index that all members have in their logs
     #[prost(uint64, tag = "33")]
-    pub all_synced_index: u64,
+    pub all_matched_index: u64,
     /// in heartbeats and their responses: a caller waits until logs are synced up to here
     #[prost(uint64, tag = "21")]
     pub sync_wanted_index: u64,

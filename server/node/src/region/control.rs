@@ -4,7 +4,7 @@ use commands::error::CommandResult;
 use raftstore::{Error, LogPin};
 use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId, Term};
-use storage::peer_storage::read::stored_entries;
+use storage::peer_storage::read::{is_truncated, stored_entries};
 use storage::snapshot::SnapshotSource;
 
 use super::{Region, ResponseFuture};
@@ -27,6 +27,11 @@ impl Region {
         high: LogIndex,
     ) -> impl Iterator<Item = storage::Result<raft::eraftpb::Entry>> {
         stored_entries(&*self.engines.raft, self.id, low, high)
+    }
+
+    /// Whether the entry at `index` has left the log. Unlike [`Self::status`], it is never out of date.
+    pub fn is_truncated(&self, index: LogIndex) -> storage::Result<bool> {
+        is_truncated(&*self.engines.raft, self.id, index)
     }
 
     /// Keeps entries until backups have them. `None` without backups.

@@ -62,8 +62,8 @@ pub fn entries(region: &Region, span: Span) -> storage::Result<Entries> {
     let last = span.last.min(region.memory().apply_state().applied_index);
     let stored = region.entries(LogIndex(span.first), LogIndex(span.first.max(last + 1)));
     let mut entries = page(stored, |entry| entry.data.len())?;
-    // The engine may still hold entries from before a snapshot, which were never committed.
-    if span.first < region.status().first_index.get() {
+    // Before the log's first entry, the engine may show entries that were never committed.
+    if region.is_truncated(LogIndex(span.first))? {
         entries.clear();
     }
     let opened = entries.into_iter().map(|entry| RawEntry {

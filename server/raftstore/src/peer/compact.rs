@@ -45,6 +45,12 @@ impl Peer {
         Ok(())
     }
 
+    /// On a leader, the last index that all members have in their logs.
+    pub(crate) fn least_matched(&self) -> LogIndex {
+        let matched = self.raw.raft.prs().iter().map(|(_, it)| it.matched);
+        LogIndex(matched.min().unwrap_or(0))
+    }
+
     /// This Region's part of `log_retention_bytes`.
     pub(crate) fn log_retention(&self) -> u64 {
         self.storage().part_of(self.config.log_retention_bytes)
@@ -86,7 +92,7 @@ impl Peer {
         let is_short = storage.log_bytes() <= self.log_retention();
         if is_short && !self.is_leader() {
             // This Peer may become leader and have to serve lagging members. The entries that it keeps are written again, into tables.
-            return self.all_synced();
+            return self.all_matched;
         }
         let lagging = tracker.iter().filter(|&(&id, _)| {
             self.is_leader()

@@ -119,6 +119,8 @@ pub struct Peer {
     /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
     pub(crate) may_be_cold: Arc<AtomicBool>,
     pub(crate) log_pin: Option<LogPin>,
+    /// The last index that all members have in their logs, as the leader reported. It falls when a member joins.
+    all_matched: LogIndex,
     /// The time by which keys expire.
     pub(crate) time: Arc<LogicalTime>,
     pub(crate) clocks: Clocks,
@@ -196,6 +198,7 @@ impl Peer {
             leaving: PendingRemovals::default(),
             may_be_cold: Arc::default(),
             log_pin: None,
+            all_matched: LogIndex(0),
             time: Arc::default(),
             clocks: Clocks::default(),
             applied,
@@ -492,7 +495,7 @@ impl Peer {
             self.election
                 .on_leader_message(silent_ticks, message.round_trip_us);
             if kind == MessageType::MsgHeartbeat {
-                self.on_all_synced(message.all_synced_index);
+                self.all_matched = LogIndex(message.all_matched_index);
                 self.on_catch_ups(&message.catch_ups, now);
                 self.step_pending_snapshot(now);
             }

@@ -146,7 +146,7 @@ fn report_full_disk() {
 struct Beat {
     round_trip_us: u64,
     majority_synced: LogIndex,
-    all_synced: LogIndex,
+    all_matched: LogIndex,
 }
 
 impl Peer {
@@ -347,7 +347,7 @@ impl Peer {
         Beat {
             round_trip_us: measured_us.max(self.large.round_trip_us()),
             majority_synced: self.majority_synced(),
-            all_synced: self.all_synced(),
+            all_matched: self.least_matched(),
         }
     }
 
@@ -393,7 +393,7 @@ impl Peer {
             has_listeners: answers && self.notices.has_listeners,
             disk_low: answers && self.disks.own_room < DiskRoom::Enough,
             synced_index: synced_index.get(),
-            all_synced_index: beat.all_synced.get(),
+            all_matched_index: beat.all_matched.get(),
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,

@@ -1,4 +1,4 @@
-//! Tracks how far the logs are synced to disk, for WAITAOF and for the truncation of followers' logs.
+//! Tracks how far the logs are synced to disk, for WAITAOF.
 //!
 //! With `appendfsync always`, a log is synced to its end. In the weaker modes, an acknowledgement means only that a majority has the entry
 //! in its log. A background sync makes it durable, every second or on request. Voters report their synced index in their responses to the
@@ -22,8 +22,6 @@ pub(crate) struct Synced {
     reported: BTreeMap<PeerId, LogIndex>,
     /// The index that a majority including the leader has synced, as the leader reported. It covers committed entries, which never change.
     majority: LogIndex,
-    /// The index that all members have synced, as the leader reported. It falls when a member joins.
-    all: LogIndex,
     /// The greatest index that a client waits for.
     wanted: LogIndex,
 }
@@ -113,23 +111,6 @@ impl Peer {
         least
             .min(self.synced.own)
             .min(LogIndex(self.raw.raft.raft_log.committed))
-    }
-
-    /// The last index that all members have synced. No member will need those entries from any leader.
-    pub(crate) fn all_synced(&self) -> LogIndex {
-        if !self.is_leader() {
-            return self.synced.all;
-        }
-        let me = self.config.peer.get();
-        let others = self.raw.raft.prs().iter().filter(|&(id, _)| *id != me);
-        others
-            .map(|(&id, progress)| self.synced.of(PeerId(id), LogIndex(progress.matched)))
-            .fold(self.synced.own, LogIndex::min)
-    }
-
-    /// Records the index that all members have synced, from the present leader's heartbeat.
-    pub(crate) fn on_all_synced(&mut self, index: u64) {
-        self.synced.all = LogIndex(index);
     }
 
     /// The synced index and the wanted index that an outgoing message carries. In a heartbeat, the synced index is that of the `majority`.

@@ -76,6 +76,12 @@ impl Appender {
             .map_err(|error| failure.record(engine_error(error)))
     }
 
+    /// Runs `work` while no batch is being committed.
+    pub(super) fn between_writes<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _end = self.end.lock();
+        work()
+    }
+
     /// Whether the next flush begins a new journal.
     pub(super) fn is_long(&self) -> bool {
         self.end.lock().written_bytes > ROTATION_BYTES

@@ -361,6 +361,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::engine::lsm::tests::comes;
     use crate::engine::lsm::{LsmEngine, LsmOptions};
     use crate::engine::{Engine, Reader};
 
@@ -374,15 +375,6 @@ mod tests {
         };
         let own = format!("key {number:03}");
         engine.ingest(&mut ["a", &own, "z"].map(record).into_iter())
-    }
-
-    /// Waits, with a bound.
-    fn comes(happened: impl Fn() -> bool) -> bool {
-        let (_open, never) = channel::<()>();
-        (0..3000).any(|_| {
-            let _ = never.recv_timeout(Duration::from_millis(10));
-            happened()
-        })
     }
 
     fn state(engine: &LsmEngine) -> &CompactionState {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, LsmError, PersistMode};
+use lsm_tree::Memtable;
 
 use super::compact::CompactionState;
 use super::trim::{FLUSH_POLL_INTERVAL, TrimWorker};
@@ -21,8 +22,8 @@ use crate::{Error, Result};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl TrimWorker {
-    /// Writes the memtable to a table, and runs the compactions that are due then.
-    pub(super) fn flush_and_compact(&self) -> Result<()> {
+    /// Seals the memtable, calls `once_sealed`, writes its live part to a table, and runs the compactions that are due then.
+    pub(super) fn flush_and_compact(&self, once_sealed: impl FnOnce(&Arc<Memtable>)) -> Result<()> {
         let tree = &self.keyspace.tree;
         let flushing = tree.get_flush_lock();
         if self.appender.is_long() {
@@ -30,6 +31,7 @@ impl TrimWorker {
             let early = Arc::new(Leveled::default().with_l0_threshold(L0_TABLES - 1));
             self.with_room(|seqno| tree.compact(early.clone(), seqno))?;
         }
+        let memtable = tree.active_memtable();
         let sealed = self.appender.seal_memtable(&self.keyspace);
         // No table may be ahead of the journal on disk.
         let synced = sealed.and_then(|()| self.database.persist(PersistMode::SyncData));
@@ -37,12 +39,19 @@ impl TrimWorker {
         // The log goes on meanwhile, and must not take the claimed room.
         self.space.keep_for_flush(&self.keyspace);
         self.keeper.wake();
+        once_sealed(&memtable);
+        let live = self.live_part(memtable);
         let writeback = Writeback::new(tables(&self.keyspace));
         scope(|scope| {
             let (_running, ended) = channel();
             let thread = Builder::new().name("writeback".to_owned());
             // Only speed depends on this thread.
             let _ = thread.spawn_scoped(scope, move || follow(writeback, &ended));
+            // After a start, older memtables may be sealed too. No newer one may overtake them.
+            if tree.sealed_memtable_count() == 1 {
+                self.with_room(|seqno| live.flush(&self.keyspace, seqno))?;
+            }
+            drop(live);
             self.with_room(|seqno| tree.flush(&flushing, seqno).map(drop))
         })?;
         self.space.keep_for_flush(&self.keyspace);
@@ -93,13 +102,10 @@ fn follow(mut writeback: Writeback, ended: &Receiver<()>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::lsm::tests::comes;
+    use crate::engine::lsm::trim::MOST_COPIED_PAIRS;
     use crate::engine::lsm::{LsmEngine, LsmOptions};
     use crate::engine::{Durability, Engine, Reader, WriteBatch};
-
-    fn comes(happened: impl Fn() -> bool) -> bool {
-        let (_open, never) = channel::<()>();
-        (0..6000).any(|_| never.recv_timeout(FLUSH_POLL_INTERVAL).is_err() && happened())
-    }
 
     #[test]
     fn a_flush_waits_for_room_while_the_log_continues() {
@@ -114,14 +120,16 @@ mod tests {
         let manifest = format!("v{}", tree.current_version().id() + 1);
         let manifest = engine.keyspace.path().join(manifest);
         std::os::unix::fs::symlink("/dev/full", &manifest).unwrap();
-        engine.forget(b"a", b"a");
-        write("a");
-        write("b");
-        // Each attempt takes a sequence number for its manifest. So does the deletion.
+        // Too many live pairs for a copy, and much to free.
+        let mut batch = WriteBatch::new();
+        batch.put("a", vec![0; 4 << 20]);
+        (0..=MOST_COPIED_PAIRS).for_each(|nth| batch.put(format!("b{nth}"), ""));
+        engine.write(batch, Durability::Synced).unwrap();
+        // Each attempt takes a sequence number for its manifest.
         let seqno = || engine.database.supervisor.seqno.get();
         let before = seqno();
         engine.forget(b"a", b"b");
-        assert!(comes(|| seqno() >= before + 3));
+        assert!(comes(|| seqno() >= before + 2));
         write("c");
         assert_eq!(tree.table_count(), 0);
         std::fs::remove_file(manifest).unwrap();
@@ -129,6 +137,6 @@ mod tests {
         assert_eq!(tables(&engine.keyspace).read_dir().unwrap().count(), 1);
         drop(engine);
         let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
-        assert_eq!(engine.scan(b"", b"").count(), 2);
+        assert_eq!(engine.scan(b"b", b"").count(), MOST_COPIED_PAIRS + 2);
     }
 }

@@ -1,11 +1,12 @@
 //! Drops unreachable pairs during the LSM's normal compactions.
 //!
 //! Log entries in tables are removed this way. A filter costs nothing until a compaction reads the entry, and then saves writing it.
-//! [`super::trim`] deletes entries that are still in memory, so few reach a table at all. Both are safe, because reads below the truncated
+//! [`super::trim`] drops entries that are still in memory, so few reach a table at all. Both are safe, because reads below the truncated
 //! index are refused before they reach the engine. So it does not matter when, or whether, an entry disappears.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::ops::Bound;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,11 +27,31 @@ use crate::engine::reserve::SpacePriority;
 pub type ObsoleteFilter =
     Arc<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
+/// Forgotten ranges, start to end.
+#[derive(Clone, Default)]
+pub(super) struct ForgottenRanges(BTreeMap<Vec<u8>, Vec<u8>>);
+
+impl ForgottenRanges {
+    /// The end of the range that has this key. An empty end means that the range has none.
+    pub(super) fn end_of(&self, key: &[u8]) -> Option<&[u8]> {
+        let before = (Bound::Unbounded, Bound::Included(key));
+        let (_, end) = self.0.range::<[u8], _>(before).next_back()?;
+        (end.is_empty() || key < end.as_slice()).then_some(end.as_slice())
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.end_of(key).is_some()
+    }
+
+    pub(super) fn starts(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.keys().map(Vec::as_slice)
+    }
+}
+
 /// Decides which pairs an engine may drop.
 pub(super) struct Obsolete {
     filter: Option<ObsoleteFilter>,
-    /// Forgotten ranges, start to end.
-    forgotten: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
+    forgotten: RwLock<ForgottenRanges>,
     /// Where compactions make tables; known once the keyspace is open.
     tables: OnceLock<PathBuf>,
     space: DiskSpace,
@@ -57,27 +78,24 @@ impl Obsolete {
         let _ = self.tables.set(tables);
     }
 
-    /// Records a forgotten range, and returns the start of its newly forgotten part. `None` if it cancels a range, or is the first with this
-    /// `start`: that one may be as old as the directory.
-    pub(super) fn forget(&self, start: &[u8], end: &[u8]) -> Option<Vec<u8>> {
+    /// Records a forgotten range. An empty one cancels the range with this `start`.
+    pub(super) fn forget(&self, start: &[u8], end: &[u8]) {
         let mut forgotten = self
             .forgotten
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        let before = forgotten.insert(start.to_vec(), end.to_vec())?;
-        if start == end && before != end {
-            forgotten.remove(start);
-            return None;
-        }
-        Some(before)
+        match start == end {
+            true => forgotten.0.remove(start),
+            false => forgotten.0.insert(start.to_vec(), end.to_vec()),
+        };
     }
 
-    /// The number of forgotten ranges.
-    pub(super) fn ranges(&self) -> usize {
+    /// The ranges that are forgotten now.
+    pub(super) fn forgotten(&self) -> ForgottenRanges {
         self.forgotten
             .read()
             .unwrap_or_else(PoisonError::into_inner)
-            .len()
+            .clone()
     }
 }
 
@@ -87,13 +105,9 @@ impl Factory for Obsolete {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        let forgotten = self
-            .forgotten
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
         Box::new(ObsoleteRanges {
             filter: self.filter.clone(),
-            forgotten: forgotten.clone(),
+            forgotten: self.forgotten(),
             writeback: self.tables.get().cloned().map(Writeback::new),
             stop: reclaim::stop_of_this_thread(),
             space: self.space.clone(),
@@ -107,7 +121,7 @@ impl Factory for Obsolete {
 /// One compaction's filter. It uses the forgotten ranges as of the compaction's start.
 struct ObsoleteRanges {
     filter: Option<ObsoleteFilter>,
-    forgotten: BTreeMap<Vec<u8>, Vec<u8>>,
+    forgotten: ForgottenRanges,
     /// Starts the writeback of the compaction's tables.
     writeback: Option<Writeback>,
     /// Aborts the compaction once it is true. Only compactions that have this flag may fail.
@@ -120,14 +134,6 @@ struct ObsoleteRanges {
 }
 
 impl ObsoleteRanges {
-    fn is_forgotten(&self, key: &[u8]) -> bool {
-        let range = (std::ops::Bound::Unbounded, std::ops::Bound::Included(key));
-        self.forgotten
-            .range::<[u8], _>(range)
-            .next_back()
-            .is_some_and(|(_, end)| end.is_empty() || key < end.as_slice())
-    }
-
     /// Claims disk room for `bytes` more.
     fn claim(&mut self, bytes: usize) -> io::Result<()> {
         self.unclaimed_bytes += bytes as u64;
@@ -162,7 +168,7 @@ impl CompactionFilter for ObsoleteRanges {
         }
         let key = item.key();
         // Destroy leaves no tombstone, so an older value of the key may come back: harmless, because it is obsolete too.
-        if self.is_forgotten(key) {
+        if self.forgotten.contains(key) {
             return Ok(Verdict::Destroy);
         }
         let value = item.value()?;
@@ -188,23 +194,14 @@ mod tests {
         let obsolete = Obsolete::new(None, DiskSpace::default());
         obsolete.forget(b"b", b"d");
         obsolete.forget(b"x", b"");
-        let filter = |obsolete: &Obsolete| ObsoleteRanges {
-            filter: None,
-            forgotten: obsolete.forgotten.read().unwrap().clone(),
-            writeback: None,
-            stop: None,
-            space: DiskSpace::default(),
-            unclaimed_bytes: 0,
-            fails: false,
-        };
-        let now = filter(&obsolete);
+        let now = obsolete.forgotten();
         let forgotten: Vec<&str> = ["a", "b", "c", "d", "w", "x", "z"]
             .into_iter()
-            .filter(|key| now.is_forgotten(key.as_bytes()))
+            .filter(|key| now.contains(key.as_bytes()))
             .collect();
         assert_eq!(forgotten, ["b", "c", "x", "z"]);
         obsolete.forget(b"b", b"e");
-        assert!(filter(&obsolete).is_forgotten(b"d"));
-        assert_eq!(obsolete.forgotten.read().unwrap().len(), 2);
+        assert!(obsolete.forgotten().contains(b"d"));
+        assert_eq!(obsolete.forgotten().0.len(), 2);
     }
 }

@@ -92,6 +92,13 @@ impl DiskSpace {
         self.wanted.set(bytes);
     }
 
+    /// Whether dead data may stay on the disk for longer, to save work.
+    pub(super) fn has_room_to_spare(&self) -> bool {
+        const AMPLE_BYTES: u64 = 2 << 30;
+        let reserve = self.reserve.as_ref();
+        reserve.is_none_or(|it| it.headroom_bytes() >= AMPLE_BYTES)
+    }
+
     /// Whether a compaction that may write `bytes` should wait. See [`Reserve::should_delay_compaction`].
     pub(super) fn should_delay_compaction(&self, bytes: u64) -> bool {
         self.reserve

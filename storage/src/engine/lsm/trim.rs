@@ -1,92 +1,70 @@
-//! Deletes forgotten pairs while they are still in memory.
+//! Drops forgotten pairs while they are still in memory, and decides when the log's memtable is flushed.
 //!
 //! A log entry lives for seconds: it is written, applied, and then covered by a checkpoint. Flushing it to a table is wasted work, and
-//! competes for the disk with the log's fsync (8 to 10 ms of every 350 ms under SET -P 16). So whenever a range is forgotten, a separate
-//! thread deletes the engine's pairs in that range. It then flushes the memtable at once, while nearly all of it is dead. The flush drops
-//! each deleted pair with its value, and writes the rest.
+//! competes for the disk with the log's fsync. So whenever a range is forgotten, a thread replaces the memtable with a copy of its live
+//! part. That writes nothing. A restart finds the dead pairs in the journal again, and forgets them again.
 //!
-//! fjall keeps the state from before a flush, including the memtable, until the next flush, one checkpoint later. That can take as much
-//! extra memory as the log between two checkpoints. So the thread releases that state once the flush is done.
+//! Only a flush lets old journals go. It has two steps. The memtable is sealed when a checkpoint ends, and then holds the entries that
+//! arrived during that checkpoint, and those of Regions whose checkpoints still run. It is written once these are forgotten too.
 //!
-//! The logs of several Regions share the memtable, and their checkpoints end at about the same time. The flush waits for all of them.
-//! Otherwise the first would bring the others' entries into tables, a moment before they are dead.
+//! fjall keeps the state from before a flush, including the memtable, until the next flush. So the thread releases that state itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable, UserKey};
-
+use fjall::{AbstractTree, Database, Keyspace};
+use lsm_tree::Memtable;
 use parking_lot::RwLock;
 
 use super::append::Appender;
 use super::background::Background;
-use super::engine_error;
 use super::failure::EngineFailure;
 use super::keeper::FileKeeper;
+use super::memtable::LivePart;
+use super::obsolete::Obsolete;
 use super::presync::Presync;
 use super::space::DiskSpace;
-use crate::{Error, Result};
-
-/// Pairs deleted by one batch: the journal's lock is held for each and its fsync, and an acknowledgement may wait for it.
-const PAIRS_PER_BATCH: usize = 256;
-
-/// If others still need the whole log, the memtable is flushed from this size on. Earlier flushes would make small tables that each span
-/// the whole retained log, since each holds the Raft state too. Compactions would then rewrite that log repeatedly.
-const MUCH_ALIVE_BYTES: u64 = 64 << 20;
+use crate::Result;
 
 /// From this size on, the memtable is flushed even if no checkpoint ends.
 const NEARLY_FULL_BYTES: u64 = super::LOG_MEMTABLE_BYTES / 8 * 7;
 
+/// Writes wait for a copy, about a microsecond for each pair. A memtable with more live pairs is flushed instead.
+pub(super) const MOST_COPIED_PAIRS: usize = 4096;
+
+/// A memtable is left alone until its size divided by this is dead. Otherwise each of many Regions would cause a copy.
+const DEAD_PARTS: u64 = 4;
+
+/// While the tables are larger, each trim is followed by a flush. Flushes cause the compactions that drop forgotten pairs from tables.
+const LARGE_TABLES_BYTES: u64 = 16 << 20;
+
+/// A sealed memtable is written at once if no more than this is alive.
+const LITTLE_ALIVE_BYTES: u64 = 1 << 20;
+
+/// How long a sealed memtable waits for the next checkpoint.
+const WAIT_FOR_CHECKPOINT: Duration = Duration::from_secs(2);
+
 /// How often the thread checks the progress of a flush, which writes a megabyte or two in this time.
 pub(super) const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a flush waits for the next log. The log of an idle Region reports no range.
-const WAIT_FOR_LOG: Duration = Duration::from_millis(200);
-/// The wait while most of the memtable is alive: the checkpoint of a busy Region may take much longer than the first one.
-const WAIT_FOR_BUSY_LOG: Duration = Duration::from_secs(5);
-/// The flush does not wait if the live part is at most the memtable's size divided by this.
-const LITTLE_ALIVE_PARTS: u64 = 8;
-
-/// The pairs with `start <= key < end`, which were not forgotten before.
-pub(super) struct Forgotten {
-    /// The first key of their log.
-    pub(super) log: Vec<u8>,
-    /// How many logs the engine has.
-    pub(super) logs: usize,
-    pub(super) start: Vec<u8>,
-    pub(super) end: Vec<u8>,
+/// A message to the thread.
+enum TrimRequest {
+    /// A checkpoint has ended for the log that begins with this key.
+    Trim(Vec<u8>),
+    /// The memtable may be nearly full.
+    CheckSize,
 }
 
-/// The ranges that share a flush.
-#[derive(Default)]
-struct TrimBatch {
-    logs: BTreeSet<Vec<u8>>,
-    has_deleted: bool,
-    /// The time since the last range arrived.
-    waited: Duration,
-}
-
-impl TrimBatch {
-    /// Whether the wait for the remaining logs is over.
-    fn has_waited(&self, dead_bytes: u64, memtable_bytes: u64) -> bool {
-        let wait = match dead_bytes < memtable_bytes / 2 {
-            true => WAIT_FOR_BUSY_LOG,
-            false => WAIT_FOR_LOG,
-        };
-        !self.logs.is_empty() && self.waited >= wait
-    }
-}
-
-/// The thread that trims. `None` asks it to check the memtable's size. The second channel only closes.
-pub(super) struct Trimmer(Background<(Sender<Option<Forgotten>>, Sender<()>)>);
+/// The thread that trims. The second channel only closes.
+pub(super) struct Trimmer(Background<(Sender<TrimRequest>, Sender<()>)>);
 
 impl Trimmer {
     /// Starts the thread. `open` is the other end of [`TrimWorker::closing`].
     pub(super) fn start(worker: TrimWorker, open: Sender<()>) -> Result<Self> {
-        let (ranges, received) = channel();
-        let thread = Background::spawn("trim", (ranges, open), move || {
+        let (requests, received) = channel();
+        let thread = Background::spawn("trim", (requests, open), move || {
             if let Err(error) = worker.run(&received) {
                 worker.failure.record(error);
             }
@@ -94,23 +72,37 @@ impl Trimmer {
         Ok(Self(thread))
     }
 
-    /// Asks the thread to delete the engine's pairs in a range.
-    pub(super) fn trim(&self, range: Forgotten) {
-        self.send(Some(range));
+    /// Tells the thread that the range from `start` on was forgotten.
+    pub(super) fn trim(&self, start: &[u8]) {
+        self.send(TrimRequest::Trim(start.to_vec()));
     }
 
     /// Asks the thread to flush the memtable, before it is so large that fjall would.
     pub(super) fn flush_if_nearly_full(&self, keyspace: &Keyspace) {
-        if keyspace.tree.active_memtable().size() >= NEARLY_FULL_BYTES {
-            self.send(None);
+        if is_nearly_full(keyspace) {
+            self.send(TrimRequest::CheckSize);
         }
     }
 
-    fn send(&self, range: Option<Forgotten>) {
-        let (ranges, _) = &self.0.sender;
+    fn send(&self, request: TrimRequest) {
+        let (requests, _) = &self.0.sender;
         // An error means that the thread has ended after a failed write, which the next write will meet too.
-        let _ = ranges.send(range);
+        let _ = requests.send(request);
     }
+}
+
+fn is_nearly_full(keyspace: &Keyspace) -> bool {
+    keyspace.tree.active_memtable().size() >= NEARLY_FULL_BYTES
+}
+
+/// What a trim has done with the active memtable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trimmed {
+    /// Nothing in it is forgotten, because a member or a backup needs the whole log.
+    AllNeeded,
+    LittleDead,
+    Copied,
+    TooManyToCopy,
 }
 
 /// Releases all states but the newest, with their flushed memtables and replaced tables. Returns false if one is still needed. Snapshots
@@ -142,7 +134,8 @@ pub(super) struct TrimWorker {
     pub(super) failure: Arc<EngineFailure>,
     /// Disconnected when the engine closes.
     pub(super) closing: Receiver<()>,
-    /// Present if writes are not synced. Deletions are then not synced either.
+    pub(super) obsolete: Arc<Obsolete>,
+    /// Present if writes are not synced one by one.
     pub(super) presync: Option<Presync>,
     pub(super) space: DiskSpace,
     pub(super) keeper: Arc<FileKeeper>,
@@ -150,128 +143,222 @@ pub(super) struct TrimWorker {
 }
 
 impl TrimWorker {
-    fn run(&self, ranges: &Receiver<Option<Forgotten>>) -> Result<()> {
-        let (mut releasing, mut round) = (false, TrimBatch::default());
-        // The bytes of deleted pairs that the memtable still holds.
-        let mut dead_bytes = 0;
+    fn run(&self, requests: &Receiver<TrimRequest>) -> Result<()> {
+        let mut releasing = false;
         loop {
-            let interval = match releasing {
-                true => FLUSH_POLL_INTERVAL,
-                false => WAIT_FOR_LOG,
-            };
-            let range = if releasing || !round.logs.is_empty() {
-                ranges.recv_timeout(interval)
+            let request = if releasing {
+                requests.recv_timeout(FLUSH_POLL_INTERVAL)
             } else {
                 (self.before_rest)();
-                ranges.recv().map_err(RecvTimeoutError::from)
+                requests.recv().map_err(RecvTimeoutError::from)
             };
-            let is_complete = match range {
-                Ok(None) => self.memtable_bytes() >= NEARLY_FULL_BYTES,
-                Ok(Some(range)) => {
-                    let deleted_bytes = self.delete(&range.start, &range.end)?;
-                    dead_bytes += deleted_bytes;
-                    round.has_deleted |= deleted_bytes > 0;
-                    round.waited = Duration::ZERO;
-                    let is_mostly_dead = self.memtable_bytes().saturating_sub(dead_bytes)
-                        <= self.memtable_bytes() / LITTLE_ALIVE_PARTS;
-                    !round.logs.insert(range.log)
-                        || round.logs.len() >= range.logs
-                        || is_mostly_dead
-                }
-                Err(RecvTimeoutError::Timeout) => {
-                    if releasing {
-                        releasing =
-                            !release_old_states(&self.database, &self.keyspace, &self.opening);
-                        self.space.keep_for_flush(&self.keyspace);
-                    }
-                    round.waited += interval;
-                    round.has_waited(dead_bytes, self.memtable_bytes())
-                }
+            match request {
+                Ok(TrimRequest::CheckSize) if !is_nearly_full(&self.keyspace) => continue,
+                Ok(_) => while self.trim_and_flush(requests)? {},
+                Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
-            };
-            if is_complete {
-                releasing = true;
-                if std::mem::take(&mut round).has_deleted
-                    || self.memtable_bytes() >= MUCH_ALIVE_BYTES
-                {
-                    self.flush(&mut dead_bytes)?;
-                }
             }
+            releasing = !release_old_states(&self.database, &self.keyspace, &self.opening);
+            self.space.keep_for_flush(&self.keyspace);
         }
     }
 
-    fn memtable_bytes(&self) -> u64 {
-        self.keyspace.tree.active_memtable().size()
+    pub(super) fn live_part(&self, memtable: Arc<Memtable>) -> LivePart {
+        let forgotten = self.obsolete.forgotten();
+        LivePart {
+            memtable,
+            forgotten,
+        }
     }
 
-    /// Deletes the pairs in a range, and returns their size in bytes. On a full disk it leaves them to a compaction, and returns 0.
-    fn delete(&self, start: &[u8], end: &[u8]) -> Result<u64> {
-        let (keys, deleted_bytes) = self.keys(start, end).map_err(engine_error)?;
-        // An unsynced batch may be torn while the next one is complete.
-        let mode = match self.presync {
-            Some(_) => PersistMode::Buffer,
-            None => PersistMode::SyncData,
+    fn active(&self) -> LivePart {
+        self.live_part(self.keyspace.tree.active_memtable())
+    }
+
+    /// Trims the memtable, and flushes it if that is due. Returns whether it has taken another request meanwhile.
+    fn trim_and_flush(&self, requests: &Receiver<TrimRequest>) -> Result<bool> {
+        requests.try_iter().for_each(drop);
+        let trimmed = self.trim();
+        let frees_much = match trimmed {
+            // Each table holds the Raft state too, and so spans the whole log. With many small ones, compactions would rewrite it often.
+            Trimmed::AllNeeded | Trimmed::LittleDead => false,
+            Trimmed::Copied => self.keyspace.disk_space() >= LARGE_TABLES_BYTES,
+            Trimmed::TooManyToCopy => true,
         };
-        for keys in keys.chunks(PAIRS_PER_BATCH) {
-            let mut batch = OwnedWriteBatch::with_capacity(self.database.clone(), keys.len())
-                .durability(Some(mode));
-            let mut bytes = 0;
-            for key in keys {
-                bytes += key.len();
-                batch.remove(&self.keyspace, key.clone());
-            }
-            match self.appender.commit(batch, bytes, &self.failure) {
-                Err(Error::Full) => return self.failure.check().map(|()| 0),
-                done => done?,
-            }
+        if !(frees_much || self.appender.is_long() || is_nearly_full(&self.keyspace)) {
+            return Ok(false);
         }
-        Ok(deleted_bytes)
-    }
-
-    fn flush(&self, dead_bytes: &mut u64) -> Result<()> {
+        release_old_states(&self.database, &self.keyspace, &self.opening);
         if let Some(presync) = &self.presync
             && let Err(error) = presync.run()
         {
             // The flush syncs the journal too, and gets the same error: the system reports it to each open descriptor.
             tracing::error!("sync of the log failed: {error}");
         }
-        let alive = self.memtable_bytes().saturating_sub(*dead_bytes);
-        if self.space.for_flush(alive).is_err() {
+        if self.space.for_flush(self.active().size().1).is_err() {
             // The next range brings the next attempt.
-            self.space.keep_for_flush(&self.keyspace);
-            return Ok(());
+            return Ok(false);
         }
-        *dead_bytes = 0;
-        self.flush_and_compact()
+        let may_wait = trimmed != Trimmed::AllNeeded && self.space.has_room_to_spare();
+        let mut has_request = false;
+        self.flush_and_compact(|sealed| {
+            has_request = may_wait && self.wait_until_dead(sealed, requests);
+        })?;
+        Ok(has_request)
     }
 
-    /// The keys in a range, and the bytes of their pairs. Drops its snapshot first, because a flush keeps all that a snapshot sees.
-    fn keys(&self, start: &[u8], end: &[u8]) -> fjall::Result<(Vec<UserKey>, u64)> {
-        let snapshot = self.database.snapshot();
-        let (mut keys, mut bytes) = (Vec::new(), 0);
-        for pair in snapshot.range(&self.keyspace, start..end) {
-            let (key, value) = pair.into_inner()?;
-            bytes += (key.len() + value.len()) as u64;
-            keys.push(key);
+    /// Waits until little of a sealed memtable is alive, but for no more than two checkpoints of a log. Returns whether it took a request.
+    fn wait_until_dead(&self, sealed: &Arc<Memtable>, requests: &Receiver<TrimRequest>) -> bool {
+        // Waiting keeps the dead pairs in memory too.
+        let little_bytes = LITTLE_ALIVE_BYTES.max(sealed.size() / DEAD_PARTS);
+        let mut logs = BTreeSet::new();
+        while self.live_part(Arc::clone(sealed)).size().1 > little_bytes {
+            let Ok(first) = requests.recv_timeout(WAIT_FOR_CHECKPOINT) else {
+                break;
+            };
+            for request in std::iter::once(first).chain(requests.try_iter()) {
+                let is_first_of_log = match request {
+                    TrimRequest::Trim(log) => logs.insert(log),
+                    TrimRequest::CheckSize => false,
+                };
+                if !is_first_of_log {
+                    return true;
+                }
+            }
         }
-        Ok((keys, bytes))
+        !logs.is_empty()
+    }
+
+    /// Replaces the active memtable with its live part, if that is quick and frees much.
+    fn trim(&self) -> Trimmed {
+        let live = self.active();
+        if !live.has_forgotten() {
+            return Trimmed::AllNeeded;
+        }
+        let ((pairs, bytes), all_bytes) = (live.size(), live.memtable.size());
+        if bytes > all_bytes - all_bytes / DEAD_PARTS {
+            return Trimmed::LittleDead;
+        }
+        if pairs > MOST_COPIED_PAIRS {
+            return Trimmed::TooManyToCopy;
+        }
+        // The ranges are read again, because one may have been cancelled and written since. `live` frees the memtable, after the lock.
+        self.appender
+            .between_writes(|| self.active().replace_active(&self.keyspace));
+        Trimmed::Copied
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, TrimBatch, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
+    use std::ops::Range;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::engine::lsm::tests::comes;
+    use crate::engine::lsm::{LsmEngine, LsmOptions};
+    use crate::engine::{Durability, Engine, Reader, WriteBatch};
+
+    const MEBIBYTE: usize = 1 << 20;
+
+    fn open(dir: &tempfile::TempDir) -> LsmEngine {
+        LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap()
+    }
+
+    /// Appends entries that share the returned value, each with a Raft state.
+    fn append(engine: &LsmEngine, indexes: Range<u8>, bytes: usize) -> Bytes {
+        let value = Bytes::from(vec![0; bytes]);
+        for index in indexes {
+            let mut batch = WriteBatch::new();
+            batch.put(vec![0, index], value.clone());
+            batch.put("state", vec![index]);
+            engine.write(batch, Durability::Buffered).unwrap();
+        }
+        value
+    }
+
+    fn truncate(engine: &LsmEngine, first: u8) {
+        engine.forget(&[0, 0], &[0, first]);
+    }
+
+    fn entries(engine: &LsmEngine) -> usize {
+        engine.scan(&[0], &[1]).count()
+    }
 
     #[test]
-    fn a_flush_waits_longer_while_it_would_write_more_than_it_frees() {
-        let after = |waited| TrimBatch {
-            logs: [b"log".to_vec()].into(),
-            waited,
-            ..TrimBatch::default()
-        };
-        assert!(!after(Duration::ZERO).has_waited(60, 100));
-        assert!(after(WAIT_FOR_LOG).has_waited(60, 100));
-        assert!(!after(WAIT_FOR_LOG).has_waited(40, 100));
-        assert!(after(WAIT_FOR_BUSY_LOG).has_waited(40, 100));
+    fn forgotten_entries_leave_memory_without_a_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(&dir);
+        let forgotten = append(&engine, 0..90, 1000);
+        append(&engine, 90..100, 1000);
+        let writes = engine.database.supervisor.seqno.get();
+        assert_eq!(entries(&engine), 100, "a scan must not keep them in memory");
+        truncate(&engine, 90);
+        assert!(comes(|| forgotten.is_unique()));
+        assert_eq!(entries(&engine), 10);
+        assert_eq!(engine.database.supervisor.seqno.get(), writes);
+        drop(engine);
+        let engine = open(&dir);
+        truncate(&engine, 90);
+        assert!(comes(|| entries(&engine) == 10));
+    }
+
+    #[test]
+    fn a_journal_ends_without_its_entries_reaching_a_table() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(&dir);
+        let tree = &engine.keyspace.tree;
+        append(&engine, 0..65, MEBIBYTE);
+        truncate(&engine, 40);
+        assert!(comes(|| tree.sealed_memtable_count() == 1));
+        truncate(&engine, 65);
+        assert!(comes(|| tree.table_count() == 1));
+        assert!(engine.keyspace.disk_space() < MEBIBYTE as u64);
+        assert!(comes(|| engine.database.journal_count() == 1));
+        drop(engine);
+        assert_eq!(open(&dir).get(b"state").unwrap().unwrap(), [64].as_slice());
+    }
+
+    #[test]
+    fn a_long_log_that_is_still_needed_moves_from_memory_to_tables() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(&dir);
+        append(&engine, 0..65, MEBIBYTE);
+        let in_memory = || engine.keyspace.tree.version_memtable_size_sum();
+        assert!(in_memory() > 64 << 20, "nobody has flushed it yet");
+        truncate(&engine, 0);
+        assert!(comes(|| in_memory() < 1 << 20));
+        assert_eq!(entries(&engine), 65);
+    }
+
+    #[test]
+    fn a_copy_keeps_deletions_and_the_newest_values() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(&dir);
+        append(&engine, 9..10, 10);
+        engine.keyspace.rotate_memtable_and_wait().unwrap();
+        let mut batch = WriteBatch::new();
+        batch.delete(vec![0, 9]);
+        engine.write(batch, Durability::Buffered).unwrap();
+        append(&engine, 0..9, 1000);
+        let newest = append(&engine, 8..9, 5);
+        truncate(&engine, 8);
+        assert!(comes(|| entries(&engine) == 1));
+        assert_eq!(engine.get(&[0, 8]).unwrap(), Some(newest));
+    }
+
+    #[test]
+    fn no_write_is_lost_during_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(&dir);
+        for index in 0..20_000u32 {
+            let mut batch = WriteBatch::new();
+            batch.put(index.to_be_bytes().to_vec(), "value");
+            engine.write(batch, Durability::Buffered).unwrap();
+            let first = index.saturating_sub(100).to_be_bytes();
+            engine.forget(&[0; 4], &first);
+            assert!(engine.get(&first).unwrap().is_some(), "{index}");
+        }
     }
 }
