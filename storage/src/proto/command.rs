@@ -722,6 +722,9 @@ pub struct RaftMessage {
     /// the sender takes no new clients
     #[prost(bool, tag = "32")]
     pub is_stopping: bool,
+    /// in append responses: no client of the sender waits for the newest entries
+    #[prost(bool, tag = "35")]
+    pub accepts_batches: bool,
     /// in a leader's heartbeats
     #[prost(message, repeated, tag = "50")]
     pub catch_ups: ::prost::alloc::vec::Vec<CatchUp>,

@@ -1,5 +1,6 @@
 //! Whole clusters in the simulated world.
 
+mod batching;
 mod bootstrap;
 mod catch_up;
 mod clocks;

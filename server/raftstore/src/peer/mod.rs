@@ -1,6 +1,7 @@
 //! A Region's replica on this node: its fields, its inputs, and the work after each input. The operations are in the files below:
 //! `propose`, `read`, `ready`, `compact`.
 
+pub(crate) mod batching;
 pub(crate) mod commit_notices;
 pub(crate) mod compact;
 pub(crate) mod consistency;
@@ -46,6 +47,7 @@ use crate::membership::bootstrap::Bootstrap;
 use crate::membership::live_members::LiveMembers;
 use crate::membership::roles::Roles;
 use crate::membership::{Members, PendingRemovals};
+use crate::peer::batching::Batching;
 use crate::peer::commit_notices::CommitNotices;
 use crate::peer::compact::LogPin;
 use crate::peer::consistency::Consistency;
@@ -159,6 +161,7 @@ pub struct Peer {
     pub(crate) synced: Synced,
     pub(crate) levels: Levels,
     pub(crate) notices: CommitNotices,
+    pub(crate) batching: Batching,
     pub(crate) large: InFlightLargeEntry,
     pub(crate) live_members: LiveMembers,
     /// The newest check that was executed here.
@@ -230,6 +233,7 @@ impl Peer {
             synced: Synced::default(),
             levels: Levels::default(),
             notices: CommitNotices::default(),
+            batching: Batching::default(),
             large: InFlightLargeEntry::default(),
             live_members: LiveMembers::default(),
             checked: None,
@@ -481,6 +485,9 @@ impl Peer {
         }
         self.on_snapshot_arrival(&inner, message.arrival, now);
         self.on_live_members(&inner, &message);
+        if kind == MessageType::MsgAppendResponse {
+            self.note_acknowledgement(&inner, message.accepts_batches);
+        }
         if self.raw.step(inner).is_err() {
             return StepResult::Ignored("refused by Raft");
         }
@@ -667,6 +674,7 @@ impl Peer {
             let wait_ns = STALE_AFTER_LOYALTIES * self.config.loyalty_ns();
             self.stale_deadline_ns = Some(now.monotonic_ns + wait_ns);
         }
+        self.batching = Batching::default();
         self.reads.on_leader_change();
     }
 

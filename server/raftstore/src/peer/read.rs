@@ -129,6 +129,7 @@ impl Peer {
         if self.reads.is_empty() {
             return;
         }
+        self.batching.on_read(self.last_tick_ns);
         self.commit_awaited();
         // A removed member remembers its last leader for ever.
         if self.leader_store().is_none() || self.members().excludes(self.config.store) {

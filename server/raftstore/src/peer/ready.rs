@@ -208,6 +208,9 @@ impl Peer {
         self.transfers.stop_useless(out);
         self.propose_pending(now);
         if self.waits_for_room() || !self.raw.has_ready() {
+            while let Some(batch) = self.batching.take_due(now) {
+                self.send(batch, None, now, out);
+            }
             return Ok(None);
         }
         let mut ready = self.raw.ready();
@@ -335,9 +338,11 @@ impl Peer {
             let Some(message) = self.limit_to_applied(message) else {
                 continue;
             };
-            let beat = beat.filter(|_| is_beat(&message));
-            if beat.is_none() || self.is_heartbeat_due(message.to) {
-                self.send(message, beat, now, out);
+            for message in self.batch(message, now).into_iter().flatten() {
+                let beat = beat.filter(|_| is_beat(&message));
+                if beat.is_none() || self.is_heartbeat_due(message.to) {
+                    self.send(message, beat, now, out);
+                }
             }
         }
     }
@@ -361,6 +366,7 @@ impl Peer {
         let (beats, beat) = (beat.is_some(), beat.unwrap_or_default());
         let from_address = beats.then(|| self.own_address().cloned()).flatten();
         let answers = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
+        let acknowledges = message.get_msg_type() == MessageType::MsgAppendResponse;
         let (checked_index, checked_digest) = if answers { self.found() } else { (0, 0) };
         let (synced_index, sync_wanted_index) =
             self.synced_stamps(message.get_msg_type(), beat.majority_synced);
@@ -391,6 +397,7 @@ impl Peer {
             executes_level: if answers { self.config.executes.0 } else { 0 },
             persist_us: if answers { self.disks.own_us } else { 0 },
             has_listeners: answers && self.notices.has_listeners,
+            accepts_batches: acknowledges && self.accepts_batches(now),
             disk_low: answers && self.disks.own_room < DiskRoom::Enough,
             synced_index: synced_index.get(),
             all_matched_index: beat.all_matched.get(),

@@ -212,7 +212,8 @@ impl StoreLoop {
     fn round(&mut self, drivers: &mut Vec<Driver>) {
         for driver in drivers.iter_mut() {
             driver.router.inbox.take(&mut driver.messages);
-            driver.has_input |= !driver.messages.is_empty();
+            driver.has_input |=
+                !driver.messages.is_empty() || driver.peer.batching.due_ns().is_some();
             self.is_admitted |= driver.peer.is_root() && driver.peer.is_admitted();
         }
         // Read the time after taking the messages, so that no tick from before their arrival is counted after them.
@@ -233,6 +234,10 @@ impl StoreLoop {
             drivers.iter().map(|driver| driver.rest.sleep),
             Instant::now(),
         );
+        for due_ns in drivers.iter().filter_map(|it| it.peer.batching.due_ns()) {
+            let due = instant + Duration::from_nanos(due_ns.saturating_sub(now.monotonic_ns));
+            self.timers.wake = self.timers.wake.min(due);
+        }
     }
 
     fn takes_part(&self, driver: &Driver) -> bool {

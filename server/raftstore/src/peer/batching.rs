@@ -1,0 +1,145 @@
+//! Batches the appends to followers that the next commit does not need.
+//!
+//! With `appendfsync always`, the wait for the disk makes entries large. In the other modes they are tiny, and waking a follower costs more
+//! than its work. So a busy leader sends each entry at once only to the fastest majority. The other voters get one append every
+//! `INTERVAL_NS`. If a fast follower stalls, one of these acknowledges first, and takes its place.
+//!
+//! For Raft, that is only a slow network. A follower agrees in each response, unless clients of its node read or listen.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft::ProgressState;
+use raft::eraftpb::{Message, MessageType};
+
+use crate::peer::Peer;
+use crate::time::clock::Now;
+
+/// The time between two appends to such a follower. A commit waits this long at most for a fast follower that stalls.
+const INTERVAL_NS: u64 = 2_000_000;
+
+/// A batch of this size leaves at once.
+const BATCH_BYTES: usize = 48 << 10;
+
+/// After a read has waited for its Peer, a follower wants each entry at once for this long.
+const AFTER_READ_NS: u64 = 1_000_000_000;
+
+/// The leader's batches, and the follower's agreement.
+#[derive(Default)]
+pub(crate) struct Batching {
+    /// The voters whose acknowledgements have last arrived before the commit, newest first. With the leader they are a majority.
+    fastest: VecDeque<u64>,
+    followers: BTreeMap<u64, Follower>,
+    /// Until then this Peer does not agree.
+    has_readers_until_ns: u64,
+}
+
+#[derive(Default)]
+struct Follower {
+    agrees: bool,
+    /// Appends wait until then.
+    due_ns: u64,
+    batch: Option<Message>,
+    bytes: usize,
+}
+
+impl Follower {
+    /// Adds an append to the batch. Returns it if it does not continue the batch.
+    fn add(&mut self, mut append: Message) -> Option<Message> {
+        let bytes: usize = append.entries.iter().map(|it| it.data.len()).sum();
+        match &mut self.batch {
+            None => self.batch = Some(append),
+            Some(batch)
+                if append.term == batch.term
+                    && append.index == batch.index + batch.entries.len() as u64
+                    && bytes < BATCH_BYTES =>
+            {
+                batch.commit = append.commit;
+                batch.entries.extend(append.take_entries());
+            }
+            Some(_) => return Some(append),
+        }
+        self.bytes += bytes;
+        None
+    }
+
+    fn take(&mut self, now_ns: u64) -> Option<Message> {
+        let batch = self.batch.take()?;
+        (self.due_ns, self.bytes) = (now_ns + INTERVAL_NS, 0);
+        Some(batch)
+    }
+}
+
+impl Batching {
+    /// When the next batch must leave.
+    pub(crate) fn due_ns(&self) -> Option<u64> {
+        let waiting = self.followers.values().filter(|it| it.batch.is_some());
+        waiting.map(|it| it.due_ns).min()
+    }
+
+    /// Takes a batch that must leave now.
+    pub(crate) fn take_due(&mut self, now: Now) -> Option<Message> {
+        let now_ns = now.monotonic_ns;
+        self.followers.iter_mut().find_map(|(id, it)| {
+            let is_due = now_ns >= it.due_ns || !it.agrees || self.fastest.contains(id);
+            is_due.then(|| it.take(now_ns))?
+        })
+    }
+
+    /// Notes that a read waits for this Peer.
+    pub(crate) fn on_read(&mut self, now_ns: u64) {
+        self.has_readers_until_ns = now_ns + AFTER_READ_NS;
+    }
+}
+
+impl Peer {
+    /// Whether this follower agrees to get its entries in batches.
+    pub(crate) fn accepts_batches(&self, now: Now) -> bool {
+        !self.waits_for_disk()
+            && !self.notices.has_listeners
+            && now.monotonic_ns >= self.batching.has_readers_until_ns
+    }
+
+    /// Notes a response to an append. Call it before Raft sees the response.
+    pub(crate) fn note_acknowledgement(&mut self, response: &Message, accepts_batches: bool) {
+        let (raft, from) = (&self.raw.raft, response.from);
+        if self.waits_for_disk() || response.term != raft.term || !self.voters().contains(&from) {
+            return;
+        }
+        let batching = &mut self.batching;
+        batching.followers.entry(from).or_default().agrees = accepts_batches;
+        if !response.reject && response.index > raft.raft_log.committed {
+            batching.fastest.retain(|id| *id != from);
+            batching.fastest.push_front(from);
+            batching.fastest.truncate(self.roles.voters.len() / 2);
+        }
+    }
+
+    /// Takes an outgoing message, and returns those that leave now, in order.
+    pub(crate) fn batch(&mut self, message: Message, now: Now) -> [Option<Message>; 2] {
+        let may_wait = !self.batching.followers.is_empty() && self.may_wait(&message);
+        let Some(follower) = self.batching.followers.get_mut(&message.to) else {
+            return [None, Some(message)];
+        };
+        let rest = match may_wait && follower.agrees {
+            true => follower.add(message),
+            false => Some(message),
+        };
+        match rest.is_some() || follower.bytes >= BATCH_BYTES || now.monotonic_ns >= follower.due_ns
+        {
+            true => [follower.take(now.monotonic_ns), rest],
+            false => [None, None],
+        }
+    }
+
+    fn may_wait(&self, message: &Message) -> bool {
+        let fastest = &self.batching.fastest;
+        message.get_msg_type() == MessageType::MsgAppend
+            && fastest.len() == self.voters().len() / 2
+            && !fastest.contains(&message.to)
+            && self.raw.raft.lead_transferee.is_none()
+            && self.progress_of(message.to).is_some_and(|it| it.state == ProgressState::Replicate)
+            // An empty append announces a commit.
+            && !message.entries.is_empty()
+            && !message.entries.iter().any(|it| self.storage().concerns_others(it))
+    }
+}
