@@ -6,7 +6,7 @@
 //! a large collection.
 //!
 //! A follower may postpone small tasks until its next tick, and execute them together. After each wait for the disk or the network, the
-//! processor's caches are cold, so a few commands cost several times as much each as many do.
+//! processor's caches are cold, so a few commands cost several times as much each as many do. Entries that need the worker wake it once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use machine::Machine;
+use storage::peer_storage::SYNCED_CONTEXT;
 
 use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
 use crate::store::fatal;
@@ -122,7 +123,9 @@ impl Executor {
     /// Executes a task, hands it to the worker, or postpones it.
     pub(crate) fn execute(&mut self, mut task: ApplyTask) {
         let is_plain = |it: &CommittedEntry| {
-            it.callbacks.is_empty() && it.configuration.is_none() && !it.takes_long()
+            it.callbacks.is_empty()
+                && it.configuration.is_none()
+                && it.entry.context != SYNCED_CONTEXT
         };
         let may_wait = self.may_postpone && task.entries.iter().all(is_plain);
         if !self.postponed.entries.is_empty() {
@@ -320,7 +323,7 @@ mod tests {
             _ => 0,
         };
         let given = outcome(&mut executor).1;
-        assert_eq!(given.iter().map(sizes).collect::<Vec<_>>(), [2, 1, 0]);
+        assert_eq!(given.iter().map(sizes).collect::<Vec<_>>(), [3, 0]);
     }
 
     #[test]
