@@ -451,6 +451,12 @@ impl Engine for LsmEngine {
         }
     }
 
+    fn set_seldom_read(&self, is_seldom_read: bool) {
+        if let Some(compactor) = &self.compactor {
+            compactor.state.set_seldom_read(is_seldom_read);
+        }
+    }
+
     fn is_congested(&self) -> bool {
         self.compactor
             .as_ref()

@@ -137,6 +137,8 @@ pub trait Engine: Reader + 'static {
     fn check(&self) -> Result<()> {
         Ok(())
     }
+    /// Tells whether the records are seldom read. The engine may then compact less often, which makes reads slower and takes more space.
+    fn set_seldom_read(&self, _is_seldom_read: bool) {}
     /// Whether many ingestions wait for a compaction that is under way. If so, postpone any ingestion that can wait.
     fn is_congested(&self) -> bool {
         false

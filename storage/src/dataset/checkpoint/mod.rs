@@ -73,6 +73,8 @@ pub struct Checkpoint {
     /// Whether it keeps the size of the data up to date, for `maxdisk`.
     counts_bytes: bool,
     evicted_element_bytes: u64,
+    /// Whether the data is a cache that has all its keys in memory.
+    is_seldom_read: bool,
     frozen: Arc<Frozen>,
 }
 
@@ -142,6 +144,7 @@ impl Checkpoint {
                 expiries.extend(expiry_of_large(key, value));
             }
         });
+        engine.set_seldom_read(self.is_seldom_read);
         engine.try_ingest(&mut local.map(Ok).chain(data))?;
         Ok(CheckpointDone {
             index,
@@ -249,6 +252,7 @@ impl Dataset {
         Some(Checkpoint {
             region: self.region,
             counts_bytes: self.limits().maxdisk_bytes > 0,
+            is_seldom_read: self.capacity.is_memory_cache() && !self.has_cold_keys(),
             // After a flush, no cleanup may be left to take these bytes out again.
             evicted_element_bytes: if self.cleanups_pending() > 0 {
                 element_bytes

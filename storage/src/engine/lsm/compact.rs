@@ -24,7 +24,7 @@ use super::keeper::FileKeeper;
 use super::obsolete::ObsoleteFilter;
 use super::space::DiskSpace;
 use super::trim::release_old_states;
-use super::{Stopwatch, engine_error, reclaim, tables, writeback};
+use super::{L0_TABLES, Stopwatch, engine_error, reclaim, tables, writeback};
 use crate::engine::DeadPart;
 use crate::{Error, Result};
 
@@ -32,6 +32,10 @@ use crate::{Error, Result};
 const MOST_RUNS: usize = 128;
 /// While compactions fail, writes are refused from this many runs on. That leaves room for many checkpoints of deletions.
 const MANY_RUNS: usize = 32;
+/// While records are seldom read, a compaction waits for this many runs, or for `SELDOM_READ_BYTES` in them.
+const SELDOM_READ_RUNS: usize = 24;
+/// That is what the usual number of runs takes with checkpoints of the default size.
+const SELDOM_READ_BYTES: u64 = 512 << 20;
 /// After a failure the thread waits for one, two, four … of these intervals, or as many requests.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MOST_WAITS: u32 = 64;
@@ -58,6 +62,7 @@ pub(super) struct CompactionState {
     /// Whether compactions fail while many runs wait for them.
     is_behind: AtomicBool,
     is_compacting: AtomicBool,
+    is_seldom_read: AtomicBool,
 }
 
 impl CompactionState {
@@ -79,6 +84,11 @@ impl CompactionState {
             true => Err(Error::Full),
             false => Ok(()),
         }
+    }
+
+    /// See [`crate::engine::Engine::set_seldom_read`].
+    pub(super) fn set_seldom_read(&self, is_seldom_read: bool) {
+        self.is_seldom_read.store(is_seldom_read, Ordering::Relaxed);
     }
 
     /// Whether a compaction is running while at least [`MANY_RUNS`] runs wait. See [`crate::engine::Engine::is_congested`].
@@ -296,6 +306,14 @@ impl CompactionWorker {
     /// compaction is postponed if its disk space would get ordinary writes refused.
     fn compact_levels(&self) -> fjall::Result<()> {
         let version = self.keyspace.tree.current_version();
+        // With fewer runs than `L0_TABLES`, only the deeper levels can have work.
+        if self.state.is_seldom_read.load(Ordering::Relaxed)
+            && (usize::from(L0_TABLES)..SELDOM_READ_RUNS).contains(&version.l0().run_count())
+            && self.space.has_room_to_spare()
+            && version.l0().size() < SELDOM_READ_BYTES
+        {
+            return Ok(());
+        }
         let levels = version.iter_levels().map(|level| level.size());
         let first_two: u64 = levels.filter(|bytes| *bytes > 0).take(2).sum();
         if version.l0().run_count() < MANY_RUNS && self.space.should_delay_compaction(first_two) {
@@ -410,6 +428,21 @@ mod tests {
         assert!(comes(|| engine.is_congested()));
         drop(closed);
         assert!(comes(|| !engine.is_congested()));
+    }
+
+    #[test]
+    fn records_that_are_seldom_read_are_compacted_later() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
+        engine.set_seldom_read(true);
+        ingest(&engine, 0).unwrap();
+        assert!(comes(|| runs(&engine) == 0), "the first run is only moved");
+        for number in 1..SELDOM_READ_RUNS {
+            ingest(&engine, number as u32).unwrap();
+            assert_eq!(runs(&engine), number);
+        }
+        ingest(&engine, 0).unwrap();
+        assert!(comes(|| runs(&engine) == 0));
     }
 
     #[test]
