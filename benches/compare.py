@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, fields, replace
 from pathlib import Path
 
-from comparison import cluster, memory, speed
+from comparison import cluster, memory, speed, workloads
 from comparison.follower_reads import follower_reads
 from comparison.plan import SMOKE, Plan
 from comparison.read_leases import read_leases
@@ -23,6 +23,8 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "follower": cluster.follower,
     "follower_reads": follower_reads,
     "read_leases": read_leases,
+    "cache": workloads.as_cache,
+    "store": workloads.as_store,
     "idle": cluster.idle,
     "minority": cluster.minority,
     "delay": cluster.delay,
@@ -45,6 +47,8 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")
     parts.add_argument("--follower-reads", action="store_true", help="what the reads of a follower's clients cost the leader")
     parts.add_argument("--read-leases", action="store_true", help="three nodes with and without leases")
+    parts.add_argument("--cache", action="store_true", help="workloads of applications on three nodes, beside no persistence")
+    parts.add_argument("--store", action="store_true", help="the same workloads, and all servers sync each write")
     parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")

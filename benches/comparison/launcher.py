@@ -73,9 +73,9 @@ class Launcher:
             yield group
 
     @contextmanager
-    def replicas(self, contender: Contender, proxied: bool = False) -> Iterator[Group]:
+    def replicas(self, contender: Contender, proxied: bool = False, directives: Sequence[str] = ()) -> Iterator[Group]:
         """A primary with two replicas. If `proxied`, they reach it through the group's only proxy."""
-        options = () if contender.is_kvrocks else SYNC_AT_ONCE
+        options = directives if contender.is_kvrocks else (*SYNC_AT_ONCE, *directives)
         with self.single(contender, *options) as group:
             port = group.leader.port
             if proxied:
@@ -137,9 +137,9 @@ class Launcher:
             group.find_leader()
             yield group
 
-    def three(self, contender: Contender) -> AbstractContextManager[Group]:
+    def three(self, contender: Contender, directives: Sequence[str] = ()) -> AbstractContextManager[Group]:
         """Three servers, replicated in their own way."""
-        return self.cluster(contender) if contender.is_tinykv else self.replicas(contender)
+        return self.cluster(contender, directives=directives) if contender.is_tinykv else self.replicas(contender, directives=directives)
 
     def join(self, cluster: Group, in_memory: bool) -> Server:
         """Adds a node and does not wait for it. It gets only the CPU time that the others leave, as if it had its own machine."""

@@ -32,6 +32,8 @@ class Plan:
     # For data beyond memory: what a server may take, and the size of the data.
     memory_mb: int = 64
     data_mb: int = 512
+    # Divides the sizes of the workloads of applications.
+    workload_divisor: int = 1
 
     @property
     def random_keys(self) -> int | None:
@@ -56,4 +58,5 @@ SMOKE = Plan(
     promise_seconds=0.1,
     writing_seconds=0.1,
     data_mb=2,
+    workload_divisor=200,
 )

@@ -1,4 +1,4 @@
-"""The generated blocks of docs/performance.md. Each function returns the lines of one."""
+"""The generated blocks of the pages on performance. Each function returns the lines of one."""
 
 from collections.abc import Callable, Iterable, Sequence
 from statistics import median
@@ -158,6 +158,22 @@ def memory(part: Measured) -> list[str]:
     return [*table(head, rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
 
 
+def cache(part: Measured) -> list[str]:
+    """A line for each workload."""
+    cpu, disk, peak = (part.figures(field) for field in ("cpu_us", "disk_bytes", "peak_mb"))
+    peaks, p99, rival = part.ratios("peak_mb"), part.ratios("p99_ms"), part.rivals[0]
+    rows = []
+    for row, times in cpu.items():
+        cells = [f"{median(times[part.tinykv]):.1f}", _ratio_with_spread(times[part.tinykv], times[rival]), f"{p99[row]:.1f}"]
+        rows.append([row, *cells, *(f"{median(each[row][part.tinykv]):,.0f}" for each in (disk, peak)), f"{peaks[row]:.1f}"])
+    means = [f"**{mean_ratio(list(ratios.values())):.2f}**" for ratios in (part.ratios("cpu_us"), p99, peaks)]
+    rows.append(["**geometric mean**", "", *means[:2], "", "", means[2]])
+    to_rival = f"to {product(rival)}"
+    head = ["", "CPU, µs", to_rival, f"p99 {to_rival}", "bytes to each disk", "peak, MB", to_rival]
+    machine = f"{part.machine.cores} cores of {part.machine.processor}"
+    return [*table(head, rows), "", f"Commit {Build.of(part.version_line)} beside {rival}; {machine}. Rounds: {part.plan.rounds}."]
+
+
 OF_PARTS: dict[str, Callable[[Measured], list[str]]] = {
     "one-node": one_node,
     "three-nodes": rates_and_costs,
@@ -171,6 +187,6 @@ OF_PARTS: dict[str, Callable[[Measured], list[str]]] = {
 
 
 def all_blocks(run: Run) -> dict[str, list[str]]:
-    """The lines of every block, by its name."""
+    """The lines of every block of docs/performance.md, by its name."""
     of_parts = {name: block(run[name]) if name in run else NOT_MEASURED for name, block in OF_PARTS.items()}
     return {"setup": setup(run) if run else NOT_MEASURED} | of_parts

@@ -110,3 +110,13 @@ def headline(run: Run) -> list[str]:
             f"- Seconds to fail over after a cut / a kill: TinyKV {seconds[0]}, Redis {seconds[1]} (Sentinel set to {DOWN_AFTER_MS} ms).",
         ]
     return [*lines, f"- {origin(run)}"]
+
+
+def cache_headline(part: Measured) -> list[str]:
+    """The lines of README's block on a cache."""
+    cells = []
+    for ratios in map(part.ratios, ("cpu_us", "peak_mb")):
+        worst = max(ratios, key=ratios.__getitem__)
+        cells.append(f"{mean_ratio(list(ratios.values())):.1f}; at worst {ratios[worst]:.1f} ({worst})")
+    what = f"three nodes with `everysec`: mean of {len(part.samples)} workloads, to Redis with two replicas and no persistence"
+    return table(["[a cache's cost](docs/feature-performance.md#a-cache) as a ratio", "CPU time", "peak of memory"], [[what, *cells]])

@@ -1,4 +1,4 @@
-"""Writes the figures into README.md and docs/performance.md, and the chart beside the latter."""
+"""Writes the figures into README.md and the two pages on performance, and the chart beside them."""
 
 import re
 import sys
@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ..contenders import ROOT
-from .blocks import all_blocks
+from .blocks import NOT_MEASURED, all_blocks, cache
 from .chart import chart
-from .headline import headline
+from .headline import cache_headline, headline
 from .samples import Run
 
 README = Path("README.md")
 PAGE = Path("docs/performance.md")
+FEATURES = Path("docs/feature-performance.md")
 CHART = Path("docs/performance.svg")
 
 MOST_PAGE_BYTES = 12_000
@@ -22,7 +23,13 @@ BLOCK = re.compile(r"^<!-- figures: (\S+) -->\n.*?^<!-- /figures -->$", re.MULTI
 
 def filled(run: Run) -> dict[Path, str]:
     """The new text of each file. Exits if a page lacks a block, or would be too large."""
-    texts = {README: _fill(README, {"headline": headline(run)}), PAGE: _fill(PAGE, all_blocks(run)), CHART: chart(run)}
+    of_cache = run.get("cache")
+    texts = {
+        README: _fill(README, {"headline": headline(run), "cache": cache_headline(of_cache) if of_cache else NOT_MEASURED}),
+        PAGE: _fill(PAGE, all_blocks(run)),
+        FEATURES: _fill(FEATURES, {"cache": cache(of_cache) if of_cache else NOT_MEASURED}),
+        CHART: chart(run),
+    }
     if (size := len(texts[PAGE].encode())) > MOST_PAGE_BYTES:
         sys.exit(f"{PAGE} would have {size:,} bytes, and may have {MOST_PAGE_BYTES:,}. Nothing is written. Shorten its text.")
     return texts

@@ -1,10 +1,10 @@
-"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below 20 minutes on two cores."""
+"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below 30 minutes on two cores."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from .. import cluster, memory, speed
+from .. import cluster, memory, speed, workloads
 from ..beyond_memory import beyond_memory
 from ..conda import KVROCKS, REDIS, VALKEY, Package
 from ..failover import failovers
@@ -41,5 +41,6 @@ PARTS = {
     "placed": Part(cluster.six_nodes, (REDIS,)),
     "one-node": Part(speed.single, (REDIS,), {"rows": ("mean",), "requests": 40_000}),
     "beyond-memory": Part(beyond_memory, (KVROCKS,), {"requests": 20_000}),
+    "cache": Part(workloads.as_cache, (REDIS,)),
     "memory": Part(memory.items, (REDIS, VALKEY), {"rounds": 1}),
 }
