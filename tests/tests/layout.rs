@@ -70,7 +70,7 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
         "server/base",
         &[
             ("session", "notify acl"),
-            ("notify", "config"),
+            ("notify", "os config"),
             ("os", "config"),
             ("config", "acl insight"),
             ("acl", ""),

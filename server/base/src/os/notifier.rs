@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::task::Waker;
 
 use smallvec::SmallVec;
 
@@ -17,6 +18,12 @@ pub trait Notifier: Send + Sync + 'static {
 impl Notifier for tokio::sync::Notify {
     fn notify(&self) {
         self.notify_one();
+    }
+}
+
+impl Notifier for Waker {
+    fn notify(&self) {
+        self.wake_by_ref();
     }
 }
 
@@ -51,6 +58,20 @@ pub fn notify(notifier: &Arc<impl Notifier>) {
         TOGETHER.try_with(|due| due.borrow_mut().as_mut().map(|due| due.add(notifier)));
     if is_put_off != Ok(Some(())) {
         notifier.notify();
+    }
+}
+
+/// Wakes a task now, or at the end of [`together`]. It does not look for duplicates, so thousands of tasks may wait.
+pub fn wake(task: Waker) {
+    let mut task = Some(task);
+    let _ = TOGETHER.try_with(|due| {
+        if let Some(due) = due.borrow_mut().as_mut() {
+            due.0
+                .extend(task.take().map(|it| Arc::new(it) as Arc<dyn Notifier>));
+        }
+    });
+    if let Some(task) = task {
+        task.wake();
     }
 }
 

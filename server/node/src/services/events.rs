@@ -7,11 +7,14 @@
 //! Clients of Redis Cluster subscribe at every master. So a node that is one of several masters publishes only its own misses, and the
 //! events of entries that it proposed. Each entry has one proposer, so no change of leader loses or repeats an event.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use base::config::key_events::{Channel, KeyEvents};
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
+use base::os::notifier;
 use machine::RegionEvent;
 use smallvec::SmallVec;
 use storage::dataset::{KeyEvent, MISSED};
@@ -27,6 +30,9 @@ const MOST_MISSES: usize = 1 << 20;
 
 /// The most key misses that are sent together.
 const MISSES_AT_ONCE: usize = 4096;
+
+/// Subscribers are woken after this many events of one entry, so that their output does not pile up.
+const EVENTS_AT_ONCE: usize = 64;
 
 /// The queue of key misses for the other nodes.
 type Misses = mpsc::Sender<EventMessage>;
@@ -118,14 +124,24 @@ pub(super) async fn deliver_all(
     misses: Option<&Misses>,
 ) {
     let mut reported = LogIndex(0);
-    for (origin, event) in events {
+    let mut events = events.into_iter().peekable();
+    while let Some(&(origin, _)) = events.peek() {
         if let MessageOrigin::InEntry(_, index) = origin
             && reported.next() < index
         {
             reported = LogIndex(index.get() - 1);
             sequencer.has_delivered(reported, 0);
         }
-        deliver(shared, sequencer, origin, event, misses).await;
+        let mut of_entry = pin!(async {
+            for _ in 0..EVENTS_AT_ONCE {
+                let Some((_, event)) = events.next_if(|it| it.0 == origin) else {
+                    break;
+                };
+                deliver(shared, sequencer, origin, event, misses).await;
+            }
+        });
+        // As in Redis, the events of one command reach a subscriber together. Some clients stop reading at the first pause.
+        poll_fn(|context| notifier::together(|| of_entry.as_mut().poll(context))).await;
     }
 }
 

@@ -11,6 +11,7 @@ use resp::Protocol;
 
 use super::frame::PushFrame;
 use crate::config::settings::Limit;
+use crate::os::notifier;
 
 /// Output up to this size does not count for `client-output-buffer-limit`: Redis has a fixed buffer of this size for each client,
 /// which it does not count either.
@@ -172,7 +173,7 @@ impl SubscriberMailbox {
         let task = mail.task.take();
         drop(mail);
         if let Some(task) = task {
-            task.wake();
+            notifier::wake(task);
         }
         !has_outgrown
     }
@@ -243,6 +244,8 @@ impl SubscriberMailbox {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     fn frame(bytes: usize) -> PushFrame {
@@ -277,6 +280,27 @@ mod tests {
         );
         assert!(out.starts_with(b"*3\r\n") && out.ends_with(b"$3\r\nxxx\r\n"));
         assert_eq!(mailbox.mail.lock().bytes, 0);
+    }
+
+    #[test]
+    fn messages_that_are_put_together_wake_the_connection_after_the_last() {
+        struct Connection(AtomicBool);
+        impl std::task::Wake for Connection {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::Relaxed);
+            }
+        }
+        let (mailbox, connection) = (
+            SubscriberMailbox::new(1),
+            Arc::new(Connection(false.into())),
+        );
+        let waker = Waker::from(Arc::clone(&connection));
+        assert!(mailbox.poll(&Context::from_waker(&waker)).is_pending());
+        notifier::together(|| {
+            assert!(mailbox.put(&frame(1), NO_LIMIT) && mailbox.put(&frame(2), NO_LIMIT));
+            assert!(!connection.0.load(Ordering::Relaxed));
+        });
+        assert!(connection.0.load(Ordering::Relaxed));
     }
 
     #[test]
