@@ -283,6 +283,26 @@ impl Database {
         }
     }
 
+    /// Like [`Self::write_back`], for a flat value whose bytes have not changed since. Returns false if the whole record must be written.
+    pub(crate) fn write_head(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        key: &[u8],
+        index: LogIndex,
+    ) -> bool {
+        let at = record_key.position;
+        let slot = self.slots.get(usize::from(at.slot));
+        slot.and_then(|slot| slot.find(at.hash, has(key)))
+            .is_some_and(|entry| {
+                entry.collected().is_none()
+                    && self.write_set.replace_head(
+                        record_key,
+                        &head(entry, index).encode(),
+                        entry.bytes(),
+                    )
+            })
+    }
+
     /// Writes a flat value to the write set. The value must be in memory already.
     #[inline]
     pub(crate) fn write_flat(

@@ -96,7 +96,7 @@ impl Txn<'_> {
     }
 
     #[inline]
-    fn is_unwritten(&self, db: PhysicalDb, key: &[u8]) -> bool {
+    pub(super) fn is_unwritten(&self, db: PhysicalDb, key: &[u8]) -> bool {
         self.unwritten
             .as_ref()
             .is_some_and(|it| it.db == db && *it.key == *key)

@@ -431,6 +431,33 @@ impl WriteSet {
         self.write_value(place, length as u32, parts, key.len());
     }
 
+    /// Overwrites the bytes before `payload` in the key's record. Returns false unless the arena has that record, with an equally long head.
+    pub(crate) fn replace_head(
+        &mut self,
+        key: &RecordKey<'_>,
+        head: &[u8],
+        payload: &[u8],
+    ) -> bool {
+        let length = (head.len() + payload.len()) as u32;
+        let fits = |place: &RecordPlace| {
+            self.records
+                .lengths(*place)
+                .is_some_and(|it| it.value == length)
+        };
+        let Some(place) = self.records.find(key).filter(fits) else {
+            return false;
+        };
+        debug_assert!(
+            self.records
+                .value(place)
+                .is_some_and(|it| it.ends_with(payload)),
+            "the record is out of date"
+        );
+        self.note_change(key);
+        self.write_value(place, length, &[head], key.len());
+        true
+    }
+
     /// Marks the value of `key` as too large to copy now. The freeze takes it from memory.
     pub(crate) fn put_large(
         &mut self,

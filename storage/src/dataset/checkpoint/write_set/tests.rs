@@ -46,6 +46,21 @@ fn a_record_that_is_created_and_deleted_is_not_written() {
 }
 
 #[test]
+fn a_head_is_replaced_only_by_one_of_the_same_length() {
+    let mut set = WriteSet::default();
+    with_key(b"key", |key| {
+        assert!(!set.replace_head(key, b"new ", b"value"));
+        set.put_large(key, b"key", 9, false);
+        assert!(!set.replace_head(key, b"new ", b"value"));
+        set.put(key, &[b"old ", b"value"], false);
+        assert!(set.replace_head(key, b"new ", b"value"));
+        assert!(!set.replace_head(key, b"longer ", b"value"));
+    });
+    let expected = [(b"key".to_vec(), Some(b"new value".to_vec()))];
+    assert_eq!(contents(&set.freeze(&[], |_| None)), expected.into());
+}
+
+#[test]
 fn the_last_write_of_a_key_counts() {
     let mut set = WriteSet::default();
     let mut expected = BTreeMap::new();
