@@ -1,4 +1,4 @@
-//! Entries of many megabytes. The log keeps them in the buffer in which they were received or encoded.
+//! Large entries. The log keeps them in the buffer in which they were received or encoded.
 //!
 //! A log value starts with a head ([`super::entry`]), so an entry's data is normally copied after it. Copying 150 MB causes a noticeable
 //! delay. So the creator of such an entry leaves room for the head before the data, and hands over the whole buffer before Raft gets the
@@ -12,7 +12,7 @@ use raft::eraftpb::{Entry, EntryType};
 use super::{PeerStorage, entry};
 use crate::ids::Term;
 
-/// Smaller entries are cheap enough to copy.
+/// An entry of this size keeps a link and a disk busy. A follower copies smaller ones out of their packets.
 pub const LARGE_ENTRY_BYTES: usize = 8 << 20;
 
 /// The value of an ordinary entry as the log keeps it.

@@ -8,7 +8,7 @@ use machine::{Outcome, Waits, framing, unix_time};
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
-use storage::peer_storage::{LARGE_ENTRY_BYTES, SYNCED_CONTEXT};
+use storage::peer_storage::SYNCED_CONTEXT;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
@@ -35,6 +35,9 @@ const HEADER_BYTES: usize = 128;
 
 /// Bytes of a usual request besides its commands, at most.
 const REQUEST_BYTES: usize = 48;
+
+/// From this size on, an entry is encoded into the buffer that the log keeps. That needs its exact size first.
+const UNCOPIED_BYTES: usize = 16 << 10;
 
 /// One connection's batch, waiting to be proposed.
 pub struct Proposal {
@@ -374,7 +377,7 @@ impl Peer {
         }
         data.header = Some(header);
         data.requests = coalesced.requests;
-        let outcome = if coalesced.bytes >= LARGE_ENTRY_BYTES {
+        let outcome = if coalesced.bytes >= UNCOPIED_BYTES {
             let bytes = data.encoded_len();
             self.announce_large(index, bytes);
             self.propose_large(context, &data, bytes)
