@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 from .applications import WORKLOADS, Workload
 from .cases import matches
@@ -18,7 +19,7 @@ from .launcher import NO_LOG, NODES
 from .plan import Plan
 from .servers import PATIENCE_SECONDS, Server, wait_for_rest
 from .session import Session
-from .tables import print_comparison, print_title
+from .tables import print_comparison, print_head, print_row, print_title
 from .turns import Results, by_turns, figures
 from .wire import encode, open_socket
 
@@ -96,7 +97,10 @@ def _compare(session: Session, plan: Plan, title: str, directives: Sequence[str]
             results |= by_turns(session.contenders, {name: Encoded.of(workload, plan.workload_divisor)}, plan.rounds, measure)
     print_title(title, f"Three servers, {CLIENTS} clients. Rounds: {plan.rounds}.")
     print_comparison("CPU time of an operation, µs", figures(results, lambda it: it.cpu_us), ".1f")
-    print_comparison("bytes to each disk", figures(results, lambda it: it.disk_bytes))
+    # Without ratios: a server without persistence writes nothing.
+    print_head("bytes to each disk", *(contender.name for contender in session.contenders))
+    for name, written in figures(results, lambda it: it.disk_bytes).items():
+        print_row(name, *(f"{median(each):,.0f}" for each in written.values()))
     print_comparison("peak of memory, MB", figures(results, lambda it: it.peak_mb))
     print_comparison("p99, ms", figures(results, lambda it: it.p99_ms), ".2f")
     return results
