@@ -140,7 +140,7 @@ pub(super) async fn deliver_all(
                 deliver(shared, sequencer, origin, event, misses).await;
             }
         });
-        // As in Redis, the events of one command reach a subscriber together. Some clients stop reading at the first pause.
+        // As in Redis, the events of one command reach an idle subscriber together. Some clients stop reading at the first pause.
         poll_fn(|context| notifier::together(|| of_entry.as_mut().poll(context))).await;
     }
 }

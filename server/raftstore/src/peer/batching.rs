@@ -5,6 +5,9 @@
 //! `INTERVAL_NS`. If a fast follower stalls, one of these acknowledges first, and takes its place.
 //!
 //! For Raft, that is only a slow network. A follower agrees in each response, unless clients of its node read or listen.
+//!
+//! Batches end with the leadership. Their entries are in the log, so Raft treats a lost batch like any lost append. A follower that has just
+//! joined, or runs a version without batches, has not agreed, and gets each entry at once.
 
 use std::collections::{BTreeMap, VecDeque};
 
