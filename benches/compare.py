@@ -24,6 +24,7 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "follower_reads": follower_reads,
     "read_leases": read_leases,
     "cache": workloads.as_cache,
+    "memory_only": workloads.as_memory_only,
     "store": workloads.as_store,
     "idle": cluster.idle,
     "minority": cluster.minority,

@@ -305,6 +305,7 @@ impl Node {
             peer: PeerId(1),
             store: StoreId(1),
             executes: storage::level::NEWEST,
+            memory_only: false,
             tick_ms: 10,
             heartbeat_ticks: 5,
             heartbeat_min_ticks: 1,

@@ -30,6 +30,8 @@ LAST_COMMAND, LAST_REPLY = encode("ECHO", "~last"), b"~last\r\n"
 
 SECTOR_BYTES = 512
 
+WITHOUT_SYNC = ("--appendfsync", "everysec", *NO_LOG)
+
 
 @dataclass(frozen=True)
 class Cost:
@@ -66,7 +68,12 @@ class Encoded:
 
 def as_cache(session: Session, plan: Plan) -> Results[Cost]:
     """TinyKV syncs once a second, and the other servers have no persistence."""
-    return _compare(session, plan, "Workloads of a cache", ("--appendfsync", "everysec", *NO_LOG))
+    return _compare(session, plan, "Workloads of a cache", WITHOUT_SYNC)
+
+
+def as_memory_only(session: Session, plan: Plan) -> Results[Cost]:
+    """No server keeps its keys on disk."""
+    return _compare(session, plan, "Workloads with memory-only", WITHOUT_SYNC, of_tinykv=("--memory-only", "yes"))
 
 
 def as_store(session: Session, plan: Plan) -> Results[Cost]:
@@ -74,9 +81,9 @@ def as_store(session: Session, plan: Plan) -> Results[Cost]:
     return _compare(session, plan, "Workloads with a synced log", ())
 
 
-def _compare(session: Session, plan: Plan, title: str, directives: Sequence[str]) -> Results[Cost]:
+def _compare(session: Session, plan: Plan, title: str, directives: Sequence[str], of_tinykv: Sequence[str] = ()) -> Results[Cost]:
     def measure(contender: Contender, load: Encoded) -> dict[str, Cost]:
-        with session.launcher.three(contender, (*directives, *load.directives)) as group:
+        with session.launcher.three(contender, (*directives, *load.directives, *(of_tinykv if contender.is_tinykv else ()))) as group:
             group.leader.load(load.preparation)
             group.settle()
             group.find_leader()

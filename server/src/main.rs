@@ -87,6 +87,10 @@ fn serve(config: Config) -> ExitCode {
         tracing::warn!("{notice}");
     }
     match settings.appendfsync {
+        _ if settings.memory_only => tracing::warn!(
+            "memory-only yes: OK means that a majority of the nodes has a write in memory. If a majority crashes, or a single node without \
+             a cluster, all keys can be lost"
+        ),
         mode @ AppendFsync::Always => tracing::info!("{}", mode.promise()),
         mode => tracing::warn!("{}", mode.promise()),
     }

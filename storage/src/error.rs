@@ -1,5 +1,5 @@
 //! Errors of the layers below the commands. They never become a reply: each stops the process, except [`Error::Full`], which makes the node
-//! read-only until there is room.
+//! read-only until there is room, and [`Error::NoKeys`].
 
 use std::io;
 
@@ -27,6 +27,11 @@ pub enum Error {
     /// The disk has no room left.
     #[error("no space left on the disk")]
     Full,
+    /// A checkpoint that was to be copied is partial. Nothing is damaged.
+    #[error(
+        "this node has lost its keys, and waits for a snapshot: try again, or ask another node"
+    )]
+    NoKeys,
     /// The directory belongs to another node or cluster.
     #[error("{0}")]
     Foreign(String),

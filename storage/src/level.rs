@@ -26,7 +26,7 @@
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
-//! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets |
+//! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only` |
 
 use std::fmt;
 
@@ -197,6 +197,9 @@ pub const VOLATILE_VICTIMS: Level = Level(16);
 
 /// From here on the settings of the cluster may hold overrides, and one with `noeviction` makes evictions void.
 pub const OVERRIDES: Level = Level(16);
+
+/// From here on a cluster may keep its keys only in memory: logs may hold stubs, and an entry may reset the Region.
+pub const MEMORY_ONLY: Level = Level(16);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,6 +5,7 @@
 #   tests/suites/frameworks.sh [NAME...]
 #
 # With SHARDED_NODES, the cluster is that of sharding/restless.py instead, with this many nodes.
+# With MEMORY_ONLY=yes, the nodes have that directive.
 . "$(dirname "$0")/lib.sh"
 
 PROGRAMS=$ROOT/tests/suites/frameworks
@@ -58,7 +59,7 @@ run_sidekiq() {
 # start_plain_cluster: sets SURVIVORS (ports) and VICTIM (a process).
 start_plain_cluster() {
     local at
-    start_cluster
+    start_cluster --memory-only "${MEMORY_ONLY:-no}"
     SURVIVORS=()
     for at in 0 1 2; do
         if [ "${PORTS[at]}" = "$LEADER" ]; then VICTIM=${PIDS[at]}; else SURVIVORS+=("${PORTS[at]}"); fi

@@ -279,13 +279,13 @@ choose_cluster_ports() {
     PORTS=("${PORT_OF[@]}")
 }
 
-# start_cluster: three nodes; sets LEADER and FOLLOWER (ports), and the variables of choose_cluster_ports.
-# shellcheck disable=SC2034 # The suites read FOLLOWER.
+# start_cluster OPTIONS...: three nodes; sets LEADER and FOLLOWER (ports), and the variables of choose_cluster_ports.
+# shellcheck disable=SC2034,SC2120 # The suites read FOLLOWER. The options are optional.
 start_cluster() {
     local id port
     choose_cluster_ports
     for id in 1 2 3; do
-        launch "${PORT_OF[id]}" "cluster-$id" --node-id "$id" --cluster-secret suites --cluster-peers "$PEERS"
+        launch "${PORT_OF[id]}" "cluster-$id" --node-id "$id" --cluster-secret suites --cluster-peers "$PEERS" "$@"
     done
     for id in 1 2 3; do
         await "${PORT_OF[id]}" "cluster-$id"

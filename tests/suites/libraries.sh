@@ -9,6 +9,7 @@
 # Redis has the modules.
 #
 # With SHARDED_NODES, each tinykv-server is a node in the cluster of sharding/restless.py, which has this many nodes.
+# With MEMORY_ONLY=yes, it has that directive.
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)

@@ -112,11 +112,21 @@ def headline(run: Run) -> list[str]:
     return [*lines, f"- {origin(run)}"]
 
 
-def cache_headline(part: Measured) -> list[str]:
+# The parts that measure a cache, each with its directive.
+CACHE_PARTS = {"memory-only": "memory-only yes", "cache": "appendfsync everysec"}
+
+
+def cache_headline(run: Run) -> list[str]:
     """The lines of README's block on a cache."""
-    cells = []
-    for ratios in map(part.ratios, ("cpu_us", "peak_mb")):
+
+    def cell(ratios: dict[str, float]) -> str:
         worst = max(ratios, key=ratios.__getitem__)
-        cells.append(f"{mean_ratio(list(ratios.values())):.1f}; at worst {ratios[worst]:.1f} ({worst})")
-    what = f"three nodes with `everysec`: mean of {len(part.samples)} workloads, to Redis with two replicas and no persistence"
-    return table(["[a cache's cost](docs/feature-performance.md#a-cache) as a ratio", "CPU time", "peak of memory"], [[what, *cells]])
+        return f"{mean_ratio(list(ratios.values())):.1f}; at worst {ratios[worst]:.1f} ({worst})"
+
+    rows = [
+        [f"three nodes with `{directive}`: mean of {len(part.samples)} workloads", cell(part.ratios("cpu_us")), cell(part.ratios("peak_mb"))]
+        for name, directive in CACHE_PARTS.items()
+        if (part := run.get(name))
+    ]
+    what = "[a cache's cost](docs/feature-performance.md#a-cache), as a ratio to Redis with two replicas and no persistence"
+    return table([what, "CPU time", "peak of memory"], rows) if rows else NOT_MEASURED

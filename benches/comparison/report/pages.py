@@ -8,7 +8,7 @@ from pathlib import Path
 from ..contenders import ROOT
 from .blocks import NOT_MEASURED, all_blocks, cache
 from .chart import chart
-from .headline import cache_headline, headline
+from .headline import CACHE_PARTS, cache_headline, headline
 from .samples import Run
 
 README = Path("README.md")
@@ -23,11 +23,10 @@ BLOCK = re.compile(r"^<!-- figures: (\S+) -->\n.*?^<!-- /figures -->$", re.MULTI
 
 def filled(run: Run) -> dict[Path, str]:
     """The new text of each file. Exits if a page lacks a block, or would be too large."""
-    of_cache = run.get("cache")
     texts = {
-        README: _fill(README, {"headline": headline(run), "cache": cache_headline(of_cache) if of_cache else NOT_MEASURED}),
+        README: _fill(README, {"headline": headline(run), "cache": cache_headline(run)}),
         PAGE: _fill(PAGE, all_blocks(run)),
-        FEATURES: _fill(FEATURES, {"cache": cache(of_cache) if of_cache else NOT_MEASURED}),
+        FEATURES: _fill(FEATURES, {name: cache(run[name]) if name in run else NOT_MEASURED for name in CACHE_PARTS}),
         CHART: chart(run),
     }
     if (size := len(texts[PAGE].encode())) > MOST_PAGE_BYTES:

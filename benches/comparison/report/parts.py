@@ -42,5 +42,6 @@ PARTS = {
     "one-node": Part(speed.single, (REDIS,), {"rows": ("mean",), "requests": 40_000}),
     "beyond-memory": Part(beyond_memory, (KVROCKS,), {"requests": 20_000}),
     "cache": Part(workloads.as_cache, (REDIS,)),
+    "memory-only": Part(workloads.as_memory_only, (REDIS,)),
     "memory": Part(memory.items, (REDIS, VALKEY), {"rounds": 1}),
 }

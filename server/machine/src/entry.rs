@@ -77,6 +77,15 @@ impl Machine {
             dataset.begin(index, term, now_ms, 0);
             return Ok(());
         };
+        if entry.resets {
+            return self.reset(dataset, index, term, entry.header.map_or(0, |it| it.now_ms));
+        }
+        if dataset.is_witness() {
+            return self.skip(dataset, index, term, Some(entry));
+        }
+        if let Some(is_on) = entry.memory_only {
+            self.set_memory_only(dataset, is_on);
+        }
         self.execute(dataset, index, term, entry, answer)
     }
 

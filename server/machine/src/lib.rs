@@ -12,6 +12,7 @@
 //! | `events`, [`backlog`] | what an entry sends out: events, messages and invalidations; the stream for Redis replicas |
 //! | `memory`, [`preparation`] | memory limits and disk reads; speculative execution of long writes |
 //! | `cross_region` | transactions across Regions: their run on a private data set, and the steps of their commit |
+//! | `memory_only` | witnesses, and the Reset after a majority has lost its keys |
 //! | `admin` | entries that change how the Region works |
 
 pub mod backlog;
@@ -25,6 +26,7 @@ mod cross_region;
 mod entry;
 mod events;
 mod memory;
+mod memory_only;
 mod request;
 mod script;
 
@@ -74,6 +76,7 @@ pub use memory::bounds::FULL_BYTES;
 pub use memory::clearing;
 pub use memory::evictor::{Eviction, Evictor};
 pub use memory::pressure::Pressure;
+pub use memory_only::{KeyState, MemoryOnly, MemoryOnlyStatus, SaveGuard};
 pub use request::framing;
 pub use request::kept_replies::KeptReplies;
 pub use request::pending_requests::{Outcome, PendingRequest, PendingRequests};
@@ -122,6 +125,7 @@ pub struct Machine {
     has_indexes: Arc<AtomicBool>,
     indexes_changed: Arc<Notify>,
     backlog: Arc<Backlog>,
+    memory_only: Arc<MemoryOnly>,
 }
 
 /// How long a writer keeps new readers out while it waits for the lock. Then it checks whether a long script holds the lock.
@@ -139,9 +143,12 @@ impl Machine {
         let commits = Arc::new(cross_region::PublishedCommits::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
         kept_replies.begin_after(&dataset.read());
+        let memory_only = Arc::<MemoryOnly>::default();
+        memory_only.note(&dataset.read());
         Self {
             dataset,
             kept_replies,
+            memory_only,
             shard,
             commits,
             has_primary: Arc::new(has_primary.into()),
@@ -400,8 +407,9 @@ impl Machine {
         &self.backlog
     }
 
-    /// Updates the machine after a snapshot has replaced the Region's memory. Call it under the lock.
+    /// Updates the machine after a snapshot or a Reset has replaced the Region's memory. Call it under the lock.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
+        self.memory_only.note(dataset);
         self.tracking.replaced();
         self.events.skip_to(dataset);
         self.kept_replies.begin_after(dataset);

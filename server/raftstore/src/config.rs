@@ -64,6 +64,8 @@ pub struct PeerConfig {
     pub limits: SharedLimits,
     /// The newest level that this version can execute.
     pub executes: Level,
+    /// The directive `memory-only`.
+    pub memory_only: bool,
 }
 
 /// The size limits, such as when flat collections become large, as the operator last set them. Clones share the value.

@@ -7,6 +7,7 @@
 //! | `election` | who leads: timeouts, priorities, the health of disks, voters that may have lost their log's tail |
 //! | `membership` | who takes part: the bootstrap, and later membership changes |
 //! | `catch_up` | members that lag: snapshots, and throttling writers for them |
+//! | `memory_only` | when keys stay off the disk; Peers that have lost them |
 //! | `time` | the clocks, the Region's time, and the search for expired keys |
 //! | `apply` | the apply worker: executes entries, makes checkpoints, keeps memory within its limit |
 //! | `store` | the store thread: its inbox and timers, and the driver of each Peer |
@@ -62,6 +63,7 @@ mod election;
 mod error;
 mod logger;
 mod membership;
+mod memory_only;
 mod peer;
 mod status;
 mod store;

@@ -61,7 +61,7 @@ pub struct PeerProgress {
     pub observer: bool,
     /// Its `leader-priority`.
     pub priority: i64,
-    /// A snapshot is on its way to it.
+    /// A snapshot is on its way to it, or it has lost its keys and waits for one.
     pub snapshot: bool,
     /// It is an active voter that has caught up, is not of last resort, and whose disk is no worse than the leader's.
     pub may_lead: bool,
@@ -256,7 +256,7 @@ impl Peer {
                 observer: self.roles.observes(id),
                 priority: self.priority_of(id),
                 may_lead: votes(id) && self.may_lead(id),
-                snapshot: progress.state == raft::ProgressState::Snapshot,
+                snapshot: progress.state == raft::ProgressState::Snapshot || self.is_witness(id),
             })
             .collect();
         peers.sort_unstable_by_key(|progress| progress.peer);

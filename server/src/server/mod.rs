@@ -5,6 +5,7 @@ mod links;
 mod open;
 mod regions;
 mod reload;
+mod stop;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,11 +18,9 @@ use anyhow::Context;
 use base::acl;
 use base::config::{Config, Settings};
 use base::insight::Insight;
-use base::os::bootstrap::stop_signal;
 use base::os::logging::list;
 use base::os::tls::{self, Tls};
 use base::os::{open_files, supervisor};
-use futures_util::future::join_all;
 use machine::{Machine, PendingRequests};
 use node::client;
 use node::region::{Region, cold_expiry};
@@ -37,24 +36,16 @@ use ops::transfer::import::{self, ImportRequest};
 use ops::transfer::{backup, dump_file, replicaof};
 use ops::{admin, sharding};
 use parking_lot::RwLock;
-use raftstore::{Role, region_span};
 use storage::dataset::FlushedRecords;
 use storage::ids::FIRST_REGION;
 use storage::level;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tracing::Instrument;
 
 use crate::net::{IoThreads, Listeners};
 use links::LinkThread;
 use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
 use regions::RegionManager;
-
-/// How long a stopping node waits for its last checkpoint; the log has everything anyway.
-const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
-
-/// How long a stopping leader waits for a successor.
-const HAND_OVER: Duration = Duration::from_secs(1);
 
 /// How a node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +94,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
     let open = open_dataset(FIRST_REGION, &engines, &settings, &obsolete);
     let pending_requests = PendingRequests::of(identity.store, identity::random_u64()?);
     let dataset = first_dataset(&open, &settings, identity.is_vacant)?;
+    open::check_memory_only(&settings, &dataset)?;
     hooks::set_counting(&settings);
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
@@ -243,7 +235,6 @@ async fn serve(
     let addresses = listeners.addresses();
     let imports = !settings.import.is_empty() && !import::unfinished::is_done(settings);
     shared.imports.block_clients(imports);
-    let mut stop = shared.store.stop.subscribe();
     let accept = async {
         until_level_is_in_force(shared).await;
         io_threads.accept(shared, listeners).await
@@ -267,36 +258,9 @@ async fn serve(
         never = announce::keep_address(shared) => match never {},
         never = rejoin::when_removed(shared, is_vacant) => match never {},
         never = tls::keep_current(&shared.store.tls, &shared.store.config) => match never {},
-        signal = stop_signal() => {
-            let signal = signal?;
-            tracing::info!("{signal} received");
-            if shared.imports.progress().is_some() {
-                tracing::warn!("the import is not complete");
-            }
-            StopMode::Checkpoint
-        }
-        changed = stop.wait_for(|stop| *stop != StopMode::No) => changed.map_or(StopMode::Now, |stop| *stop),
+        how = stop::until_requested(shared) => how?,
     };
-    if how != StopMode::Restart {
-        supervisor::stopping(settings);
-    }
-    let regions = shared.regions.each();
-    regions.iter().for_each(|region| region.begin_to_stop());
-    join_all(
-        regions
-            .iter()
-            .map(|region| hand_over(shared, region).instrument(region_span(region.id()))),
-    )
-    .await;
-    if how != StopMode::Now {
-        join_all(
-            regions
-                .iter()
-                .map(|region| last_checkpoint(region).instrument(region_span(region.id()))),
-        )
-        .await;
-    }
-    shared.store.stop.send_replace(StopMode::Now);
+    stop::finish(shared, how).await;
     Ok(if how == StopMode::Restart {
         ExitReason::Restart
     } else {
@@ -340,7 +304,7 @@ async fn become_ready(
         };
         tokio::select! {
             imported = import::run(shared, order, importing) => imported?,
-            never = supervisor::starting(settings, || shared.imports.progress()) => match never {},
+            never = supervisor::report_progress(settings, || shared.imports.progress()) => match never {},
         };
         shared.imports.block_clients(false);
     }
@@ -350,32 +314,4 @@ async fn become_ready(
     tracing::info!("ready to accept connections at {places}");
     supervisor::ready(settings);
     std::future::pending().await
-}
-
-/// A leader lets another voter take over before it stops, so that nobody has to wait for an election.
-async fn hand_over(shared: &Shared, region: &Region) {
-    let status = region.status();
-    let Some(to) = status.successor().filter(|_| status.role == Role::Leader) else {
-        return;
-    };
-    let mut leaders = region.subscribe_leader();
-    region.transfer_leader(to);
-    let other = leaders.wait_for(|leader| leader.is_some_and(|leader| leader != shared.store.id));
-    match tokio::time::timeout(HAND_OVER, other).await {
-        Ok(Ok(_)) => tracing::info!("node {to} leads from now on"),
-        _ => tracing::warn!("no other node has taken over: there will be an election"),
-    }
-}
-
-/// Makes the next start short. Whatever it misses is in the log.
-async fn last_checkpoint(region: &Arc<Region>) {
-    match tokio::time::timeout(LAST_CHECKPOINT, region.checkpoint()).await {
-        Ok(Ok(index)) => {
-            tracing::info!("everything up to log index {index} is in the last checkpoint")
-        }
-        _ => tracing::warn!(
-            "stopping without a final checkpoint: the next start replays more of the log"
-        ),
-    }
-    let _ = tokio::time::timeout(LAST_CHECKPOINT, region.save_graphs(true)).await;
 }

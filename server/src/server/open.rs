@@ -185,6 +185,33 @@ pub(super) fn first_dataset(
     Ok(dataset)
 }
 
+/// Refuses `memory-only` if the Root's data shows a use that needs the keys on disk.
+pub(super) fn check_memory_only(settings: &Settings, root: &Dataset) -> anyhow::Result<()> {
+    let maxdisk = root.catalog().settings().values.get("maxdisk");
+    let conflicts = [
+        (root.shard().is_sharded(), "is sharded", "RAFT.SHARD OFF"),
+        (
+            root.primary().is_some(),
+            "copies a primary",
+            "REPLICAOF NO ONE",
+        ),
+        (
+            maxdisk.is_some_and(|it| it.value != "0"),
+            "has maxdisk",
+            "RAFT.CLUSTER SET maxdisk 0",
+        ),
+    ];
+    if let Some((_, what, command)) = conflicts
+        .iter()
+        .find(|(is_so, ..)| settings.memory_only && *is_so)
+    {
+        anyhow::bail!(
+            "memory-only does not work while the cluster {what}, which needs the keys on disk: start without it, and send {command} first"
+        );
+    }
+    Ok(())
+}
+
 /// The store thread, and what all its Peers share.
 pub(super) struct Opener {
     pub(super) store: StoreId,
@@ -270,6 +297,7 @@ impl Opener {
             log_retention_bytes: settings.raft_log_retention_bytes,
             limits: self.limits.clone(),
             executes: level::NEWEST,
+            memory_only: settings.memory_only,
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),
         };

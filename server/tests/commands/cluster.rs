@@ -31,6 +31,8 @@ pub(crate) enum Mode {
     Reopened,
     /// Every command runs on a private data set, and the leader gets its change set. With `is_cold`, it is reopened as above.
     Private { is_cold: bool },
+    /// As `Direct`, but flat values get no records. A partial checkpoint comes between commands.
+    MemoryOnly,
 }
 
 impl Mode {
@@ -93,13 +95,30 @@ impl Replica {
         }
     }
 
-    /// Makes everything durable, forgets it, and opens it again.
-    fn reopen(&mut self) {
+    fn checkpoint(&self) {
         let checkpoint = self.dataset.write().freeze();
         if let Some(checkpoint) = checkpoint {
             let done = checkpoint.run(&*self.engine).unwrap();
             self.dataset.write().checkpoint_done(done);
         }
+    }
+
+    /// Takes a step towards omitting flat values, or of a fill.
+    fn step_records(&self, may_omit: bool) {
+        self.dataset.write().step_records(may_omit, 1 << 20);
+        self.checkpoint();
+        let mut dataset = self.dataset.write();
+        if let Some(cleanup) = dataset.next_cleanup() {
+            dataset.cleanup_done(cleanup.run(&*self.engine).unwrap());
+        }
+    }
+
+    /// Makes everything durable, forgets it, and opens it again.
+    fn reopen(&mut self) {
+        while !self.dataset.read().has_all_records() {
+            self.step_records(false);
+        }
+        self.checkpoint();
         *self = Self::open(self.engine.clone());
     }
 }
@@ -144,8 +163,11 @@ impl Cluster {
             .unwrap_or_else(|| panic!("{} is not a data command", args[0].escape_ascii()));
         let spec = &call.command.spec;
         assert!(spec.accepts(args.len()), "{} has another arity", spec.name);
+        if self.mode == Mode::MemoryOnly {
+            self.leader.step_records(true);
+        }
         let unchanged = self.probe(call.command, args);
-        let replies = if self.mode == Mode::Direct && !call.writes() {
+        let replies = if matches!(self.mode, Mode::Direct | Mode::MemoryOnly) && !call.writes() {
             let mut out = BytesMut::new();
             let dataset = self.leader.dataset.read();
             let view = dataset.view(DbIndex(self.db as u8), self.now_ms.max(dataset.now_ms()));
@@ -248,6 +270,13 @@ impl Cluster {
             "after entry {}",
             self.index
         );
+    }
+
+    /// Fills the leader's disk, and compares what it then holds with the follower.
+    pub(crate) fn check_fill(&mut self) {
+        assert!(self.leader.dataset.read().omits_values());
+        self.leader.reopen();
+        self.check();
     }
 
     /// What happened to keys since the last call.

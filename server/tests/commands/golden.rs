@@ -137,6 +137,16 @@ fn scripts_across_checkpoints_and_reopenings_of_the_lsm_engine() {
 }
 
 #[test]
+fn scripts_with_memory_only_and_a_fill_at_the_end() {
+    for path in scripts() {
+        println!("{}", name(&path));
+        let mut script = Script::new(Mode::MemoryOnly);
+        goldenscript::run(&mut script, path).unwrap();
+        script.cluster.check_fill();
+    }
+}
+
+#[test]
 fn scripts_on_private_data_sets_over_memory() {
     run_anywhere(Mode::Private { is_cold: false });
 }

@@ -28,13 +28,14 @@
 //! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses` |
 //! | `capacity` | the limits of memory, disk and indexes; whether the data is a cache |
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
-//! | | the size of the data there: `disk_usage` |
+//! | | the size of the data there: `disk_usage`; with `memory-only`: `fill` |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
 //! | | their eviction: `victims`; which keys are cold: `residency` |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
+//! | `reset` | with `memory-only`: the loss of all keys, and the new beginning |
 //! | `watch`, `check`, `stats` | WATCH, and other `observers` of changes; digests; statistics |
 
 mod capacity;
@@ -46,6 +47,7 @@ mod format;
 mod memory;
 mod object;
 mod private;
+mod reset;
 mod sharded;
 mod stats;
 mod txn;
@@ -160,6 +162,7 @@ pub struct Dataset {
     configured: Option<Region>,
     frozen: Option<Arc<checkpoint::Frozen>>,
     obsolete: FlushedRecords,
+    flat_records: checkpoint::fill::FlatRecords,
     cold_expiries: cold::sweep::ColdExpiries,
     cleaning: cleanup::Cleaning,
     /// A buffer that edits of flat collections reuse.
@@ -189,6 +192,10 @@ impl Dataset {
             KeyHasher::new(&options.hash_seed),
         )?;
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
+        dataset.capacity.is_memory_only = dataset.applied.is_memory_only;
+        if dataset.applied.is_partial {
+            dataset.lose_keys();
+        }
         dataset.cold_expiries = cold::sweep::ColdExpiries::new(!dataset.is_empty());
         dataset.source = Some(engine);
         dataset.work = WorkLimits::new(options.preload_from_elements, options.longest_work);
@@ -203,9 +210,13 @@ impl Dataset {
     }
 
     /// Returns the state as of the last checkpoint: a separate, read-only data set with no keys in memory. While it exists, the engine
-    /// cannot remove old files.
+    /// cannot remove old files. Fails if that checkpoint is partial.
     pub fn durable(&self) -> Result<Self> {
-        Self::read(self.region, self.disk_view(), self.hasher.clone())
+        let durable = Self::read(self.region, self.disk_view(), self.hasher.clone())?;
+        match durable.applied.is_partial {
+            true => Err(Error::NoKeys),
+            false => Ok(durable),
+        }
     }
 
     /// A snapshot of the kv engine, which later writes do not change.
@@ -244,6 +255,7 @@ impl Dataset {
             configured: None,
             frozen: None,
             obsolete: FlushedRecords::default(),
+            flat_records: Default::default(),
             cold_expiries: cold::sweep::ColdExpiries::default(),
             cleaning: cleanup::Cleaning::default(),
             scratch: Vec::new(),

@@ -8,6 +8,9 @@ use crate::engine::WriteBatch;
 use crate::ids::{LogIndex, Term};
 use crate::{Result, keys};
 
+/// An entry of this size that is stored as a stub stays in its own buffer. A smaller one might keep a much larger packet alive.
+const UNCOPIED_BYTES: usize = 16 << 10;
+
 impl PeerStorage {
     /// Puts `entries` into `batch` and moves `last_index` and `last_term` to the last of them. They can be read at once, before the batch
     /// is committed. If they overwrite a longer conflicting tail, the rest of that tail is deleted. Otherwise it could be mistaken for
@@ -23,12 +26,22 @@ impl PeerStorage {
         };
         self.assert_appendable(LogIndex(first.index), entries);
         let mut stale_bytes = 0;
+        self.stubs.cut(LogIndex(first.index));
         for entry in entries {
-            let (index, value) = (LogIndex(entry.index), self.value_of(entry)?);
-            // The cache shares the value's memory with the engine, so the entry's own buffer is soon free for the next one.
-            stale_bytes +=
-                self.cache
-                    .append(&[super::entry::decode(index, value.clone())?]) as u64;
+            let index = LogIndex(entry.index);
+            self.stubs.note(entry);
+            let (cached, value) = match self.stub_of(entry)? {
+                Some(stub) if entry.data.len() >= UNCOPIED_BYTES => (entry.clone(), stub),
+                // The cache shares the value's memory with the engine, so the entry's own buffer is soon free for the next one.
+                stub => {
+                    let value = self.value_of(entry)?;
+                    (
+                        super::entry::decode(index, value.clone())?,
+                        stub.unwrap_or(value),
+                    )
+                }
+            };
+            stale_bytes += self.cache.append(&[cached]) as u64;
             batch.put(keys::log_entry(self.region_id, index), value);
         }
         for stale in last.index + 1..=self.stored_last_index.get() {

@@ -33,7 +33,7 @@ impl LogCache {
             .map(|entry| Term(entry.term))
     }
 
-    /// The entries from `low` on that are there, in order. `low` must not be below the first.
+    /// The entries from `low` on that are there, in order.
     pub(super) fn from(&self, low: LogIndex) -> impl Iterator<Item = &Entry> {
         let first = self.first_index().unwrap_or(low);
         let skip = usize::try_from(low.get().saturating_sub(first.get())).unwrap_or(usize::MAX);

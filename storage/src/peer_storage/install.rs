@@ -23,7 +23,9 @@ use raft::eraftpb::HardState;
 
 use super::marks::Marks;
 use super::sizes::LogSizes;
+use super::stubs::Stubs;
 use super::{PeerStorage, encode_local_state, forget_log};
+use crate::dataset::FlushedRecords;
 use crate::engine::{Durability, Engines, Scan, WriteBatch};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, Region, RegionLocalState};
@@ -50,7 +52,7 @@ impl PeerStorage {
                 )
             })?;
         assert!(
-            file.index() > self.applied_index,
+            file.index() >= self.applied_index,
             "Region {}: a snapshot at {} is older than the applied index {}",
             self.region_id,
             metadata.index,
@@ -81,6 +83,7 @@ impl PeerStorage {
         self.last_term = file.term();
         self.stored_last_index = file.index();
         self.cache.clear();
+        self.stubs = Stubs::after(file.index(), file.apply_state().is_partial);
         self.sizes = LogSizes::after(file.index());
         self.received = None;
         self.release_snapshot();
@@ -158,6 +161,8 @@ impl Installation<'_> {
             old: old_records.peekable(),
             new: self.file.records()?,
             next: None,
+            region: self.region_id,
+            flushed: FlushedRecords::default(),
         };
         let applied = Bytes::from(self.file.apply_state().encode_to_vec());
         let head = std::iter::once(Ok((keys::apply_state(self.region_id), Some(applied))));
@@ -182,13 +187,26 @@ struct SnapshotMerge<'a> {
     new: SnapshotRecords,
     /// The record read ahead; `Some(None)` at the end.
     next: Option<Option<(Bytes, Bytes)>>,
+    region: RegionId,
+    flushed: FlushedRecords,
 }
 
 impl SnapshotMerge<'_> {
+    /// Skips the records that a flush hides. A compaction drops those without a trace, so they could not cover an old record for long.
+    fn next_live(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        while let Some((key, value)) = self.new.next_record()? {
+            self.flushed.learn(self.region, &key, &value)?;
+            if !self.flushed.is_obsolete(&key, &value) {
+                return Ok(Some((key, value)));
+            }
+        }
+        Ok(None)
+    }
+
     fn step(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>> {
         let new = match self.next.take() {
             Some(new) => new,
-            None => self.new.next_record()?,
+            None => self.next_live()?,
         };
         let order = match (self.old.peek(), &new) {
             (None, _) => Ordering::Greater,

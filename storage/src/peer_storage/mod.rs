@@ -11,6 +11,7 @@
 //! | [`open`] | reads and checks everything at start, finishes an interrupted installation |
 //! | [`append`] | entries into the raft batch; the stale tail is deleted |
 //! | `large` | entries that are not copied on their way into the log |
+//! | `stubs` | with `memory-only`: entries that are stored without their data |
 //! | [`ready`] | `save_ready_state`: the pair of batches, one fsync |
 //! | [`compact`] | moves the truncated index up to a durable checkpoint |
 //! | [`snapshot`] | hands out snapshots that raft asked for |
@@ -43,6 +44,7 @@ pub mod ready;
 pub mod recover;
 mod sizes;
 pub mod snapshot;
+mod stubs;
 pub mod vacant;
 
 use std::path::PathBuf;
@@ -66,6 +68,7 @@ use snapshot::SnapshotSlot;
 pub use large::{LARGE_ENTRY_BYTES, LargeEntry};
 pub use ready::{LogWrite, SYNCED_CONTEXT, SavedReady, Staged};
 pub use snapshot::SnapshotTask;
+pub use stubs::{RESET_CONTEXT, STUB_CONTEXT, is_stub};
 
 /// How a [`PeerStorage`] behaves.
 #[derive(Clone, Debug)]
@@ -108,6 +111,7 @@ pub struct PeerStorage {
     /// The greatest index that the engine may hold; above `last_index` until a stale tail is deleted.
     stored_last_index: LogIndex,
     cache: LogCache,
+    stubs: stubs::Stubs,
     /// This log's share of the limits for all logs of the node.
     share: SumShare,
     sizes: LogSizes,
@@ -234,10 +238,8 @@ impl PeerStorage {
         self.applied_index = index;
         self.hard_state.commit = self.hard_state.commit.max(index.get());
         self.assert_positions(self.commit_index());
-        self.cache.shrink(
-            index,
-            self.part_of(self.options.log_cache_bytes as u64) as usize,
-        );
+        self.note_reset();
+        self.shrink_cache();
     }
 
     /// A checkpoint at `index` is durable in the kv engine.
@@ -248,6 +250,7 @@ impl PeerStorage {
             self.checkpoint_index
         );
         self.checkpoint_index = index;
+        self.snapshots.get_mut().is_newest = false;
         if index > self.applied_index {
             self.set_applied(index);
         }

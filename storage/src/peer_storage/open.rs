@@ -9,6 +9,7 @@ use super::install::{Installation, raised};
 use super::marks::Marks;
 use super::read::stored_entries;
 use super::sizes::LogSizes;
+use super::stubs::Stubs;
 use super::{PeerStorage, PeerStorageOptions, encode_local_state, forget_log, read_required};
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::error::ADVICE;
@@ -67,6 +68,7 @@ impl PeerStorage {
             last_term: Term(state.last_term),
             stored_last_index: LogIndex(state.last_index),
             cache: LogCache::default(),
+            stubs: Stubs::after(checkpoint.0, apply_state.is_partial),
             share: Default::default(),
             sizes: LogSizes::after(checkpoint.0.max(LogIndex(state.truncated_index))),
             snapshots: Mutex::default(),
@@ -96,6 +98,7 @@ impl PeerStorage {
                 ));
             }
             term = Term(entry.term);
+            self.stubs.note(&entry);
             self.sizes
                 .append(next, entry_approximate_size(&entry) as u64);
             self.cache.append(std::slice::from_ref(&entry));

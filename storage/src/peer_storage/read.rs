@@ -4,7 +4,7 @@ use raft::eraftpb::{Entry, Snapshot};
 use raft::util::{NO_LIMIT, entry_approximate_size};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use super::{PeerStorage, entry, read_optional};
+use super::{PeerStorage, entry, is_stub, read_optional};
 use crate::engine::{Engine, Reader};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::RaftLocalState;
@@ -119,9 +119,11 @@ impl Storage for PeerStorage {
         low: u64,
         high: u64,
         max_size: impl Into<Option<u64>>,
-        _: GetEntriesContext,
+        context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        if low <= self.truncated_index.get() {
+        // Raft reads asynchronously only to send. Its other reads are of entries that this replica has yet to execute.
+        let needs_data = context.can_async() && !self.lacks_keys();
+        if low <= self.truncated_index.get() || (needs_data && low < self.first_available().get()) {
             return Err(StorageError::Compacted.into());
         }
         assert!(
@@ -131,8 +133,14 @@ impl Storage for PeerStorage {
             self.last_index
         );
         let max_bytes = max_size.into().unwrap_or(NO_LIMIT);
-        self.read_entries(LogIndex(low), LogIndex(high), max_bytes)
-            .map_err(storage_error)
+        let entries = self
+            .read_entries(LogIndex(low), LogIndex(high), max_bytes)
+            .map_err(storage_error)?;
+        // An earlier process may have left stubs before the checkpoint.
+        match needs_data && entries.iter().any(is_stub) {
+            true => Err(StorageError::Compacted.into()),
+            false => Ok(entries),
+        }
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

@@ -3,7 +3,7 @@
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, HardState};
 
-use super::{PeerStorage, encode_local_state};
+use super::{PeerStorage, RESET_CONTEXT, encode_local_state};
 use crate::engine::{Durability, Engine, WriteBatch};
 use crate::ids::LogIndex;
 use crate::{Result, keys};
@@ -17,7 +17,8 @@ pub struct SavedReady {
     pub synced: bool,
 }
 
-/// The context of an entry that another Region acts on. Every replica syncs it before it acknowledges it, whatever its durability.
+/// The context of an entry that another Region acts on, or that a witness executes. Every replica stores it whole, and syncs it before
+/// it acknowledges it, whatever its durability.
 pub const SYNCED_CONTEXT: &[u8] = b"synced";
 
 /// One write of the raft engine, which the Readies of several Regions may share.
@@ -121,6 +122,7 @@ impl PeerStorage {
     /// [`SYNCED_CONTEXT`]), an observer, or the subject of a membership change.
     pub fn concerns_others(&self, entry: &Entry) -> bool {
         entry.context == SYNCED_CONTEXT
+            || entry.context == RESET_CONTEXT
             || entry.get_entry_type() != EntryType::EntryNormal
             || !self.region().observers.is_empty()
     }

@@ -22,6 +22,10 @@ use crate::snapshot::{ReceivedSnapshot, SnapshotSource};
 pub(super) struct SnapshotSlot {
     wanted: bool,
     under_way: bool,
+    /// No checkpoint has ended since the source was taken, so another one would be the same.
+    pub(super) is_newest: bool,
+    /// The least index at which a full checkpoint would have satisfied raft.
+    awaited: Option<LogIndex>,
     source: Option<SnapshotSource>,
 }
 
@@ -43,11 +47,11 @@ impl PeerStorage {
     /// [`Self::set_snapshot`].
     pub fn snapshot_needed(&mut self) -> Option<SnapshotTask> {
         let slot = self.snapshots.get_mut();
-        if !slot.wanted || slot.under_way {
+        if !slot.wanted || slot.under_way || (slot.is_newest && slot.source.is_some()) {
             return None;
         }
         slot.wanted = false;
-        slot.under_way = true;
+        (slot.under_way, slot.is_newest) = (true, true);
         Some(SnapshotTask {
             kv: Arc::clone(&self.engines.kv),
             region: self.region_id,
@@ -85,6 +89,16 @@ impl PeerStorage {
         self.snapshots.get_mut().source = None;
     }
 
+    /// If raft has asked in vain for a snapshot since the last call, returns the index that a full checkpoint must reach.
+    pub fn take_awaited_checkpoint(&mut self) -> Option<LogIndex> {
+        self.snapshots.get_mut().awaited.take()
+    }
+
+    /// The file of [`Self::receive`], until it is installed.
+    pub fn received(&self) -> Option<&ReceivedSnapshot> {
+        self.received.as_ref()
+    }
+
     /// The file that the next Ready's snapshot is installed from. Call before raft steps the MsgSnapshot. An earlier file
     /// that raft did not want is removed.
     pub fn receive(&mut self, file: ReceivedSnapshot) {
@@ -98,18 +112,21 @@ impl PeerStorage {
 
     /// The metadata of a snapshot that raft may send now. If there is no such snapshot, records that raft wants one.
     pub(super) fn serve_snapshot(&self, request_index: LogIndex) -> Option<SnapshotMetadata> {
-        // Raft refuses a snapshot at index 0, and one below the truncated index could not be followed by entries.
+        // Raft refuses a snapshot at index 0, and one before the available log could not be followed by entries.
         let least = request_index
-            .max(self.truncated_index)
+            .max(LogIndex(self.first_available().get() - 1))
             .max(self.configured_index)
             .max(LogIndex(1));
         let mut slot = self.snapshots.lock();
         let served = slot
             .source
             .as_ref()
-            .filter(|source| source.index() >= least)
+            .filter(|source| source.index() >= least && (self.lacks_keys() || !source.is_partial()))
             .map(SnapshotSource::metadata);
-        slot.wanted |= served.is_none();
+        if served.is_none() {
+            slot.wanted = true;
+            slot.awaited = Some(slot.awaited.map_or(least, |it| it.min(least)));
+        }
         served
     }
 

@@ -4,7 +4,7 @@ use prost::Message;
 use raft::eraftpb::EntryType;
 
 use super::bootstrap::{STORE_FORMAT, first_states, region};
-use super::{PeerStorage, bootstrap_state, entry};
+use super::{PeerStorage, bootstrap_state, entry, is_stub};
 use crate::engine::Engines;
 use crate::ids::{LogIndex, RegionId, SLOT_COUNT};
 use crate::proto::command::RaftCmdRequest;
@@ -56,7 +56,8 @@ pub fn holding(engines: &Engines, id: RegionId) -> Result<Holding> {
         match found.get_entry_type() {
             EntryType::EntryNormal => {
                 let request = RaftCmdRequest::decode(found.data.clone());
-                wrote |= request.map_or(true, |request| !request.requests.is_empty());
+                wrote |=
+                    is_stub(&found) || request.map_or(true, |request| !request.requests.is_empty());
             }
             _ => changed = true,
         }

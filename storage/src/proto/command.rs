@@ -532,6 +532,12 @@ pub struct RaftCmdRequest {
     /// in force from here on, if greater than before: see storage::level
     #[prost(uint32, tag = "5")]
     pub raise_level: u32,
+    /// the mode begins or ends. If set, the entry has nothing else
+    #[prost(bool, optional, tag = "6")]
+    pub memory_only: ::core::option::Option<bool>,
+    /// a majority has lost its keys, so all replicas begin empty. If set, the entry has nothing else
+    #[prost(bool, tag = "7")]
+    pub resets: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResponseHeader {
@@ -692,7 +698,7 @@ pub struct RaftMessage {
     pub synced_index: u64,
     /// heartbeats: how far the logs of a majority are synced
     ///
-    /// in a leader's heartbeats: the last index that all members have in their logs
+    /// in a leader's heartbeats, and with memory-only its appends: the last index that all members have in their logs
     #[prost(uint64, tag = "33")]
     pub all_matched_index: u64,
     /// in heartbeats and their responses: a caller waits until logs are synced up to here
@@ -710,7 +716,7 @@ pub struct RaftMessage {
     /// in heartbeats and their answers
     #[prost(message, optional, tag = "28")]
     pub gap: ::core::option::Option<LogGap>,
-    /// in vote requests, or alone without a `message`
+    /// in vote requests and a witness's heartbeat responses, or alone without a `message`
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
     /// in a leader's heartbeats and handovers: the live members, to which clients may be sent; ascending
@@ -725,6 +731,15 @@ pub struct RaftMessage {
     /// in append responses: no client of the sender waits for the newest entries
     #[prost(bool, tag = "35")]
     pub accepts_batches: bool,
+    /// in heartbeat responses: the sender has that directive
+    #[prost(bool, tag = "36")]
+    pub wants_memory_only: bool,
+    /// the sender has lost its keys
+    #[prost(bool, tag = "37")]
+    pub is_witness: bool,
+    /// in appends: the leader has not executed the first entries of its term, and may need witnesses for that
+    #[prost(bool, tag = "38")]
+    pub opens_term: bool,
     /// in a leader's heartbeats
     #[prost(message, repeated, tag = "50")]
     pub catch_ups: ::prost::alloc::vec::Vec<CatchUp>,

@@ -155,6 +155,18 @@ pub struct RaftApplyState {
     /// in force: see storage::level
     #[prost(uint32, tag = "6")]
     pub level: u32,
+    /// all members have asked for memory-only
+    #[prost(bool, tag = "7")]
+    pub is_memory_only: bool,
+    /// how often a Reset has emptied the Region
+    #[prost(uint64, tag = "8")]
+    pub resets: u64,
+    /// the logical time of the last one
+    #[prost(uint64, tag = "9")]
+    pub reset_ms: u64,
+    /// this checkpoint lacks keys. Unlike the other fields, it differs between replicas
+    #[prost(bool, tag = "10")]
+    pub is_partial: bool,
 }
 /// The header of a snapshot's stream and file: the Region and the apply state that its records belong to.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -77,7 +77,12 @@ impl SnapshotSource {
         let apply_state = RaftApplyState::decode(apply_state)
             .map_err(|error| Error::corrupt("RaftApplyState", error.to_string()))?;
         let descriptor = state.region.clone().unwrap_or_default();
-        let ranges = super::file::ranges(&descriptor)?;
+        let mut ranges = super::file::ranges(&descriptor)?;
+        if apply_state.is_partial {
+            // Some of the keys are of no use to anybody.
+            let [_, (start, end)] = &mut ranges;
+            start.clone_from(end);
+        }
         let header = SnapshotHeader {
             format: FORMAT,
             region: state.region,
@@ -101,6 +106,11 @@ impl SnapshotSource {
     /// The term of the entry at [`Self::index`].
     pub fn term(&self) -> Term {
         Term(self.apply_state.applied_term)
+    }
+
+    /// Whether it has no keys, so that its receiver becomes a witness.
+    pub fn is_partial(&self) -> bool {
+        self.apply_state.is_partial
     }
 
     /// The snapshot's metadata for raft.

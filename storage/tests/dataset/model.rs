@@ -10,6 +10,7 @@ use storage::types::{Change, Edit, Encoding, Kind, Limits, StringValue};
 use super::support::Bench;
 use crate::dataset::content::{Content, Item};
 
+mod memory_only;
 mod operations;
 mod sequences;
 

@@ -1,8 +1,11 @@
 //! A follower that fell behind, and crashes while it installs a snapshot.
 
 use raft::eraftpb::Message;
-use storage::engine::Reader;
-use storage::ids::LogIndex;
+use storage::dataset::{Dataset, DatasetOptions, Expiry};
+use storage::engine::memory::MemoryEngine;
+use storage::engine::{Engine, Reader};
+use storage::ids::{FIRST_REGION, LogIndex, Term};
+use storage::keys;
 
 use super::cluster::{Cluster, transfer};
 use super::node::{Disk, Node, load};
@@ -76,6 +79,45 @@ fn a_follower_that_fell_behind_the_log_catches_up() {
     let restarted = Node::start(follower.power_cut(None));
     assert_eq!(restarted.model, load(cluster.nodes[&1].disk.kv.as_ref()).0);
     assert_eq!(restarted.log().len(), 2);
+}
+
+/// A compaction would drop such a record, and uncover what the receiver had stored for that key.
+#[test]
+fn a_record_that_a_flush_hides_is_not_installed() {
+    let flushed = MemoryEngine::new();
+    let mut dataset =
+        Dataset::open(FIRST_REGION, flushed.clone(), DatasetOptions::default()).unwrap();
+    dataset
+        .begin(LogIndex(1), Term(1), 0, 0)
+        .set_string(b"key", b"hidden", Expiry::Clear)
+        .unwrap();
+    let done = dataset.freeze().unwrap().run(&*flushed).unwrap();
+    dataset.checkpoint_done(done);
+    dataset.begin(LogIndex(2), Term(1), 0, 0).flush_db();
+    dataset.freeze().unwrap().run(&*flushed).unwrap();
+    let records = flushed
+        .scan(b"", b"")
+        .map(Result::unwrap)
+        .filter(|(key, _)| *key != keys::apply_state(FIRST_REGION));
+    let records: Vec<_> = records.map(|(key, value)| (key, Some(value))).collect();
+    let key = records.last().unwrap().0.clone();
+    assert_eq!(key[0], keys::DATA);
+
+    let (mut cluster, behind) = fallen_behind();
+    cluster
+        .node(1)
+        .disk
+        .kv
+        .ingest(&mut records.into_iter())
+        .unwrap();
+    behind
+        .disk
+        .kv
+        .ingest(&mut [(key.clone(), Some("deleted later".into()))].into_iter())
+        .unwrap();
+    cluster.nodes.insert(3, behind);
+    cluster.heartbeat(1);
+    assert_eq!(cluster.nodes[&3].disk.kv.get(&key).unwrap(), None);
 }
 
 #[test]

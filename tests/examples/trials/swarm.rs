@@ -28,6 +28,9 @@ pub(crate) struct Options {
     /// Runs with `read-leases no`, on machines whose clocks stop during a pause.
     #[arg(long, conflicts_with_all = ["sharded", "placed"])]
     stopping_clocks: bool,
+    /// Runs with `memory-only yes`.
+    #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks"])]
+    memory_only: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -38,6 +41,7 @@ pub(crate) fn run(options: Options) {
         sharded,
         placed,
         stopping_clocks,
+        memory_only,
     } = options;
     if placed {
         return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
@@ -47,6 +51,7 @@ pub(crate) fn run(options: Options) {
     }
     let run = |seed| match stopping_clocks {
         true => swarm::run_with_stopping_clocks(seed, false),
+        false if memory_only => swarm::run_memory_only(seed, Sabotage::None),
         false => swarm::run(seed, Sabotage::None),
     };
     if let Some(seed) = trace {

@@ -34,6 +34,8 @@ pub(super) struct Accounts {
     transfers: BTreeMap<u64, Transfer>,
     /// Operations that saw a sum other than 0.
     wrong: BTreeMap<u64, i64>,
+    /// The last operation that began before a Reset.
+    pub(super) may_be_lost_up_to: u64,
 }
 
 impl Accounts {
@@ -84,7 +86,10 @@ impl Accounts {
             expected[usize::from(transfer.from)] -= i64::from(transfer.amount);
             expected[usize::from(transfer.to)] += i64::from(transfer.amount);
         }
-        let mut certain = self.transfers.iter().filter(|(_, it)| it.is_certain);
+        let mut certain = self
+            .transfers
+            .range(self.may_be_lost_up_to + 1..)
+            .filter(|(_, it)| it.is_certain);
         if let Some((id, _)) = certain.find(|(id, _)| !done.contains(id)) {
             return Err(format!("transfer {id} was acknowledged, and is lost"));
         }

@@ -97,6 +97,8 @@ pub(super) struct History {
     events: BTreeMap<u8, Vec<Event>>,
     outcomes: BTreeMap<u64, Outcome>,
     pub(super) accounts: Accounts,
+    /// The times at which a Reset has emptied the cluster.
+    pub(super) resets: Vec<u64>,
     pub(super) acknowledged: u64,
     /// Transactions that committed, although other clients could have changed the watched key.
     pub(super) swapped: u64,
@@ -178,6 +180,12 @@ impl History {
         });
     }
 
+    /// Records the first execution of a Reset.
+    pub(super) fn note_reset(&mut self, now: u64) {
+        self.resets.push(now);
+        self.accounts.may_be_lost_up_to = self.next;
+    }
+
     /// Gives every unanswered operation an unknown outcome.
     pub(super) fn settle_open(&mut self, now: u64) {
         for id in self.open.keys().copied().collect::<Vec<_>>() {
@@ -208,11 +216,21 @@ impl History {
     /// Panics unless each key's history is linearizable. Operations still open count as unknown.
     pub(super) fn assert_linearizable(&mut self, seed: u64, now: u64) {
         self.settle_open(now);
-        if let Some((key, events)) = self
-            .events
-            .iter_mut()
-            .find(|(_, events)| !is_linearizable(events))
-        {
+        let reset = |&at: &u64| Event {
+            op: Op::Clear,
+            invoked: at,
+            returned: Some(at),
+        };
+        for (key, events) in &self.events {
+            let mut events: Vec<_> = self
+                .resets
+                .iter()
+                .map(reset)
+                .chain(events.iter().copied())
+                .collect();
+            if is_linearizable(&events) {
+                continue;
+            }
             events.sort_by_key(|event| event.invoked);
             let list: Vec<String> = events.iter().map(|event| format!("{event:?}")).collect();
             panic!(

@@ -419,6 +419,7 @@ impl World {
         if running.lease.is_valid_at(now.monotonic_ns)
             || leads
             || sabotage == Sabotage::SkipReadIndex
+            || (sabotage == Sabotage::ReadAtWitness && running.peer.storage().is_witness())
         {
             return respond(Ok(value()));
         }

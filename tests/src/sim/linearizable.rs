@@ -8,6 +8,8 @@ use std::collections::HashSet;
 pub enum Op {
     /// Wrote this value.
     Write(u64),
+    /// Deleted the value.
+    Clear,
     /// Read this value.
     Read(Option<u64>),
     /// Added one. Holds the returned value, or `None` if that is unknown.
@@ -37,6 +39,7 @@ impl Op {
     fn apply(self, state: Option<u64>) -> Option<Option<u64>> {
         match self {
             Self::Write(value) => Some(Some(value)),
+            Self::Clear => Some(None),
             Self::Read(seen) => (seen == state).then_some(state),
             Self::Increment(answer) => {
                 let next = state.unwrap_or(0) + 1;

@@ -25,6 +25,7 @@ impl World {
         let durability = self.options.durability;
         let node = Node::new(store, Vec::new(), retention, durability, &mut self.rng);
         self.nodes.insert(store, node);
+        self.set_memory_only(id, self.options.memory_only);
         self.restart(id);
         id
     }

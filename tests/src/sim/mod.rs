@@ -27,6 +27,7 @@ mod clocks;
 mod faults;
 mod follower_reads;
 mod forward;
+mod memory_only;
 mod network;
 mod node;
 mod power;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use machine::{Machine, PendingRequests};
+use machine::{Machine, PendingRequests, SaveGuard};
 use node::region::replica::Turns;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
@@ -23,7 +23,7 @@ use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
 use storage::level::{self, Level};
 use storage::peer_storage::marks::Boot;
-use storage::peer_storage::{PeerStorage, PeerStorageOptions};
+use storage::peer_storage::{PeerStorage, PeerStorageOptions, is_stub};
 use storage::proto::command::{RaftCmdRequest, RaftMessage};
 use storage::proto::store::StoreIdent;
 use storage::snapshot::SnapshotSource;
@@ -113,7 +113,8 @@ impl Timing {
 pub(super) struct AppliedEntry {
     pub(super) index: u64,
     pub(super) term: u64,
-    pub(super) data: bytes::Bytes,
+    /// `None` for a stub.
+    pub(super) data: Option<bytes::Bytes>,
 }
 
 /// The state of a replica from the node's start to its crash.
@@ -129,6 +130,10 @@ pub(super) struct Running {
     kv: Arc<MemoryEngine>,
     /// Apply skips the next command, as a bug or faulty memory might.
     pub(super) forgets: bool,
+    /// Set while the node saves its keys in order to stop.
+    pub(super) stops: Option<SaveGuard>,
+    /// If the checkpoint under way ends a fill, the digest of the memory when it began.
+    filled_digest: Option<u64>,
 }
 
 impl Running {
@@ -157,7 +162,10 @@ impl Running {
     /// Begins a checkpoint, unless one is under way.
     pub(super) fn freeze(&mut self) {
         if self.checkpoint.is_none() {
-            self.checkpoint = self.machine.dataset().write().freeze();
+            let mut dataset = self.machine.dataset().write();
+            let ends_fill = dataset.has_all_records() && dataset.apply_state().is_partial;
+            self.filled_digest = ends_fill.then(|| dataset.digest().expect("a digest"));
+            self.checkpoint = dataset.freeze();
         }
     }
 
@@ -173,6 +181,13 @@ impl Running {
     fn checkpoint_done(&mut self, done: CheckpointDone) -> storage::Result<()> {
         let mut dataset = self.machine.dataset().write();
         dataset.checkpoint_done(done);
+        if let Some(digest) = self.filled_digest {
+            assert_eq!(
+                dataset.durable()?.digest()?,
+                digest,
+                "a full checkpoint differs from the memory"
+            );
+        }
         let index = dataset.checkpoint_index();
         drop(dataset);
         self.peer.on_checkpoint(index)
@@ -199,6 +214,8 @@ pub(super) struct Node {
     pub(super) read_leases: ReadLeases,
     /// The level that the installed version supports.
     pub(super) executes: Level,
+    /// The directive `memory-only`.
+    pub(super) memory_only: bool,
     /// The duration of a disk operation.
     pub(super) disk_ns: u64,
     /// A test has made its data diverge, so the node is allowed to stop.
@@ -244,6 +261,7 @@ impl Node {
             priority: SharedPriority::default(),
             read_leases: ReadLeases::default(),
             executes: level::NEWEST,
+            memory_only: false,
             disk_ns: 100_000,
             is_wrong: false,
             is_lost: false,
@@ -290,9 +308,10 @@ impl Node {
     /// The engines of a Region. Creates its kv engine if it has none.
     pub(super) fn engines(&mut self, region: RegionId, sabotage: Sabotage) -> Engines {
         let (of_records, of_log) = match sabotage {
-            Sabotage::CompactBeyondCheckpoint | Sabotage::InstallWithoutMark => {
-                (sabotage, Sabotage::None)
-            }
+            Sabotage::CompactBeyondCheckpoint
+            | Sabotage::InstallWithoutMark
+            | Sabotage::CallPartialFull
+            | Sabotage::KeepOldRecords => (sabotage, Sabotage::None),
             _ => (Sabotage::None, sabotage),
         };
         let kv = Arc::clone(self.kv.entry(region).or_default());
@@ -341,7 +360,8 @@ impl Node {
     ) -> storage::Result<Running> {
         let options = PeerStorageOptions {
             durability: self.durability,
-            log_cache_bytes: 64 << 10,
+            // With `memory-only`, entries should lose their data soon.
+            log_cache_bytes: if self.memory_only { 2 << 10 } else { 64 << 10 },
             snapshot_dir: snapshots.join(self.store.to_string()),
             boot: match sabotage {
                 Sabotage::IgnorePowerCuts => Boot::new(FIRST_BOOT),
@@ -380,6 +400,7 @@ impl Node {
             log_retention_bytes: self.log_retention_bytes,
             limits: SharedLimits::new(limits()),
             executes: self.executes,
+            memory_only: self.memory_only,
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),
         };
@@ -404,6 +425,8 @@ impl Node {
             checkpoint: None,
             kv,
             forgets: false,
+            stops: None,
+            filled_digest: None,
         })
     }
 
@@ -550,7 +573,7 @@ pub(super) fn entries_of(task: &ApplyTask) -> Vec<AppliedEntry> {
         .map(|entry| AppliedEntry {
             index: entry.index,
             term: entry.term,
-            data: entry.data.clone(),
+            data: (!is_stub(entry)).then(|| entry.data.clone()),
         })
         .collect()
 }

@@ -6,6 +6,7 @@ use storage::ids::StoreId;
 use storage::proto::command::RaftMessage;
 
 use super::node::Node;
+use super::sabotage::Sabotage;
 use super::world::{SimEvent, World};
 
 /// Time between two syncs of a log whose entries are not synced one by one.
@@ -25,6 +26,10 @@ pub(super) enum End {
 impl World {
     /// kill -9: every write survives until the next start.
     pub fn kill(&mut self, store: u64) {
+        if self.options.sabotage == Sabotage::DropStubs {
+            let node = self.node(store);
+            node.raft = node.raft.power_cut(None);
+        }
         self.end(store, End::Killed);
     }
 
@@ -45,7 +50,9 @@ impl World {
     pub(super) fn may_lose_power(&self, store: u64) -> bool {
         let lacking = |node: &&Node| node.store.get() == store || node.may_lack_tail();
         let lacking = self.nodes.values().filter(lacking).count();
-        self.options.durability == Durability::Synced || lacking <= (self.nodes.len() - 1) / 2
+        self.options.loses_power
+            && (self.options.durability == Durability::Synced
+                || lacking <= (self.nodes.len() - 1) / 2)
     }
 
     /// True while this node runs and may have lost its log's tail.

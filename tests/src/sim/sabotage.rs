@@ -10,8 +10,8 @@ use prost::Message as _;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::FIRST_REGION;
-use storage::peer_storage::SYNCED_CONTEXT;
-use storage::proto::store::{PeerState, RaftLocalState, RegionLocalState};
+use storage::peer_storage::{STUB_CONTEXT, SYNCED_CONTEXT};
+use storage::proto::store::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
 use storage::{Error, Result, keys};
 
 /// One rule broken on purpose.
@@ -106,6 +106,28 @@ pub enum Sabotage {
     MoveWithoutDecisions,
     /// MGET is not repeated when a transaction commits meanwhile.
     ReadInPart,
+    /// A witness answers reads.
+    ReadAtWitness,
+    /// A witness leads without a Reset.
+    SkipReset,
+    /// A stub is stored as an empty entry.
+    StoreStubsUnmarked,
+    /// A stub is executed as an empty entry, so a forwarded write in it counts as not executed.
+    IgnoreStubs,
+    /// Voters treat a witness as any other candidate.
+    ElectWitness,
+    /// The newest stubs do not survive a restart.
+    DropStubs,
+    /// The leader sends a witness a snapshot that is older than its log.
+    IgnoreEndOfWitness,
+    /// A partial checkpoint does not say so.
+    CallPartialFull,
+    /// A follower keeps its own time at a Reset.
+    KeepTimeAtReset,
+    /// Changes of settings and users are stored as stubs.
+    StubSettings,
+    /// No record of a key is ever deleted from the disk.
+    KeepOldRecords,
 }
 
 /// Counts down the writes until the power fails. All disks of a node share it.
@@ -179,12 +201,31 @@ impl Disk {
                     }
                     broken.put(key, state.encode_to_vec());
                 }
+                (Sabotage::StoreStubsUnmarked, Some(value)) if is_log_entry(&key) => {
+                    broken.put(key, without_data(value, STUB_CONTEXT, b""))
+                }
+                (Sabotage::StubSettings, Some(value)) if is_log_entry(&key) => {
+                    broken.put(key, without_data(value, SYNCED_CONTEXT, STUB_CONTEXT))
+                }
                 (Sabotage::InstallWithoutMark, Some(value)) if is_mark(&key, &value) => {}
                 (_, Some(value)) => broken.put(key, value),
                 (_, None) => broken.delete(key),
             }
         }
         Ok(broken)
+    }
+
+    /// The record of an ingestion as a build with the broken rule writes it, if at all.
+    fn broken_record(&self, key: Bytes, value: Option<Bytes>) -> Option<(Bytes, Option<Bytes>)> {
+        match (self.sabotage, value) {
+            (Sabotage::KeepOldRecords, None) if is_record_of_key(&key) => None,
+            (Sabotage::CallPartialFull, Some(value)) if key == keys::apply_state(FIRST_REGION) => {
+                let mut state = RaftApplyState::decode(value).expect("our own");
+                state.is_partial = false;
+                Some((key, Some(state.encode_to_vec().into())))
+            }
+            (_, value) => Some((key, value)),
+        }
     }
 
     /// Returns the state with the last index of the log on disk, if that log is longer.
@@ -200,8 +241,23 @@ impl Disk {
     }
 }
 
+/// The fifth byte tells a key's own record from those of its elements.
+fn is_record_of_key(key: &[u8]) -> bool {
+    matches!(key, [keys::DATA, _, _, _, 0, ..])
+}
+
 fn is_log_entry(key: &[u8]) -> bool {
     keys::parse_log_entry(FIRST_REGION, key).is_some()
+}
+
+/// Gives a stored entry the context `new` and no data, if it has the context `old`.
+fn without_data(value: Bytes, old: &[u8], new: &[u8]) -> Bytes {
+    let (type_and_term, rest) = value.split_at(9);
+    let stored = |context: &[u8]| [&(context.len() as u32).to_be_bytes(), context].concat();
+    match rest.starts_with(&stored(old)) {
+        true => [type_and_term, &stored(new)].concat().into(),
+        false => value,
+    }
 }
 
 fn has_shard_command(batch: &WriteBatch) -> bool {
@@ -268,7 +324,11 @@ impl Engine for Disk {
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         self.check_power()?;
         if self.sabotage != Sabotage::CompactBeyondCheckpoint {
-            return self.engine.try_ingest(records);
+            let mut broken = records.filter_map(|it| {
+                it.map(|(key, value)| self.broken_record(key, value))
+                    .transpose()
+            });
+            return self.engine.try_ingest(&mut broken);
         }
         let mut batch = WriteBatch::new();
         for record in records {

@@ -8,6 +8,7 @@ use storage::proto::command::MemberAction;
 use super::accounts::ACCOUNTS;
 use super::client::{Client, Outcome};
 use super::network::NetworkFaults;
+use super::node::Node;
 use super::sabotage::Sabotage;
 use super::world::{Options, World};
 
@@ -48,6 +49,35 @@ pub fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
         pauses_stop_clocks: true,
         ..Options::new(seed)
     })
+}
+
+/// One run with `memory-only`. Some worlds lose power, and the others change members. In some, a majority always keeps its keys, so the
+/// cluster must never go on empty.
+pub fn run_memory_only(seed: u64, sabotage: Sabotage) -> Summary {
+    let options = Options {
+        sabotage,
+        loses_power: seed % 7 < 4,
+        ..Options::memory_only(seed)
+    };
+    let summary = run_with(options);
+    assert!(
+        summary.resets == 0 || !spares_majority(&options),
+        "seed {seed}: a Reset, although a majority had its keys"
+    );
+    summary
+}
+
+fn spares_majority(options: &Options) -> bool {
+    options.memory_only && options.seed % 7 < 2
+}
+
+/// Whether this node may end now without a save.
+fn may_fail(world: &World, store: u64) -> bool {
+    let is_safe = |node: &&Node| {
+        node.store.get() != store && world.has_keys(node.store.get()) && !node.may_lack_tail()
+    };
+    !spares_majority(&world.options)
+        || world.nodes.values().filter(is_safe).count() > world.nodes.len() / 2
 }
 
 /// One run that begins with an older version. Each node that starts again is upgraded.
@@ -94,6 +124,7 @@ fn run_with(options: Options) -> Summary {
     world.assert_linearizable();
     world.assert_accounts();
     Summary {
+        resets: world.resets(),
         swapped: world.history.swapped,
         changed: world.history.changed,
         compared: world.history.compared,
@@ -114,6 +145,8 @@ pub struct Summary {
     pub changed: u64,
     /// Scripts that found the expected value.
     pub compared: u64,
+    /// How often the cluster has gone on empty.
+    pub resets: u64,
     /// The number of membership changes.
     pub member_changes: u64,
     /// Milliseconds of the world's time.
@@ -126,7 +159,7 @@ fn trouble(world: &mut World) {
     let store = stores[world.rng.random_range(0..stores.len())];
     let other = stores[world.rng.random_range(0..stores.len())];
     match world.rng.random_range(0..100) {
-        0..4 if world.is_up(store) => world.fail(store),
+        0..4 if world.is_up(store) && may_fail(world, store) => world.fail(store),
         4..10 | 46..50 if !world.is_up(store) => start_again(world, store),
         10..13 => world.isolate(store),
         13..16 => world.cut(store, other),
@@ -150,6 +183,7 @@ fn trouble(world: &mut World) {
                 fail_briefly(world, store);
             }
         }
+        34..40 if !world.options.loses_power => change_members(world, store),
         // With unsynced logs the members stay fixed, so the nodes without their log's tail can be counted against a majority.
         34..40 if world.options.durability == Durability::Buffered => fail_briefly(world, store),
         34..40 if loses_disks(world) => lose_disk(world, store),
@@ -158,17 +192,36 @@ fn trouble(world: &mut World) {
             let priority = world.rng.random_range(0..3);
             world.prefer(store, priority);
         }
-        45 if world.may_lose_power(store) => {
+        45 if world.may_lose_power(store) && may_fail(world, store) => {
             let nth = world.rng.random_range(1..12);
             world.cut_power_at(store, nth);
         }
         // A firewall refuses a connection although the process runs.
         40..43 => world.refuse(store, other),
+        54..76 if world.options.memory_only => trouble_memory(world, store),
         50..54 if world.options.pauses_stop_clocks => {
             if let Some(leader) = world.leader() {
                 pause_beyond_election(world, leader);
             }
         }
+        _ => {}
+    }
+}
+
+/// Restarts nodes more often, also cleanly and with another directive. Gives the mode's timers the seconds that they need.
+fn trouble_memory(world: &mut World, store: u64) {
+    match world.rng.random_range(0..22) {
+        0..4 => fail_briefly(world, store),
+        4..7 if may_fail(world, store) => world.stop(store),
+        7..9 if world.options.seed % 11 < 3 => {
+            let is_on = world.rng.random();
+            world.set_memory_only(store, is_on);
+        }
+        9..14 => {
+            let ms = world.rng.random_range(500..7_000);
+            world.run_ms(ms);
+        }
+        14.. if !world.is_up(store) => start_again(world, store),
         _ => {}
     }
 }
@@ -192,7 +245,7 @@ fn pause_beyond_election(world: &mut World, leader: u64) {
 
 /// A node fails, if it runs, and starts again.
 fn fail_briefly(world: &mut World, store: u64) {
-    if world.is_up(store) {
+    if world.is_up(store) && may_fail(world, store) {
         world.fail(store);
         start_again(world, store);
     }

@@ -17,6 +17,7 @@ use storage::snapshot::ReceivedSnapshot;
 
 use super::client::{Client, History, Outcome, key_name, request};
 use super::forward::{Answers, Forwarded, Respond, Routed, Wake};
+use super::memory_only::{break_message, break_task};
 use super::network::{Network, NetworkFaults};
 use super::node::{
     AppliedEntry, Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command,
@@ -50,6 +51,10 @@ pub struct Options {
     pub read_leases: bool,
     /// A pause stops the node's clocks too, as when a host pauses a virtual machine.
     pub pauses_stop_clocks: bool,
+    /// The directive `memory-only`.
+    pub memory_only: bool,
+    /// Machines may lose power. Otherwise the swarm only kills processes.
+    pub loses_power: bool,
     /// The broken rule.
     pub sabotage: Sabotage,
 }
@@ -66,6 +71,8 @@ impl Options {
             durability: Durability::Synced,
             read_leases: true,
             pauses_stop_clocks: false,
+            memory_only: false,
+            loses_power: true,
             sabotage: Sabotage::None,
         }
     }
@@ -127,7 +134,7 @@ pub struct World {
     /// The watches that nodes keep for their clients, by the id of the WATCH operation.
     pub(super) watches: BTreeMap<u64, (StoreId, Watch)>,
     /// The committed entry at each index. All replicas must agree with it.
-    pub(super) committed: BTreeMap<u64, (u64, Bytes)>,
+    pub(super) committed: BTreeMap<u64, (u64, Option<Bytes>)>,
     pub(super) snapshots: tempfile::TempDir,
 }
 
@@ -175,6 +182,7 @@ impl World {
         };
         for store in members {
             world.node(store.get()).executes = options.executes;
+            world.set_memory_only(store.get(), options.memory_only);
             world.restart(store.get());
         }
         world
@@ -210,8 +218,9 @@ impl World {
                 let lease = self.has_lease(node.store.get());
                 let paused = node.paused_until_ns > self.time_ns;
                 format!(
-                    "{}: lease {lease}, paused {paused}, {:?}",
+                    "{}: lease {lease}, paused {paused}, {:?}, {:?}",
                     node.store,
+                    running.machine.memory_only().status(),
                     running.peer.status()
                 )
             }
@@ -235,7 +244,13 @@ impl World {
     /// Waits for a leader that has applied the first entry of its term. It holds a lease soon after, unless it has tried
     /// to transfer leadership in this term.
     pub fn elect(&mut self) -> u64 {
-        self.run_until(10_000, "a leader", |world| {
+        // A witness may have to wait a minute for its votes.
+        let ms = if self.options.memory_only {
+            90_000
+        } else {
+            10_000
+        };
+        self.run_until(ms, "a leader", |world| {
             let leader = world
                 .leader()
                 .and_then(|leader| world.nodes[&StoreId(leader)].running.as_ref());
@@ -381,6 +396,7 @@ impl World {
         for store in self.stores() {
             self.node(store).fuse.clear();
             self.node(store).paused_until_ns = 0;
+            self.cancel_stop(store);
             if !self.is_up(store) && self.refusal(store).is_none() {
                 self.restart(store);
             }
@@ -400,6 +416,7 @@ impl World {
         );
         self.remove_lost();
         self.settle_members();
+        self.wait_for_keys();
         self.run_until(10_000, "all members at the same applied index", |world| {
             let members = world.member_nodes();
             let mut applied = members.iter().map(|node| node.applied());
@@ -535,6 +552,9 @@ impl World {
         }
         let late_ns = self.rng.random_range(0..2_000_000);
         self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, SimEvent::Tick);
+        if self.options.memory_only {
+            self.tend_records(store);
+        }
     }
 
     pub(super) fn deliver(
@@ -574,6 +594,7 @@ impl World {
         if sabotage == Sabotage::ApplyAtRandom {
             draw_anew(&mut task, store);
         }
+        break_task(&mut task, running, sabotage);
         let applied = match task.execute(&running.machine) {
             Ok(applied) => applied.expect("a task has entries"),
             Err(error) => {
@@ -588,6 +609,7 @@ impl World {
         running.peer.on_applied(applied, now);
         let more = !running.tasks.is_empty();
         self.assert_one_history(entries);
+        self.note_resets(store);
         self.assert_not_ahead_of_lease(store);
         if more {
             self.schedule_apply(store);
@@ -598,7 +620,7 @@ impl World {
         self.checkpoint_configuration(store);
     }
 
-    fn start_checkpoint(&mut self, store: StoreId) {
+    pub(super) fn start_checkpoint(&mut self, store: StoreId) {
         self.freeze(store);
         let after_ns = self.rng.random_range(0..50_000_000);
         self.schedule_own(store, after_ns, SimEvent::Checkpoint);
@@ -748,7 +770,8 @@ impl World {
 
     fn post(&mut self, from: StoreId, message: RaftMessage) {
         let to = StoreId(message.to_peer.as_ref().expect("an addressee").store_id);
-        let message = self.as_understood(from, to, message);
+        let mut message = self.as_understood(from, to, message);
+        break_message(&mut message, self.options.sabotage);
         if self.network.is_held(from, to) {
             self.held.push_back((to, message));
             return;
@@ -787,7 +810,8 @@ impl World {
                 .entry(index)
                 .or_insert_with(|| (term, data.clone()));
             assert!(
-                *known_term == term && *known == data,
+                *known_term == term
+                    && data.is_none_or(|data| *known.get_or_insert(data.clone()) == data),
                 "seed {}: index {index} was committed in term {known_term} and, with another entry, in term {term}",
                 self.options.seed
             );
@@ -807,18 +831,22 @@ impl World {
     }
 
     fn assert_equal_digests(&self) {
-        let digests: Vec<(StoreId, u64)> = self
+        let digests: Vec<_> = self
             .member_nodes()
             .into_iter()
             .filter_map(|node| {
                 let running = node.running.as_ref()?;
+                let dataset = running.machine.dataset().read();
                 Some((
                     node.store,
-                    running.machine.dataset().read().digest().expect("a digest"),
+                    dataset.digest().expect("a digest"),
+                    dataset.apply_state().reset_ms,
                 ))
             })
             .collect();
-        let equal = digests.windows(2).all(|pair| pair[0].1 == pair[1].1);
+        let equal = digests
+            .windows(2)
+            .all(|pair| (pair[0].1, pair[0].2) == (pair[1].1, pair[1].2));
         assert!(
             equal,
             "seed {}: replicas differ: {digests:?}",

@@ -213,12 +213,13 @@ def main() -> None:
     if os.getpid() != 1:
         sys.exit("not in a namespace of its own: use libraries.sh")
     # The tests read addresses of other servers from the environment.
-    for name in os.environ.keys() - {"PATH", "TMPDIR", "SHARDED_NODES", "OPERATOR_PYTHON"}:
+    for name in os.environ.keys() - {"PATH", "TMPDIR", "MEMORY_ONLY", "SHARDED_NODES", "OPERATOR_PYTHON"}:
         del os.environ[name]
     os.environ["SERVER_BIN"] = server
     os.environ["KILL_EVERY"] = "0" if phase == "alone" else str(KILL_EVERY_S)
     if Path(out).name != "tinykv-server":
         os.environ.pop("SHARDED_NODES", None)
+        os.environ.pop("MEMORY_ONLY", None)
     runners = {
         "redis-py": run_redis_py,
         "fakeredis": run_fakeredis,

@@ -32,6 +32,7 @@ mod long_commands;
 mod lost_disk;
 mod maxdisk;
 mod membership;
+mod memory_only;
 mod metrics;
 mod moving;
 mod overrides;

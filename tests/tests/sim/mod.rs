@@ -12,6 +12,7 @@ mod heartbeats;
 mod levels;
 mod live_members;
 mod members;
+mod memory_only;
 mod paused_machines;
 mod placement;
 mod power;

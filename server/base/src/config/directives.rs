@@ -419,7 +419,7 @@ const DURABILITY: &[Directive] = &[
         DirectiveKind::Fixed {
             value: true,
             reason: "every write goes to the log, which replication and restarts depend on; for less durability and more \
-                     speed set appendfsync",
+                     speed set appendfsync, or memory-only for a cache",
         },
         "Every write always goes to the Raft log. `no` is ignored at start, and refused by `CONFIG SET`.",
     )
@@ -435,6 +435,16 @@ const DURABILITY: &[Directive] = &[
          - `no`: when the operating system decides. The risk is that of `everysec`, for a longer time.",
     )
     .confirmed(),
+    Directive::new(
+        "memory-only",
+        "no",
+        bool_of!(memory_only),
+        "Keeps keys off the disk, for a cache that needs no fast disk. A failover loses nothing, and neither does a clean restart of all \
+         nodes. If a majority of the nodes crashes, the cluster may go on empty. It takes effect once all nodes have it. It changes the \
+         default of `appendfsync` to `everysec`, and does not work with `appendfsync always`, `maxdisk`, `backup-url`, sharding or \
+         `REPLICAOF`. See docs/memory-only.md.",
+    )
+    .own(),
     Directive::new(
         "save",
         "\"\"",

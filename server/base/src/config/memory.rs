@@ -8,7 +8,7 @@ use super::directives::Directive;
 use super::fields::{INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of};
 use super::kind::DirectiveKind;
 use super::machine_memory::MACHINE_BYTES;
-use super::settings::Settings;
+use super::settings::{AppendFsync, Settings};
 
 /// The least automatic `command-max-memory`. A node needs memory of this order anyway.
 const LEAST_AUTOMATIC_BYTES: u64 = 64 * MB;
@@ -18,6 +18,41 @@ const REQUESTS_PARTS: u64 = 16;
 const LEAST_REQUESTS_BYTES: u64 = 4 * MB;
 
 impl Settings {
+    /// Refuses the directives that need the keys on disk, if `memory-only` is set.
+    pub fn check_memory_only(&self) -> Result<(), String> {
+        let conflicts = [
+            (
+                self.appendfsync == AppendFsync::Always,
+                "appendfsync always",
+                "it promises that each write is on disk",
+            ),
+            (
+                self.maxdisk_bytes > 0,
+                "maxdisk",
+                "it limits keys that live on disk",
+            ),
+            (
+                self.backup.is_on(),
+                "backup-url",
+                "backups are made from the disk",
+            ),
+            (
+                self.sharding,
+                "sharding",
+                "slots move between Regions by way of the disk",
+            ),
+        ];
+        match conflicts
+            .iter()
+            .find(|(is_set, ..)| self.memory_only && *is_set)
+        {
+            Some((_, other, why)) => Err(format!(
+                "{other} does not work with memory-only, because {why}: remove one of the two"
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// The directive that limits a cache's data, and its value.
     pub fn cache_limit(&self) -> (&'static str, u64) {
         match self.maxdisk_bytes {

@@ -85,6 +85,7 @@ pub struct Settings {
     pub renamed_commands: Vec<(String, String)>,
     // durability
     pub appendfsync: AppendFsync,
+    pub memory_only: bool,
     /// (seconds, changes). Reported only: every write is durable when it is acknowledged.
     pub save: Vec<(u64, u64)>,
     /// In `dir`.
@@ -400,6 +401,7 @@ impl Settings {
             disable_thp: true,
             renamed_commands: Vec::new(),
             appendfsync: AppendFsync::default(),
+            memory_only: false,
             save: Vec::new(),
             dbfilename: String::new(),
             import: String::new(),
@@ -595,6 +597,7 @@ impl Settings {
             );
         }
         self.tls.check()?;
+        self.check_memory_only()?;
         if !self.cluster_secret.is_empty() && !self.cluster_secret_file.is_empty() {
             return Err(
                 "cluster-secret and cluster-secret-file are both given: remove one".to_owned(),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::directives::{self, Directive};
 use super::redis_only::{self, LineHandling};
-use super::settings::Settings;
+use super::settings::{AppendFsync, Settings};
 use super::source::{Assignment, Complaint, ConfigOrigin};
 use super::{inert, users};
 
@@ -124,6 +124,9 @@ pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
             settled.complaints.push(assignment.complain(&reason));
             settled.wrong.push(assignment.name.clone());
         }
+    }
+    if settled.settings.memory_only && !assignments.iter().any(|it| it.is("appendfsync")) {
+        settled.settings.appendfsync = AppendFsync::EverySecond;
     }
     match users::configured(assignments, &settled.settings) {
         Ok(users) => settled.settings.users = users,

@@ -55,8 +55,11 @@ pub fn ready(settings: &Settings) {
     notify(settings, "READY=1\nSTATUS=Ready to accept connections\n");
 }
 
-/// Reports the progress of the start, whenever `progress` returns a text. Drop the future when the server is ready.
-pub async fn starting(settings: &Settings, progress: impl Fn() -> Option<String>) -> Infallible {
+/// Reports the progress of a start or stop, whenever `progress` returns a text. Drop the future when that work is done.
+pub async fn report_progress(
+    settings: &Settings,
+    progress: impl Fn() -> Option<String>,
+) -> Infallible {
     let mut interval = interval(PROGRESS_INTERVAL);
     loop {
         interval.tick().await;
@@ -130,7 +133,7 @@ pub fn starting_while<T: Send>(
         runtime.block_on(async {
             tokio::select! {
                 result = result => result?,
-                never = starting(settings, || Some(status())) => match never {},
+                never = report_progress(settings, || Some(status())) => match never {},
             }
         })
     })

@@ -335,8 +335,7 @@ impl EventQueue {
         let applied = LogIndex(dataset.apply_state().applied_index);
         if applied > self.executed() {
             self.begun.store(applied.get(), Ordering::Release);
-            let gap =
-                RegionEvent::Gap("this node skipped log entries when it installed a snapshot");
+            let gap = RegionEvent::Gap("this node skipped log entries when its data was replaced");
             match &self.history {
                 Some(history) => history.begin_after(dataset),
                 None => self.add(MessageOrigin::InEntry(self.region, applied), [gap]),

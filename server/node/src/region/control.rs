@@ -1,13 +1,20 @@
 //! The operations on a Region for operators, backups and a stopping node.
 
+use std::time::Duration;
+
 use commands::error::CommandResult;
+use machine::SaveGuard;
 use raftstore::{Error, LogPin};
 use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId, Term};
+use storage::peer_storage::is_stub;
 use storage::peer_storage::read::{is_truncated, stored_entries};
 use storage::snapshot::SnapshotSource;
 
 use super::{Region, ResponseFuture};
+
+/// The time between two checks whether a fill has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Region {
     /// Makes everything applied so far durable in the kv engine. Returns the index of the checkpoint.
@@ -15,9 +22,23 @@ impl Region {
         ResponseFuture::of(Error::Stopped, |done| self.router.checkpoint(done))
     }
 
+    /// Ready when a [`Self::checkpoint`] would have all keys, or when they are lost. That lasts as long as the guard. Without `memory-only`
+    /// it is ready at once.
+    pub async fn save_keys(&self) -> SaveGuard {
+        let state = self.machine.memory_only();
+        let guard = state.save();
+        while !state.is_saved() && !state.is_witness() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        guard
+    }
+
     /// The data as of the last checkpoint.
     pub fn snapshot(&self) -> storage::Result<SnapshotSource> {
-        SnapshotSource::new(self.engines.kv.view(), self.id)
+        let source = SnapshotSource::new(self.engines.kv.view(), self.id)?;
+        (!source.is_partial())
+            .then_some(source)
+            .ok_or(storage::Error::NoKeys)
     }
 
     /// The entries from `low` up to before `high`, as far as the log has them.
@@ -27,6 +48,7 @@ impl Region {
         high: LogIndex,
     ) -> impl Iterator<Item = storage::Result<raft::eraftpb::Entry>> {
         stored_entries(&*self.engines.raft, self.id, low, high)
+            .take_while(|entry| !entry.as_ref().is_ok_and(is_stub))
     }
 
     /// Whether the entry at `index` has left the log. Unlike [`Self::status`], it is never out of date.

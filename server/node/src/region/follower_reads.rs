@@ -9,7 +9,7 @@
 //!
 //! | case | why |
 //! |---|---|
-//! | the follower lags, or the leader gives no read index | waiting would be slower. Further reads are not tried for a while ([`Backoff`]) |
+//! | the follower lags or has lost its keys, or the leader gives no read index | waiting would be slower. Further reads are not tried for a while ([`Backoff`]) |
 //! | a key is only on disk, or a read takes long | the leader has the means to run them beside other clients |
 //! | a read meets an expired key, or counts keys | only the leader can remove an expired key, and a count waits for that |
 //! | OBJECT IDLETIME and the like | only the leader hears of the reads on all nodes |
@@ -127,6 +127,7 @@ impl Region {
             && !request.crosses_regions;
         is_plain
             && !self.leads()
+            && !self.is_witness()
             && self.store.config.load().follower_reads
             && self.backoff.is_over(monotonic_ns())
             && self
@@ -146,7 +147,7 @@ impl Region {
             if dataset.is_none() {
                 self.back_off();
             }
-            dataset
+            dataset.filter(|it| !it.is_witness())
         };
         if self.may_be_cold() && may_read_the_disk(&*lock()?, request) {
             return None;

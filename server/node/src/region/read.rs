@@ -49,7 +49,11 @@ impl ReadProof {
     /// Whether the proof holds now.
     #[inline(always)]
     pub(crate) fn holds(self, replica: &impl Replica) -> bool {
-        self == Self::Given || replica.has_lease()
+        match self {
+            Self::Lease => replica.has_lease(),
+            // The replica may have lost its keys since the proof.
+            Self::Given => !replica.machine().memory_only().is_witness(),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{EventQueue, LongRun, PendingRequests};
+use machine::{EventQueue, LongRun, MemoryOnlyStatus, PendingRequests};
 use parking_lot::RwLockReadGuard;
 use raftstore::{Leadership, Status};
 use storage::dataset::Dataset;
@@ -94,6 +94,17 @@ impl Region {
             false if self.is_low_on_disk() => Lack::Disk,
             false => Lack::Nothing,
         }
+    }
+
+    /// The state of `memory-only`. Does not wait for the Region's lock.
+    pub fn memory_only(&self) -> MemoryOnlyStatus {
+        self.machine.memory_only().status()
+    }
+
+    /// Whether this replica has lost its keys, so that all reads must go to the leader. Takes no lock.
+    #[inline]
+    pub fn is_witness(&self) -> bool {
+        self.machine.memory_only().is_witness()
     }
 
     /// Whether keys may be only on disk. Takes no lock.

@@ -211,6 +211,7 @@ impl Regions {
             && batch.reads_only()
             && !request.crosses_regions
             && !region.has_lease()
+            && !region.is_witness()
         {
             // A part of a divided read must not be older than the transactions that its other parts may show.
             let since_ns = match request.known_batch {

@@ -134,6 +134,10 @@ impl Route for Target {
         }
     }
 
+    fn is_witness(&self) -> bool {
+        self.replica().is_some_and(|it| it.is_witness())
+    }
+
     fn note_answer(&self, response: &RaftCmdResponse) {
         match self {
             Self::Replica(region) => region.note_answer(response),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use commands::args::Args;
-use commands::error::CommandResult;
+use commands::error::{CommandError, CommandResult};
 use commands::script::{parse_wait, parse_wait_aof};
 use commands::spec::{Flags, Group};
 use machine::backlog::StreamMark;
@@ -168,7 +168,19 @@ async fn wait_aof(call: AdminCall) -> CommandResult<BytesMut> {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let shared = &call.shared;
     let mut found = (0, 0);
+    let has_no_log =
+        || shared.store.config.load().memory_only || shared.regions.root().memory_only().is_on;
+    if has_no_log() && local > 0 {
+        return Err(CommandError::reply(
+            "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
+        ));
+    }
+    // As in Redis, a client may wait for replicas that will never have its writes on disk.
+    while has_no_log() && wanted > 0 && is_left(deadline) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     let written = match (local, wanted) {
+        _ if has_no_log() => None,
         (0, 0) => Some(WrittenPositions::applied(shared)),
         _ => WrittenPositions::acknowledged(shared, deadline).await,
     };

@@ -145,6 +145,7 @@ fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
 /// Prepares a save of one moment that includes all writes acknowledged so far.
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     shared.regions.catch_up().await?;
+    let _saved = shared.regions.root().save_keys().await;
     // Read before the checkpoint: later changes may be missing from the file.
     let changes = shared.regions.root().memory().stats().changes;
     settle::checkpoint(shared).await?;
@@ -164,7 +165,12 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
             "the RDB file will have the keys, but not the definitions of search indexes. Backups have both"
         );
     }
-    let dataset = dataset.durable()?;
+    let dataset = match dataset.durable() {
+        Err(error @ storage::Error::NoKeys) => {
+            return Err(CommandError::reply(format!("LOADING {error}")));
+        }
+        durable => durable?,
+    };
     // RAFT.SHARD ON may have come meanwhile. So check the checkpoint itself.
     refuse_if_sharded(dataset.shard().is_sharded())?;
     Ok(WholeSave {

@@ -54,8 +54,8 @@ fn time(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]
 ///
-/// The log has every acknowledged write, so NOSAVE loses nothing: the next start replays a little more. NOW and FORCE have
-/// nothing to skip, because nobody waits for replicas here.
+/// The log has every acknowledged write, so NOSAVE loses nothing: the next start replays a little more. With `memory-only`, it
+/// gives up this node's keys. NOW and FORCE have nothing to skip, because nobody waits for replicas here.
 async fn shutdown(call: AdminCall) -> CommandResult<BytesMut> {
     let wanted = parse_shutdown(&call.slices())?;
     let Some(how) = wanted else {

@@ -96,7 +96,7 @@ pub(crate) struct Lagging {
     /// Its snapshot, until that is installed. The size is 0 until the member reports it, which an older version never does.
     pub(crate) snapshot: Option<SnapshotArrival>,
     /// The member's matched index when the snapshot began.
-    matched_before: u64,
+    pub(crate) matched_before: u64,
     pub(crate) since_ns: u64,
     moved_ns: u64,
     /// When all of the snapshot had arrived.
@@ -255,6 +255,7 @@ impl Peer {
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
             && progress.state == ProgressState::Probe
             && progress.matched == last
+            && progress.pending_request_snapshot == raft::INVALID_INDEX
         {
             progress.become_replicate();
         }
@@ -299,6 +300,7 @@ impl Peer {
         if lagging.snapshot.is_some()
             && matched > lagging.matched_before
             && self.log_reaches(matched)
+            && !self.is_witness(id)
         {
             // The member has installed this snapshot, or no longer needs one.
             self.abandon_snapshot(store);
@@ -346,7 +348,7 @@ impl Peer {
 
     /// Whether a member that has the entries up to `index` can continue from this Peer's log.
     pub(crate) fn log_reaches(&self, index: u64) -> bool {
-        index > 0 && index + 1 >= self.storage().first_index().get()
+        index > 0 && index + 1 >= self.storage().first_available().get()
     }
 
     /// The list for [`crate::Status`]. Empty unless this Peer leads.

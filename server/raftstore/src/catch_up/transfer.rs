@@ -127,6 +127,7 @@ impl Peer {
     /// Reports the end of a transfer to `store`. `ok` is true if the whole snapshot arrived.
     pub fn report_snapshot(&mut self, store: StoreId, ok: bool) {
         let sent = self.transfers.outgoing.remove(&store);
+        self.note_snapshot_sent(store);
         // The next snapshot should be of the newest checkpoint, and the view keeps old files on disk.
         self.raw.mut_store().release_snapshot();
         let own = self.config.store.get();
@@ -273,7 +274,7 @@ impl Peer {
         };
         (message.from, message.term) = (self.raw.raft.leader_id, self.raw.raft.term);
         self.raw.mut_store().receive(file);
-        if let Err(error) = self.raw.step(message) {
+        if let Err(error) = self.step_raft(message) {
             tracing::debug!("a snapshot of an earlier term is refused: {error}");
         }
         self.observe(now);

@@ -49,6 +49,7 @@ use storage::proto::command::{LogEnd, LogGap, RaftMessage};
 use crate::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, StepResult, asks_for_a_vote, mix};
+use crate::time::clock::Now;
 
 /// A leader that reports no index for this long is assumed to run an older release.
 const REPORTING_MS: u64 = 2_000;
@@ -145,25 +146,36 @@ impl Peer {
         gap.unreported_ms = 0;
         gap.leaderless_ms += tick_ms;
         gap.round_ms += tick_ms;
+        let mut round = None;
         if gap.round_ms >= ROUND_MS && voters.contains(&me) {
             gap.round_ms = 0;
             gap.round += 1;
-            let question = LogEnd {
-                round: gap.round_number(),
-                asks: true,
-                ..LogEnd::default()
-            };
-            let others = voters.iter().filter(|voter| **voter != me);
-            let questions = others.map(|other| (*other, question));
-            self.lost_tail.outgoing.extend(questions);
+            round = Some(gap.round_number());
         }
         if gap.leaderless_ms >= TIMEOUT_MS {
             self.settle_for_less();
         }
+        round.inspect(|round| self.ask_for_log_ends(*round));
+    }
+
+    /// Asks the other voters where their logs end.
+    pub(crate) fn ask_for_log_ends(&mut self, round: u64) {
+        let question = LogEnd {
+            round,
+            asks: true,
+            ..LogEnd::default()
+        };
+        let others = self
+            .all_voters()
+            .into_iter()
+            .filter(|voter| *voter != self.config.peer.get());
+        self.lost_tail
+            .outgoing
+            .extend(others.map(|other| (other, question)));
     }
 
     /// All voters. During a membership change, that includes the old and the new ones.
-    fn all_voters(&self) -> Vec<u64> {
+    pub(crate) fn all_voters(&self) -> Vec<u64> {
         self.raw.raft.prs().conf().voters().ids().iter().collect()
     }
 
@@ -205,12 +217,18 @@ impl Peer {
     }
 
     /// Handles a question or an answer about the end of a log.
-    pub(crate) fn step_log_end(&mut self, message: &RaftMessage, end: LogEnd) -> StepResult {
+    pub(crate) fn step_log_end(
+        &mut self,
+        message: &RaftMessage,
+        end: LogEnd,
+        now: Now,
+    ) -> StepResult {
         let from = message.from_peer.map_or(0, |peer| peer.id);
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
         if from == 0 || !self.may_hear(PeerId(from), conf_ver) {
             return StepResult::Ignored("about the end of a log, from a node that is not a member");
         }
+        self.note_contact(message, now);
         if end.asks {
             let answer = LogEnd {
                 round: end.round,
@@ -422,7 +440,10 @@ impl Peer {
                     number: gap.number,
                     ..LogGap::default()
                 });
-                (reported, None)
+                (
+                    reported,
+                    self.storage().is_witness().then(|| self.log_end()),
+                )
             }
             kind if asks_for_a_vote(kind) => (None, Some(self.log_end())),
             _ => (None, None),

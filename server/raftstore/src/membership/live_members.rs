@@ -150,10 +150,16 @@ impl Peer {
 
     /// Whether a member waits for a snapshot, or may. Its clients' reads would wait as long.
     fn lacks_data(&self, id: u64) -> bool {
-        let needed = self.storage().first_index().get().saturating_sub(1).max(1);
+        let needed = self
+            .storage()
+            .first_available()
+            .get()
+            .saturating_sub(1)
+            .max(1);
         self.progress_of(id).is_none_or(|progress| {
             // A new leader does not know the members' progress yet, so it trusts the list.
             progress.state == ProgressState::Snapshot
+                || self.is_witness(id)
                 || (progress.matched < needed && !self.live_members.stores.contains(&store_of(id)))
         })
     }

@@ -441,6 +441,7 @@ impl Peer {
         raft.prs().get(id).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
                 && self.answers(id)
+                && !self.is_witness(id)
                 && progress.matched + PROMOTE_WITHIN_ENTRIES >= raft.raft_log.last_index()
         })
     }

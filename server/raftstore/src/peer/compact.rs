@@ -32,7 +32,9 @@ impl Peer {
             return Ok(());
         }
         self.raw.mut_store().checkpointed(index);
-        let to = index.min(self.needed()).min(self.backed_up());
+        // Stubs without their data serve nobody.
+        let unavailable = LogIndex(self.storage().first_available().get() - 1);
+        let to = index.min(self.needed().min(self.backed_up()).max(unavailable));
         if to >= self.raw.store().first_index() {
             match self.raw.mut_store().compact(to) {
                 // The next checkpoint tries again.

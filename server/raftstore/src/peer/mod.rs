@@ -47,6 +47,7 @@ use crate::membership::bootstrap::Bootstrap;
 use crate::membership::live_members::LiveMembers;
 use crate::membership::roles::Roles;
 use crate::membership::{Members, PendingRemovals};
+use crate::memory_only::MemoryOnlyState;
 use crate::peer::batching::Batching;
 use crate::peer::commit_notices::CommitNotices;
 use crate::peer::compact::LogPin;
@@ -122,7 +123,7 @@ pub struct Peer {
     pub(crate) may_be_cold: Arc<AtomicBool>,
     pub(crate) log_pin: Option<LogPin>,
     /// The last index that all members have in their logs, as the leader reported. It falls when a member joins.
-    all_matched: LogIndex,
+    pub(crate) all_matched: LogIndex,
     /// The time by which keys expire.
     pub(crate) time: Arc<LogicalTime>,
     pub(crate) clocks: Clocks,
@@ -140,8 +141,8 @@ pub struct Peer {
     pub(crate) echoes: Echoes,
     /// The term, id and newest stamp of the leader that was heard last.
     heard: Option<(u64, u64, u64)>,
-    /// Index of the first entry of the term that this Peer leads.
-    term_start: Option<LogIndex>,
+    /// Index of the first entry of the term that this Peer leads, or of the Reset after it.
+    pub(crate) term_start: Option<LogIndex>,
     transfer_in_term: bool,
     /// When this Peer began to lead, and when it last ticked, by the monotonic clock.
     pub(crate) lead_since_ns: u64,
@@ -162,6 +163,7 @@ pub struct Peer {
     pub(crate) levels: Levels,
     pub(crate) notices: CommitNotices,
     pub(crate) batching: Batching,
+    pub(crate) memory_only: MemoryOnlyState,
     pub(crate) large: InFlightLargeEntry,
     pub(crate) live_members: LiveMembers,
     /// The newest check that was executed here.
@@ -234,6 +236,7 @@ impl Peer {
             levels: Levels::default(),
             notices: CommitNotices::default(),
             batching: Batching::default(),
+            memory_only: MemoryOnlyState::default(),
             large: InFlightLargeEntry::default(),
             live_members: LiveMembers::default(),
             checked: None,
@@ -242,6 +245,11 @@ impl Peer {
         };
         peer.note_members();
         peer.note_gap();
+        if peer.storage().is_witness() && !peer.is_alone() {
+            tracing::warn!(
+                "this node has lost its keys, because it ran with memory-only and did not save them. It gets them from the leader"
+            );
+        }
         peer.draw_election_timeout();
         if peer.is_alone() {
             peer.raw.campaign()?;
@@ -254,6 +262,7 @@ impl Peer {
     pub fn serve(&mut self, machine: &Machine) {
         self.waits = Arc::clone(machine.waits());
         self.parked = Parked::of(machine);
+        self.memory_only.machine = self.is_root().then(|| machine.clone());
         self.may_be_cold = Arc::clone(machine.cold_flag());
     }
 
@@ -394,6 +403,7 @@ impl Peer {
         self.tick_disk(now);
         self.tick_consistency(now);
         self.tick_level(now);
+        self.tick_memory_only(now);
         self.publish_lease(now);
     }
 
@@ -432,7 +442,7 @@ impl Peer {
             return StepResult::Ignored("while this node is still bootstrapping");
         }
         if let (None, Some(end)) = (&message.message, message.log_end) {
-            return self.step_log_end(&message, end);
+            return self.step_log_end(&message, end, now);
         }
         let Some(inner) = message.message.take() else {
             return StepResult::Ignored("without content");
@@ -464,10 +474,18 @@ impl Peer {
         if !self.may_vote(&inner, now) {
             return StepResult::Ignored("that asks for a vote too soon after a restart");
         }
+        if let Some(why) = self.check_witnesses(kind, &message, now) {
+            return StepResult::Ignored(why);
+        }
         if let Some(why) = self.check_gap(&mut inner, message.log_end.as_ref()) {
             return StepResult::Ignored(why);
         }
         if kind == MessageType::MsgTransferLeader {
+            if self.is_witness(from) {
+                return StepResult::Ignored(
+                    "that would transfer leadership to a node without keys",
+                );
+            }
             self.suspend_lease();
         }
         if kind == MessageType::MsgSnapshot {
@@ -487,8 +505,10 @@ impl Peer {
         self.on_live_members(&inner, &message);
         if kind == MessageType::MsgAppendResponse {
             self.note_acknowledgement(&inner, message.accepts_batches);
+        } else if kind == MessageType::MsgHeartbeatResponse {
+            self.on_member_report(&inner, &message);
         }
-        if self.raw.step(inner).is_err() {
+        if self.step_raft(inner).is_err() {
             return StepResult::Ignored("refused by Raft");
         }
         self.observe(now);
@@ -501,8 +521,11 @@ impl Peer {
             self.on_gap_report(message.gap);
             self.election
                 .on_leader_message(silent_ticks, message.round_trip_us);
-            if kind == MessageType::MsgHeartbeat {
+            if kind == MessageType::MsgHeartbeat || message.all_matched_index > 0 {
                 self.all_matched = LogIndex(message.all_matched_index);
+            }
+            if kind == MessageType::MsgHeartbeat {
+                self.memory_only.contacts.clear();
                 self.on_catch_ups(&message.catch_ups, now);
                 self.step_pending_snapshot(now);
             }
@@ -537,7 +560,7 @@ impl Peer {
     /// Asks a voter to take over. A follower passes the request on to its leader. The lease ends for the rest of this term, because the
     /// target may be told to campaign at any later moment, and voters will follow it.
     pub fn transfer_leader(&mut self, to: PeerId, now: Now) {
-        if self.is_leader() && to == self.config.peer {
+        if self.is_leader() && (to == self.config.peer || self.is_witness(to.get())) {
             return;
         }
         self.suspend_lease();
@@ -619,7 +642,7 @@ impl Peer {
         self.time.observe(now_ms, now);
         self.raw.advance_apply_to(index.get());
         self.raw.mut_store().set_applied(index);
-        self.reads.on_applied(index);
+        self.release_reads();
         self.release_answers();
         self.follow_hold(now);
         self.publish_lease(now);
@@ -651,6 +674,7 @@ impl Peer {
         let led = before.role == StateRole::Leader && before.term == seen.term;
         if seen.role == StateRole::Leader && !led {
             // Raft has just appended the empty entry that opens the term, and nothing else yet.
+            self.lead_memory_only(now);
             self.term_start = Some(LogIndex(self.raw.raft.raft_log.last_index()));
             self.echoes = Echoes::default();
             self.transfer_in_term = false;

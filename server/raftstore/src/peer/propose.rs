@@ -7,8 +7,8 @@ use machine::waits::Pop;
 use machine::{Outcome, Waits, framing, unix_time};
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
-use storage::level::Level;
-use storage::peer_storage::SYNCED_CONTEXT;
+use storage::level::{Level, MEMORY_ONLY};
+use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
@@ -98,6 +98,8 @@ pub enum Upkeep {
     Check(StateCheck),
     /// Raise the level: see [`storage::level`].
     RaiseLevel(Level),
+    /// Turn `memory-only` on or off.
+    MemoryOnly(bool),
 }
 
 /// With this many uncommitted entries, proposals wait to share the next entry. Two are enough: one makes its round trip while the
@@ -249,6 +251,7 @@ impl Peer {
             callback,
         } = proposal;
         let checked = self.check_proposal(header.as_deref());
+        let checked = checked.and_then(|()| self.check_memory_only(&request));
         if let Err(error) = checked.and_then(|()| self.check_level(&request)) {
             return callback(Err(error));
         }
@@ -311,6 +314,20 @@ impl Peer {
         (last > before).then_some(LogIndex(last))
     }
 
+    /// Appends a Reset, whatever room the disks have: no other entry may come before it.
+    pub(crate) fn propose_reset(&mut self, now: Now) {
+        let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
+        let reset = RaftCmdRequest {
+            header: Some(self.stamp(index, now)),
+            resets: true,
+            ..RaftCmdRequest::default()
+        };
+        let proposed = self
+            .raw
+            .propose(RESET_CONTEXT.to_vec(), reset.encode_to_vec());
+        proposed.expect("a new leader accepts its first proposal");
+    }
+
     /// Whether a request may be proposed here and now. Nothing has been appended when this refuses.
     fn check_proposal(&self, header: Option<&RequestHeader>) -> Result<()> {
         if self.stopped {
@@ -352,13 +369,21 @@ impl Peer {
             Some(Upkeep::DeleteExpired(keys)) => data.delete_expired = Some(DeleteExpired { keys }),
             Some(Upkeep::Check(check)) => data.state_check = Some(check),
             Some(Upkeep::RaiseLevel(level)) => data.raise_level = level.0,
+            Some(Upkeep::MemoryOnly(is_on)) => data.memory_only = Some(is_on),
             None if coalesced.requests.is_empty() => return,
             None => {}
         }
         let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
         let takes_long = coalesced.requests.iter().any(|request| request.takes_long);
+        // A witness executes these too, so they never become stubs.
+        let is_for_witnesses = data.memory_only.is_some()
+            || (data.raise_level > 0 && self.levels.in_force >= MEMORY_ONLY)
+            || coalesced
+                .requests
+                .iter()
+                .any(|it| it.users.is_some() || !it.settings.is_empty());
         // Any context keeps the entry off the store thread.
-        let context = if coalesced.requests.iter().any(must_be_synced) {
+        let context = if is_for_witnesses || coalesced.requests.iter().any(must_be_synced) {
             SYNCED_CONTEXT.to_vec()
         } else if takes_long {
             TAKES_LONG.to_vec()

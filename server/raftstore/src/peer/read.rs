@@ -47,7 +47,7 @@ impl PendingReads {
     }
 
     /// Releases the confirmed reads that wait for `index` or an earlier one.
-    pub(crate) fn on_applied(&mut self, index: LogIndex) {
+    fn on_applied(&mut self, index: LogIndex) {
         let due = self.confirmed.partition_point(|(at, _)| *at <= index);
         for (_, callbacks) in self.confirmed.drain(..due) {
             for callback in callbacks {
@@ -109,7 +109,7 @@ impl Peer {
             self.reads.committed.push((index, term));
         }
         self.reads.confirm(index, vec![callback]);
-        self.reads.on_applied(self.applied);
+        self.release_reads();
     }
 
     /// Commits the awaited entries that have arrived. An entry with the same index and term is the same entry, as are all before it.
@@ -133,7 +133,11 @@ impl Peer {
         self.commit_awaited();
         // A removed member remembers its last leader for ever.
         if self.leader_store().is_none() || self.members().excludes(self.config.store) {
-            let committed = LogIndex(self.raw.raft.raft_log.committed);
+            let committed = LogIndex(if self.storage().lacks_keys() {
+                0
+            } else {
+                self.raw.raft.raft_log.committed
+            });
             let leaderless = Error::NotLeader { leader: None };
             return self.reads.fail_beyond(committed, &leaderless);
         }
@@ -187,6 +191,13 @@ impl Peer {
                 self.reads.confirm(LogIndex(state.index), callbacks);
             }
         }
-        self.reads.on_applied(self.applied);
+        self.release_reads();
+    }
+
+    /// Lets the reads run whose index is applied. A replica without keys runs none.
+    pub(crate) fn release_reads(&mut self) {
+        if !self.storage().lacks_keys() {
+            self.reads.on_applied(self.applied);
+        }
     }
 }

@@ -204,6 +204,7 @@ impl Peer {
             }
             settled => settled?,
         }
+        self.choose_what_to_store(now)?;
         self.send_log_ends(out);
         self.transfers.stop_useless(out);
         self.propose_pending(now);
@@ -324,7 +325,7 @@ impl Peer {
     fn installed(&mut self, index: LogIndex, now: Now) {
         self.applied = index.max(self.applied);
         self.raw.advance_apply_to(index.get());
-        self.reads.on_applied(self.applied);
+        self.release_reads();
         self.publish_lease(now);
     }
 
@@ -367,6 +368,12 @@ impl Peer {
         let from_address = beats.then(|| self.own_address().cloned()).flatten();
         let answers = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
         let acknowledges = message.get_msg_type() == MessageType::MsgAppendResponse;
+        let appends = message.get_msg_type() == MessageType::MsgAppend;
+        // Followers keep the entries after it in memory, so they should not wait for the next heartbeat.
+        let all_matched = match appends && self.config.memory_only {
+            true => self.least_matched(),
+            false => beat.all_matched,
+        };
         let (checked_index, checked_digest) = if answers { self.found() } else { (0, 0) };
         let (synced_index, sync_wanted_index) =
             self.synced_stamps(message.get_msg_type(), beat.majority_synced);
@@ -400,7 +407,9 @@ impl Peer {
             accepts_batches: acknowledges && self.accepts_batches(now),
             disk_low: answers && self.disks.own_room < DiskRoom::Enough,
             synced_index: synced_index.get(),
-            all_matched_index: beat.all_matched.get(),
+            all_matched_index: all_matched.get(),
+            opens_term: appends && !self.is_leader_and_applied(),
+            wants_memory_only: answers && self.config.memory_only,
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,
@@ -430,6 +439,7 @@ impl Peer {
                 replica_id: self.replica_id_of(to),
             }),
             epoch: self.region().epoch,
+            is_witness: self.storage().is_witness(),
             ..RaftMessage::default()
         }
     }

@@ -163,6 +163,9 @@ impl Driver {
     /// Called when Raft has no more Readies.
     pub(crate) fn after_readies(&mut self) {
         self.publish_leader();
+        if std::mem::take(&mut self.peer.memory_only.wakes_worker) {
+            self.output.executor.notify(ApplyMessage::Check);
+        }
         if let Some(reason) = self.peer.refusal() {
             refuse_to_serve(&reason);
         }

@@ -72,10 +72,14 @@ impl Limit<'_> {
         is_in_force.then(|| self.configured_bytes())
     }
 
-    /// The Region's bytes that count. Memory counts only if its keys may be evicted.
+    /// The Region's bytes that count. Memory counts only if its keys may be evicted, or cannot go to the disk.
     pub fn used_bytes(self) -> u64 {
         match self.resource {
-            Resource::Memory if !self.dataset.cache().evicts() => 0,
+            Resource::Memory
+                if !self.dataset.cache().evicts() && !self.dataset.is_memory_only() =>
+            {
+                0
+            }
             Resource::Memory => self.dataset.data_bytes(),
             Resource::Disk => self.dataset.used_disk(),
             Resource::Indexes => self.dataset.databases.index_bytes(),

@@ -173,7 +173,7 @@ impl Dataset {
 
     /// Whether a cache in memory lacks keys that are on disk, and has room for them.
     pub fn is_to_load_more(&self) -> bool {
-        self.capacity.is_memory_cache() && self.has_cold_keys() && self.has_room_to_load()
+        self.capacity.wants_all_keys() && self.has_cold_keys() && self.has_room_to_load()
     }
 
     /// Indexes cannot be dropped from memory as keys can. In a cache, eviction keeps them small.

@@ -77,6 +77,8 @@ impl NodeLimits {
 pub struct Capacity {
     limits: NodeLimits,
     cache: CacheStatus,
+    /// All keys belong in memory, under any policy.
+    pub(super) is_memory_only: bool,
     share: MemoryShare,
     /// See [`Dataset::set_data_budget`].
     data_budget_bytes: Option<u64>,
@@ -116,7 +118,14 @@ impl Capacity {
     /// Whether it is meant as a cache that has all its keys in memory.
     #[inline]
     pub(super) fn is_memory_cache(&self) -> bool {
-        self.cache.is_wanted() && self.limits.resource() == Resource::Memory
+        let is_limited =
+            self.cache.is_wanted() || (self.is_memory_only && self.limits.maxmemory_bytes > 0);
+        is_limited && self.limits.resource() == Resource::Memory
+    }
+
+    /// Whether keys are loaded even if nobody uses them, until all are in memory.
+    pub(super) fn wants_all_keys(&self) -> bool {
+        self.is_memory_only || self.is_memory_cache()
     }
 
     /// Makes, keeps or drops the filters of recent uses, as role and limits require.

@@ -145,6 +145,14 @@ impl Programs {
         self.cached_bytes = 0;
     }
 
+    /// Forgets all scripts and libraries.
+    pub(crate) fn clear(&mut self) {
+        self.forget_scripts();
+        let libraries = std::mem::take(&mut self.libraries).into_keys();
+        self.changed
+            .extend(libraries.map(|name| [&[LIBRARY], &*name].concat()));
+    }
+
     pub(crate) fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
         let program = Program::new(Bytes::copy_from_slice(source));
         self.libraries.insert(name.into(), Arc::clone(&program));

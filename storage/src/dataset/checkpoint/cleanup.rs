@@ -3,17 +3,19 @@
 //! A command only notes the dead incarnation. The cleanup starts when that note is durable. The note is a system record, so the cleanup
 //! goes on after a restart, and on the receiver of a snapshot. No reader sees the dead records, because no key names their incarnation.
 //!
-//! A cleanup also counts a slice of the records for `maxdisk`, while their [size](super::disk_usage) is not known.
+//! A cleanup also counts a slice of the records for `maxdisk`, while their [size](super::disk_usage) is not known. With `memory-only`, it
+//! deletes a slice of the [old records](super::fill) of flat values.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::disk_usage::{DiskUsage, FlushIndexes, size_of_record};
+use super::fill::FlatRecords;
 use crate::dataset::Dataset;
-use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb};
+use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, Stored};
 use crate::engine::Engine;
-use crate::ids::RegionId;
+use crate::ids::{RegionId, SLOT_COUNT};
 use crate::{Result, keys};
 
 /// Records deleted by one run of a [`Cleanup`].
@@ -84,6 +86,8 @@ pub struct Cleanup {
     flushed_at: Box<FlushIndexes>,
     /// Whether `places` has all deleted collections that are noted on disk when it runs.
     has_all: bool,
+    /// The engine key from which the records of flat values are to be deleted.
+    purge_from: Option<Bytes>,
 }
 
 /// The result of a [`Cleanup`], for [`Dataset::cleanup_done`].
@@ -91,6 +95,8 @@ pub struct CleanupDone {
     finished: Vec<ElementPlace>,
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
     usage: Option<Box<DiskUsage>>,
+    /// The state after its slice of the purge, if it had one.
+    purged: Option<FlatRecords>,
 }
 
 impl Cleanup {
@@ -104,6 +110,7 @@ impl Cleanup {
                 finished,
                 deleted_up_to,
                 usage,
+                purged: None,
             });
         }
         if let Some(usage) = &mut usage {
@@ -137,6 +144,11 @@ impl Cleanup {
         {
             usage.evicted_element_bytes = 0;
         }
+        let purged = self
+            .purge_from
+            .as_ref()
+            .map(|from| purge(engine, from, &mut deleted))
+            .transpose()?;
         let notes = finished
             .iter()
             .map(|&place| (keys::system_record(self.region, &name(place)), None));
@@ -149,14 +161,44 @@ impl Cleanup {
             finished,
             deleted_up_to,
             usage,
+            purged,
         })
     }
+}
+
+/// Adds the deletions of flat records from the engine key `from` on. Returns the state after them.
+fn purge(
+    engine: &dyn Engine,
+    from: &[u8],
+    deleted: &mut Vec<(Bytes, Option<Bytes>)>,
+) -> Result<FlatRecords> {
+    let mut read_bytes = 0;
+    for (nth, pair) in engine
+        .scan(from, &keys::data_records(0, SLOT_COUNT).1)
+        .enumerate()
+    {
+        let (key, value) = pair?;
+        if nth >= RECORDS_PER_RUN || read_bytes >= BYTES_PER_RUN {
+            return Ok(FlatRecords::Purging(Bytes::copy_from_slice(&key)));
+        }
+        read_bytes += size_of_record(&key, &value);
+        if RecordKey::of_key(&key).is_some() && !Stored::may_be_large(&value) {
+            deleted.push((Bytes::copy_from_slice(&key), None));
+        }
+    }
+    Ok(FlatRecords::Omitted)
 }
 
 impl Dataset {
     /// The next cleanup to run. `None` if there is nothing to delete or to count, or while a cleanup is under way.
     pub fn next_cleanup(&mut self) -> Option<Cleanup> {
-        if self.cleaning.running || (self.cleaning.durable.is_empty() && !self.is_counting_disk()) {
+        let purge_from = match &self.flat_records {
+            FlatRecords::Purging(from) => Some(from.clone()),
+            _ => None,
+        };
+        let has_work =
+            !self.cleaning.durable.is_empty() || self.is_counting_disk() || purge_from.is_some();
+        if self.cleaning.running || !has_work {
             return None;
         }
         self.cleaning.running = true;
@@ -165,6 +207,7 @@ impl Dataset {
         places.sort_unstable();
         Some(Cleanup {
             region: self.region,
+            purge_from,
             has_all: places.len() == self.cleaning.durable.len() + self.cleaning.noted.len(),
             places,
             deleted_up_to: std::mem::take(&mut self.cleaning.deleted_up_to),
@@ -183,7 +226,12 @@ impl Dataset {
             .retain(|place| finished.binary_search(place).is_err());
         self.disk.usage = done.usage;
         self.note_disk_usage();
-        !finished.is_empty() && self.cleaning.durable.is_empty()
+        let has_purged = done.purged == Some(FlatRecords::Omitted);
+        // The keys may have been lost or reset meanwhile.
+        if let (FlatRecords::Purging(_), Some(purged)) = (&self.flat_records, done.purged) {
+            self.flat_records = purged;
+        }
+        has_purged || (!finished.is_empty() && self.cleaning.durable.is_empty())
     }
 
     /// The number of deleted large collections whose records are not all deleted yet.

@@ -3,6 +3,7 @@
 pub(super) mod cleanup;
 pub(super) mod copies;
 pub(super) mod disk_usage;
+pub(super) mod fill;
 pub(super) mod uploads;
 pub(super) mod write_set;
 
@@ -15,6 +16,7 @@ use prost::Message;
 use super::Dataset;
 use super::format::record::{self, PhysicalDb, RecordKey};
 use super::format::system;
+use super::memory::databases::Databases;
 use crate::cpu_cache::WARM_KEYS;
 use crate::dataset::cold::sweep::expiry_of_large;
 use crate::engine::Engine;
@@ -75,6 +77,8 @@ pub struct Checkpoint {
     evicted_element_bytes: u64,
     /// Whether the data is a cache that has all its keys in memory.
     is_seldom_read: bool,
+    /// Whether the disk may have records of flat values that no longer exist.
+    has_stale_records: bool,
     frozen: Arc<Frozen>,
 }
 
@@ -102,7 +106,10 @@ impl Checkpoint {
     /// may be run again. Any other error is fatal.
     pub fn run(&self, engine: &dyn Engine) -> Result<CheckpointDone> {
         engine.check_room(self.frozen.disk_bytes() as u64)?;
-        debug_assert!(self.leaves_no_live_record(engine)?, "a record was not new");
+        debug_assert!(
+            self.has_stale_records || self.leaves_no_live_record(engine)?,
+            "a record was not new"
+        );
         let sets = &self.frozen.sets;
         let mut order = Vec::with_capacity(self.records());
         for set in sets {
@@ -213,14 +220,15 @@ impl Dataset {
         newest.sum::<usize>() + frozen
     }
 
-    /// Turns the changes since the last freeze into a checkpoint to be run. Returns `None` if no entry was applied since, or while a
+    /// Turns the changes since the last freeze into a checkpoint to be run. Returns `None` if there is nothing new, or while a
     /// checkpoint is under way. The cost does not depend on the amount of changes, except that each value above 4 KB costs one shared
     /// pointer.
     pub fn freeze(&mut self) -> Option<Checkpoint> {
         let index = LogIndex(self.applied.applied_index);
-        if self.frozen.is_some() || index <= self.checkpoint_index {
+        if self.frozen.is_some() || (index <= self.checkpoint_index && !self.awaits_checkpoint(0)) {
             return None;
         }
+        self.mark_if_partial();
         let mut system = vec![(
             keys::apply_state(self.region),
             Some(Bytes::from(self.applied.encode_to_vec())),
@@ -252,7 +260,8 @@ impl Dataset {
         Some(Checkpoint {
             region: self.region,
             counts_bytes: self.limits().maxdisk_bytes > 0,
-            is_seldom_read: self.capacity.is_memory_cache() && !self.has_cold_keys(),
+            has_stale_records: self.omits_values(),
+            is_seldom_read: self.capacity.wants_all_keys() && !self.has_cold_keys(),
             // After a flush, no cleanup may be left to take these bytes out again.
             evicted_element_bytes: if self.cleanups_pending() > 0 {
                 element_bytes
@@ -285,6 +294,7 @@ impl Dataset {
         (self.disk.usage, self.disk.frozen_evicted_bytes) = (done.usage, 0);
         self.note_disk_usage();
         self.cleaning.burials_are_durable();
+        self.begin_purge();
         self.obsolete.set(&done.flushed_at)
     }
 
@@ -338,6 +348,16 @@ impl FlushedRecords {
             let flushed_at = self.flushed_at.get(usize::from(db.0));
             flushed_at.is_some_and(|flushed_at| written.get() < flushed_at.load(Ordering::Relaxed))
         })
+    }
+
+    /// Takes the flush indexes from a record of a snapshot, if it has them. That record comes before all data.
+    pub(crate) fn learn(&self, region: RegionId, key: &[u8], value: &[u8]) -> Result<()> {
+        if key.first() != Some(&keys::DATA) && key == keys::system_record(region, system::STATE) {
+            let mut databases = Databases::new();
+            databases.load(value)?;
+            self.set(&databases.flush_indexes());
+        }
+        Ok(())
     }
 
     /// Sets each database's flush index. Returns whether any index changed.

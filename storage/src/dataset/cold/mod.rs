@@ -135,7 +135,7 @@ impl Dataset {
             return Ok(None);
         };
         let stored = Stored::decode(&value)?;
-        Ok((stored.index >= self.database(db).flushed_at).then_some(stored))
+        Ok((!self.database(db).hides(&stored)).then_some(stored))
     }
 
     /// Whether the key has changed since the last durable checkpoint. For a key that is not in memory, this means that it was deleted, or

@@ -154,7 +154,7 @@ impl Dataset {
         read: &ReadRecord,
     ) -> bool {
         read.checkpoint_index == self.checkpoint_index
-            && read.stored.index >= self.database(db).flushed_at
+            && !self.database(db).hides(&read.stored)
             && self.owns(at.slot)
             && self.is_cold_at(db, at, key)
             && !self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key))

@@ -159,13 +159,12 @@ impl Dataset {
         }
         let stored = Stored::decode(value)?;
         let key = stored.long_key.as_deref().unwrap_or(rest);
-        if stored.index < self.database(db).flushed_at || self.database(db).find(at, key).is_some()
-        {
+        if self.database(db).hides(&stored) || self.database(db).find(at, key).is_some() {
             return Ok(());
         }
         if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
             // This record is outdated. A cache must count the key all the same, or one that is written all the time could grow for ever.
-            if self.capacity.is_memory_cache() {
+            if self.capacity.wants_all_keys() {
                 self.residency.promotions.push(db, key, None);
             }
             return Ok(());
@@ -199,6 +198,7 @@ impl Dataset {
         let mut selection = budget.saturating_mul(CHECKS_PER_DROP).max(SAMPLE_ENTRIES);
         while dropped < budget
             && selection > 0
+            && self.has_all_records()
             && self.limits().maxmemory_bytes > 0
             && self.bytes_to_weigh() > self.drop_above_bytes()
         {
@@ -274,6 +274,10 @@ impl Dataset {
         slot: u16,
         mut goes: impl FnMut(u32, &Entry) -> bool,
     ) -> usize {
+        // A value without a record would pass for a saved one.
+        if !self.has_all_records() {
+            return 0;
+        }
         let (frozen, index) = (&self.frozen, LogIndex(self.applied.applied_index));
         let database = self.databases.of_mut(db);
         let mut unsaved = Vec::new();

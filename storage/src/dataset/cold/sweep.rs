@@ -205,7 +205,7 @@ impl Dataset {
             return Ok(());
         };
         let key = stored.long_key.as_deref().unwrap_or(rest);
-        let is_cold = stored.index >= self.database(db).flushed_at
+        let is_cold = !self.database(db).hides(&stored)
             && self.database(db).find(at, key).is_none()
             && !self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key));
         if !is_cold {

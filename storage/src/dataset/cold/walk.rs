@@ -123,7 +123,7 @@ pub(crate) fn for_each<'a>(
 }
 
 /// The entries of a slot with their hashes, in that order, sorted segment by segment.
-fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = (u32, &Entry)> {
+pub(crate) fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = (u32, &Entry)> {
     let hashes = range.from.hash..=range.last_hash;
     slot.segments_from(range.from.hash)
         .map_while(move |segment| {
@@ -216,6 +216,9 @@ impl<'a> SlotOnDisk<'a> {
                 Some(Some(newer)) => stored = Stored::decode(&newer)?,
                 Some(None) => continue,
                 None => {}
+            }
+            if database.hides(&stored) {
+                continue;
             }
             let key = Cow::Owned(key);
             let object = self.object(position, stored)?;

@@ -35,7 +35,7 @@ use crate::shard::Shard;
 use crate::shard::commit::CommitState;
 use crate::{Error, Result, keys, level};
 
-const STATE: &[u8] = b"d";
+pub(crate) const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
 const INDEXES: &[u8] = b"i";
 const PINS: &[u8] = b"k";
@@ -56,7 +56,9 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
         records.push((keys::system_record(region, name), value))
     };
     put(STATE, Some(dataset.databases.encode()));
-    if dataset.level() >= level::TRANSACTIONS {
+    // Nobody reads the changes and the counts of a partial checkpoint, and they would be most of it.
+    let is_full = !dataset.applied.is_partial;
+    if is_full && dataset.level() >= level::TRANSACTIONS {
         put(RECENT, Some(dataset.watches.recent.encode().into()));
     }
     if dataset.level() >= level::PINS {
@@ -99,7 +101,11 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
             put(&cleanup::name(*place), Some(Bytes::new()));
         }
         dataset.cleaning.note(dead);
-        for (chunk, counts) in database.counts.take_changed() {
+        for (chunk, counts) in is_full
+            .then(|| database.counts.take_changed())
+            .into_iter()
+            .flatten()
+        {
             put(&[COUNTS, number, chunk], counts.map(Bytes::from));
         }
     }

@@ -9,7 +9,7 @@ use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
 use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey};
+use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
 use crate::ids::{LogIndex, SLOT_COUNT};
 use crate::types::Kind;
 use crate::types::table::Table;
@@ -34,6 +34,10 @@ pub(crate) struct Database {
     pub(crate) field_expiry: ExpiryIndex,
     /// The index of the last flush. Records on disk that were written before it count as deleted.
     pub(crate) flushed_at: LogIndex,
+    /// Flat values from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
+    pub(crate) omitted_from: Option<u64>,
+    /// The records of flat values that were written before this index are out of date.
+    pub(crate) flat_since: LogIndex,
     pub(crate) write_set: WriteSet,
     /// Engine keys of large collections that may be neither in memory nor on disk, so that walks find them. Each key stays until a
     /// checkpoint includes its log index.
@@ -75,6 +79,26 @@ impl Database {
     #[inline]
     pub(crate) fn is_all_in_memory(&self) -> bool {
         self.resident == self.counts.total()
+    }
+
+    /// Whether a record counts as deleted.
+    pub(crate) fn hides(&self, stored: &Stored) -> bool {
+        stored.index < self.flushed_at
+            || (stored.index < self.flat_since && stored.encoding.is_flat())
+    }
+
+    /// Whether a flat value at this position has no record.
+    #[inline]
+    fn omits(&self, at: Position) -> bool {
+        self.omitted_from.is_some_and(|from| at.cursor() >= from)
+    }
+
+    /// Call it when a flat value replaces a large one. Deletes the key's record, unless a new one will overwrite it.
+    #[cold]
+    pub(crate) fn note_flattened(&mut self, record_key: &RecordKey<'_>) {
+        if self.omits(record_key.position) {
+            self.write_set.delete(record_key);
+        }
     }
 
     /// The bytes that the entries in memory have allocated.
@@ -164,16 +188,28 @@ impl Database {
         let Some(entry) = self.take(at, key) else {
             return;
         };
-        self.delete_key(record_key, entry.expire_at_ms());
+        self.delete_key(
+            record_key,
+            entry.expire_at_ms(),
+            entry.collected().is_none(),
+        );
         self.mark_for_cleanup(&entry);
         self.discard(entry);
     }
 
     /// Takes a key with this expiry out of the counts, and deletes its record. The caller disposes of its value.
-    pub(crate) fn delete_key(&mut self, record_key: &RecordKey<'_>, expire_at_ms: Option<u64>) {
+    pub(crate) fn delete_key(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        expire_at_ms: Option<u64>,
+        is_flat: bool,
+    ) {
         self.counts.subtract(record_key.position.slot);
         self.count_expiring(expire_at_ms, None);
-        self.write_set.delete(record_key);
+        match is_flat && self.omits(record_key.position) {
+            true => self.write_set.note_change(record_key),
+            false => self.write_set.delete(record_key),
+        }
     }
 
     /// Marks the element records of an entry for cleanup.
@@ -274,7 +310,9 @@ impl Database {
             return;
         }
         let payload = entry.bytes();
-        if payload.len() > LARGE_BYTES {
+        if self.omits(at) {
+            self.write_set.note_change(record_key);
+        } else if payload.len() > LARGE_BYTES {
             self.write_set
                 .put_large(record_key, key, payload.len(), is_new);
         } else {
@@ -291,7 +329,10 @@ impl Database {
         index: LogIndex,
     ) -> bool {
         let at = record_key.position;
-        let slot = self.slots.get(usize::from(at.slot));
+        let slot = self
+            .slots
+            .get(usize::from(at.slot))
+            .filter(|_| !self.omits(at));
         slot.and_then(|slot| slot.find(at.hash, has(key)))
             .is_some_and(|entry| {
                 entry.collected().is_none()
@@ -313,6 +354,9 @@ impl Database {
         index: LogIndex,
         is_new: bool,
     ) {
+        if self.omits(record_key.position) {
+            return self.write_set.note_change(record_key);
+        }
         if parts.value.len() > LARGE_BYTES {
             self.write_set
                 .put_large(record_key, key, parts.value.len(), is_new);

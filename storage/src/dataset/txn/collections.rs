@@ -2,7 +2,7 @@
 
 use super::Txn;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::PhysicalDb;
+use crate::dataset::format::record::{PhysicalDb, RecordKey};
 use crate::dataset::memory::access::{self, Access};
 use crate::dataset::memory::collection::{ElementRecords, IsCollected};
 use crate::dataset::memory::entry::{BoxedValue, Entry, Flat};
@@ -129,6 +129,7 @@ impl Txn<'_> {
                 slot: at.slot,
                 place: entry.collected().map(|(place, _)| place),
             };
+            let was_large = records.place.is_some();
             let mut value = take::<C>(entry, scratch)?;
             let mut edit =
                 Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
@@ -136,9 +137,18 @@ impl Txn<'_> {
             let changed = edit.is_changed();
             let vacant = value.is_vacant();
             put(entry, value, &records, scratch);
-            Some((result, changed, vacant))
+            Some((
+                result,
+                changed,
+                vacant,
+                was_large && entry.collected().is_none(),
+            ))
         });
-        let (result, changed, vacant) = edited.flatten().ok_or_else(|| wrong_type(key))?;
+        let (result, changed, vacant, is_flattened) =
+            edited.flatten().ok_or_else(|| wrong_type(key))?;
+        if is_flattened {
+            database.note_flattened(&RecordKey::new(hasher, db, at, key));
+        }
         if vacant {
             self.erase(db, at, key);
             self.note_change(db, at, key, Happened::Deleted);

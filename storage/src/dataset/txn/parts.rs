@@ -274,7 +274,7 @@ impl Txn<'_> {
             Some(stored.elements(db, at.slot)?.0)
         };
         let database = self.dataset.database_mut(db);
-        database.delete_key(&record_key, stored.expire_at_ms);
+        database.delete_key(&record_key, stored.expire_at_ms, dead.is_none());
         if let Some(place) = dead {
             database.mark_elements_for_cleanup(place);
         }

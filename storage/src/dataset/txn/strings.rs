@@ -75,6 +75,7 @@ impl Txn<'_> {
         let (old_expire, parts) = match replaced {
             Some((old, parts, gone)) => {
                 if let Some(gone) = gone {
+                    database.note_flattened(&record_key);
                     database.mark_for_cleanup(&gone);
                     database.discard(gone);
                 }
@@ -109,6 +110,7 @@ impl Txn<'_> {
     ) -> Result<(Option<u64>, Flat<'v>)> {
         let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
         let stored = self.dataset.read_cold(db, at, key)?;
+        let record_key = self.record_key(db, at, key);
         if stored.is_none() {
             self.note_new(db, key);
         }
@@ -121,6 +123,7 @@ impl Txn<'_> {
         }
         if let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) {
             let (place, _) = stored.elements(db, at.slot)?;
+            database.note_flattened(&record_key);
             database.mark_elements_for_cleanup(place);
         }
         let parts = Flat {

@@ -195,7 +195,7 @@ impl Txn<'_> {
         let elements_stay = db == to.db
             && (at.slot == to.at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
         if let Residence::Disk(outline) = residence {
-            self.delete_name(at, from, outline.expire_at_ms);
+            self.delete_name(at, from, outline.expire_at_ms, false);
             if elements_stay {
                 return self.create_cold(to, &outline);
             }
@@ -206,7 +206,7 @@ impl Txn<'_> {
         let Some(entry) = self.dataset.database_mut(db).take(at, from) else {
             return;
         };
-        self.delete_name(at, from, entry.expire_at_ms());
+        self.delete_name(at, from, entry.expire_at_ms(), entry.collected().is_none());
         let mut entry = entry.rekeyed(to.key, Access::new(self.now_ms));
         if !elements_stay && let Some((old, object)) = entry.collected() {
             let place = self.write_elements(object, old, to);
@@ -217,10 +217,10 @@ impl Txn<'_> {
     }
 
     /// Deletes a key, but not its elements.
-    fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
+    fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>, is_flat: bool) {
         let record_key = self.record_key(self.physical, at, key);
         let database = self.dataset.database_mut(self.physical);
-        database.delete_key(&record_key, expire_at_ms);
+        database.delete_key(&record_key, expire_at_ms, is_flat);
         self.note_change(self.physical, at, key, Happened::Deleted);
     }
 

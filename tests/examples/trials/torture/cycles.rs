@@ -72,6 +72,9 @@ pub(crate) struct Options {
     /// Only this many nodes of a placed cluster vote in the Root.
     #[arg(long, requires = "placed")]
     root_voters: Option<u32>,
+    /// The nodes run with `memory-only yes`. One node is killed in a cycle at most, and others stop cleanly instead.
+    #[arg(long, conflicts_with = "sharded")]
+    memory_only: bool,
 }
 
 impl Options {
@@ -109,6 +112,11 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
         .root_voters
         .map(|it| ["--root-voters".to_owned(), it.to_string()]);
     let directives = shards::options(options.sharded, options.placed)
+        .chain(
+            ["--memory-only", "yes"]
+                .into_iter()
+                .filter(|_| options.memory_only),
+        )
         .map(str::to_owned)
         .chain(voters.into_iter().flatten());
     let mut nodes = Nodes::start(options.nodes, dir, &network, free, directives.collect());
@@ -168,6 +176,7 @@ fn cycle(
     totals: &mut Totals,
     habits: Habits,
 ) -> Result<(), String> {
+    nodes.wait_for_memory_only();
     totals.cycles += 1;
     let number = totals.cycles;
     let addresses = nodes.addresses();

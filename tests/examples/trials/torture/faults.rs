@@ -94,9 +94,9 @@ impl Fault {
         };
         let leader = nodes.leader().unwrap_or(one);
         match self {
-            Self::KillLeader => nodes.kill(leader),
-            Self::KillOne => nodes.kill(one),
-            Self::KillAll => alive.iter().for_each(|&place| nodes.kill(place)),
+            Self::KillLeader => nodes.fail(leader),
+            Self::KillOne => nodes.fail(one),
+            Self::KillAll => alive.iter().for_each(|&place| nodes.fail(place)),
             Self::PauseLeader => nodes.pause(leader),
             Self::PauseOne => nodes.pause(one),
             Self::IsolateLeader => isolate(&[leader], nodes.count(), network),

@@ -66,6 +66,8 @@ pub(crate) struct Nodes {
     /// Nodes that the cluster began with.
     initial_members: usize,
     moves: Option<Moves>,
+    /// A node may have lost its keys.
+    has_witness: bool,
 }
 
 /// Nodes that join beyond those that the cluster began with.
@@ -100,6 +102,7 @@ impl Nodes {
             generation: 0,
             initial_members: count,
             moves: None,
+            has_witness: false,
         };
         for (place, &ports) in ports.iter().enumerate() {
             nodes.add_place(ports);
@@ -186,6 +189,39 @@ impl Nodes {
     /// Whether each Region is on only some of the nodes.
     pub(crate) fn is_placed(&self) -> bool {
         self.options.iter().any(|word| word == "--shard-replicas")
+    }
+
+    fn is_memory_only(&self) -> bool {
+        self.options.iter().any(|word| word == "--memory-only")
+    }
+
+    /// With `memory-only`, waits until each node has all keys, and has them only in memory.
+    pub(crate) fn wait_for_memory_only(&mut self) {
+        for address in self
+            .addresses()
+            .into_iter()
+            .filter(|_| self.is_memory_only())
+        {
+            until("a node has its keys only in memory", || {
+                let reply = Client::connect_to(address)
+                    .ok()?
+                    .call(&["INFO", "persistence"])
+                    .ok()?;
+                reply
+                    .as_str()?
+                    .contains("memory_only_keys:memory")
+                    .then_some(())
+            });
+        }
+        self.has_witness = false;
+    }
+
+    /// Kills a node. If that might cost a majority its keys, stops it cleanly.
+    pub(crate) fn fail(&mut self, place: usize) {
+        match std::mem::replace(&mut self.has_witness, true) && self.is_memory_only() {
+            true => _ = self.terminate(place),
+            false => self.kill(place),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -257,7 +257,7 @@ impl Scene {
                 "index {index} of Region {region} was committed in term {first} and, with another entry, in term {second}"
             );
         }
-        let requests = RaftCmdRequest::decode(entry.data.clone())
+        let requests = RaftCmdRequest::decode(entry.data.clone().expect("no stub"))
             .expect("an entry")
             .requests;
         for action in requests

@@ -6,6 +6,7 @@ mod backups;
 pub mod encryption;
 mod holds;
 mod memory;
+mod memory_only;
 mod node;
 mod primary;
 mod replication;
@@ -29,6 +30,7 @@ type HealthCheck = fn(&Shared) -> Vec<Finding>;
 /// The subjects of findings, each with its check, the most serious first.
 pub const SUBJECTS: &[(&str, HealthCheck)] = &[
     ("replication", replication::of_replication),
+    ("memory-only", memory_only::of_memory_only),
     ("safeguards", safeguards::of_safeguards),
     ("disk", node::of_disk),
     ("backups", backups::of_backups),

@@ -227,7 +227,8 @@ impl<'s, R: Route> RequestSender<'s, R> {
         self.state = State::Attempting(leader);
         let reads_here = self.batch.reads_only()
             && !self.batch.request.crosses_regions
-            && matches!(self.purpose, Purpose::Commands(reads) if reads.are_local());
+            && matches!(self.purpose, Purpose::Commands(reads) if reads.are_local())
+            && !self.route().is_witness();
         let action = match leader {
             Some(leader) if !is_remote && (leader == node.id() || reads_here) => {
                 Ok(Action::RunHere)

@@ -93,6 +93,11 @@ pub trait Route: Clone {
     /// `None` if the route is a replica.
     fn remote(&self) -> Option<&Arc<RemoteRegion>>;
 
+    /// Whether the route is a replica that has lost its keys.
+    fn is_witness(&self) -> bool {
+        false
+    }
+
     /// Records a response, so that later requests and messages are ordered after its entry.
     fn note_answer(&self, response: &RaftCmdResponse);
 }

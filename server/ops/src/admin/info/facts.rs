@@ -7,6 +7,7 @@ use base::insight::Histogram;
 use base::insight::process::{CpuTimes, ProcessMemory};
 use base::notify::tracking::Figures;
 use commands::script::Kept;
+use machine::MemoryOnlyStatus;
 use machine::backlog::BacklogFacts;
 use node::region::IndexStatus;
 use node::services::backups::BackupFacts;
@@ -182,6 +183,8 @@ pub struct Persistence {
     pub saves: SavesFacts,
     /// RDB files that are loaded.
     pub imports: ImportsFacts,
+    /// Whether keys are left off the disk.
+    pub memory_only: MemoryOnlyStatus,
 }
 
 /// What was counted since the start or the last CONFIG RESETSTAT.

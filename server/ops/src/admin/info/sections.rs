@@ -6,6 +6,7 @@ use base::config::peers;
 use base::insight::process;
 use base::os::supervisor;
 use base::os::version::{self, TINYKV_VERSION};
+use machine::KeyState;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use raftstore::EXPIRE_ROUNDS_PER_SECOND;
@@ -203,7 +204,8 @@ fn persistence(facts: &InfoFacts, text: &mut Text) {
     );
     text.field("rdb_saves", saves.count);
     imports(&persistence.imports, text);
-    text.field("aof_enabled", 1);
+    let memory_only = persistence.memory_only;
+    text.flag("aof_enabled", !memory_only.is_on);
     text.field("aof_rewrite_in_progress", 0);
     text.field("aof_rewrite_scheduled", 0);
     text.field("aof_last_bgrewrite_status", "ok");
@@ -224,6 +226,13 @@ fn persistence(facts: &InfoFacts, text: &mut Text) {
     text.field("aof_current_size", facts.log_bytes());
     text.flag("checkpoint_in_progress", persistence.is_checkpointing);
     text.field("checkpoint_last_time", persistence.last_checkpoint_seconds);
+    text.flag("memory_only", memory_only.is_on);
+    text.field("memory_only_keys", memory_only.keys.name());
+    if let KeyState::Saving { percent } = memory_only.keys {
+        text.field("memory_only_saved_percent", percent);
+    }
+    text.field("memory_only_resets", memory_only.resets);
+    text.field("memory_only_last_reset_time", memory_only.reset_ms / 1000);
     backups(&facts.backups, text);
 }
 

@@ -87,6 +87,9 @@ const PLAIN: &[Plain] = &[
     ("primary_configured", "1 if REPLICAOF has set a primary.", |f| f.primary.is_some().into()),
     ("primary_link_up", "1 while the link to the primary is up.", |f| f.primary.iter().any(|it| it.state() == LinkState::Up).into()),
     ("replicas", "Redis replicas that are connected to this node.", |f| f.backlog.as_ref().map_or(0, |it| it.replicas.len() as u64)),
+    ("memory_only", "1 while all nodes run with memory-only.", |f| f.persistence.memory_only.is_on.into()),
+    ("memory_only_resets_total", "Times that the cluster has gone on empty, because a majority had lost its memory.",
+        |f| f.persistence.memory_only.resets),
     ("checkpoint_pending_bytes", "Size of the changes that wait for a checkpoint.", |f| f.data.waiting_bytes),
     ("checkpoint_last_timestamp_seconds", "Unix time of the last checkpoint, or else of the start.", |f| f.persistence.last_checkpoint_seconds),
 ];

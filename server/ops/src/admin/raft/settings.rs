@@ -67,6 +67,16 @@ async fn change(call: &AdminCall, changes: Vec<SettingChange>) -> CommandResult<
         }
         names.push(name.clone());
     }
+    let mut after = base::config::Settings::clone(&call.shared.store.config.load());
+    for change in &changes {
+        if let Some((row, value)) = directives::lookup(&change.name).zip(change.value.as_ref()) {
+            let is_valid = row
+                .kind
+                .set_at_run_time(&mut after, value)
+                .and_then(|()| after.check_memory_only());
+            is_valid.map_err(|reason| CommandError::reply(format!("ERR {reason}")))?;
+        }
+    }
     if let Some(level) = names.iter().filter_map(|it| sharding::level_of(it)).max() {
         call.shared
             .regions

@@ -95,6 +95,7 @@ impl Node {
                 priority: Default::default(),
                 limits: Default::default(),
                 executes: level::NEWEST,
+                memory_only: false,
                 read_leases: Default::default(),
             };
             let storage = PeerStorage::open(engines, config.region, options).expect("opened");

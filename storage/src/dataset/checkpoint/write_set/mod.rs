@@ -542,8 +542,9 @@ impl WriteSet {
         }
     }
 
+    /// Tells all that follow the changes of records.
     #[inline]
-    fn note_change(&mut self, key: &RecordKey<'_>) {
+    pub(crate) fn note_change(&mut self, key: &RecordKey<'_>) {
         if self.undo.is_on {
             self.undo.note(key, &self.records);
         }

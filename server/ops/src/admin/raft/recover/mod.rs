@@ -93,6 +93,9 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
         if status.members.list.is_empty() {
             return Err(refusal(format!("it has no data of Region {id} yet")));
         }
+        if region.is_witness() {
+            text += "This node has lost its keys, so ALL KEYS WOULD BE LOST. Prefer a node that has kept running.\n";
+        }
         shards.push(region.last_shard(status.last_index)?);
         if id != FIRST_REGION {
             text += &format!(

@@ -1,0 +1,237 @@
+//! `memory-only` in the state machine: what a witness executes, the Reset, and the state that the Peer and the apply worker share.
+//!
+//! The Peer decides whether data may be left off the disk. Its log stores whole entries before it forbids that, and stubs only while the
+//! data set omits values. So the full checkpoint that follows a fill has no stub after it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+use parking_lot::Mutex;
+use storage::dataset::Dataset;
+use storage::ids::{LogIndex, Term};
+use storage::level::Level;
+use storage::proto::command::RaftCmdRequest;
+
+use crate::{Machine, RequestKind};
+
+/// Where a replica has its keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum KeyState {
+    /// On disk too, as without `memory-only`.
+    #[default]
+    Disk,
+    /// Only in memory.
+    Memory,
+    /// In memory, and a fill writes them to disk.
+    Saving {
+        /// How far it has come.
+        percent: u64,
+    },
+    /// Nowhere: the replica is a witness.
+    Lost,
+}
+
+impl KeyState {
+    /// The name that INFO prints.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::Memory => "memory",
+            Self::Saving { .. } => "saving",
+            Self::Lost => "lost",
+        }
+    }
+}
+
+/// A replica's state of `memory-only`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryOnlyStatus {
+    /// The log has turned the mode on.
+    pub is_on: bool,
+    /// Where the keys are.
+    pub keys: KeyState,
+    /// How often the Region has begun empty, because a majority had lost its keys.
+    pub resets: u64,
+    /// The logical time of the last of these.
+    pub reset_ms: u64,
+}
+
+/// The state that needs no lock of the Region.
+#[derive(Default)]
+pub struct MemoryOnly {
+    status: Mutex<MemoryOnlyStatus>,
+    is_witness: AtomicBool,
+    may_omit: AtomicBool,
+    guards: AtomicUsize,
+    awaited_index: AtomicU64,
+}
+
+/// Makes a replica write all keys to disk, and keep them there until this is dropped.
+pub struct SaveGuard(Arc<MemoryOnly>);
+
+impl Drop for SaveGuard {
+    fn drop(&mut self) {
+        self.0.guards.fetch_sub(1, SeqCst);
+    }
+}
+
+impl MemoryOnly {
+    /// The state as of the last entry, or of the last step of a fill.
+    pub fn status(&self) -> MemoryOnlyStatus {
+        *self.status.lock()
+    }
+
+    /// Whether the memory has lost its keys. Check it after a read that no lease covers.
+    #[inline]
+    pub fn is_witness(&self) -> bool {
+        self.is_witness.load(SeqCst)
+    }
+
+    /// Asks for all keys on disk. [`Self::is_saved`] tells when a checkpoint would be full.
+    pub fn save(self: &Arc<Self>) -> SaveGuard {
+        self.guards.fetch_add(1, SeqCst);
+        SaveGuard(Arc::clone(self))
+    }
+
+    /// Whether a [`SaveGuard`] exists.
+    pub fn must_save(&self) -> bool {
+        self.guards.load(SeqCst) > 0
+    }
+
+    /// Whether the log stores whole entries, and all keys have records. With a [`SaveGuard`], that lasts.
+    pub fn is_saved(&self) -> bool {
+        !self.may_omit.load(SeqCst) && self.status().keys == KeyState::Disk
+    }
+
+    /// Records the Peer's decision. Returns true if it has changed.
+    pub fn allow_omitting(&self, is_allowed: bool) -> bool {
+        self.may_omit.swap(is_allowed, SeqCst) != is_allowed
+    }
+
+    /// Notes that a snapshot needs a checkpoint that reaches `index`.
+    pub fn await_checkpoint(&self, index: LogIndex) {
+        self.awaited_index.store(index.get(), SeqCst);
+    }
+
+    pub(crate) fn note(&self, dataset: &Dataset) {
+        self.is_witness.store(dataset.is_witness(), SeqCst);
+        *self.status.lock() = status_of(dataset);
+    }
+}
+
+fn status_of(dataset: &Dataset) -> MemoryOnlyStatus {
+    MemoryOnlyStatus {
+        is_on: dataset.is_memory_only(),
+        keys: match dataset.fill_progress() {
+            Some((done, all)) => KeyState::Saving {
+                percent: done * 100 / all.max(1),
+            },
+            None if dataset.is_witness() => KeyState::Lost,
+            None if dataset.omits_values() => KeyState::Memory,
+            None => KeyState::Disk,
+        },
+        resets: dataset.apply_state().resets,
+        reset_ms: dataset.apply_state().reset_ms,
+    }
+}
+
+impl Machine {
+    /// The state of `memory-only`.
+    #[inline]
+    pub fn memory_only(&self) -> &Arc<MemoryOnly> {
+        &self.memory_only
+    }
+
+    /// Takes one step towards the Peer's decision: see [`Dataset::step_records`]. Returns false if there was none to take.
+    pub fn step_records(&self, checkpoint_bytes: usize) -> bool {
+        let shared = &self.memory_only;
+        match (shared.status().keys, shared.may_omit.load(SeqCst)) {
+            (KeyState::Disk, false) | (KeyState::Memory, true) | (KeyState::Lost, _) => {
+                return false;
+            }
+            _ => {}
+        }
+        let mut dataset = self.change();
+        // Under this lock, a new guard either prevents the step or sees its result.
+        let mut status = shared.status.lock();
+        let may_omit =
+            shared.may_omit.load(SeqCst) && (dataset.omits_values() || !shared.must_save());
+        let limit_bytes = dataset.checkpoint_bytes(checkpoint_bytes);
+        let has_stepped = dataset.step_records(may_omit, limit_bytes);
+        *status = status_of(&dataset);
+        has_stepped
+    }
+
+    /// Whether a fill or a snapshot waits for a checkpoint. `limit_bytes` is the size of the write set at which one is due anyway.
+    pub fn awaits_checkpoint(&self, dataset: &Dataset, limit_bytes: usize) -> bool {
+        let unsaved = dataset.checkpoint_index().next().get()..=dataset.apply_state().applied_index;
+        dataset.awaits_checkpoint(limit_bytes)
+            || unsaved.contains(&self.memory_only.awaited_index.load(SeqCst))
+    }
+
+    /// Passes over a stub, or over an entry that a witness cannot execute. It executes only the parts that a Reset keeps.
+    #[cold]
+    pub fn skip(
+        &self,
+        dataset: &mut Dataset,
+        index: LogIndex,
+        term: Term,
+        entry: Option<&RaftCmdRequest>,
+    ) -> storage::Result<()> {
+        let stub = RaftCmdRequest::default();
+        let entry = entry.unwrap_or(&stub);
+        // The entry may hold requests that this node has forwarded.
+        self.pending_requests.forget();
+        let mut has_changed = !dataset.is_witness();
+        let mut txn = dataset.begin(index, term, entry.header.map_or(0, |it| it.now_ms), 0);
+        txn.raise_level(Level(entry.raise_level))?;
+        for request in &entry.requests {
+            match RequestKind::of(request) {
+                RequestKind::Users(change) => _ = txn.replace_users(change.version, &change.table),
+                RequestKind::Settings(changes) => txn.change_settings(changes),
+                _ => continue,
+            }
+            has_changed = true;
+        }
+        drop(txn);
+        dataset.lose_keys();
+        entry
+            .memory_only
+            .inspect(|is_on| self.set_memory_only(dataset, *is_on));
+        if has_changed {
+            self.note_replaced(dataset)?;
+        }
+        Ok(())
+    }
+
+    #[cold]
+    pub(crate) fn set_memory_only(&self, dataset: &mut Dataset, is_on: bool) {
+        dataset.set_memory_only(is_on);
+        self.memory_only.note(dataset);
+        match is_on {
+            true => tracing::info!("memory-only is on, because all nodes ask for it"),
+            false => tracing::info!(
+                "memory-only is off, because a node runs without it: all keys are written to disk"
+            ),
+        }
+    }
+
+    /// Executes a Reset.
+    #[cold]
+    pub(crate) fn reset(
+        &self,
+        dataset: &mut Dataset,
+        index: LogIndex,
+        term: Term,
+        now_ms: u64,
+    ) -> storage::Result<()> {
+        tracing::warn!(
+            "all keys are lost, because a majority of the nodes has lost its memory. The cluster goes on empty, from log index {index}. \
+             Members, users and settings are kept. To keep the keys next time, stop nodes with SIGTERM or SHUTDOWN"
+        );
+        dataset.reset(index, term, now_ms);
+        self.note_cold(dataset);
+        self.note_replaced(dataset)
+    }
+}

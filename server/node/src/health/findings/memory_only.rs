@@ -1,0 +1,44 @@
+//! Findings about `memory-only`.
+
+use machine::KeyState;
+use storage::proto::insight::Finding;
+
+use super::finding;
+use crate::services::Shared;
+
+/// A reset is reported for this many minutes.
+const RESET_SHOWN_MINUTES: u64 = 60;
+
+pub(super) fn of_memory_only(shared: &Shared) -> Vec<Finding> {
+    let (root, mut found) = (shared.regions.root(), Vec::new());
+    let (status, settings) = (root.memory_only(), shared.store.config.load());
+    let minutes = shared.store.time.now_ms().saturating_sub(status.reset_ms) / 60_000;
+    if status.resets > 0 && minutes < RESET_SHOWN_MINUTES {
+        found.push(finding(
+            format!("All keys were lost {minutes} min ago, because a majority of the nodes had lost its memory."),
+            "Load functions and create search indexes again. Find out why the nodes ended: SIGTERM and SHUTDOWN keep the keys.",
+        ));
+    }
+    if status.keys == KeyState::Lost {
+        found.push(finding(
+            "This node has lost its keys, and waits for them.",
+            "Wait for it before you stop another node.",
+        ));
+    } else if let Err(reason) = settings.check_memory_only() {
+        found.push(finding(
+            "This node keeps its keys on disk in spite of memory-only.",
+            &format!("{reason}."),
+        ));
+    } else if settings.memory_only && !status.is_on && root.leader().is_some() {
+        found.push(finding(
+            "memory-only has no effect yet, so this node keeps its keys on disk.",
+            "Start all nodes with memory-only yes. The cluster must not be sharded, or copy a primary.",
+        ));
+    } else if status.is_on && status.keys == KeyState::Disk && root.may_be_cold() {
+        found.push(finding(
+            "This node keeps its keys on disk in spite of memory-only, because some are not in memory.",
+            "That ends when they are loaded. If they do not fit, raise maxmemory or delete keys.",
+        ));
+    }
+    found
+}

@@ -1,0 +1,204 @@
+//! `memory-only`: keys stay off the disk, and Raft still loses nothing while a majority keeps its memory. docs/design/memory-only.md has
+//! the reasons.
+//!
+//! This file decides when a Peer leaves data off its disk. `witness` brings the keys back to a Peer that has lost them, and `votes` decides
+//! when such a Peer may lead.
+//!
+//! The leader turns the mode on in the log once all members have asked for it in its term, and off as soon as one runs without it. A member
+//! that is down delays the start, but does not end the mode.
+
+mod votes;
+mod witness;
+
+use std::collections::BTreeMap;
+
+use base::os::logging::list;
+use machine::{KeyState, Machine};
+use storage::ids::LogIndex;
+use storage::level::MEMORY_ONLY;
+use storage::proto::command::Request;
+
+use crate::catch_up::SECOND_NS;
+use crate::error::{Error, Result};
+use crate::peer::Peer;
+use crate::peer::propose::Upkeep;
+use crate::time::clock::Now;
+
+/// A leader keeps its keys on disk for this long after a member has needed them. In a rolling restart, the next member follows soon.
+const LINGER_NS: u64 = 5 * SECOND_NS;
+
+/// A Peer's state about `memory-only`.
+#[derive(Default)]
+pub(crate) struct MemoryOnlyState {
+    /// `None` outside the Root, because a sharded cluster refuses the mode.
+    pub(crate) machine: Option<Machine>,
+    /// The apply worker has new work.
+    pub(crate) wakes_worker: bool,
+    /// What the members have reported to this leader in its term.
+    members: BTreeMap<u64, MemberReport>,
+    /// The last entry proposed to turn the mode on or off.
+    proposed: LogIndex,
+    saves_until_ns: u64,
+    has_ticked: bool,
+    pub(crate) contacts: votes::Contacts,
+}
+
+#[derive(Clone, Copy, Default)]
+struct MemberReport {
+    /// Whether it has the directive. `None` until its first heartbeat response.
+    wants: Option<bool>,
+    is_witness: bool,
+    /// When the last snapshot for it had been sent.
+    snapshot_sent_ns: u64,
+}
+
+impl MemoryOnlyState {
+    fn is_on(&self) -> bool {
+        self.machine
+            .as_ref()
+            .is_some_and(|it| it.memory_only().status().is_on)
+    }
+
+    /// False if the cluster does something that needs its keys on disk.
+    fn is_possible(&self) -> bool {
+        self.machine
+            .as_ref()
+            .is_some_and(|it| !it.is_sharded() && !it.has_primary())
+    }
+}
+
+impl Peer {
+    /// Called when this Peer has become leader. A witness appends a Reset before anything else.
+    pub(crate) fn lead_memory_only(&mut self, now: Now) {
+        self.memory_only.members.clear();
+        self.memory_only.contacts.clear();
+        self.memory_only.proposed = LogIndex(0);
+        if self.storage().is_witness() {
+            self.propose_reset(now);
+        }
+    }
+
+    /// Each member, and whether it has the directive.
+    fn wishes(&self) -> impl Iterator<Item = (u64, Option<bool>)> {
+        self.raw
+            .raft
+            .prs()
+            .iter()
+            .map(|(&id, _)| match id == self.config.peer.get() {
+                true => (id, Some(self.config.memory_only)),
+                false => (
+                    id,
+                    self.memory_only.members.get(&id).and_then(|it| it.wants),
+                ),
+            })
+    }
+
+    /// Called once a tick: a leader turns the mode on or off.
+    pub(crate) fn tick_memory_only(&mut self, now: Now) {
+        self.memory_only.has_ticked = true;
+        let state = &self.memory_only;
+        if self.is_changing() || state.proposed > self.applied {
+            return;
+        }
+        let is_on = state.is_on();
+        let changes = match is_on {
+            true => self.wishes().any(|(_, wants)| wants == Some(false)),
+            false => {
+                self.wishes().all(|(_, wants)| wants == Some(true))
+                    && self.levels.in_force >= MEMORY_ONLY
+                    && state.is_possible()
+            }
+        };
+        if changes && let Some(index) = self.propose_work(Upkeep::MemoryOnly(!is_on), now) {
+            self.memory_only.proposed = index;
+        }
+    }
+
+    /// Refuses to begin sharding or REPLICAOF while a member has the directive. A witness could not execute their entries.
+    #[inline]
+    pub(crate) fn check_memory_only(&self, request: &Request) -> Result<()> {
+        let what = match (&request.shard_command, &request.primary) {
+            (Some(_), _) => "sharding",
+            (_, Some(entry)) if entry.reported.is_some() => "REPLICAOF",
+            _ => return Ok(()),
+        };
+        let mut wanting: Vec<u64> = self
+            .wishes()
+            .filter(|(_, wants)| *wants == Some(true))
+            .map(|(id, _)| id)
+            .collect();
+        wanting.sort_unstable();
+        match self.memory_only.is_possible() {
+            true if !wanting.is_empty() => Err(Error::Refused {
+                reason: format!(
+                    "{what} needs the keys on disk: first restart node {} without memory-only",
+                    list(wanting)
+                ),
+            }),
+            // The mode is about to end.
+            true if self.memory_only.is_on() => Err(Error::ProposalDropped),
+            _ => Ok(()),
+        }
+    }
+
+    /// Called before each Ready. Once a tick, it decides whether the log and the data set leave data off the disk.
+    #[inline]
+    pub(crate) fn choose_what_to_store(&mut self, now: Now) -> storage::Result<()> {
+        if !std::mem::take(&mut self.memory_only.has_ticked) || self.waits_for_room() {
+            return Ok(());
+        }
+        let Some(shared) = self
+            .memory_only
+            .machine
+            .as_ref()
+            .map(|it| it.memory_only().clone())
+        else {
+            return Ok(());
+        };
+        let awaited = self.raw.mut_store().take_awaited_checkpoint();
+        awaited.inspect(|index| shared.await_checkpoint(*index));
+        if awaited.is_some() || (self.is_leader() && !self.catch_ups.is_empty()) {
+            self.memory_only.saves_until_ns = now.monotonic_ns + LINGER_NS;
+        }
+        let status = shared.status();
+        let omits = status.keys == KeyState::Memory;
+        let may_omit = self.config.memory_only
+            && status.is_on
+            && !self.storage().lacks_keys()
+            && !shared.must_save()
+            && now.monotonic_ns >= self.memory_only.saves_until_ns
+            // A node that waits for the others after a planned restart keeps what it has saved.
+            && (omits || self.leader_store().is_some());
+        let stored = if may_omit && omits {
+            let needed_after = self.needed_in_memory();
+            self.raw.mut_store().release_snapshot();
+            self.raw.mut_store().omit_data(needed_after)
+        } else {
+            self.raw.mut_store().store_data()
+        };
+        match stored {
+            // The next tick tries again.
+            Err(storage::Error::Full) => return Ok(()),
+            stored => stored?,
+        }
+        self.memory_only.wakes_worker |= shared.allow_omitting(may_omit) || awaited.is_some();
+        Ok(())
+    }
+
+    /// The last entry that all members have, apart from those that need a snapshot anyway.
+    fn needed_in_memory(&self) -> LogIndex {
+        // A follower has no progress of the others, and a new leader has none yet.
+        let matched = self
+            .raw
+            .raft
+            .prs()
+            .iter()
+            .map(|(_, it)| it.matched.max(self.all_matched.get()));
+        LogIndex(
+            matched
+                .filter(|it| self.log_reaches(*it))
+                .min()
+                .unwrap_or(u64::MAX),
+        )
+    }
+}

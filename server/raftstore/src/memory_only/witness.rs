@@ -1,0 +1,134 @@
+//! A *witness* is a Peer that has a log, and has lost its keys. It votes, but it counts as failed until a snapshot brings the keys back.
+//!
+//! - It accepts entries only while its leader opens the term. That leader may need it to commit at all. Later entries would count for a
+//!   majority without being safe on one.
+//! - It reports the end of its log in heartbeat responses. The leader counts that as an acknowledgement, or it might never commit that far.
+//! - The leader sends a snapshot of its own term that reaches this end. Only a snapshot that is as new as the log replaces it, so no
+//!   acknowledged entry is forgotten.
+//!
+//! Nothing here outlasts a term: a new leader learns all of it from the next response. The raft crate's `request_snapshot` is not used,
+//! because its follower stops answering heartbeats, which carry reads and all reports.
+
+use raft::eraftpb::{Message, MessageType};
+use raft::{INVALID_INDEX, ProgressState};
+use storage::ids::StoreId;
+use storage::proto::command::{LogEnd, RaftMessage};
+
+use crate::peer::{Peer, asks_for_a_vote, peer_of, store_of};
+use crate::time::clock::Now;
+
+impl Peer {
+    /// Whether a member has told this leader that it has no keys.
+    pub(crate) fn is_witness(&self, member: u64) -> bool {
+        self.is_leader()
+            && self
+                .memory_only
+                .members
+                .get(&member)
+                .is_some_and(|it| it.is_witness)
+    }
+
+    /// Checks a message before Raft sees it. Returns the reason if it is dropped.
+    #[inline]
+    pub(crate) fn check_witnesses(
+        &mut self,
+        kind: MessageType,
+        envelope: &RaftMessage,
+        now: Now,
+    ) -> Option<&'static str> {
+        if asks_for_a_vote(kind) {
+            self.note_contact(envelope, now);
+            let refuses = envelope.is_witness && !self.may_elect_witness(envelope, now);
+            return refuses.then_some("that asks for a vote, from a node without keys");
+        }
+        let needs_keys = kind == MessageType::MsgTimeoutNow
+            || (kind == MessageType::MsgAppend && !envelope.opens_term);
+        (needs_keys && self.storage().is_witness()).then_some("while this node waits for its keys")
+    }
+
+    /// Gives a message to Raft. Raft ignores a snapshot whose last entry is in the log, unless it is told that one was requested.
+    #[inline]
+    pub(crate) fn step_raft(&mut self, message: Message) -> raft::Result<()> {
+        if message.get_msg_type() != MessageType::MsgSnapshot || !self.storage().is_witness() {
+            return self.raw.step(message);
+        }
+        let log = &self.raw.raft.raft_log;
+        if let Some(file) = self.storage().received()
+            && !file.apply_state().is_partial
+            && (file.term().get(), file.index().get()) >= (log.last_term(), log.last_index())
+        {
+            self.raw.raft.pending_request_snapshot = file.index().get();
+        }
+        let stepped = self.raw.step(message);
+        self.raw.raft.pending_request_snapshot = INVALID_INDEX;
+        stepped
+    }
+
+    /// Records a member's heartbeat response. Call it before Raft sees the response, which then sends the snapshot.
+    pub(crate) fn on_member_report(&mut self, response: &Message, envelope: &RaftMessage) {
+        let member = response.from;
+        if !self.is_leader() || response.term != self.raw.raft.term {
+            return;
+        }
+        let report = self.memory_only.members.entry(member).or_default();
+        report.wants = Some(envelope.wants_memory_only);
+        let was_witness = std::mem::replace(&mut report.is_witness, envelope.is_witness);
+        // The response to an earlier heartbeat says nothing about the last snapshot.
+        let is_current = envelope.probe_echo_ns > report.snapshot_sent_ns;
+        match envelope.log_end {
+            Some(end) if envelope.is_witness && is_current => self.request_snapshot(member, end),
+            _ if was_witness && !envelope.is_witness => self.on_keys_restored(member),
+            _ => {}
+        }
+    }
+
+    fn request_snapshot(&mut self, member: u64, end: LogEnd) {
+        let Some(mut least) = self
+            .term_start
+            .filter(|_| self.is_leader_and_applied())
+            .map(|it| it.get())
+        else {
+            return;
+        };
+        let raft = &self.raw.raft;
+        if end.last_term == raft.term {
+            least = least.max(end.last_index);
+            let mut acknowledgement = Message {
+                from: member,
+                to: raft.id,
+                term: raft.term,
+                index: end.last_index,
+                ..Message::default()
+            };
+            acknowledgement.set_msg_type(MessageType::MsgAppendResponse);
+            // It fails only for a node that is no member.
+            let _ = self.raw.step(acknowledgement);
+        }
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
+            && progress.state != ProgressState::Snapshot
+        {
+            progress.become_probe();
+            progress.pending_request_snapshot = least;
+        }
+    }
+
+    fn on_keys_restored(&mut self, member: u64) {
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member) {
+            progress.pending_request_snapshot = INVALID_INDEX;
+        }
+        // Its snapshot may have ended where its log did.
+        if let Some(lagging) = self.catch_ups.get_mut(&store_of(member)) {
+            lagging.matched_before = 0;
+        }
+    }
+
+    /// Notes the end of a snapshot's transfer.
+    pub(crate) fn note_snapshot_sent(&mut self, to: StoreId) {
+        let next_tick_ns = self.last_tick_ns + self.config.tick_ms * 1_000_000;
+        self.memory_only
+            .members
+            .entry(peer_of(to))
+            .or_default()
+            .snapshot_sent_ns = next_tick_ns;
+    }
+}

@@ -1,0 +1,141 @@
+//! What a node does between the request to stop and its end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::os::bootstrap::stop_signal;
+use base::os::supervisor;
+use futures_util::future::join_all;
+use machine::KeyState;
+use node::region::Region;
+use node::services::Shared;
+use node::store::StopMode;
+use raftstore::{Role, region_span};
+use tracing::Instrument;
+
+/// How long a stopping node waits for its last checkpoint; the log has everything anyway.
+const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
+
+/// How long a stopping leader waits for a successor.
+const HAND_OVER: Duration = Duration::from_secs(1);
+
+/// The time between two reports while the keys are saved.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Saving is given up after this many reports that found the disk full.
+const MOST_REPORTS_WITHOUT_ROOM: u32 = 5;
+
+/// Waits for a signal or SHUTDOWN. With `memory-only` it then saves the keys, while the node serves on.
+pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode> {
+    let mut stop = shared.store.stop.subscribe();
+    let how = tokio::select! {
+        signal = stop_signal() => {
+            let signal = signal?;
+            tracing::info!("{signal} received");
+            if shared.imports.progress().is_some() {
+                tracing::warn!("the import is not complete");
+            }
+            StopMode::Checkpoint
+        }
+        changed = stop.wait_for(|stop| *stop != StopMode::No) => changed.map_or(StopMode::Now, |stop| *stop),
+    };
+    let settings = shared.store.config.snapshot();
+    if how != StopMode::Restart {
+        supervisor::stopping(&settings);
+    }
+    shared
+        .regions
+        .each()
+        .iter()
+        .for_each(|region| region.begin_to_stop());
+    let root = shared.regions.root();
+    if how == StopMode::Now || !settings.memory_only || root.is_witness() {
+        return Ok(how);
+    }
+    let saved = async {
+        // They must stay saved until the process ends.
+        std::mem::forget(root.save_keys().await);
+        if root.checkpoint().await.is_ok() && !root.is_witness() {
+            tracing::info!("all keys are saved");
+        }
+    };
+    Ok(tokio::select! {
+        () = saved => how,
+        () = report_saving(shared) => StopMode::Now,
+        never = supervisor::report_progress(&settings, || Some(progress(root))) => match never {},
+        _ = stop.wait_for(|stop| *stop == StopMode::Now) => StopMode::Now,
+    })
+}
+
+fn progress(region: &Region) -> String {
+    let percent = match region.memory_only().keys {
+        KeyState::Saving { percent } => percent.min(99),
+        KeyState::Disk => 99,
+        KeyState::Memory | KeyState::Lost => 0,
+    };
+    format!("saving the keys before the stop: {percent} % done")
+}
+
+/// Logs the progress. Returns if the disk stays full.
+async fn report_saving(shared: &Shared) {
+    let mut without_room = 0;
+    while without_room < MOST_REPORTS_WITHOUT_ROOM {
+        tracing::info!(
+            "{}. SHUTDOWN NOSAVE skips it",
+            progress(shared.regions.root())
+        );
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        without_room += u32::from(shared.store.reserve.headroom_bytes() == 0);
+    }
+    tracing::error!(
+        "the disk has no room for the keys, so this node stops without them. Free space before you stop another node"
+    );
+}
+
+/// Hands over the leaderships, and takes the last checkpoints.
+pub(super) async fn finish(shared: &Shared, how: StopMode) {
+    let regions = shared.regions.each();
+    join_all(
+        regions
+            .iter()
+            .map(|region| hand_over(shared, region).instrument(region_span(region.id()))),
+    )
+    .await;
+    if how != StopMode::Now {
+        join_all(
+            regions
+                .iter()
+                .map(|region| last_checkpoint(region).instrument(region_span(region.id()))),
+        )
+        .await;
+    }
+    shared.store.stop.send_replace(StopMode::Now);
+}
+
+/// A leader lets another voter take over before it stops, so that nobody has to wait for an election.
+async fn hand_over(shared: &Shared, region: &Region) {
+    let status = region.status();
+    let Some(to) = status.successor().filter(|_| status.role == Role::Leader) else {
+        return;
+    };
+    let mut leaders = region.subscribe_leader();
+    region.transfer_leader(to);
+    let other = leaders.wait_for(|leader| leader.is_some_and(|leader| leader != shared.store.id));
+    match tokio::time::timeout(HAND_OVER, other).await {
+        Ok(Ok(_)) => tracing::info!("node {to} leads from now on"),
+        _ => tracing::warn!("no other node has taken over: there will be an election"),
+    }
+}
+
+/// Makes the next start short. Whatever it misses is in the log.
+async fn last_checkpoint(region: &Arc<Region>) {
+    match tokio::time::timeout(LAST_CHECKPOINT, region.checkpoint()).await {
+        Ok(Ok(index)) => {
+            tracing::info!("everything up to log index {index} is in the last checkpoint")
+        }
+        _ => tracing::warn!(
+            "stopping without a final checkpoint: the next start replays more of the log"
+        ),
+    }
+    let _ = tokio::time::timeout(LAST_CHECKPOINT, region.save_graphs(true)).await;
+}

@@ -1,0 +1,100 @@
+//! The same operations while flat values get no records, with fills that begin and end at any point.
+
+use proptest::prelude::*;
+use storage::ids::{LogIndex, Term};
+
+use super::operations::{Op, op};
+use super::{Model, World, check_leftovers, config};
+use crate::dataset::support::Bench;
+
+/// So small that a step of a fill takes a key or two.
+const LIMIT_BYTES: usize = 2 << 10;
+
+impl World {
+    /// One round of the apply worker.
+    fn step(&mut self, may_omit: bool) {
+        let dataset = &mut self.bench.dataset;
+        dataset.load_again();
+        dataset.load_next(100).unwrap();
+        if !dataset.step_records(may_omit, LIMIT_BYTES) {
+            self.finish();
+            self.clean_up();
+            if self.bench.dataset.awaits_checkpoint(LIMIT_BYTES) {
+                self.run(&Op::Freeze);
+            }
+        }
+    }
+
+    fn reset(&mut self) {
+        let index = LogIndex(self.bench.dataset.apply_state().applied_index + 1);
+        self.bench.dataset.reset(index, Term(1), self.bench.now_ms);
+        self.model = Model::default();
+    }
+
+    /// Fills, and opens the full checkpoint.
+    fn save_and_reopen(&mut self) {
+        let digest = self.bench.dataset.digest().unwrap();
+        while !self.bench.dataset.has_all_records() {
+            self.step(false);
+        }
+        [Op::Finish, Op::Freeze, Op::Reopen]
+            .iter()
+            .for_each(|op| self.run(op));
+        assert!(!self.bench.dataset.is_witness());
+        assert_eq!(self.bench.dataset.digest().unwrap(), digest);
+        self.check();
+    }
+}
+
+proptest! {
+    #![proptest_config(config(48))]
+
+    #[test]
+    fn a_full_checkpoint_equals_the_memory(steps in proptest::collection::vec((op(), 0..60u8), 1..200)) {
+        let (mut world, mut may_omit) = (World::new(Bench::memory().raised()), true);
+        let mut ops = Vec::new();
+        for (op, draw) in steps {
+            match op {
+                Op::Reopen if draw < 40 => world.save_and_reopen(),
+                _ => world.run(&op),
+            }
+            ops.push(op);
+            if world.bench.dataset.is_witness() {
+                prop_assert!(world.bench.dataset.is_empty());
+                world.reset();
+                ops.push(Op::FlushAll);
+            }
+            match draw {
+                0..4 => may_omit = !may_omit,
+                4..10 => world.check(),
+                10..50 => world.step(may_omit),
+                _ => {}
+            }
+        }
+        world.save_and_reopen();
+        check_leftovers(&mut world, &ops);
+    }
+}
+
+#[test]
+fn flat_values_leave_the_disk_and_come_back_with_a_fill() {
+    let mut world = World::new(Bench::memory().raised());
+    let set = |key| Op::SetInt {
+        db: 0,
+        key,
+        value: 1,
+    };
+    [set(1), Op::Freeze, Op::Finish]
+        .iter()
+        .for_each(|op| world.run(op));
+    let of_one = world.bench.live_bytes();
+    (0..3).for_each(|_| world.step(true));
+    [set(2), Op::Freeze, Op::Finish]
+        .iter()
+        .for_each(|op| world.run(op));
+    assert_eq!(world.bench.live_bytes(), 0);
+    assert_eq!(world.bench.dataset.drop_all_clean(), 0);
+    assert!(world.bench.dataset.durable().is_err());
+    world.save_and_reopen();
+    assert_eq!(world.bench.live_bytes(), 2 * of_one);
+}
