@@ -124,7 +124,11 @@ def cache_headline(run: Run) -> list[str]:
         return f"{mean_ratio(list(ratios.values())):.1f}; at worst {ratios[worst]:.1f} ({worst})"
 
     rows = [
-        [f"three nodes with `{directive}`: mean of {len(part.samples)} workloads", cell(part.ratios("cpu_us")), cell(part.ratios("peak_mb"))]
+        [
+            f"three nodes with `{directive}`: mean of {len(part.samples)} workloads",
+            cell(part.ratios("cpu_us")),
+            cell(part.ratios("peak_mb")),
+        ]
         for name, directive in CACHE_PARTS.items()
         if (part := run.get(name))
     ]

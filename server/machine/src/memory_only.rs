@@ -49,6 +49,8 @@ impl KeyState {
 pub struct MemoryOnlyStatus {
     /// The log has turned the mode on.
     pub is_on: bool,
+    /// It has done so at some time.
+    pub was_on: bool,
     /// Where the keys are.
     pub keys: KeyState,
     /// How often the Region has begun empty, because a majority had lost its keys.
@@ -123,6 +125,7 @@ impl MemoryOnly {
 fn status_of(dataset: &Dataset) -> MemoryOnlyStatus {
     MemoryOnlyStatus {
         is_on: dataset.is_memory_only(),
+        was_on: dataset.apply_state().is_memory_only.is_some(),
         keys: match dataset.fill_progress() {
             Some((done, all)) => KeyState::Saving {
                 percent: done * 100 / all.max(1),
@@ -228,7 +231,7 @@ impl Machine {
     ) -> storage::Result<()> {
         tracing::warn!(
             "all keys are lost, because a majority of the nodes has lost its memory. The cluster goes on empty, from log index {index}. \
-             Members, users and settings are kept. To keep the keys next time, stop nodes with SIGTERM or SHUTDOWN"
+             Members, users and settings are kept. The logs of the nodes show which ones had crashed or were away"
         );
         dataset.reset(index, term, now_ms);
         self.note_cold(dataset);

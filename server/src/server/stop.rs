@@ -22,6 +22,9 @@ const HAND_OVER: Duration = Duration::from_secs(1);
 /// The time between two reports while the keys are saved.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The time between two checks whether another node has the keys.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Saving is given up after this many reports that found the disk full.
 const MOST_REPORTS_WITHOUT_ROOM: u32 = 5;
 
@@ -58,6 +61,9 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
         if root.checkpoint().await.is_ok() && !root.is_witness() {
             tracing::info!("all keys are saved");
         }
+        while has_only_copy(root) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     };
     Ok(tokio::select! {
         () = saved => how,
@@ -67,9 +73,22 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
     })
 }
 
+/// Whether this node leads, and all voters that answer wait for its snapshot. Without it they would go on empty.
+fn has_only_copy(region: &Region) -> bool {
+    let status = region.status();
+    status.successor().is_none()
+        && status
+            .peers
+            .iter()
+            .any(|it| it.voter && it.active && it.snapshot)
+}
+
 fn progress(region: &Region) -> String {
     let percent = match region.memory_only().keys {
         KeyState::Saving { percent } => percent.min(99),
+        KeyState::Disk if has_only_copy(region) => {
+            return "sending the keys to another node before the stop".to_owned();
+        }
         KeyState::Disk => 99,
         KeyState::Memory | KeyState::Lost => 0,
     };

@@ -192,7 +192,7 @@ impl Dataset {
             KeyHasher::new(&options.hash_seed),
         )?;
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
-        dataset.capacity.is_memory_only = dataset.applied.is_memory_only;
+        dataset.capacity.is_memory_only = dataset.is_memory_only();
         if dataset.applied.is_partial {
             dataset.lose_keys();
         }

@@ -13,12 +13,12 @@ const PAUSE_VERSION_BITS: u32 = 20;
 impl Dataset {
     /// Whether the log has turned `memory-only` on.
     pub fn is_memory_only(&self) -> bool {
-        self.applied.is_memory_only
+        self.applied.is_memory_only()
     }
 
     /// Turns `memory-only` on or off, in the present entry.
     pub fn set_memory_only(&mut self, is_on: bool) {
-        self.applied.is_memory_only = is_on;
+        self.applied.is_memory_only = Some(is_on);
         self.capacity.is_memory_only = is_on;
     }
 

@@ -70,6 +70,9 @@ pub use ready::{LogWrite, SYNCED_CONTEXT, SavedReady, Staged};
 pub use snapshot::SnapshotTask;
 pub use stubs::{RESET_CONTEXT, STUB_CONTEXT, is_stub};
 
+/// See [`PeerStorage::most_cached_bytes`].
+const CACHE_FACTOR: u64 = 8;
+
 /// How a [`PeerStorage`] behaves.
 #[derive(Clone, Debug)]
 pub struct PeerStorageOptions {
@@ -130,6 +133,11 @@ impl PeerStorage {
     /// This log's part of a limit for all logs of the node.
     pub fn part_of(&self, limit_bytes: u64) -> u64 {
         self.share.equal_part(limit_bytes)
+    }
+
+    /// How far the cache may grow for entries that it cannot drop: those that are not applied, or that a member lacks and the disk too.
+    pub fn most_cached_bytes(&self) -> u64 {
+        CACHE_FACTOR * self.options.log_cache_bytes as u64
     }
 
     /// The engines underneath.

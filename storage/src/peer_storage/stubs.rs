@@ -20,9 +20,6 @@ pub const STUB_CONTEXT: &[u8] = b"s";
 /// The context of a Reset: the entry after which all replicas are empty.
 pub const RESET_CONTEXT: &[u8] = b"reset";
 
-/// For members that lag, the cache may grow to this multiple of its usual size.
-const CACHE_FACTOR: u64 = 8;
-
 /// Whether an entry has lost its data.
 #[inline]
 pub fn is_stub(entry: &Entry) -> bool {
@@ -110,9 +107,7 @@ impl PeerStorage {
             .log_offset(self.applied_index)
             .saturating_sub(self.log_offset(needed_after));
         let lag_entries = self.applied_index.get().saturating_sub(needed_after.get());
-        if lag_bytes + lag_entries * size_of::<Entry>() as u64
-            > CACHE_FACTOR * self.options.log_cache_bytes as u64
-        {
+        if lag_bytes + lag_entries * size_of::<Entry>() as u64 > self.most_cached_bytes() {
             return self.store_data();
         }
         self.stubs

@@ -155,9 +155,9 @@ pub struct RaftApplyState {
     /// in force: see storage::level
     #[prost(uint32, tag = "6")]
     pub level: u32,
-    /// all members have asked for memory-only
-    #[prost(bool, tag = "7")]
-    pub is_memory_only: bool,
+    /// all members have asked for memory-only. Absent if they never have
+    #[prost(bool, optional, tag = "7")]
+    pub is_memory_only: ::core::option::Option<bool>,
     /// how often a Reset has emptied the Region
     #[prost(uint64, tag = "8")]
     pub resets: u64,

@@ -1,7 +1,8 @@
 //! Giving up the log behind a checkpoint.
 
 use raft::{Error, Storage, StorageError};
-use storage::ids::LogIndex;
+use storage::ids::{FIRST_REGION, LogIndex};
+use storage::peer_storage::read::is_truncated;
 
 use super::node::{Disk, Node};
 
@@ -23,6 +24,8 @@ fn entries_before_the_checkpoint_are_discarded() {
     node.store_mut().compact(LogIndex(10)).unwrap();
     assert_eq!(node.store().first_index(), LogIndex(11));
     assert_eq!(node.disk.stored_indexes(), [11]);
+    let is_gone = |index| is_truncated(&*node.disk.raft, FIRST_REGION, LogIndex(index)).unwrap();
+    assert_eq!([10, 11].map(is_gone), [true, false]);
     assert!(node.store().log_bytes() <= before / 10);
     assert_eq!(
         node.store().term(10).unwrap(),

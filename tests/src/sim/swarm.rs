@@ -221,7 +221,11 @@ fn trouble_memory(world: &mut World, store: u64) {
             let ms = world.rng.random_range(500..7_000);
             world.run_ms(ms);
         }
-        14.. if !world.is_up(store) => start_again(world, store),
+        14 => {
+            let ms = world.rng.random_range(10..2_000);
+            world.stall_apply(store, ms);
+        }
+        15.. if !world.is_up(store) => start_again(world, store),
         _ => {}
     }
 }

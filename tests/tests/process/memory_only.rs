@@ -170,12 +170,42 @@ fn a_node_that_waits_for_its_keys_answers_through_the_leader() {
         assert_eq!(ask(&mut other, command), reply);
     }
     assert_eq!(other.info("persistence", "memory_only_keys"), "lost");
+    assert!(ask(&mut other, "CLIENT TRACKING on").starts_with("LOADING"));
     assert_eq!(
         ask(&mut client, "CONFIG SET snapshot-max-bytes-per-second auto"),
         "OK"
     );
     until_keys(&cluster.nodes[witness..=witness], &["disk", "memory"]);
     assert_eq!(ask(&mut other, "GET counter"), "1");
+}
+
+#[test]
+fn a_leader_with_the_only_copy_passes_it_on_before_it_stops() {
+    let mut cluster = cluster();
+    let leader = cluster.leader(None);
+    cluster.nodes.swap(0, leader);
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(
+        ask(&mut client, "CONFIG SET snapshot-max-bytes-per-second 1mb"),
+        "OK"
+    );
+    for key in 0..100 {
+        assert_eq!(
+            client.text(&["SET", &key.to_string(), &"v".repeat(30_000)]),
+            "OK"
+        );
+    }
+    restart(&mut cluster.nodes[1..], Signal::KILL);
+    until("it sends the keys", || {
+        (ask(&mut client, "INFO raft")
+            .matches(",stage=snapshot,")
+            .count()
+            == 2)
+            .then_some(())
+    });
+    cluster.nodes[0].signal(Signal::TERM);
+    assert!(cluster.nodes[0].wait().success());
+    assert_eq!(ask(&mut serving(&cluster.nodes[1]), "DBSIZE"), "100");
 }
 
 #[test]
@@ -265,4 +295,24 @@ fn what_needs_the_disk_is_refused_with_a_reason() {
     other.wait();
     other.add_options(&ON);
     assert!(other.refuses_to_start_again().contains("RAFT.SHARD OFF"));
+}
+
+#[test]
+fn sharding_waits_for_a_silent_node_that_may_still_omit_its_keys() {
+    let mut cluster = cluster();
+    cluster.nodes[2].pause();
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.set_option(ON[0], "no"));
+    restart(&mut cluster.nodes[..2], Signal::TERM);
+    let mut client = serving(&cluster.nodes[0]);
+    until("the mode is off", || {
+        (client.info("persistence", "memory_only") == "0").then_some(())
+    });
+    let reply = ask(&mut client, "RAFT.SHARD ON");
+    assert!(reply.contains("3 without memory-only"), "{reply}");
+    restart(&mut cluster.nodes[2..], Signal::KILL);
+    until_keys(&cluster.nodes, &["disk"]);
+    assert_eq!(ask(&mut client, "RAFT.SHARD ON"), "OK");
 }

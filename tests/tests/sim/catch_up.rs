@@ -240,3 +240,25 @@ fn a_silent_store_is_given_up_without_any_writes() {
         it.snapshot_senders().is_empty()
     });
 }
+
+#[test]
+fn a_follower_takes_the_log_no_faster_than_it_executes_it() {
+    let mut world = World::new(Options {
+        log_retention_bytes: 16 << 20,
+        ..Options::new(1)
+    });
+    let leader = world.elect();
+    let slow = leader % 3 + 1;
+    world.run_ms(100);
+    world.stall_apply(slow, 20_000);
+    (0..1_000).for_each(|value| world.write(leader, 1, value));
+    // Its cache may take 512 KB.
+    assert!(
+        world.log_bytes(leader) > 1 << 20 && world.log_bytes(slow) < 600 << 10,
+        "{}",
+        world.describe()
+    );
+    world.run_ms(20_000);
+    world.converge();
+    assert_eq!((world.leader(), world.snapshots_sent()), (Some(leader), 0));
+}

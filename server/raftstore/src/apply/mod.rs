@@ -61,6 +61,9 @@ const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 /// A cache may lack keys after a full load, because they were changing just then. It scans for them again after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest time for which loading keys delays the next task.
+const LONGEST_LOADING: Duration = Duration::from_millis(250);
+
 /// The stubs after which a checkpoint is due. They take a few megabytes in the memtable of the log.
 const MOST_STUBS: u64 = 16 << 10;
 
@@ -167,10 +170,11 @@ impl ApplyWorker {
                 if matches!(message, ApplyMessage::Stop) {
                     return;
                 }
+                let began = self.loading.then(Instant::now);
                 self.receive(message);
                 // A node with a long backlog must still load the keys that it works on.
                 if self.upkeep_is_due() {
-                    self.upkeep();
+                    self.upkeep_after(began.map_or(Duration::ZERO, |it| it.elapsed()));
                 }
             }
             self.release();
@@ -204,6 +208,13 @@ impl ApplyWorker {
             self.last_upkeep = Instant::now();
         }
         due
+    }
+
+    /// Does upkeep after a task that `took` this long. A cache spends as long again on loading: it needs all keys anyway, and its entries
+    /// are several times slower while they read from disk.
+    fn upkeep_after(&mut self, took: Duration) {
+        let end = Instant::now() + took.min(LONGEST_LOADING);
+        while self.upkeep() && Instant::now() < end && self.dataset().read().is_to_load_more() {}
     }
 
     fn dataset(&self) -> &RwLock<Dataset> {
@@ -566,8 +577,8 @@ mod tests {
     use storage::dataset::DatasetOptions;
     use storage::engine::memory::MemoryEngine;
     use storage::engine::reserve::Reserve;
-    use storage::ids::FIRST_REGION;
-    use storage::proto::command::Request;
+    use storage::ids::{FIRST_REGION, Term};
+    use storage::proto::command::{RaftCmdRequest, Request};
 
     use super::*;
     use crate::apply::budget::ApplyBudget;

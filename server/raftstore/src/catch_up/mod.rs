@@ -16,6 +16,7 @@ pub(crate) mod transfer;
 use std::collections::BTreeMap;
 
 use raft::ProgressState;
+use raft::eraftpb::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{CatchUp, SnapshotArrival};
 
@@ -258,6 +259,23 @@ impl Peer {
             && progress.pending_request_snapshot == raft::INVALID_INDEX
         {
             progress.become_replicate();
+        }
+    }
+
+    /// Empties an append while many committed entries wait in memory for their execution. So a follower takes the log no faster than it
+    /// executes it, and its leader sees the true lag. Raft sends the entries again after a heartbeat.
+    #[inline]
+    pub(crate) fn limit_unapplied(&self, append: &mut Message) {
+        let (storage, committed) = (self.storage(), LogIndex(self.raw.raft.raft_log.committed));
+        let waiting = storage
+            .log_offset(committed)
+            .saturating_sub(storage.log_offset(self.applied));
+        // A huge entry costs too much to be sent again only because of the one before it.
+        let is_huge = |bytes: usize| bytes as u64 > waiting / 2;
+        if waiting > storage.most_cached_bytes()
+            && !append.entries.iter().any(|it| is_huge(it.data.len()))
+        {
+            append.entries.clear();
         }
     }
 

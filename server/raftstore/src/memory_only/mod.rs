@@ -13,7 +13,7 @@ mod witness;
 use std::collections::BTreeMap;
 
 use base::os::logging::list;
-use machine::{KeyState, Machine};
+use machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
 use storage::level::MEMORY_ONLY;
 use storage::proto::command::Request;
@@ -53,10 +53,11 @@ struct MemberReport {
 }
 
 impl MemoryOnlyState {
-    fn is_on(&self) -> bool {
+    fn status(&self) -> MemoryOnlyStatus {
         self.machine
             .as_ref()
-            .is_some_and(|it| it.memory_only().status().is_on)
+            .map(|it| it.memory_only().status())
+            .unwrap_or_default()
     }
 
     /// False if the cluster does something that needs its keys on disk.
@@ -100,7 +101,7 @@ impl Peer {
         if self.is_changing() || state.proposed > self.applied {
             return;
         }
-        let is_on = state.is_on();
+        let is_on = state.status().is_on;
         let changes = match is_on {
             true => self.wishes().any(|(_, wants)| wants == Some(false)),
             false => {
@@ -122,9 +123,11 @@ impl Peer {
             (_, Some(entry)) if entry.reported.is_some() => "REPLICAOF",
             _ => return Ok(()),
         };
+        // A silent member may not know yet that the mode has ended.
+        let was_on = self.memory_only.status().was_on;
         let mut wanting: Vec<u64> = self
             .wishes()
-            .filter(|(_, wants)| *wants == Some(true))
+            .filter(|(_, wants)| wants.unwrap_or(was_on))
             .map(|(id, _)| id)
             .collect();
         wanting.sort_unstable();
@@ -136,7 +139,7 @@ impl Peer {
                 ),
             }),
             // The mode is about to end.
-            true if self.memory_only.is_on() => Err(Error::ProposalDropped),
+            true if self.memory_only.status().is_on => Err(Error::ProposalDropped),
             _ => Ok(()),
         }
     }

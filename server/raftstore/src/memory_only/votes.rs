@@ -106,7 +106,7 @@ impl Peer {
             Some(0)
         } else if all(|_| true) {
             Some(short_ns)
-        } else if knows_voters && !self.memory_only.is_on() {
+        } else if knows_voters && !self.memory_only.status().is_on {
             None
         } else if own.is_witness {
             Some(short_ns)

@@ -503,7 +503,9 @@ impl Peer {
         }
         self.on_snapshot_arrival(&inner, message.arrival, now);
         self.on_live_members(&inner, &message);
-        if kind == MessageType::MsgAppendResponse {
+        if kind == MessageType::MsgAppend {
+            self.limit_unapplied(&mut inner);
+        } else if kind == MessageType::MsgAppendResponse {
             self.note_acknowledgement(&inner, message.accepts_batches);
         } else if kind == MessageType::MsgHeartbeatResponse {
             self.on_member_report(&inner, &message);

@@ -118,7 +118,9 @@ impl Limit<'_> {
 
     pub(super) fn fits_as_cache(self) -> bool {
         let limit = self.configured_bytes();
-        self.bytes_as_cache().is_some_and(|bytes| bytes <= limit)
+        // With `memory-only`, a full store is just above its limit, and has never had keys beyond memory.
+        self.bytes_as_cache()
+            .is_some_and(|bytes| bytes <= limit || self.dataset.is_memory_only())
     }
 
     /// Whether any key may be deleted for this limit. An expired key counts: its removal makes room too.

@@ -19,6 +19,9 @@ pub(super) fn of_memory_only(shared: &Shared) -> Vec<Finding> {
             "Load functions and create search indexes again. Find out why the nodes ended: SIGTERM and SHUTDOWN keep the keys.",
         ));
     }
+    if status.is_on && root.leader().is_none() {
+        found.push(finding("A node that is away may have the only complete copy of the keys.", "Start all nodes now. A majority without such a copy waits a minute at most, and then goes on empty."));
+    }
     if status.keys == KeyState::Lost {
         found.push(finding(
             "This node has lost its keys, and waits for them.",

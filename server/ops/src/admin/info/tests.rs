@@ -84,6 +84,7 @@ fn facts() -> InfoFacts {
         cluster_id: [7; 16],
         scripts: Default::default(),
         persistence: Persistence {
+            memory_only: Default::default(),
             is_loading: false,
             is_checkpointing: false,
             changes: 3,

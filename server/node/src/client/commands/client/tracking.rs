@@ -31,6 +31,13 @@ pub(super) fn tracking(
         session.tracks = ClientTracking::default();
     } else if verb.eq_ignore_ascii_case(b"on") {
         let mode = options.mode(session.tracks.mode)?;
+        // A witness executes no writes, so it could not invalidate anything.
+        if shared.regions.root().is_witness() {
+            return Err(CommandError::reply(format!(
+                "LOADING {}",
+                storage::Error::NoKeys
+            )));
+        }
         let known = tracking.options(session.client.id);
         let known = known
             .map(|(requested, _)| requested.prefixes)

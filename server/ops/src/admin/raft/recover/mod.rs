@@ -94,7 +94,7 @@ fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String>
             return Err(refusal(format!("it has no data of Region {id} yet")));
         }
         if region.is_witness() {
-            text += "This node has lost its keys, so ALL KEYS WOULD BE LOST. Prefer a node that has kept running.\n";
+            text.insert_str(0, "This node has lost its keys, so ALL KEYS WOULD BE LOST. Prefer a node that has kept running.\n");
         }
         shards.push(region.last_shard(status.last_index)?);
         if id != FIRST_REGION {
