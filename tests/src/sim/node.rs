@@ -17,10 +17,10 @@ use raftstore::{
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
-use storage::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions};
+use storage::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::memory::MemoryEngine;
-use storage::engine::{Durability, Engines};
-use storage::ids::{FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
+use storage::engine::{Durability, Engines, Reader as _};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
 use storage::level::{self, Level};
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions, is_stub};
@@ -31,7 +31,7 @@ use storage::types::Limits;
 
 use super::client::Outcome;
 use super::power::End;
-use super::sabotage::{Disk, Fuse, Sabotage};
+use super::sabotage::{Disk, Fuse, Sabotage, is_record_of_key};
 use super::world::TICK_MS;
 
 /// The seed of every hash table: one per cluster.
@@ -182,9 +182,15 @@ impl Running {
         let mut dataset = self.machine.dataset().write();
         dataset.checkpoint_done(done);
         if let Some(digest) = self.filled_digest {
+            // A digest would miss an old record in a slot without keys.
+            let (durable, flushed) = (dataset.durable()?, FlushedRecords::default());
+            dataset.set_obsolete(flushed.clone());
+            let records = self.kv.scan(b"", b"").flatten();
+            let keys = records
+                .filter(|(key, value)| is_record_of_key(key) && !flushed.is_obsolete(key, value));
             assert_eq!(
-                dataset.durable()?.digest()?,
-                digest,
+                (durable.digest()?, keys.count() as u64),
+                (digest, durable.view(DbIndex(0), 0).len()),
                 "a full checkpoint differs from the memory"
             );
         }

@@ -242,7 +242,7 @@ impl Disk {
 }
 
 /// The fifth byte tells a key's own record from those of its elements.
-fn is_record_of_key(key: &[u8]) -> bool {
+pub(super) fn is_record_of_key(key: &[u8]) -> bool {
     matches!(key, [keys::DATA, _, _, _, 0, ..])
 }
 

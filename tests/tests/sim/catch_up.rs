@@ -254,7 +254,8 @@ fn a_follower_takes_the_log_no_faster_than_it_executes_it() {
     (0..1_000).for_each(|value| world.write(leader, 1, value));
     // Its cache may take 512 KB.
     assert!(
-        world.log_bytes(leader) > 1 << 20 && world.log_bytes(slow) < 600 << 10,
+        world.last_log_index(slow) < world.last_log_index(leader)
+            && world.log_bytes(slow) < 600 << 10,
         "{}",
         world.describe()
     );

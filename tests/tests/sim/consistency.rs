@@ -78,6 +78,8 @@ fn a_replica_that_was_away_finds_out_by_itself() {
 #[test]
 fn a_learner_that_has_lost_a_command_is_stopped() {
     let (mut world, leader, _) = world();
+    // With a quicker snapshot it could be promoted before it loses anything.
+    world.time_snapshots(300);
     let learner = world.spawn();
     world.change_until(leader, &[(MemberAction::AddLearner, learner)], |world| {
         let members = world.members(leader).unwrap_or_default();
