@@ -88,7 +88,7 @@ def new_server(job: Job, port: int) -> Iterator[None]:
         "--save",
         "",
         "--appendfsync",
-        "always",
+        "everysec" if os.environ.get("MEMORY_ONLY") == "yes" else "always",
         "--enable-debug-command",
         "yes",
     ]
