@@ -50,6 +50,7 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--read-leases", action="store_true", help="three nodes with and without leases")
     parts.add_argument("--cache", action="store_true", help="workloads of applications on three nodes, beside no persistence")
     parts.add_argument("--store", action="store_true", help="the same workloads, and all servers sync each write")
+    parts.add_argument("--memory-only", action="store_true", help="the same workloads, and TinyKV has memory-only")
     parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")
