@@ -1,10 +1,16 @@
 //! What the unions, intersections and differences of sets and of sorted sets share.
 
-use storage::dataset::{Object, View};
+use storage::dataset::{Object, Selection, View};
+use storage::types::Limits;
 
 use super::budget;
 use super::error::{CommandError, CommandResult};
+use super::needs::{KeyNeeds, at_each};
+use super::number::parse_usize;
 use super::work::Work;
+
+/// With more sources, each is read whole: every part would look up all of them.
+const MOST_SOURCES_IN_PARTS: usize = 64;
 
 /// An operation on several sets or sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,4 +44,35 @@ pub(crate) fn look_up<'v>(
         object => Ok(object),
     };
     keys.iter().map(look_up).collect()
+}
+
+/// An intersection of the keys from position `FROM` on. With `IS_COUNTED`, their number stands there.
+pub(crate) fn intersected<'a, const FROM: usize, const IS_COUNTED: bool>(
+    args: &[&'a [u8]],
+    _: &Limits,
+) -> Option<KeyNeeds<'a>> {
+    let keys = sources(args.get(FROM..)?, IS_COUNTED)?;
+    Some(at_each(keys, &members_of(keys)))
+}
+
+/// A difference of such keys.
+pub(crate) fn subtracted<'a, const FROM: usize, const IS_COUNTED: bool>(
+    args: &[&'a [u8]],
+    _: &Limits,
+) -> Option<KeyNeeds<'a>> {
+    let (first, others) = sources(args.get(FROM..)?, IS_COUNTED)?.split_at_checked(1)?;
+    Some(at_each(others, &members_of(first)))
+}
+
+fn members_of<M>(keys: &[&[u8]]) -> Selection<M> {
+    Selection::MembersOf(keys.iter().map(|&key| key.into()).collect())
+}
+
+/// `None` if they are read whole. The limit on repeated keys depends on their first members.
+fn sources<'r, 'a>(rest: &'r [&'a [u8]], is_counted: bool) -> Option<&'r [&'a [u8]]> {
+    let keys = match is_counted {
+        true => rest.get(1..)?.get(..parse_usize(rest.first()?)?)?,
+        false => rest,
+    };
+    (keys.len() <= MOST_SOURCES_IN_PARTS && budget::repeated(keys).is_empty()).then_some(keys)
 }

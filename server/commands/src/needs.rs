@@ -55,6 +55,11 @@ pub(super) fn key_of_subcommand<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Key
     Some(smallvec![KeyNeed::new(args.get(2)?, [])])
 }
 
+/// Only the size in bytes, of the key after a subcommand's name.
+pub(super) fn size_of_subcommand<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    at_key(args.get(1..)?, |_| Some(Selection::Size))
+}
+
 /// key member …
 pub(super) fn one_member<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     members(args, |rest| rest.iter().take(1).copied().collect())

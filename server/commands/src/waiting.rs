@@ -16,6 +16,7 @@ use super::key_specs::{KeySpec, TAKE};
 use super::number::{parse_f64, parse_i64};
 use super::positions::Keys;
 use super::spec::{Command, Flags};
+use super::stream;
 
 /// The keys of BLPOP and related commands.
 pub(super) const BEFORE_TIMEOUT: &[KeySpec] = &[TAKE.range(1, -2, 1)];
@@ -135,7 +136,13 @@ impl Want {
             Self::News(group, claim_ms) => Some((group, *claim_ms)),
             Self::Entries => None,
         };
-        let object = view.peek(key)?;
+        let object = view.peek_part(key, || match group {
+            // If none is idle yet, the oldest tells when one will be.
+            Some((group, claim_ms)) => {
+                stream::needs::of_group(group, stream::needs::news(clients, claim_ms.map(|_| 0)))
+            }
+            None => stream::needs::last(),
+        })?;
         let stream = object.as_ref().and_then(Object::stream);
         let Some((group, claim_ms)) = group else {
             return Ok(Supply::UpTo(stream.and_then(|it| it.last_entry_id())));

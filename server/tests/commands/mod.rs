@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails should stop at once")]
 
+mod backlogs;
 mod bloom;
 mod cluster;
 mod entries;
@@ -15,6 +16,7 @@ mod newer_streams;
 mod payloads;
 mod private;
 mod random;
+mod reads;
 mod redis;
 mod replica;
 mod script_work;

@@ -33,7 +33,7 @@ const BATCHES: usize = 120;
 const CHANGED: &str = "Bloom Hash List Set Stream String ZSet";
 
 /// One Region, which changes no key during a run.
-struct OneRegion(Arc<RwLock<Dataset>>);
+pub(super) struct OneRegion(pub(super) Arc<RwLock<Dataset>>);
 
 impl Participants for OneRegion {
     fn read(&self, _: RegionId, query: &HeldQuery) -> Option<HeldPage> {
@@ -70,6 +70,15 @@ pub(super) fn run_privately(
     region: &Arc<RwLock<Dataset>>,
     entry: &RaftCmdRequest,
 ) -> Option<(Vec<Bytes>, ChangeSet)> {
+    run_with(region, entry, || Box::new(OneRegion(Arc::clone(region))))
+}
+
+/// Like [`run_privately`], with other participants.
+pub(super) fn run_with(
+    region: &Arc<RwLock<Dataset>>,
+    entry: &RaftCmdRequest,
+    participants: impl Fn() -> Box<dyn Participants>,
+) -> Option<(Vec<Bytes>, ChangeSet)> {
     let any = |test: fn(Reach) -> bool| {
         entry
             .requests
@@ -87,12 +96,7 @@ pub(super) fn run_privately(
         if needs_all {
             held.insert(SlotRange::ALL);
         }
-        let source = HeldSource::new(
-            Arc::default(),
-            held.clone(),
-            Box::new(OneRegion(Arc::clone(region))),
-            Arc::default(),
-        );
+        let source = HeldSource::new(Arc::default(), held.clone(), participants(), Arc::default());
         let private = PrivateDataset::new(region, source).unwrap();
         let (machine, data) = (
             Machine::new(Arc::clone(private.dataset())),
@@ -138,7 +142,7 @@ struct Trial {
     changed: BTreeSet<String>,
 }
 
-fn request(db: u8, command: &Arguments) -> Request {
+pub(super) fn request(db: u8, command: &Arguments) -> Request {
     let mut commands = BytesMut::new();
     framing::push(
         &mut commands,

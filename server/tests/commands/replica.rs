@@ -7,7 +7,7 @@ use machine::{Call, Machine, Ran, ReadEffects};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Protocol, Writer};
-use storage::dataset::{Checkpoint, Dataset, DatasetOptions};
+use storage::dataset::{Checkpoint, Dataset, DatasetOptions, NodeLimits};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse};
@@ -111,6 +111,16 @@ impl Replica {
             self.advance_checkpoint();
         }
         self.machine.change().drop_all_clean();
+    }
+
+    /// From now on, no collection fits into memory.
+    pub(super) fn leave_no_room(&self) {
+        let mut dataset = self.machine.change();
+        let limits = NodeLimits {
+            maxmemory_bytes: 2,
+            ..*dataset.limits()
+        };
+        dataset.set_limits(limits);
     }
 
     /// Loads about this many keys.

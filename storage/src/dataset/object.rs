@@ -8,7 +8,7 @@ use super::memory::collection::{IsCollected, LargeValue};
 use super::memory::entry::Entry;
 use crate::types::codec::Dialect;
 use crate::types::table::TableOrder;
-use crate::types::{self, Collection, DigestFn, Encoding, Kind, ValueDigest, collected};
+use crate::types::{self, Collection, DigestFn, Encoding, Kind, Size, ValueDigest, collected};
 
 /// A key's value: borrowed from memory, or just read from the disk.
 pub struct Object<'a> {
@@ -127,6 +127,22 @@ impl<'a> Object<'a> {
             ObjectSource::Disk(found) => {
                 usize::try_from(elements_of(found.stored.meta().ok()?)).ok()
             }
+        }
+    }
+
+    /// The size of a large collection, if it is known.
+    pub(super) fn size(&self) -> Option<Size> {
+        match &self.source {
+            ObjectSource::Memory(entry) => entry.collected()?.1.size(),
+            ObjectSource::Disk(found) => found.stored.size(),
+        }
+    }
+
+    /// The record of a value that was read from the disk.
+    pub(super) fn stored(&self) -> Option<&Stored> {
+        match &self.source {
+            ObjectSource::Memory(_) => None,
+            ObjectSource::Disk(found) => Some(&found.stored),
         }
     }
 

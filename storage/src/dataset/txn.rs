@@ -4,6 +4,7 @@ mod arrival;
 mod catalog;
 mod change_set;
 mod collections;
+mod discards;
 mod fields;
 mod indexes;
 mod keyspace;
@@ -22,9 +23,9 @@ mod upload;
 pub use self::too_large::SourceKey;
 use super::Dataset;
 use super::checkpoint::uploads::PendingUpload;
-use super::cold::part::Focus;
+use super::cold::part::{Focus, KeyNeed};
 use super::format::position::Position;
-use super::format::record::{PhysicalDb, RecordKey, elements_of};
+use super::format::record::{PhysicalDb, RecordKey};
 use super::memory::collection::Incarnations;
 use super::object::{Object, is_expired};
 use super::view::View;
@@ -386,16 +387,18 @@ impl<'a> Txn<'a> {
     }
 
     /// Loads a large cold collection into memory. Otherwise a view would read all of it again at each lookup. Commands see no difference.
-    pub fn preload(&mut self, key: &[u8]) -> Result<()> {
+    /// With a `need`, it is loaded only if it fits, and no quick part is enough.
+    pub fn preload(&mut self, key: &[u8], need: Option<&KeyNeed<'_>>) -> Result<()> {
         self.unfocus();
         let (db, at) = (self.physical, self.position(key));
         match self.dataset.read_if_cold(db, at, key)? {
             Some(stored)
                 if !stored.encoding.is_flat()
                     && !is_expired(stored.expire_at_ms, self.expiry_ms)
-                    // A geo search usually needs only a part.
+                    && (need.is_none() || (self.dataset.effort_for(&stored).is_quick() && self.dataset.is_to_be_loaded(self.db, key, need)?))
+// A geo search usually needs only a part.
                     && (stored.kind != Kind::ZSet
-                        || self.dataset.has_room_for(elements_of(stored.meta()?), 1)) =>
+                        || self.dataset.has_room_for(&stored, 1)) =>
             {
                 self.install_record(db, at, key, &stored)
             }

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 use super::Dataset;
 use super::cold::fetching::{Fetched, UnreadKey};
 use super::cold::footprint;
-use super::cold::part::{Focus, KeyNeed};
-use super::cold::walk::{self, Range, WalkedKey};
+use super::cold::part::{Effort, ElementNames, Focus, KeyNeed, Selection};
+use super::cold::walk::{self, Range, SharedScan, WalkedKey};
 use super::format::position::Position;
 use super::format::record::{PhysicalDb, Stored};
 use super::memory::collection::LargeValue;
@@ -31,6 +31,9 @@ const WINDOW_MAX_KEYS: u64 = 48;
 const WINDOW_TRIES: usize = 200;
 /// After drawing this many expired keys, the search takes the next key in order instead.
 const EXPIRED_TRIES: usize = 100;
+
+/// A shorter scan reads each slot by itself, and so never passes the deleted elements between two slots.
+const SHARED_SCAN_FROM_KEYS: usize = 100;
 
 /// The most bytes of expired keys that one view notes. Further keys wait for the next view, or for the leader's own search.
 const MET_MAX_BYTES: usize = 64 << 10;
@@ -378,11 +381,48 @@ impl<'a> View<'a> {
 
     /// [`Self::lookup`] of a key that the command does not name, and of which it needs only a part.
     pub fn lookup_part(&self, need: KeyNeed<'_>) -> Result<Option<Object<'a>>> {
-        let key = need.key;
-        match self.is_cold(key) {
-            true => self.find_focused(key, self.touches, true, &[Focus::to_read(need, 0)]),
-            false => self.lookup(key),
+        self.find_part(need.key, self.touches, || need.selection)
+    }
+
+    /// [`Self::peek`] at the part of `key` that `selection` gives, whatever the focus is.
+    pub fn peek_part<'k>(
+        &self,
+        key: &'k [u8],
+        selection: impl FnOnce() -> Selection<ElementNames<'k>>,
+    ) -> Result<Option<Object<'a>>> {
+        self.find_part(key, false, selection)
+    }
+
+    fn find_part<'k>(
+        &self,
+        key: &'k [u8],
+        touch: bool,
+        selection: impl FnOnce() -> Selection<ElementNames<'k>>,
+    ) -> Result<Option<Object<'a>>> {
+        let focus = self.is_cold(key).then(|| {
+            Focus::to_read(
+                KeyNeed {
+                    key,
+                    selection: selection(),
+                },
+                0,
+            )
+        });
+        self.find_focused(key, touch, true, focus.as_slice())
+    }
+
+    /// The bytes that `key` and its value take in memory, or about what they would take there. Does not count as a use.
+    pub fn memory_usage(&self, key: &[u8]) -> Result<Option<u64>> {
+        let Some(object) = self.head(key)? else {
+            return Ok(None);
+        };
+        let mut bytes = object.memory_bytes() as u64;
+        if let Some(stored) = object.stored().filter(|it| !it.encoding.is_flat()) {
+            let (place, _) =
+                stored.elements(self.physical, self.dataset.hasher.position(key).slot)?;
+            bytes += footprint::likely(&self.dataset.reader(place, stored), stored)?;
         }
+        Ok(Some(bytes))
     }
 
     /// The value of `key`; counts as a use of it whatever [`Self::without_touching`] says (TOUCH).
@@ -498,9 +538,13 @@ impl<'a> View<'a> {
         }
         if let Some(focus) = focus
             && has_parts
-            && let Some((_, part)) =
-                self.dataset
-                    .part_of(self.physical, at.slot, &stored, focus, self.now_ms)?
+            && let Some((_, part)) = self.dataset.part_within(
+                self.effort_for(&stored, focus)?,
+                (self.physical, at.slot),
+                &stored,
+                focus,
+                self.now_ms,
+            )?
         {
             self.dataset.note_use_of_part(self.physical, key, &stored);
             return Ok(Some(Object::disk(stored, Some(part), self.now_ms)));
@@ -516,6 +560,18 @@ impl<'a> View<'a> {
             self.dataset.note_cold_use(self.physical, key, &stored);
         }
         Ok(Some(Object::disk(stored, object, self.now_ms)))
+    }
+
+    /// A long part is not read here if the caller can fetch it without the lock.
+    fn effort_for(&self, stored: &Stored, focus: &Focus) -> Result<Effort> {
+        let is_fetched = !self.loads
+            && self.dataset.has_many(stored)?
+            && self.dataset.long_selection(stored, Some(focus)).is_some();
+        Ok(if is_fetched {
+            Effort::QUICK
+        } else {
+            self.dataset.effort_for(stored)
+        })
     }
 
     /// Reads all of a large collection. `None` if this view [must not](Self::without_loading), or if it is
@@ -582,6 +638,7 @@ impl<'a> View<'a> {
         };
         let mut keys = Vec::new();
         let mut visited = 0;
+        let shared = (count >= SHARED_SCAN_FROM_KEYS).then(SharedScan::default);
         for slot in self.dataset.owned_slots(self.physical, start.slot) {
             let from = if slot == start.slot {
                 start
@@ -589,20 +646,25 @@ impl<'a> View<'a> {
                 Position { slot, hash: 0 }
             };
             let mut next = None;
-            let flow = walk::walk_slot(self.dataset, self.range(from, u32::MAX), |hash, group| {
-                visited += group.len();
-                let there = group.drain(..).filter(|found| self.finds(found));
-                keys.extend(there.map(|found| ScannedKey {
-                    kind: found.object.kind(),
-                    key: found.key,
-                }));
-                next = Position { slot, hash }.next();
-                if visited >= count {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                }
-            })?;
+            let flow = walk::walk_slot_with(
+                self.dataset,
+                self.range(from, u32::MAX),
+                shared.as_ref(),
+                |hash, group| {
+                    visited += group.len();
+                    let there = group.drain(..).filter(|found| self.finds(found));
+                    keys.extend(there.map(|found| ScannedKey {
+                        kind: found.object.kind(),
+                        key: found.key,
+                    }));
+                    next = Position { slot, hash }.next();
+                    if visited >= count {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
+                },
+            )?;
             if flow.is_break() {
                 return Ok((next.map_or(0, Position::cursor), keys));
             }
@@ -612,8 +674,9 @@ impl<'a> View<'a> {
 
     /// Gives `visit` every key with its value, in the order of [`Self::scan`].
     pub fn for_each_key(&self, mut visit: impl FnMut(&[u8], &Object<'a>)) -> Result<()> {
+        let shared = SharedScan::default();
         for slot in self.dataset.owned_slots(self.physical, 0) {
-            self.for_each_in_slot(slot, |key, object| {
+            self.for_each_in_slot(slot, Some(&shared), |key, object| {
                 visit(key, object);
                 ControlFlow::Continue(())
             })?;
@@ -655,7 +718,7 @@ impl<'a> View<'a> {
     pub fn keys_in_slot(&self, slot: Slot, limit: usize) -> Result<Vec<Vec<u8>>> {
         let mut keys = Vec::new();
         if limit > 0 && slot.get() < SLOT_COUNT {
-            self.for_each_in_slot(slot.get(), |key, _| {
+            self.for_each_in_slot(slot.get(), None, |key, _| {
                 keys.push(key.to_vec());
                 if keys.len() < limit {
                     ControlFlow::Continue(())
@@ -670,10 +733,11 @@ impl<'a> View<'a> {
     fn for_each_in_slot(
         &self,
         slot: u16,
+        shared: Option<&SharedScan<'a>>,
         mut visit: impl FnMut(&[u8], &Object<'a>) -> ControlFlow<()>,
     ) -> Result<()> {
         let range = self.range(Position { slot, hash: 0 }, u32::MAX);
-        let _ = walk::walk_slot(self.dataset, range, |_, group| {
+        let _ = walk::walk_slot_with(self.dataset, range, shared, |_, group| {
             let mut there = group.iter().filter(|found| self.finds(found));
             there.try_for_each(|found| visit(&found.key, &found.object))
         })?;

@@ -110,6 +110,14 @@ pub trait Reader: Send + Sync {
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
     /// The pairs with `start <= key < end`, descending. An empty `end` means no upper bound. Reads only what is asked for.
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
+    /// How many members of a sorted set come before `key` in the order of scores. `None` if only a scan can tell.
+    fn rank_of(&self, _key: &[u8]) -> Result<Option<usize>> {
+        Ok(None)
+    }
+    /// A key at or shortly before the member of this rank, in the order that begins with `prefix`. `None` if only a scan can tell.
+    fn key_near(&self, _prefix: &[u8], _rank: usize) -> Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
 }
 
 /// An ordered key-value engine. Shared between threads; every method may be called at any time.

@@ -412,7 +412,7 @@ pub struct HeldQueries {
 pub struct HeldQuery {
     #[prost(uint32, tag = "1")]
     pub db: u32,
-    #[prost(oneof = "held_query::Of", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "held_query::Of", tags = "2, 3, 4, 5, 6")]
     pub of: ::core::option::Option<held_query::Of>,
 }
 /// Nested message and enum types in `HeldQuery`.
@@ -428,6 +428,8 @@ pub mod held_query {
         /// of all held slots and databases
         #[prost(message, tag = "5")]
         Counts(super::super::shard::Empty),
+        #[prost(message, tag = "6")]
+        Rank(super::RankQuery),
     }
 }
 /// About `most` keys of one slot, from one cursor of SCAN to another. Both ends are included.
@@ -455,6 +457,18 @@ pub struct ElementSpan {
     #[prost(uint32, tag = "5")]
     pub most: u32,
 }
+/// A question about the order of the sorted set at `key`. Only a replica that has the set in memory answers it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RankQuery {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// asks for the rank of this score and member, as in the key of an order record
+    #[prost(bytes = "bytes", tag = "2")]
+    pub place: ::prost::bytes::Bytes,
+    /// without `place`: asks for the place of this rank
+    #[prost(uint64, tag = "3")]
+    pub rank: u64,
+}
 /// A page for each of the first queries. None if the replica does not have the hold.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeldPages {
@@ -470,6 +484,10 @@ pub struct HeldPage {
     pub records: ::prost::alloc::vec::Vec<RawRecord>,
     #[prost(message, repeated, tag = "3")]
     pub counts: ::prost::alloc::vec::Vec<SlotCount>,
+    #[prost(uint64, optional, tag = "4")]
+    pub rank: ::core::option::Option<u64>,
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub place: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SlotCount {

@@ -484,6 +484,11 @@ pub struct MovedKey {
     /// of a whole collection in a change set: each a MovedElement after its length
     #[prost(bytes = "bytes", tag = "9")]
     pub packed_elements: ::prost::bytes::Bytes,
+    /// of a large collection, if its record has its size
+    #[prost(uint64, optional, tag = "10")]
+    pub size_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "11")]
+    pub size_nodes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedElement {

@@ -14,6 +14,20 @@ pub struct Edit<'e> {
     expiry_ms: u64,
     records: &'e mut dyn Records,
     changed: bool,
+    discards: Vec<Discard>,
+}
+
+/// Tests the value of a record.
+pub(crate) type ValueTest = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
+/// Records that a part deletes without holding them.
+pub(crate) struct Discard {
+    /// Their keys: hash and rest.
+    pub(crate) keys: Range<Vec<u8>>,
+    /// If it is set, only the records that pass it are deleted.
+    pub(crate) only: Option<ValueTest>,
+    /// About how many they are.
+    pub(crate) records: usize,
 }
 
 /// Where the records of a large collection's elements go.
@@ -56,6 +70,7 @@ impl<'e> Edit<'e> {
             expiry_ms: now_ms,
             records,
             changed: false,
+            discards: Vec::new(),
         }
     }
 
@@ -137,6 +152,17 @@ impl<'e> Edit<'e> {
     pub(crate) fn delete(&mut self, hash: u32, rest: &[u8]) {
         self.changed = true;
         self.records.delete(hash, rest);
+    }
+
+    /// Deletes records that the part does not hold. The ranges of one edit must not overlap.
+    pub(crate) fn discard(&mut self, discard: Discard) {
+        self.changed = true;
+        self.discards.push(discard);
+    }
+
+    /// The deletions that the caller must still carry out. Only a part has any.
+    pub(crate) fn into_discards(self) -> Vec<Discard> {
+        self.discards
     }
 
     /// The score of a member becomes `score`; it was `old`.

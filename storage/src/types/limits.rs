@@ -37,7 +37,7 @@ pub struct Limits {
     pub command_max_bytes: usize,
     /// The limit on the collections that one command must load whole: see [`Self::load_limit`]. `usize::MAX`: no limit.
     pub load_max_bytes: usize,
-    /// The load limit for streams. Consumer groups need the whole stream, so a refusal also stops the commands that would shorten it.
+    /// The load limit for streams. Below [`crate::level::BACKLOGS`] consumer groups need the whole stream, and must be able to drain it.
     pub stream_load_max_bytes: usize,
     /// Bytes of the longest string that is not in chunks. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
@@ -47,6 +47,8 @@ pub struct Limits {
     pub stream_drops_empty_nodes: bool,
     /// The table of a shrinking collection merges its segments. That changes [`super::table::Cursors::BySegment`].
     pub tables_merge: bool,
+    /// Whether the entry follows the rules of [`crate::level::BACKLOGS`].
+    pub serves_backlogs: bool,
 }
 
 impl Default for Limits {
@@ -73,6 +75,7 @@ impl Default for Limits {
             stream_has_turns: true,
             stream_drops_empty_nodes: true,
             tables_merge: true,
+            serves_backlogs: true,
         }
     }
 }
@@ -94,6 +97,34 @@ impl Limits {
             }
         }
         limits
+    }
+
+    /// The memory for delivering `count` entries of a stream, whose reply takes `reply_bytes`.
+    pub fn delivery_bytes(&self, count: usize, reply_bytes: usize) -> usize {
+        /// A pending entry, and its records.
+        const PENDING_BYTES: usize = 448;
+        // The entries of a cold stream are also in the records that were read, and in the part.
+        let copies = if self.serves_backlogs { 3 } else { 1 };
+        count * PENDING_BYTES + copies * reply_bytes
+    }
+
+    /// The most entries of a stream that one command delivers.
+    pub fn most_deliveries(&self) -> usize {
+        self.command_max_bytes / self.delivery_bytes(1, 0)
+    }
+
+    /// The most pending entries that XAUTOCLAIM checks for this COUNT.
+    pub fn most_claim_checks(&self, count: usize) -> usize {
+        let checks = count.saturating_mul(10);
+        match self.serves_backlogs {
+            true => checks.min(self.most_deliveries()),
+            false => checks,
+        }
+    }
+
+    /// A consumer group gets indexes on disk when it has more pending entries than ten nodes hold. Fewer are quickly scanned.
+    pub(crate) fn most_unindexed_pending(&self) -> usize {
+        10 * self.stream_node_max_entries.min(100)
     }
 
     /// [`Self::load_max_bytes`] for these directives. Without `maxmemory` all data is in memory anyway.

@@ -226,10 +226,16 @@ impl List {
         }
     }
 
+    /// A list whose entries take more bytes never becomes flat.
+    pub(crate) fn most_flat_bytes(limits: &Limits) -> usize {
+        Bounds::of(limits).bytes
+    }
+
     fn flatten(&mut self, divisor: usize, edit: &mut Edit<'_>) {
         if let Self::Quicklist(quicklist) = self {
             let bounds = Bounds::of(edit.limits()).divided(divisor);
-            if bounds.allow(quicklist.flat_bytes(), quicklist.len()) {
+            // A part lacks only nodes of a list that stays large.
+            if bounds.allow(quicklist.flat_bytes(), quicklist.len()) && !quicklist.is_part() {
                 let flat = quicklist.to_listpack();
                 *self = Self::Listpack(flat);
                 edit.end();
@@ -302,6 +308,39 @@ impl<'a> ListRef<'a> {
     /// All elements.
     pub fn iter(self) -> ListIter<'a> {
         self.iter_from(0)
+    }
+
+    /// Finds the elements that equal `element` among the `most` nearest to an end. Yields how many elements lie between each and that end.
+    pub fn find(self, element: &'a [u8], from: End, most: usize) -> impl Iterator<Item = usize> {
+        let len = self.len();
+        let mut absent = match self {
+            Self::Listpack(_) => Vec::new(),
+            Self::Quicklist(quicklist) => quicklist.absent_indexes().collect(),
+        };
+        let is_match = move |(nth, item): (usize, Item<'_>)| item.is(element).then_some(nth);
+        let matches: Box<dyn Iterator<Item = usize>> = match from {
+            End::Head => Box::new(self.iter().enumerate().take(most).filter_map(is_match)),
+            End::Tail => {
+                absent = absent
+                    .iter()
+                    .rev()
+                    .map(|run| len - run.end..len - run.start)
+                    .collect();
+                Box::new(
+                    self.iter_back_from(len.saturating_sub(1))
+                        .enumerate()
+                        .take(most)
+                        .filter_map(is_match),
+                )
+            }
+        };
+        let (mut absent, mut passed) = (absent.into_iter().peekable(), 0);
+        matches.map_while(move |nth| {
+            while let Some(run) = absent.next_if(|run| run.start <= nth + passed) {
+                passed += run.len();
+            }
+            Some(nth + passed).filter(|&distance| distance < most)
+        })
     }
 
     /// The elements from `index` on backwards.

@@ -15,6 +15,7 @@
 //! | `arena`, `element_table` | the elements of a large set, hash or sorted set: their bytes, and their table |
 //! | `multiset` | the order of expiries |
 //! | `edit` | the context of a change, which also collects its records |
+//! | `size` | what a collection's own record says about its size |
 //! | `codec` | what the RDB encodings of all types share |
 //! | `room` | copies that take as much memory as the original |
 //! | `drawn` | the data that a command reads to draw elements at random |
@@ -46,6 +47,7 @@ mod ranked;
 mod room;
 mod score;
 mod set;
+mod size;
 pub mod stream;
 mod string;
 pub mod table;
@@ -55,7 +57,7 @@ pub use codec::module::ModuleType;
 pub(crate) use drawn::Draw;
 pub use drawn::Drawn;
 pub use edit::Edit;
-pub(crate) use edit::Records;
+pub(crate) use edit::{Discard, Records};
 #[cfg(test)]
 pub(crate) use edit::{Follower, TestRecorder};
 pub use hash::{Hash, HashRef, HashTable};
@@ -72,8 +74,9 @@ pub use list::{End, List, ListBackIter, ListIter, ListRef};
 pub(crate) use multiset::Multiset;
 pub use murmur::murmur64a;
 pub use quicklist::QuickList;
-pub(crate) use quicklist::{JOINED_MAX_BYTES, ListEnds};
+pub(crate) use quicklist::{AbsentRun, JOINED_MAX_BYTES, ListEnds};
 pub use set::{Set, SetRef, SetTable};
+pub(crate) use size::Size;
 pub(crate) use string::{CHUNK_BYTES, len_of_meta, numbers};
 pub use string::{ChunkedString, StringRef, StringValue};
 pub(crate) use zset::score_bounds_of_meta;
@@ -105,8 +108,10 @@ pub(crate) type Elements<'a> = dyn Iterator<Item = Result<(Bytes, Bytes)>> + 'a;
 /// Information about the elements that a part lacks. A part holds only the few elements of a cold collection that a command needs.
 #[derive(Default)]
 pub(crate) struct Missing {
-    /// The key of the first element after the missing ones, if the order matters.
-    pub(crate) gap: Option<Bytes>,
+    /// For a list: the runs of missing nodes, in order.
+    pub(crate) runs: Vec<AbsentRun>,
+    /// For a stream.
+    pub(crate) nodes: stream::AbsentNodes,
     /// When they expire, if some do.
     pub(crate) expiries: Option<MissingExpiries>,
     /// For a sorted set: the scores of the missing members, if there are any.
@@ -153,6 +158,11 @@ pub(crate) trait Large: Sized {
     /// At least the bytes of its elements' records, without their keys' hashes. O(1).
     fn content_bytes(&self) -> usize {
         self.memory_bytes()
+    }
+
+    /// Its size. That of a part includes all that its command may remove. `None` for a type whose elements have a fixed length. O(1).
+    fn size(&self) -> Option<Size> {
+        None
     }
 
     /// The work of going through up to `elements` of them. A small element counts 1, and a long one more.

@@ -4,16 +4,16 @@
 //! ids [`ID_STEP`] apart. When a node splits, its second half gets an id in the gap after it. If no gap is left, the nearby nodes are
 //! renumbered.
 //!
-//! The list's own record holds the first and the last id. So commands can read, add and remove elements at the ends of a list that is only
-//! on disk. The nodes loaded from one or both ends form a partial list. It counts the elements that are not loaded too, and otherwise
-//! behaves as if they were there.
+//! The list's own record holds the first and the last id. So a command can begin at either end of a list that is only on disk: see `part`.
 //!
 //! The record of the most recently changed node is written later: when another node changes, or by [`Large::write_unwritten`].
 
+mod part;
 mod records;
 
 use std::collections::VecDeque;
 
+pub(crate) use self::part::AbsentRun;
 use super::edit::Edit;
 use super::list::{End, ListBackIter, ListIter, remove_equal};
 use super::listpack::{self, Listpack, ListpackRef};
@@ -47,18 +47,7 @@ pub struct QuickList {
     /// The node that was changed last, whose record is still to be put: elements are often pushed one after the other.
     unwritten: Option<u64>,
     /// The nodes that a part lacks.
-    absent: Option<AbsentRun>,
-}
-
-/// Nodes of a list that are only on disk: a run of them in the middle, or at an end.
-#[derive(Clone, Copy)]
-struct AbsentRun {
-    elements: usize,
-    /// The id of the first node after them.
-    before: u64,
-    /// The id of the list's first node, if it is one of them, and of its last one.
-    first: Option<u64>,
-    last: Option<u64>,
+    absent: Vec<AbsentRun>,
 }
 
 /// A list's length and end nodes, from its own record.
@@ -250,11 +239,6 @@ impl QuickList {
         self.flat_bytes().saturating_sub(gone)
     }
 
-    /// Number of elements that a part does not have.
-    fn absent(&self) -> usize {
-        self.absent.map_or(0, |absent| absent.elements)
-    }
-
     /// All elements in one listpack.
     pub(super) fn to_listpack(&self) -> Listpack {
         let mut flat = Listpack::new();
@@ -295,13 +279,9 @@ impl QuickList {
             return (self.nodes.len(), 0);
         }
         let (first, last) = self.counts.as_slices();
-        let from_head = match self.absent {
-            None => index <= self.len / 2,
-            Some(absent) => {
-                let head = self.nodes.partition_point(|node| node.id < absent.before);
-                let counts = self.counts.range(..head);
-                index < counts.map(|&count| usize::from(count)).sum()
-            }
+        let (index, from_head) = match self.is_part() {
+            true => (self.index_here(index), true),
+            false => (index, index <= self.len / 2),
         };
         if from_head {
             match find_forward(first, index) {
@@ -327,12 +307,8 @@ impl QuickList {
     }
 
     pub(super) fn push(&mut self, end: End, element: &[u8], edit: &mut Edit<'_>) {
-        let absent = self.absent.and_then(|absent| match end {
-            End::Head => absent.first,
-            End::Tail => absent.last,
-        });
         assert!(
-            absent.is_none(),
+            self.absent_end(end).is_none(),
             "a part to which elements are added has the node at that end"
         );
         let mut at = match end {
@@ -404,6 +380,10 @@ impl QuickList {
     }
 
     pub(super) fn remove_range(&mut self, index: usize, count: usize, edit: &mut Edit<'_>) {
+        let count = match self.is_part() {
+            true => count - self.discard_runs(index..index.saturating_add(count), edit),
+            false => count,
+        };
         let (first, mut within) = self.find(index);
         let mut left = count.min(self.len.saturating_sub(index));
         let mut at = first;
@@ -568,10 +548,10 @@ impl QuickList {
         for left in [at, at.saturating_sub(1)] {
             let pair = self.nodes.get(left).zip(self.nodes.get(left + 1));
             let Some((a, b)) = pair.filter(|(a, b)| {
-                let is_gap = |absent: AbsentRun| a.id < absent.before && absent.before <= b.id;
+                let is_gap = |run: &AbsentRun| (a.id..b.id).contains(&run.ids.start);
                 // Half full at most, or a removal and an insertion in turn would split and join for ever.
                 a.listpack.size_bytes() + b.listpack.size_bytes() <= JOINED_MAX_BYTES
-                    && !self.absent.is_some_and(is_gap)
+                    && !self.absent.iter().any(is_gap)
             }) else {
                 continue;
             };
@@ -610,7 +590,12 @@ impl QuickList {
             let count = (end - start) as u64 + 1;
             let low = match start.checked_sub(1).and_then(|at| self.nodes.get(at)) {
                 Some(node) => node.id,
-                None => FIRST_ID.saturating_sub(count / 2 * ID_STEP),
+                None => {
+                    // A list that has grown at its head has no room near the first id, and would be renumbered from there on.
+                    let first = self.nodes.front().filter(|_| edit.limits().serves_backlogs);
+                    let below_first = first.and_then(|node| node.id.checked_sub(count * ID_STEP));
+                    below_first.unwrap_or(FIRST_ID.saturating_sub(count / 2 * ID_STEP))
+                }
             };
             let high = match self.nodes.get(end) {
                 Some(node) => node.id,
@@ -623,6 +608,14 @@ impl QuickList {
             }
             reach *= 2;
         };
+        let ids = low..low.saturating_add(gap * (end - start + 1) as u64);
+        assert!(
+            !self
+                .absent
+                .iter()
+                .any(|run| run.ids.start < ids.end && ids.start < run.ids.end),
+            "a part holds the nodes that it renumbers"
+        );
         for node in self.nodes.range(start..end) {
             node.delete(edit);
         }

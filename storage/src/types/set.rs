@@ -11,7 +11,7 @@ use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
 use super::table::{Cursors, HashRange, LookupStage, TableOrder};
 use super::{
-    Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, ValueDigest,
+    Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, Size, ValueDigest,
     check_len, count_absent, digest, mean_bytes, split_key, unordered,
 };
 use crate::Result;
@@ -371,6 +371,10 @@ impl Large for SetTable {
 
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.members.memory_bytes()
+    }
+
+    fn size(&self) -> Option<Size> {
+        Some(Size::new(self.content_bytes(), 0))
     }
 
     fn content_bytes(&self) -> usize {

@@ -252,6 +252,11 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
+    /// How many members come before this score and name, which need not be those of a member.
+    pub(crate) fn count_before(self, score: f64, name: &[u8]) -> usize {
+        self.count_while(|other, member| other < score || (other == score && member.bytes() < name))
+    }
+
     /// The ranks of members whose scores lie between two bounds. O(log n).
     pub fn ranks_by_score(self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
         let start = match min {

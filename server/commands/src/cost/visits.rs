@@ -1,8 +1,8 @@
 //! The costs of commands that visit many elements. If a command may stop early, most of these functions count the worst case.
 
-use storage::dataset::{Object, View};
-use storage::level::REDIS_8;
-use storage::types::{End, Item, Kind};
+use storage::dataset::{GroupNeed, ListSearch, Object, Selection, StreamNeed, View};
+use storage::level::{BACKLOGS, REDIS_8};
+use storage::types::{End, Kind};
 
 use super::size::{fuel_to_copy, fuel_to_store, len_at, string_bytes};
 use super::{BYTES_READ, BYTES_WRITTEN};
@@ -73,16 +73,38 @@ pub(super) fn combination<'k>(
         };
         elements(&object, u64::MAX, each, BYTES_WRITTEN)
     };
-    let sources = keys.map(|key| Ok(view.peek(key)?.map_or(0, fuel)));
-    let sources = sources.collect::<storage::Result<Vec<u64>>>()?;
+    let keys: Vec<_> = keys.collect();
     // Each member of one source is looked for in all others.
-    let others = sources.len().saturating_sub(1).max(1) as u64;
+    let others = keys.len().saturating_sub(1).max(1) as u64;
+    let visited = match work {
+        _ if view.dataset().level() < BACKLOGS => keys,
+        Work::All => keys,
+        Work::Smallest => Vec::from_iter(smallest_set(view, &keys)?),
+        Work::First | Work::Some(_) => keys.into_iter().take(1).collect(),
+    };
+    let sources = visited
+        .into_iter()
+        .map(|key| Ok(view.peek(key)?.map_or(0, fuel)));
+    let sources = sources.collect::<storage::Result<Vec<u64>>>()?;
+
     let mut sources = sources.into_iter();
     Ok(match work {
         Work::All => sources.fold(0, u64::saturating_add),
         Work::Smallest => sources.min().unwrap_or(0).saturating_mul(others),
         Work::First | Work::Some(_) => sources.next().unwrap_or(0).saturating_mul(others),
     })
+}
+
+/// The key with the fewest members. `None` if one has no set or sorted set.
+fn smallest_set<'k>(view: &View<'_>, keys: &[&'k [u8]]) -> storage::Result<Option<&'k [u8]>> {
+    let mut sizes = Vec::new();
+    for &key in keys {
+        let Some((Kind::Set | Kind::ZSet, len)) = view.size(key)? else {
+            return Ok(None);
+        };
+        sizes.push((len, key));
+    }
+    Ok(sizes.into_iter().min().map(|(_, key)| key))
 }
 
 /// GEOSEARCH and related commands. `args` is positioned after the key.
@@ -126,19 +148,26 @@ fn list_search(
     times: u64,
     most: u64,
 ) -> CommandResult<u64> {
-    let object = view.peek(key)?;
-    let Some(list) = object.as_ref().and_then(Object::list) else {
+    let Some((Kind::List, len)) = view.size(key)? else {
         return Ok(0);
     };
-    let mut compared = most.min(list.len() as u64);
+    let mut compared = most.min(len as u64);
     if compared > SHORT_LIST && (1..compared).contains(&times) {
-        let items: Box<dyn Iterator<Item = Item<'_>>> = match from {
-            End::Head => Box::new(list.iter()),
-            End::Tail => Box::new(list.iter_back_from(list.len() - 1)),
-        };
-        let mut found = (1..=compared).zip(items).filter(|it| it.1.is(wanted));
+        let within = compared as usize;
+        let object = view.peek_part(key, || {
+            Selection::Find(ListSearch {
+                within,
+                ..ListSearch::new(wanted, from, times as usize)
+            })
+        })?;
+        let mut found = object
+            .iter()
+            .filter_map(Object::list)
+            .flat_map(|list| list.find(wanted, from, within));
         // The list is searched twice: here, and by the command.
-        compared = 2 * found.nth(times as usize - 1).map_or(compared, |it| it.0);
+        compared = 2 * found
+            .nth(times as usize - 1)
+            .map_or(compared, |it| it as u64 + 1);
     }
     Ok(compared * (1 + wanted.len() as u64 / BYTES_READ))
 }
@@ -257,9 +286,11 @@ pub(crate) fn bitop(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 
 /// The number of pending entries of a group: name key group …
 fn pending(view: &View<'_>, args: &[&[u8]]) -> storage::Result<u64> {
-    let object = view.peek(args[1])?;
+    let object = view.peek_part(args[1], || {
+        Selection::Stream(vec![StreamNeed::Group(args[2].into(), GroupNeed::Counts)])
+    })?;
     let group = object.as_ref().and_then(|it| it.stream()?.group(args[2]));
-    Ok(group.map_or(0, |group| group.pending.len() as u64))
+    Ok(group.map_or(0, |group| group.pending_len() as u64))
 }
 
 /// XPENDING key group [IDLE min-idle-time] …: entries that are not idle are visited and skipped.

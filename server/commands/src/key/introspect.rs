@@ -116,7 +116,7 @@ fn references_in_redis_7(object: &Object<'_>) -> i64 {
     }
 }
 
-/// MEMORY USAGE key [SAMPLES count]: exact, so the number of samples makes no difference.
+/// MEMORY USAGE key [SAMPLES count]: it reads no elements, so the number of samples makes no difference.
 pub(super) fn memory_usage(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -128,8 +128,8 @@ pub(super) fn memory_usage(
             return Err(CommandError::SYNTAX);
         }
     }
-    match ctx.view.peek(key)? {
-        Some(object) => out.integer(object.memory_bytes() as i64),
+    match ctx.view.memory_usage(key)? {
+        Some(bytes) => out.integer(bytes as i64),
         None => out.null(),
     }
     Ok(())

@@ -213,6 +213,7 @@ static MEMORY: &[DataCommand] = &[
         SECOND,
         introspect::memory_usage,
     )
+    .selecting(crate::needs::size_of_subcommand)
     .local(),
 ];
 

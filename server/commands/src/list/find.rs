@@ -1,12 +1,14 @@
 //! Elements by value: LPOS LINSERT LREM.
 
 use resp::Writer;
-use storage::types::{End, Item, ListRef};
+use storage::dataset::{ListSearch, Selection};
+use storage::types::{End, Limits, ListRef};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_usize;
+use super::super::needs::{KeyNeeds, at_key};
+use super::super::number::{parse_i64, parse_usize};
 use super::{length, list};
 
 /// The options of LPOS.
@@ -17,6 +19,25 @@ struct Search {
     count: Option<usize>,
     /// How many elements are compared; 0: all.
     max_len: usize,
+}
+
+impl Search {
+    fn skipped(&self) -> usize {
+        (self.rank.unsigned_abs() - 1) as usize
+    }
+
+    fn wanted(&self) -> usize {
+        self.count.map_or(1, or_all)
+    }
+}
+
+/// 0 stands for no limit.
+fn or_all(number: usize) -> usize {
+    if number == 0 { usize::MAX } else { number }
+}
+
+fn end_by_sign(number: i64) -> End {
+    if number < 0 { End::Tail } else { End::Head }
 }
 
 /// LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
@@ -85,28 +106,20 @@ fn magnitude_in_range(args: &mut Args<'_>) -> CommandResult<i64> {
 
 /// The positions of the matching elements, in the order of the search.
 fn matches(list: ListRef<'_>, element: &[u8], search: &Search) -> Vec<usize> {
-    let or_all = |number: usize| if number == 0 { usize::MAX } else { number };
-    let compared = or_all(search.max_len);
-    let wanted = search.count.map_or(1, or_all);
-    let skipped = (search.rank.unsigned_abs() - 1) as usize;
-    let is_match = |(at, item): (usize, Item<'_>)| item.is(element).then_some(at);
-    if search.rank > 0 {
-        let items = list.iter().enumerate().take(compared);
-        items
-            .filter_map(is_match)
-            .skip(skipped)
-            .take(wanted)
-            .collect()
-    } else {
-        let last = list.len().saturating_sub(1);
-        let items = list.iter_back_from(last).enumerate().take(compared);
-        let items = items.map(|(at, item)| (last - at, item));
-        items
-            .filter_map(is_match)
-            .skip(skipped)
-            .take(wanted)
-            .collect()
-    }
+    let from = end_by_sign(search.rank);
+    let found = list
+        .find(element, from, or_all(search.max_len))
+        .skip(search.skipped())
+        .take(search.wanted());
+    found
+        .map(|distance| {
+            if from == End::Head {
+                distance
+            } else {
+                list.len() - 1 - distance
+            }
+        })
+        .collect()
 }
 
 /// LINSERT key BEFORE | AFTER pivot element
@@ -125,8 +138,7 @@ pub(super) fn linsert(
     }
     let len = ctx.txn.edit_list(key, |list, edit| {
         list.expect(1, element.len(), edit);
-        let mut items = list.as_ref().iter();
-        let at = items.position(|item| item.is(pivot))?;
+        let at = list.as_ref().find(pivot, End::Head, usize::MAX).next()?;
         list.insert(at + usize::from(after), element, edit);
         Some(list.as_ref().len())
     })?;
@@ -151,11 +163,7 @@ pub(super) fn lrem(
         out.integer(0);
         return Ok(());
     };
-    let from = if count < 0 { End::Tail } else { End::Head };
-    let limit = match count.unsigned_abs() {
-        0 => usize::MAX,
-        limit => usize::try_from(limit).unwrap_or(usize::MAX),
-    };
+    let (from, limit) = (end_by_sign(count), or_all(count.unsigned_abs() as usize));
     let removed = ctx.txn.edit_list(key, |list, edit| {
         let removed = list.remove_equal(element, from, limit, edit);
         if removed > 0 {
@@ -168,4 +176,53 @@ pub(super) fn lrem(
     }
     out.integer(removed as i64);
     Ok(())
+}
+
+/// The part for LPOS.
+pub(super) fn located<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    let element = args.get(2)?;
+    found(
+        args,
+        search(&mut Args::after(args, 2)).ok().map(|it| ListSearch {
+            within: or_all(it.max_len),
+            ..ListSearch::new(
+                element,
+                end_by_sign(it.rank),
+                it.skipped().saturating_add(it.wanted()),
+            )
+        }),
+    )
+}
+
+/// The part for LINSERT.
+pub(super) fn pivot<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    found(
+        args,
+        Some(ListSearch {
+            inserts: true,
+            ..ListSearch::new(args.get(3)?, End::Head, 1)
+        }),
+    )
+}
+
+/// The part for LREM.
+pub(super) fn removed<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    let (count, element) = (parse_i64(args.get(2)?), args.get(3)?);
+    found(
+        args,
+        count.map(|count| {
+            ListSearch::new(
+                element,
+                end_by_sign(count),
+                or_all(count.unsigned_abs() as usize),
+            )
+        }),
+    )
+}
+
+/// A command with invalid arguments has no search, and needs no element.
+fn found<'a>(args: &[&'a [u8]], search: Option<ListSearch>) -> Option<KeyNeeds<'a>> {
+    at_key(args, |_| {
+        Some(search.map_or(Selection::Size, Selection::Find))
+    })
 }

@@ -37,7 +37,9 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::read(docs::LINDEX, 3, LIST, &[READ], position::lindex).selecting(needs::index),
     DataCommand::read(docs::LRANGE, 4, LIST, &[READ], position::lrange).selecting(index_span),
-    DataCommand::read(docs::LPOS, -3, LIST, &[READ], find::lpos).cost(Cost::Of(cost::lpos)),
+    DataCommand::read(docs::LPOS, -3, LIST, &[READ], find::lpos)
+        .selecting(find::located)
+        .cost(Cost::Of(cost::lpos)),
     push_row(docs::LPUSH, |ctx, args, out| {
         ends::push(ctx, args, out, End::Head, false)
     })
@@ -104,16 +106,19 @@ pub static COMMANDS: &[DataCommand] = &[
         .since(WAITS),
     DataCommand::write(docs::LSET, 4, LIST, &[UPDATE], position::lset)
         .effects(rules::same)
+        .selecting(needs::replaced)
         .deny_oom(),
     DataCommand::write(docs::LTRIM, 4, LIST, &[DELETE], position::ltrim)
         .effects(rules::same)
         .selecting(needs::kept),
     DataCommand::write(docs::LINSERT, 5, LIST, &[INSERT], find::linsert)
         .effects(rules::same)
+        .selecting(find::pivot)
         .cost(Cost::Of(cost::linsert))
         .deny_oom(),
     DataCommand::write(docs::LREM, 4, LIST, &[DELETE], find::lrem)
         .effects(rules::same)
+        .selecting(find::removed)
         .cost(Cost::Of(cost::lrem)),
     DataCommand::write(docs::LMOVE, 5, LIST, MOVED, moves::lmove)
         .effects(rules::same)

@@ -20,6 +20,13 @@ pub(super) fn index<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     })
 }
 
+/// LSET
+pub(super) fn replaced<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    at_key(args, |rest| {
+        Some(parse_i64(rest.first()?).map_or(Selection::Size, Selection::Replace))
+    })
+}
+
 /// LPUSH, LPUSHX
 pub(super) fn added_first<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |_| Some(Selection::Add(End::Head)))

@@ -8,7 +8,7 @@ mod member;
 use storage::dataset::{Object, Taken};
 use storage::types::SetRef;
 
-use super::algebra::Operation;
+use super::algebra::{Operation, intersected, subtracted};
 use super::args;
 use super::cost::{self, Cost};
 use super::effects::rules;
@@ -45,6 +45,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::SINTER, -2, SET, SOURCES, |ctx, args, out| {
         algebra::answer(Operation::Intersect, ctx, args, out)
     })
+    .selecting(intersected::<1, false>)
     .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(
         docs::SINTERCARD,
@@ -53,6 +54,7 @@ pub static COMMANDS: &[DataCommand] = &[
         &[READ.counted(1)],
         algebra::sintercard,
     )
+    .selecting(intersected::<1, true>)
     .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::SUNION, -2, SET, SOURCES, |ctx, args, out| {
         algebra::answer(Operation::Unite, ctx, args, out)
@@ -61,6 +63,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::SDIFF, -2, SET, SOURCES, |ctx, args, out| {
         algebra::answer(Operation::Subtract, ctx, args, out)
     })
+    .selecting(subtracted::<1, false>)
     .cost(Cost::Combines(Work::First)),
     DataCommand::write(docs::SADD, -3, SET, &[INSERT], member::sadd)
         .effects(rules::same)
@@ -93,6 +96,7 @@ pub static COMMANDS: &[DataCommand] = &[
         |ctx, args, out| algebra::store(Operation::Intersect, "sinterstore", ctx, args, out),
     )
     .effects(rules::first_key)
+    .selecting(intersected::<2, false>)
     .cost(Cost::Combines(Work::Smallest))
     .work(Work::Smallest)
     .overwrites(0)
@@ -109,6 +113,7 @@ pub static COMMANDS: &[DataCommand] = &[
         algebra::store(Operation::Subtract, "sdiffstore", ctx, args, out)
     })
     .effects(rules::first_key)
+    .selecting(subtracted::<2, false>)
     .cost(Cost::Combines(Work::First))
     .work(Work::First)
     .overwrites(0)

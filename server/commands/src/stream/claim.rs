@@ -3,7 +3,7 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use resp::Writer;
-use storage::dataset::{Object, View};
+use storage::dataset::{GroupNeed, Object, View};
 use storage::level::Level;
 use storage::types::Edit;
 use storage::types::stream::{Group, Pending, Stream, StreamId};
@@ -17,9 +17,6 @@ use super::{
     write_id,
 };
 use crate::budget::Budget;
-
-/// The entries that XAUTOCLAIM checks for each entry that it may claim.
-const CHECKS_PER_CLAIM: usize = 10;
 
 /// XACK key group id [id ...]
 pub(super) fn xack(
@@ -70,7 +67,7 @@ pub(super) fn xpending(
 
 fn write_summary(group: &Group, out: &mut Writer<'_>) {
     out.array(4);
-    out.integer(group.pending.len() as i64);
+    out.integer(group.pending_len() as i64);
     let ends = group.pending.keys().next().zip(group.pending.keys().last());
     let Some((&first, &last)) = ends else {
         out.null();
@@ -91,7 +88,7 @@ fn write_summary(group: &Group, out: &mut Writer<'_>) {
 }
 
 /// Which pending entries XPENDING lists.
-struct Filter<'a> {
+pub(super) struct Filter<'a> {
     min_idle_ms: u64,
     start: StreamId,
     end: StreamId,
@@ -100,7 +97,7 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
+    pub(super) fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
         let mut min_idle_ms = 0;
         if args.flag("IDLE") {
             min_idle_ms = u64::try_from(args.int()?).unwrap_or(0);
@@ -118,6 +115,16 @@ impl<'a> Filter<'a> {
             count,
             consumer: args.rest().first().copied(),
         })
+    }
+
+    /// The part of a group that it needs.
+    pub(super) fn need(&self) -> GroupNeed {
+        GroupNeed::Listed {
+            ids: self.start..=self.end,
+            consumer: self.consumer.map(Box::from),
+            min_idle_ms: self.min_idle_ms,
+            count: self.count,
+        }
     }
 
     /// The entries between start and end, of the consumer if there is one.
@@ -173,7 +180,7 @@ fn is_idle(pending: &Pending, min_idle_ms: u64, now_ms: u64) -> bool {
 }
 
 /// The minimum idle time of XCLAIM and XAUTOCLAIM.
-fn min_idle_ms(arg: &[u8], command: &str) -> CommandResult<u64> {
+pub(super) fn min_idle_ms(arg: &[u8], command: &str) -> CommandResult<u64> {
     let number = parse_i64(arg).ok_or_else(|| {
         CommandError::reply(format!("ERR Invalid min-idle-time argument for {command}"))
     })?;
@@ -349,7 +356,7 @@ pub(super) fn xautoclaim(
     }
     limits::check_name(ctx, &[key], consumer, count)?;
     // The reply has the cursor from which the client continues.
-    let count = count.min(Budget::of_txn(ctx.txn).bytes() / limits::DELIVERY_BYTES);
+    let count = count.min(ctx.txn.limits().most_deliveries());
     let now_ms = ctx.txn.delivery_ms();
     let claim = Claim {
         group,
@@ -374,7 +381,7 @@ pub(super) fn xautoclaim(
 }
 
 /// COUNT and JUSTID.
-fn autoclaim_options(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
+pub(super) fn autoclaim_options(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
     let (mut count, mut just_id) = (100, false);
     while !args.is_empty() {
         if args.remaining() > 1 && args.flag("COUNT") {
@@ -400,7 +407,7 @@ pub(super) fn count_claimed(
     let group = stream(object)?.group(args.bytes()?);
     let (_consumer, _min_idle, _start) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let (count, _) = autoclaim_options(args)?;
-    Ok(group.map_or(0, |group| count.min(group.pending.len())))
+    Ok(group.map_or(0, |group| count.min(group.pending_len())))
 }
 
 /// Claims up to `count` entries from `start` on. Replies with the next cursor, the claimed entries, and the ids of deleted entries.
@@ -412,16 +419,20 @@ fn claim_idle(
     edit: &mut Edit<'_>,
     out: &mut Writer<'_>,
 ) {
-    let selection = count.saturating_mul(CHECKS_PER_CLAIM);
+    let limits = edit.limits();
     let (mut next, mut gone, mut claimed) = (Some(start), Vec::new(), bytes::BytesMut::new());
     let mut entries = Writer::new(&mut claimed, out.protocol());
-    let mut taken = 0;
+    let (mut taken, first) = (0, entries.mark());
     let find = |stream: &Stream, from: StreamId| {
         let group = stream.as_ref().group(claim.group)?;
         let mut pending = group.pending.range((Included(from), Unbounded));
         pending.next().map(|(&id, _)| id)
     };
-    for _ in 0..selection {
+    for _ in 0..limits.most_claim_checks(count) {
+        let bytes = limits.delivery_bytes(taken + gone.len(), entries.since(first).len());
+        if limits.serves_backlogs && bytes > limits.command_max_bytes {
+            break;
+        }
         let Some(id) = next
             .and_then(|from| find(stream, from))
             .filter(|_| count > 0)
@@ -429,7 +440,7 @@ fn claim_idle(
             break;
         };
         next = id.next();
-        if stream.as_ref().entry(id).is_none() {
+        if !stream.as_ref().has(id) {
             stream.remove_pending(claim.group, id, edit);
             gone.push(id);
             count -= 1;

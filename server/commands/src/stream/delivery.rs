@@ -2,11 +2,11 @@
 
 use resp::{Mark, Writer};
 use storage::level::{Level, REDIS_8};
-use storage::types::Edit;
 use storage::types::stream::{Entry, Stream, StreamId};
+use storage::types::{Edit, Limits};
 
 use super::super::error::{CommandError, CommandResult};
-use super::limits::DELIVERY_BYTES;
+
 use super::read::write_key;
 use super::{elapsed_ms, one_more, parse, write_entry, write_id, write_id_and_fields};
 
@@ -52,6 +52,7 @@ pub(super) struct Delivery<'a> {
     pub(super) room_bytes: usize,
     pub(super) now_ms: u64,
     pub(super) level: Level,
+    pub(super) limits: Limits,
 }
 
 impl Delivery<'_> {
@@ -76,13 +77,13 @@ impl Delivery<'_> {
     }
 
     /// The memory of `count` entries whose reply began at `start`.
-    fn bytes_of(count: usize, start: Mark, out: &Writer<'_>) -> usize {
-        count * DELIVERY_BYTES + out.since(start).len()
+    fn bytes_of(&self, count: usize, start: Mark, out: &Writer<'_>) -> usize {
+        self.limits.delivery_bytes(count, out.since(start).len())
     }
 
     /// The first entry is always delivered.
     fn is_full(&self, count: usize, start: Mark, out: &Writer<'_>) -> bool {
-        count > 0 && Self::bytes_of(count, start, out) >= self.room_bytes
+        count > 0 && self.bytes_of(count, start, out) >= self.room_bytes
     }
 
     /// Delivers the claimable entries, and then the entries after the group's last delivered one.
@@ -125,7 +126,7 @@ impl Delivery<'_> {
             new.push(entry.id);
             self.write(entry, 0, 0, out);
         }
-        let bytes = Self::bytes_of(claimed.len() + new.len(), start, out);
+        let bytes = self.bytes_of(claimed.len() + new.len(), start, out);
         out.array_since(start, claimed.len() + new.len());
         if let Some(&last) = new.last() {
             let read = view.entries_read_after(group, &new, self.level);
@@ -190,7 +191,7 @@ impl Delivery<'_> {
                 }
             }
         }
-        let bytes = Self::bytes_of(count, start, out);
+        let bytes = self.bytes_of(count, start, out);
         out.array_since(start, count);
         let now_ms = self.now_ms;
         for (id, count) in again {

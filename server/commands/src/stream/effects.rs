@@ -4,14 +4,16 @@
 
 use resp::Frame;
 use storage::Result;
-use storage::dataset::{Object, Txn};
+use storage::dataset::{GroupNeed, Object, Txn};
 use storage::types::stream::{Group, References, StreamId, StreamRef};
 
 use super::delete::{DELETED, Deletion, NOT_FOUND};
+use super::needs;
 use super::parse::{self, Syntax};
 use super::read::Request;
 use crate::args::Args;
 use crate::effects::{Effects, Write};
+use crate::needs::nothing;
 
 /// Adds a command that older replicas lack. It goes outside MULTI, or they would refuse the whole transaction.
 fn alone(args: &[&[u8]], txn: &Txn<'_>, effects: &mut Effects) {
@@ -112,13 +114,13 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
     unreferenced(key, &trimmed.were_pending, txn, effects)
 }
 
-/// Calls `of` with the stream that a command has just changed.
+/// Calls `of` with the counters of the stream that a command has just changed.
 fn with_stream<R: Default>(
     txn: &Txn<'_>,
     key: &[u8],
     of: impl FnOnce(StreamRef<'_>) -> R,
 ) -> Result<R> {
-    let object = txn.view().peek(key)?;
+    let object = txn.view().peek_part(key, nothing)?;
     Ok(object
         .as_ref()
         .and_then(Object::stream)
@@ -137,11 +139,17 @@ fn with_ids(head: &[&[u8]], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effec
 
 /// XACK in every group.
 fn unreferenced(key: &[u8], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effects) -> Result<()> {
-    with_stream(txn, key, |stream| {
-        for (group, _) in stream.groups() {
+    if !ids.is_empty() {
+        let object = txn.view().peek_part(key, needs::all_groups)?;
+        for (group, _) in object
+            .iter()
+            .filter_map(Object::stream)
+            .flat_map(StreamRef::groups)
+        {
             with_ids(&[b"XACK", key, group], ids, txn, effects);
         }
-    })
+    }
+    Ok(())
 }
 
 /// XDELEX as XACK and XDEL.
@@ -254,7 +262,7 @@ fn delivered_with_claims(
             [id, fields, ..] if !fields.is_null() => id.as_bytes(),
             _ => None,
         });
-        let object = txn.view().peek(key)?;
+        let object = with_pending(txn, key, name, ids.clone())?;
         if let Some(group) = GroupEffects::of(object.as_ref(), key, name) {
             group.set_pending(ids, write, txn, effects);
             group.set_place(txn, effects);
@@ -288,13 +296,13 @@ pub(super) fn claimed_idle(
 
 /// Sets the group's position, and the pending entries for the leading ids in `words`, to their current state.
 fn pending<'a>(
-    words: impl Iterator<Item = &'a [u8]>,
+    words: impl Iterator<Item = &'a [u8]> + Clone,
     write: &Write<'_>,
     txn: &Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
     let (key, name) = (write.args[1], write.args[2]);
-    let object = txn.view().peek(key)?;
+    let object = with_pending(txn, key, name, words.clone())?;
     let Some(group) = GroupEffects::of(object.as_ref(), key, name) else {
         return Ok(());
     };
@@ -310,6 +318,19 @@ fn pending<'a>(
         group.set_place(txn, effects);
     }
     Ok(())
+}
+
+/// The stream at `key`, with a group's pending entries for the leading ids in `words`.
+fn with_pending<'t, 'w>(
+    txn: &'t Txn<'_>,
+    key: &[u8],
+    group: &[u8],
+    words: impl Iterator<Item = &'w [u8]>,
+) -> Result<Option<Object<'t>>> {
+    let ids = words.map_while(|word| parse::id(word, 0).ok());
+    txn.view().peek_part(key, || {
+        needs::of_group(group, [GroupNeed::Pending(ids.collect())])
+    })
 }
 
 /// A group whose state is copied to a replica.

@@ -76,7 +76,7 @@ fn idmp_fields(stream: StreamRef<'_>) -> [(&'static str, u64); 6] {
 }
 
 /// Takes `[FULL [COUNT count]]`. A count of 0 means no limit.
-fn full(args: &mut Args<'_>) -> CommandResult<Option<usize>> {
+pub(super) fn full(args: &mut Args<'_>) -> CommandResult<Option<usize>> {
     let given = args.all().get(1).copied().unwrap_or_default();
     let refusal = || CommandError::wrong_subcommand("XINFO", given);
     if args.is_empty() {
@@ -123,8 +123,8 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
         out.field("name").bulk(name);
         write_id(group.last_id, out.field("last-delivered-id"));
         write_progress(stream, group, level, out);
-        write_number("pel-count", group.pending.len() as u64, out);
-        out.field("pending").array(group.pending.len().min(count));
+        write_number("pel-count", group.pending_len() as u64, out);
+        out.field("pending").array(group.pending_len().min(count));
         for (&id, pending) in group.pending.iter().take(count) {
             out.array(4);
             write_id(id, out);
@@ -132,12 +132,12 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
             out.integer(pending.delivered_ms as i64);
             out.integer(pending.count as i64);
         }
-        out.field("consumers").array(group.consumers.len());
+        out.field("consumers").array(group.consumers_len());
         for (name, consumer) in &group.consumers {
             write_consumer(name, consumer, group, count, out);
         }
         if level >= REDIS_8 {
-            write_number("nacked-count", group.released().count() as u64, out);
+            write_number("nacked-count", group.released_len() as u64, out);
         }
     }
 }
@@ -167,7 +167,7 @@ fn write_consumer(
     write_number("seen-time", consumer.seen_ms, out);
     out.field("active-time")
         .integer(consumer.active_ms.map_or(-1, |at_ms| at_ms as i64));
-    write_number("pel-count", consumer.pending.len() as u64, out);
+    write_number("pel-count", consumer.pending_len() as u64, out);
     out.bulk(b"pending");
     let pending = consumer.pending.iter().take(count);
     let (start, mut written) = (out.mark(), 0);
@@ -194,8 +194,8 @@ pub(super) fn groups(
     for (name, group) in stream.groups() {
         out.map(6);
         out.field("name").bulk(name);
-        write_number("consumers", group.consumers.len() as u64, out);
-        write_number("pending", group.pending.len() as u64, out);
+        write_number("consumers", group.consumers_len() as u64, out);
+        write_number("pending", group.pending_len() as u64, out);
         write_id(group.last_id, out.field("last-delivered-id"));
         write_progress(stream, group, ctx.view.dataset().level(), out);
     }
@@ -214,11 +214,11 @@ pub(super) fn consumers(
     let group = of_type(&object)?.group(name);
     let group = group.ok_or_else(|| no_group_of_key(key, name))?;
     let now_ms = ctx.view.now_ms();
-    out.array(group.consumers.len());
+    out.array(group.consumers_len());
     for (name, consumer) in &group.consumers {
         out.map(4);
         out.field("name").bulk(name);
-        write_number("pending", consumer.pending.len() as u64, out);
+        write_number("pending", consumer.pending_len() as u64, out);
         write_number("idle", elapsed_ms(now_ms, consumer.seen_ms), out);
         let inactive = consumer.active_ms.map(|at_ms| elapsed_ms(now_ms, at_ms));
         out.field("inactive")

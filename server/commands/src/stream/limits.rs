@@ -7,9 +7,6 @@ use crate::budget::{self, Budget};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 
-/// The memory for delivering an entry, besides its reply: the pending entry, and its record.
-pub(super) const DELIVERY_BYTES: usize = 448;
-
 /// A name up to this length takes about as much as the rest of a pending entry.
 const SHORT_NAME_BYTES: usize = 256;
 

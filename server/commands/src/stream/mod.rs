@@ -11,7 +11,7 @@ mod group;
 mod idmp;
 mod info;
 mod limits;
-mod needs;
+pub(crate) mod needs;
 mod parse;
 mod range;
 mod read;
@@ -55,6 +55,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::read_after)
         .waits(read::FOR_ENTRIES),
     DataCommand::read(docs::XPENDING, -3, STREAM, &[READ], claim::xpending)
+        .selecting(needs::listed)
         .cost(Cost::Of(cost::xpending)),
     DataCommand::container(docs::XINFO, STREAM, XINFO),
     DataCommand::write(docs::XADD, -5, STREAM, &[UPDATE], add::xadd)
@@ -80,7 +81,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::XDELEX, -5, STREAM, &[DELETE], delete::xdelex)
         .effects(effects::deleted)
         .cost(cost::STREAM_SEARCHES)
-        .selecting(needs::deleted_alone)
+        .selecting(needs::deleted_with_references)
         .since(REDIS_8)
         .fast(),
     DataCommand::write(
@@ -91,11 +92,13 @@ pub static COMMANDS: &[DataCommand] = &[
         delete::xackdel,
     )
     .effects(effects::acknowledged_and_deleted)
+    .selecting(needs::acknowledged_and_deleted)
     .cost(cost::STREAM_SEARCHES)
     .since(REDIS_8)
     .fast(),
     DataCommand::write(docs::XCFGSET, -2, STREAM, &[UPDATE], idmp::xcfgset)
         .effects(effects::same_alone)
+        .selecting(needs::messages)
         .time(Time::Long)
         .since(REDIS_8)
         .fast(),
@@ -119,6 +122,7 @@ pub static COMMANDS: &[DataCommand] = &[
         read::xreadgroup,
     )
     .effects(effects::delivered)
+    .selecting(needs::delivered)
     .newer_form(&read::WITH_CLAIM)
     .cost(Cost::Of(costs::xreadgroup))
     .waits(read::FOR_NEW_ENTRIES)
@@ -128,20 +132,24 @@ pub static COMMANDS: &[DataCommand] = &[
     .time(Time::LongIf(read::may_deliver_many)),
     DataCommand::write(docs::XACK, -4, STREAM, &[UPDATE], claim::xack)
         .effects(rules::same)
+        .selecting(needs::acknowledged)
         .fast(),
     DataCommand::write(docs::XNACK, -7, STREAM, &[UPDATE], release::xnack)
         .effects(effects::same_alone)
+        .selecting(needs::released)
         .cost(cost::STREAM_SEARCHES)
         .ends_waits()
         .since(REDIS_8)
         .fast(),
     DataCommand::write(docs::XCLAIM, -6, STREAM, &[UPDATE], claim::xclaim)
         .effects(effects::claimed)
+        .selecting(needs::claimed)
         .cost(cost::STREAM_SEARCHES)
         .fast()
         .unix_time(&UnixTime::Option(5, &[("TIME", 1, "TIME")])),
     DataCommand::write(docs::XAUTOCLAIM, -6, STREAM, &[TAKE], claim::xautoclaim)
         .effects(effects::claimed_idle)
+        .selecting(needs::auto_claimed)
         .cost(Cost::Of(cost::xautoclaim))
         .work(Work::Some(claim::count_claimed))
         .delivers()
@@ -152,8 +160,10 @@ pub static COMMANDS: &[DataCommand] = &[
 
 static XINFO: &[DataCommand] = &[
     DataCommand::read(docs::XINFO_STREAM, -3, STREAM, &[READ.at(2)], info::stream)
+        .selecting(needs::described)
         .cost(Cost::Of(costs::xinfo_stream)),
     DataCommand::read(docs::XINFO_GROUPS, 3, STREAM, &[READ.at(2)], info::groups)
+        .selecting(needs::groups)
         .cost(cost::STREAM_SEARCH),
     DataCommand::read(
         docs::XINFO_CONSUMERS,
@@ -161,7 +171,8 @@ static XINFO: &[DataCommand] = &[
         STREAM,
         &[READ.at(2)],
         info::consumers,
-    ),
+    )
+    .selecting(needs::consumers),
     DataCommand::free(docs::XINFO_HELP, 2, STREAM, info::help).flags(HELP),
 ];
 
@@ -174,6 +185,7 @@ static XGROUP: &[DataCommand] = &[
         group::create,
     )
     .effects(rules::same)
+    .selecting(needs::group)
     .deny_oom(),
     DataCommand::write(
         docs::XGROUP_SETID,
@@ -183,6 +195,7 @@ static XGROUP: &[DataCommand] = &[
         group::set_id,
     )
     .effects(rules::same)
+    .selecting(needs::group)
     .ends_waits(),
     DataCommand::write(
         docs::XGROUP_DESTROY,
@@ -192,6 +205,7 @@ static XGROUP: &[DataCommand] = &[
         group::destroy,
     )
     .effects(rules::same)
+    .selecting(needs::group)
     .work(Work::Some(group::count_of_group))
     .ends_waits(),
     DataCommand::write(
@@ -202,6 +216,7 @@ static XGROUP: &[DataCommand] = &[
         group::create_consumer,
     )
     .effects(rules::same)
+    .selecting(needs::consumer)
     .deny_oom(),
     DataCommand::write(
         docs::XGROUP_DELCONSUMER,
@@ -211,6 +226,7 @@ static XGROUP: &[DataCommand] = &[
         group::delete_consumer,
     )
     .effects(rules::same)
+    .selecting(needs::deleted_consumer)
     .work(Work::Some(group::count_of_consumer)),
     DataCommand::free(docs::XGROUP_HELP, 2, STREAM, group::help).flags(HELP),
 ];
@@ -304,8 +320,8 @@ fn elapsed_ms(now_ms: u64, at_ms: u64) -> u64 {
 fn busy_consumers(group: &ConsumerGroup) -> impl Iterator<Item = (&[u8], usize)> {
     let consumers = group.consumers.iter();
     consumers
-        .filter(|(_, consumer)| !consumer.pending.is_empty())
-        .map(|(name, consumer)| (&name[..], consumer.pending.len()))
+        .filter(|(_, consumer)| consumer.pending_len() > 0)
+        .map(|(name, consumer)| (&name[..], consumer.pending_len()))
 }
 
 /// Makes an XADD or XTRIM that Redis has propagated valid for clients. Redis turns `~` into `=`, but keeps LIMIT.

@@ -1,7 +1,7 @@
 //! Reading new entries: XREAD XREADGROUP.
 
 use resp::Writer;
-use storage::dataset::{Object, View};
+use storage::dataset::{GroupNeed, Object, View};
 use storage::level::{Level, NEWEST, REDIS_8};
 use storage::types::stream::StreamId;
 
@@ -15,7 +15,7 @@ use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::delivery::{Delivery, GroupRead};
-use super::{limits, look, parse, stream, write_entries};
+use super::{limits, look, needs, parse, stream, write_entries};
 use crate::budget::Budget;
 
 /// The arguments of XREAD and XREADGROUP.
@@ -179,7 +179,7 @@ fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Resul
         return Ok(Ready::Wrong);
     };
     for (key, &id) in request.keys.iter().zip(request.ids) {
-        let object = ctx.view.peek(key)?;
+        let object = ctx.view.peek_part(key, needs::last)?;
         let Some(stream) = object.as_ref().and_then(Object::stream) else {
             continue;
         };
@@ -205,7 +205,12 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
         return Ok(Ready::Wrong);
     };
     for (key, &id) in keys.iter().zip(ids) {
-        let object = ctx.view.peek(key)?;
+        let object = ctx.view.peek_part(key, || {
+            needs::of_group(
+                group,
+                needs::news(1, claim_ms).chain([GroupNeed::Consumer(consumer.into())]),
+            )
+        })?;
         let stream = object.as_ref().and_then(Object::stream);
         let group = stream.and_then(|stream| Some((stream, stream.group(group)?)));
         let waits = group.is_some_and(|(stream, group)| {
@@ -323,6 +328,7 @@ pub(super) fn xreadgroup(
             claim_ms: request.claim_ms,
             level,
             count: request.count,
+            limits: *ctx.txn.limits(),
             room_bytes: ctx.txn.room_bytes(),
             now_ms: ctx.txn.delivery_ms(),
         };

@@ -8,16 +8,16 @@ use super::super::error::{CommandError, CommandResult};
 use super::{MOST_DELIVERIES, look, no_group, parse};
 
 /// The options of XNACK.
-struct Release<'a> {
+pub(super) struct Release<'a> {
     /// Computes the new delivery count from the old one.
     recount: fn(u64) -> u64,
     retry_count: Option<u64>,
-    force: bool,
-    ids: &'a [&'a [u8]],
+    pub(super) force: bool,
+    pub(super) ids: &'a [&'a [u8]],
 }
 
 impl<'a> Release<'a> {
-    fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
+    pub(super) fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
         let recount: fn(u64) -> u64 = match &args.bytes()?.to_ascii_uppercase()[..] {
             b"SILENT" => |count| count.saturating_sub(1),
             b"FAIL" => |count| count,

@@ -18,7 +18,7 @@ use storage::level::WAITS;
 use storage::types::{Item, SortedSetRef};
 
 use self::pop::End;
-use super::algebra::Operation;
+use super::algebra::{Operation, intersected, subtracted};
 use super::args;
 use super::budget;
 use super::context::WriteContext;
@@ -107,13 +107,16 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::ZINTER, -3, ZSET, COUNTED, |ctx, args, out| {
         algebra::answer(Operation::Intersect, "zinter", ctx, args, out)
     })
+    .selecting(intersected::<1, true>)
     .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::ZINTERCARD, -3, ZSET, COUNTED, algebra::zintercard)
+        .selecting(intersected::<1, true>)
         .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::ZDIFF, -3, ZSET, COUNTED, |ctx, args, out| {
         algebra::answer(Operation::Subtract, "zdiff", ctx, args, out)
     })
+    .selecting(subtracted::<1, true>)
     .cost(Cost::Combines(Work::First)),
     DataCommand::write(docs::ZADD, -4, ZSET, &[UPDATE], add::zadd)
         .effects(rules::same)
@@ -201,12 +204,14 @@ pub static COMMANDS: &[DataCommand] = &[
     store_row(docs::ZINTERSTORE, |ctx, args, out| {
         algebra::store_result(Operation::Intersect, "zinterstore", ctx, args, out)
     })
+    .selecting(intersected::<2, true>)
     .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::Smallest))
     .work(Work::Smallest),
     store_row(docs::ZDIFFSTORE, |ctx, args, out| {
         algebra::store_result(Operation::Subtract, "zdiffstore", ctx, args, out)
     })
+    .selecting(subtracted::<2, true>)
     .cost(Cost::Combines(Work::First))
     .work(Work::First),
 ];

@@ -7,7 +7,7 @@ use commands::cost::Cost;
 use commands::error::CommandResult;
 use commands::spec::Flags;
 use resp::Writer;
-use storage::dataset::Txn;
+use storage::dataset::{KeyNeed, Selection, Txn};
 use storage::level::SCRIPT_WORK;
 
 use crate::call::{ApplyContext, Call};
@@ -63,7 +63,14 @@ impl FuelMeter {
         let Call { command, args, .. } = call;
         // A wide geo search falls back on the whole set.
         let searches = matches!(command.traits.cost, Cost::Places(_));
-        if !searches && (!command.may_need_all() || command.needs(args, txn.limits()).is_some()) {
+        let needs = command
+            .needs(args, txn.limits())
+            .filter(|_| !searches)
+            .unwrap_or_default();
+        let may_fall_back = |need: &KeyNeed<'_>| {
+            matches!(need.selection, Selection::Find(_) | Selection::MembersOf(_))
+        };
+        if !command.may_need_all() || !needs.iter().all(may_fall_back) {
             return Ok(());
         }
         for key in command.sources(args).filter_map(|at| args.get(at)) {
@@ -73,8 +80,10 @@ impl FuelMeter {
             if self.read_from_disk.len() == MOST_REMEMBERED {
                 self.read_from_disk.clear();
             }
-            if (call.writes() && !searches) || !self.read_from_disk.insert(key.to_vec()) {
-                txn.preload(key)?;
+            if (call.writes() && !searches && needs.is_empty())
+                || !self.read_from_disk.insert(key.to_vec())
+            {
+                txn.preload(key, needs.iter().find(|need| need.key == *key))?;
             }
         }
         Ok(())

@@ -1,10 +1,10 @@
 //! Loads a large collection from disk before a command that needs all of it. Reading a million elements takes about a second. Under the
 //! Region's lock, that would block all clients. This way, only the clients that need the collection wait.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use commands::budget::TOO_LARGE_TO_LOAD;
-use commands::spec::DataCommand;
+
 use machine::clearing::Clearing;
 use machine::{Call, Machine, framing};
 use storage::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
@@ -113,52 +113,67 @@ pub(super) async fn load_for_write(
     if !may_load(replica, request).await {
         return Ok(());
     }
-    let dataset = replica.machine().dataset();
-    let needed = || needed_by(&dataset.read(), request).unwrap_or_else(unreadable);
-    let (db, limits) = (DbIndex(request.db as u8), replica.limits());
-    let mut footprints = BTreeMap::new();
-    for _ in 0..MAX_PER_BATCH {
-        if needed().is_none() {
-            return Ok(());
-        }
-        let _turn = replica.turns().load.lock().await;
-        // Another client may have loaded it meanwhile.
-        let Some(Needed {
-            key,
-            command,
-            sources,
-        }) = needed()
-        else {
-            return Ok(());
-        };
-        let most_bytes = command.load_max_bytes(&limits) as u64;
-        if most_bytes < u64::MAX && !footprints.contains_key(&key) {
-            let measured = key.clone();
-            let bytes =
-                replica.on_thread(move |it| footprint(it.machine(), db, &measured, most_bytes));
-            // The load meets the same error.
-            if let Some(Ok(bytes)) = bytes.await {
-                footprints.insert(key.clone(), bytes);
-            }
-        }
-        let of_command = footprints.iter().filter(|(it, _)| sources.contains(it));
-        if of_command.map(|(_, bytes)| bytes).sum::<u64>() > most_bytes {
-            return Err(raftstore::Error::Refused {
-                reason: TOO_LARGE_TO_LOAD.to_owned(),
-            });
-        }
-        let loaded =
-            replica.on_thread(move |it| load(it.machine(), db, &key).unwrap_or_else(give_up));
-        // After a failure, the entry loads the collection itself.
-        if loaded.await.flatten().is_none() {
-            return Ok(());
-        }
+    let is_needed = |dataset: &Dataset| {
+        any_key(request, |key, need| {
+            dataset.is_to_be_loaded(DbIndex(request.db as u8), key, need)
+        })
+    };
+    if !is_needed(&replica.machine().dataset().read()).unwrap_or_else(unreadable) {
+        return Ok(());
     }
-    Ok(())
+    let _turn = replica.turns().load.lock().await;
+    let (request, limits) = (request.clone(), replica.limits());
+    // After a failure, the entry loads the collections itself.
+    let is_refused = replica.on_thread(move |it| {
+        load_sources(it.machine(), &request, &limits)
+            .map(|fit| !fit)
+            .unwrap_or_else(give_up)
+    });
+    match is_refused.await {
+        Some(true) => Err(raftstore::Error::Refused {
+            reason: TOO_LARGE_TO_LOAD.to_owned(),
+        }),
+        _ => Ok(()),
+    }
 }
 
-/// Measures the memory that a collection on disk would take, and stops beyond `most_bytes`. Its record does not hold that size, and no
-/// command is refused on a guess.
+/// Loads the collections of which no part serves their commands. False if those of one command are too large together.
+fn load_sources(machine: &Machine, request: &Request, limits: &Limits) -> storage::Result<bool> {
+    let (db, mut loads) = (DbIndex(request.db as u8), 0);
+    for args in framing::iter(&request.commands) {
+        let args = args?;
+        let Some(Call { command, .. }) = Call::find(&args) else {
+            continue;
+        };
+        let (most_bytes, mut whole, mut bytes) =
+            (command.load_max_bytes(limits) as u64, BTreeSet::new(), 0);
+        for (key, need) in command.whole_sources(&args, limits) {
+            let dataset = machine.dataset().read();
+            let has_part = || {
+                need.as_ref().map_or(Ok(false), |need| {
+                    dataset.has_slow_part(db, need, limits, most_bytes)
+                })
+            };
+            if dataset.is_to_be_loaded(db, key, need.as_ref())? && !has_part()? {
+                whole.insert(key);
+            }
+        }
+        for key in whole.iter().filter(|_| most_bytes < u64::MAX) {
+            bytes += footprint(machine, db, key, most_bytes)?;
+            if bytes > most_bytes {
+                return Ok(false);
+            }
+        }
+        for key in whole.into_iter().take(MAX_PER_BATCH - loads) {
+            load(machine, db, key)?;
+            loads += 1;
+        }
+    }
+    Ok(true)
+}
+
+/// The memory that a collection on disk would take. If its record lacks the size, it is measured up to `most_bytes`: no command is refused
+/// on a guess.
 fn footprint(machine: &Machine, db: DbIndex, key: &[u8], most_bytes: u64) -> storage::Result<u64> {
     let Some(load) = machine.change().begin_load(db, key)? else {
         return Ok(0);
@@ -174,7 +189,7 @@ async fn may_load(replica: &impl Replica, request: &Request) -> bool {
     let (cold, found) = {
         let dataset = replica.machine().dataset().read();
         let mut cold = dataset.cold_keys();
-        let found = find_key(request, |key, need| {
+        let found = any_key(request, |key, need| {
             Ok(!dataset.add_cold_key(&mut cold, db, key, need)
                 && dataset.is_to_be_loaded(db, key, need)?)
         });
@@ -182,8 +197,8 @@ async fn may_load(replica: &impl Replica, request: &Request) -> bool {
     };
     // After an error the caller checks again, and meets the same error.
     match (found, cold.count()) {
-        (Ok(None), 0) => false,
-        (Ok(None), count) if count > KEYS_READ_HERE || replica.has_slow_disk() => {
+        (Ok(false), 0) => false,
+        (Ok(false), count) if count > KEYS_READ_HERE || replica.has_slow_disk() => {
             let read = replica.on_thread(move |_| cold.may_need_loading());
             !matches!(read.await, Some(Ok(false)))
         }
@@ -230,25 +245,11 @@ fn try_load(
     Ok(clearing.map(Clearing::for_reply))
 }
 
-/// A collection that a command needs all of.
-struct Needed {
-    key: Box<[u8]>,
-    command: &'static DataCommand,
-    /// All keys that the command may need whole.
-    sources: Vec<Box<[u8]>>,
-}
-
-/// The first collection that is to be loaded for a request.
-fn needed_by(dataset: &Dataset, request: &Request) -> storage::Result<Option<Needed>> {
-    let db = DbIndex(request.db as u8);
-    find_key(request, |key, need| dataset.is_to_be_loaded(db, key, need))
-}
-
-/// The first key that `is_it` accepts, among the keys that a command may need whole. `is_it` also gets the part that the command names.
-fn find_key(
+/// Whether `is_it` accepts one of the keys that a command may need whole. It also gets the part that the command names.
+fn any_key(
     request: &Request,
     mut is_it: impl FnMut(&[u8], Option<&KeyNeed<'_>>) -> storage::Result<bool>,
-) -> storage::Result<Option<Needed>> {
+) -> storage::Result<bool> {
     for args in framing::iter(&request.commands) {
         let args = args?;
         let Some(Call { command, .. }) = Call::find(&args) else {
@@ -258,13 +259,9 @@ fn find_key(
         let sources = command.whole_sources(&args, &Limits::default());
         for (key, need) in &sources {
             if is_it(key, need.as_ref())? {
-                return Ok(Some(Needed {
-                    key: (*key).into(),
-                    command,
-                    sources: sources.iter().map(|(key, _)| (*key).into()).collect(),
-                }));
+                return Ok(true);
             }
         }
     }
-    Ok(None)
+    Ok(false)
 }

@@ -14,8 +14,9 @@ use bytes::Bytes;
 use crate::Result;
 use crate::dataset::cold::merge::{Merge, directed};
 use crate::dataset::cold::run::{Run, RunBuilder};
-use crate::dataset::format::record::{ELEMENTS_PREFIX_BYTES, ElementPlace, Incarnation};
+use crate::dataset::format::record::{self, ELEMENTS_PREFIX_BYTES, ElementPlace, Incarnation};
 use crate::engine::{Reader, Scan};
+use crate::types::Discard;
 
 /// The longest chain of pending copies, each made from a changed copy. A read passes through all. A further copy is written at once.
 const MAX_DEPTH: usize = 8;
@@ -39,6 +40,27 @@ impl CopySnapshot {
             changes: LazyLock::new(Box::new(|| changes.sort())),
             below,
             depth: 0,
+        }
+    }
+
+    /// The same snapshot without some of its records.
+    pub(crate) fn without(self: Arc<Self>, mut discards: Vec<Discard>) -> Self {
+        let (place, depth, memory_bytes) = (self.place, self.depth + 1, self.memory_bytes);
+        for key in discards
+            .iter_mut()
+            .flat_map(|it| [&mut it.keys.start, &mut it.keys.end])
+        {
+            key.splice(..0, place.prefix());
+        }
+        discards.sort_unstable_by(|a, b| a.keys.start.cmp(&b.keys.start));
+        let rest = Arc::new(Remainder {
+            all: self,
+            discards,
+        });
+        Self {
+            depth,
+            memory_bytes,
+            ..Self::new(place, RunBuilder::default(), rest)
         }
     }
 
@@ -70,6 +92,73 @@ impl Reader for CopySnapshot {
         let changes = Some(directed(self.changes.range(start, end), true));
         let below = self.below.scan_back(start, end);
         Box::new(Merge::new([changes, None], below, true))
+    }
+}
+
+/// The records of a snapshot that were not discarded.
+struct Remainder {
+    all: Arc<CopySnapshot>,
+    /// With engine keys, in their order.
+    discards: Vec<Discard>,
+}
+
+impl Remainder {
+    fn has(&self, key: &Bytes, value: &Bytes) -> bool {
+        let mut around = self
+            .discards
+            .iter()
+            .filter(|it| *key >= it.keys.start && *key < it.keys.end);
+        !around.any(|it| {
+            it.only.as_ref().is_none_or(|only| {
+                record::decode_element(key, value).is_ok_and(|(_, payload)| only(&payload))
+            })
+        })
+    }
+
+    /// The pieces of a range that are not discarded as a whole. A scan must not read through the others.
+    fn pieces<'k>(&'k self, mut start: &'k [u8], end: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut pieces = Vec::new();
+        for Discard { keys, .. } in self.discards.iter().filter(|it| it.only.is_none()) {
+            pieces.push((start.to_vec(), end.min(&keys.start).to_vec()));
+            start = start.max(&keys.end);
+        }
+        pieces.push((start.to_vec(), end.to_vec()));
+        pieces.retain(|(start, end)| start < end);
+        pieces
+    }
+
+    fn filter<'s>(&'s self, scans: impl Iterator<Item = Scan<'s>> + 's) -> Scan<'s> {
+        Box::new(scans.flatten().filter(|found| {
+            found
+                .as_ref()
+                .map_or(true, |(key, value)| self.has(key, value))
+        }))
+    }
+}
+
+impl Reader for Remainder {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(self
+            .all
+            .get(key)?
+            .filter(|value| self.has(&Bytes::copy_from_slice(key), value)))
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.filter(
+            self.pieces(start, end)
+                .into_iter()
+                .map(|(start, end)| self.all.scan(&start, &end)),
+        )
+    }
+
+    fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.filter(
+            self.pieces(start, end)
+                .into_iter()
+                .rev()
+                .map(|(start, end)| self.all.scan_back(&start, &end)),
+        )
     }
 }
 

@@ -133,6 +133,7 @@ impl Dataset {
             else {
                 continue;
             };
+            let level = self.level();
             let (passed, next) = self.next_to_fill(db, from, step_bytes);
             let database = self.databases.of_mut(db);
             database.omitted_from = next.map(Position::cursor);
@@ -140,7 +141,7 @@ impl Dataset {
                 // Without `of_key`, search indexes do not take this for a change.
                 let mut record_key = RecordKey::new(&self.hasher, db, *at, key);
                 record_key.of_key = None;
-                database.write_back(&record_key, key, index, false);
+                database.write_back(&record_key, key, (index, level), false);
             }
             if !passed.is_empty() {
                 return passed.len() as u64;

@@ -64,7 +64,7 @@ impl Fetch {
             // The reader changes nothing, so the scores of the other members do not matter.
             found.missing.scores.get_or_insert_default();
         }
-        let Some(part) = found.load(stored.kind, meta)? else {
+        let Some(part) = found.into_part(stored.kind, meta)? else {
             return Ok(None);
         };
         let fetched = Fetched {
@@ -112,7 +112,7 @@ impl Dataset {
             collection: self.collection_snapshot(db, at.slot, key, stored)?,
             selection,
             effort: Effort {
-                members: Effort::UNDER_LOCK.members.max(share as usize),
+                members: Effort::QUICK.members.max(share as usize),
                 steps: usize::MAX,
             },
         }))

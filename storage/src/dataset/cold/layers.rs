@@ -11,7 +11,7 @@ use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopies, PendingCopy};
 use crate::dataset::checkpoint::write_set::ChunkedRecords;
-use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey};
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, order};
 use crate::engine::Reader;
 
 /// Records that are newer than those below them.
@@ -133,6 +133,54 @@ impl<'d> Layers<'d> {
         match self.waiting(key) {
             Some(record) => Ok(record),
             None => self.disk.get(&key.to_vec()),
+        }
+    }
+
+    /// The unsaved changes of a sorted set's order before the engine key `end`.
+    fn order_changes(
+        &self,
+        place: ElementPlace,
+        end: Bound<&[u8]>,
+    ) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + use<'d> {
+        let changes = self.newest.and_then(|it| {
+            it.records
+                .by_score(&place.prefix(), (Bound::Unbounded, end))
+        });
+        changes.into_iter().flatten()
+    }
+
+    /// [`Reader::rank_of`] with the unsaved changes. Only a private data set has a disk that knows ranks, and it makes no checkpoints.
+    pub(crate) fn rank_of(&self, place: ElementPlace, key: &[u8]) -> Result<Option<usize>> {
+        let Some(mut rank) = self.disk.rank_of(key)?.filter(|_| self.frozen.is_none()) else {
+            return Ok(None);
+        };
+        for (key, value) in self.order_changes(place, Bound::Excluded(key)) {
+            let Some(value) = value else {
+                rank -= 1;
+                continue;
+            };
+            // A change between 0 and -0 overwrites a record.
+            let is_old = order::decode(&key, &value)?.0 == 0.0
+                && self
+                    .disk
+                    .scan(&key, &[&key, &[0][..]].concat())
+                    .next()
+                    .transpose()?
+                    .is_some();
+            rank += usize::from(!is_old);
+        }
+        Ok(Some(rank))
+    }
+
+    /// [`Reader::key_near`] with the unsaved changes.
+    pub(crate) fn key_near(&self, place: ElementPlace, rank: usize) -> Result<Option<Vec<u8>>> {
+        let prefix = place.ranks().prefix();
+        let added = self
+            .order_changes(place, Bound::Unbounded)
+            .filter(|(_, value)| value.is_some());
+        match rank.checked_sub(added.take(rank + 1).count()) {
+            Some(rank) => self.disk.key_near(&prefix, rank),
+            None => Ok(None),
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::footprint;
-use super::part::{ELEMENT_BYTES, Focus, KeyNeed, Selection};
+use super::part::{Effort, Focus, KeyNeed, Selection};
 use super::snapshot::CollectionSnapshot;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::write_set::Followed;
@@ -161,7 +161,7 @@ fn read_records(
 ) -> Result<Option<LargeValue>> {
     let (stored, reader) = (&collection.stored, collection.reader());
     let meta = stored.meta()?;
-    if record::elements_of(meta).saturating_mul(ELEMENT_BYTES) > most_bytes {
+    if stored.guessed_footprint() > most_bytes {
         return Ok(None);
     }
     let (mut read, mut reported) = (0, 0);
@@ -216,8 +216,8 @@ impl ChangedElements {
 }
 
 impl Dataset {
-    /// Whether the collection at `key` must be loaded before a command runs: it is large and cold, and no part of it is enough. `need`
-    /// names the elements that the command needs; `None` means all.
+    /// Whether the collection at `key` may have to be loaded before a command runs: it is large and cold, and no quick part of it is
+    /// enough. `need` names the elements that the command needs; `None` means all.
     pub fn is_to_be_loaded(
         &self,
         db: DbIndex,
@@ -237,8 +237,8 @@ impl Dataset {
         let now_ms = self.now_ms();
         let (next, _) = stored.field_expiries_ms();
         let is_small = match need.selection {
-            Selection::Draw(drawn) => self.may_draw(stored.meta()?, drawn),
-            _ => need.selection.is_small(),
+            Selection::Draw(drawn) => self.may_draw(&stored, drawn)?,
+            _ => need.selection.is_small() || self.has_part_for_certain(&stored, &need.selection),
         };
         if is_small && !is_expired(next, now_ms) {
             return Ok(false);
@@ -249,8 +249,29 @@ impl Dataset {
             _ => Limits::load_limit(limits.maxmemory_bytes, limits.command_max_bytes) as u64,
         };
         let focus = Focus::to_read(need.clone(), 0).within(load_max_bytes);
-        let part = self.part_of(db, slot, &stored, &focus, now_ms)?;
+        let part = self.part_within(Effort::QUICK, (db, slot), &stored, &focus, now_ms)?;
         Ok(part.is_none() && self.takes_long(db, slot, &stored)?)
+    }
+
+    /// Whether a part of at most `most_bytes` serves a write to a collection for which memory has no room. This may read all its records.
+    pub fn has_slow_part(
+        &self,
+        db: DbIndex,
+        need: &KeyNeed<'_>,
+        limits: &Limits,
+        most_bytes: u64,
+    ) -> Result<bool> {
+        let db = self.physical(db);
+        let found = self.only_on_disk(db, need.key)?;
+        let Some((slot, stored)) =
+            found.filter(|(_, it)| !it.encoding.is_flat() && !self.effort_for(it).is_quick())
+        else {
+            return Ok(false);
+        };
+        let focus = Focus::to_change(need.clone(), limits, 0).within(most_bytes);
+        Ok(self
+            .part_of(db, slot, &stored, &focus, self.now_ms())?
+            .is_some())
     }
 
     /// The slot and the record of a key that is only on disk, and has not expired.
@@ -345,8 +366,7 @@ impl Dataset {
                 continue;
             };
             let room_bytes = self.room_for_load(room);
-            let bytes = record::elements_of(stored.meta()?).saturating_mul(ELEMENT_BYTES);
-            if bytes < room_bytes {
+            if stored.guessed_footprint() < room_bytes {
                 let load = self.load_of(db, at.slot, &key, stored)?;
                 return Ok(Some(load.within(room_bytes)));
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::early_reads::EarlyReads;
-use super::part::{Focus, KeyNeed, Selection};
+use super::part::{Effort, Focus, KeyNeed, Selection};
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
@@ -109,7 +109,7 @@ impl Dataset {
         if let Some(need) = need.filter(|need| !is_too_much(need)) {
             let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, &stored);
             let focus = Focus::to_change(need, limits, 0);
-            self.read_part(reader, &stored, &focus, self.now_ms())?;
+            self.read_part(reader, &stored, &focus, self.now_ms(), Effort::QUICK)?;
         }
         Ok(())
     }

@@ -201,6 +201,10 @@ impl Dataset {
         let (place, meta) = stored.elements(db, slot)?;
         let reader = self.reader(place, stored);
         let object = LargeValue::load(stored.kind, meta, &mut reader.elements_from(0))?;
+        debug_assert!(
+            stored.size().is_none_or(|size| object.size() == Some(size)),
+            "the record has the size of the elements"
+        );
         Ok((place, object))
     }
 

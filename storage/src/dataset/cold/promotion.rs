@@ -119,7 +119,7 @@ impl Dataset {
             .residency
             .promotions
             .is_drawn((elements / ELEMENTS_PER_USE).max(USES_PER_LOAD))
-            && self.has_room_for(elements, LOADED_PARTS)
+            && self.has_room_for(stored, LOADED_PARTS)
         {
             self.residency.promotions.push(db, key, None);
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::DiskPosition;
+use super::{DiskPosition, footprint};
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::disk_usage::size_of_record;
 use crate::dataset::format::position::Position;
@@ -55,6 +55,8 @@ struct Candidate {
     expire_at_ms: Option<u64>,
     record_bytes: u64,
     elements: Option<ElementPlace>,
+    /// The bytes of the elements, if the key's record tells them.
+    element_bytes: Option<u64>,
 }
 
 impl Candidate {
@@ -76,14 +78,18 @@ impl Candidate {
             expire_at_ms: stored.expire_at_ms,
             record_bytes: size_of_record(key, value),
             elements: elements.map(|(place, _)| place),
+            element_bytes: elements.zip(stored.size()).map(|((_, meta), size)| {
+                footprint::on_disk(stored.kind, record::elements_of(meta), size)
+            }),
         })
     }
 
-    /// Counts its elements up to `enough_bytes`.
+    /// If the size of its elements is unknown, they are counted up to `enough_bytes`.
     fn into_victim(self, db: DbIndex, engine: &dyn Reader, enough_bytes: u64) -> Result<Victim> {
-        let element_bytes = self
-            .elements
-            .map_or(Ok(0), |it| size_of_elements(engine, it, enough_bytes))?;
+        let element_bytes = match (self.elements, self.element_bytes) {
+            (Some(place), None) => size_of_elements(engine, place, enough_bytes)?,
+            (_, recorded) => recorded.unwrap_or(0),
+        };
         Ok(Victim {
             db,
             key: self.key,
@@ -151,6 +157,7 @@ impl DiskChooser {
                     expire_at_ms: None,
                     record_bytes: 0,
                     elements: None,
+                    element_bytes: None,
                 }),
             }
         };

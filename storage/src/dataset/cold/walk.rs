@@ -1,20 +1,25 @@
 //! Walks the keys of a slot in order, merging those in memory with those only on disk.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::hash::Hasher;
+use std::iter::Peekable;
 use std::ops::ControlFlow;
+use std::rc::Rc;
 
+use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
 use super::merge::Merge;
-use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::database::SlotTable;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
-use crate::ids::DbIndex;
+use crate::engine::Scan;
+use crate::ids::{DbIndex, SLOT_COUNT};
+use crate::{Result, keys};
 
 /// A key that a walk has found. It may have expired.
 pub(crate) struct WalkedKey<'a> {
@@ -65,6 +70,48 @@ impl Range {
 pub(crate) fn walk_slot<'a>(
     dataset: &'a Dataset,
     range: Range,
+    visit: impl FnMut(u32, &mut HashGroup<'a>) -> ControlFlow<()>,
+) -> Result<ControlFlow<()>> {
+    walk_slot_with(dataset, range, None, visit)
+}
+
+/// One scan of the disk for the walks of ascending slots. Opening a scan takes as long as reading dozens of keys.
+#[derive(Default)]
+pub(crate) struct SharedScan<'a>(Rc<RefCell<Option<Peekable<Scan<'a>>>>>);
+
+impl<'a> SharedScan<'a> {
+    /// The most records of elements or of other databases that are passed between two slots. Behind more, a new scan begins.
+    const MOST_PASSED: usize = 4;
+
+    fn range(&self, dataset: &'a Dataset, start: &[u8], end: Vec<u8>) -> Scan<'a> {
+        let is_before =
+            |pair: &Result<(Bytes, Bytes)>| pair.as_ref().is_ok_and(|(key, _)| key < start);
+        let mut scan = self.0.borrow_mut();
+        if scan
+            .as_mut()
+            .is_none_or(|scan| (0..Self::MOST_PASSED).all(|_| scan.next_if(is_before).is_some()))
+        {
+            *scan = Some(
+                dataset
+                    .engine
+                    .scan(start, &keys::data_records(0, SLOT_COUNT).1)
+                    .peekable(),
+            );
+        }
+        let scan = Rc::clone(&self.0);
+        Box::new(std::iter::from_fn(move || {
+            scan.borrow_mut()
+                .as_mut()?
+                .next_if(|pair| pair.as_ref().map_or(true, |(key, _)| *key < end))
+        }))
+    }
+}
+
+/// Like [`walk_slot`], perhaps as one of many.
+pub(crate) fn walk_slot_with<'a>(
+    dataset: &'a Dataset,
+    range: Range,
+    shared: Option<&SharedScan<'a>>,
     mut visit: impl FnMut(u32, &mut HashGroup<'a>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>> {
     let database = dataset.database(range.db);
@@ -75,7 +122,7 @@ pub(crate) fn walk_slot<'a>(
         .peekable();
     let mut disk = None;
     if !database.is_complete(range.from.slot) {
-        disk = Some(SlotOnDisk::new(dataset, range)?);
+        disk = Some(SlotOnDisk::new(dataset, range, shared)?);
     }
     let mut group = HashGroup::new();
     loop {
@@ -155,14 +202,18 @@ struct SlotOnDisk<'a> {
 }
 
 impl<'a> SlotOnDisk<'a> {
-    fn new(dataset: &'a Dataset, range: Range) -> Result<Self> {
+    fn new(dataset: &'a Dataset, range: Range, shared: Option<&SharedScan<'a>>) -> Result<Self> {
         let start = record::prefix(range.db, range.from);
         let slot = range.from.slot;
         let end = match range.last_hash.checked_add(1) {
             Some(hash) => record::prefix(range.db, Position { slot, hash }).to_vec(),
             None => record::slot_end(range.db, slot).to_vec(),
         };
-        let disk = dataset.engine.scan(&start, &end);
+        // The disk of a private data set is read slot by slot.
+        let disk = match shared.filter(|_| dataset.private.is_none()) {
+            Some(shared) => shared.range(dataset, &start, end.clone()),
+            None => dataset.engine.scan(&start, &end),
+        };
         let unsaved = &dataset.database(range.db).unsaved_cold_keys;
         let layers = dataset.layers(range.db);
         let unsaved = unsaved

@@ -11,7 +11,7 @@ use crate::ids::LogIndex;
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
     self, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
-    Records, collected, expiries_of_meta,
+    Records, Size, collected, expiries_of_meta,
 };
 use crate::{Error, Result, cpu_cache};
 
@@ -46,6 +46,11 @@ macro_rules! large_values {
             /// Bytes allocated. O(1).
             pub(crate) fn memory_bytes(&self) -> usize {
                 match self { $(Self::$name(object) => object.memory_bytes(),)* }
+            }
+
+            /// See [`Large::size`].
+            pub(crate) fn size(&self) -> Option<Size> {
+                match self { $(Self::$name(object) => Large::size(&**object),)* }
             }
 
             /// See [`Large::content_bytes`].
@@ -178,48 +183,69 @@ pub(crate) trait IsCollected: Collection {
     fn large(object: &LargeValue) -> Option<&Self::Large>;
 }
 
-/// Incarnations are even. In a key's record, this bit means that the elements stayed in a former key's slot. That slot follows.
+/// Incarnations are even. In a key's record, this bit means that the elements' slot follows. It may be that of a former key.
 const IN_OTHER_SLOT: u64 = 1;
 
-/// The payload of the record of a large collection's key, which is in `slot`.
-pub(crate) fn payload(place: ElementPlace, slot: u16, object: &LargeValue) -> Vec<u8> {
-    let mut out = payload_head(place, slot);
-    object.meta(&mut out);
-    out
-}
+/// This bit of that slot means that the collection's size follows.
+const HAS_SIZE: u16 = 1 << 15;
 
-/// The start of that payload: where the elements are.
-pub(crate) fn payload_head(place: ElementPlace, slot: u16) -> Vec<u8> {
-    let mut out = Vec::with_capacity(32);
-    if place.slot == slot {
+/// The start of the payload in the record of a large collection's key, which is in `slot`: where the elements are, and their size.
+pub(crate) fn payload_head(place: ElementPlace, slot: u16, size: Option<Size>) -> Vec<u8> {
+    let mut out = Vec::with_capacity(64);
+    if place.slot == slot && size.is_none() {
         record::put_varint(&mut out, place.incarnation.0);
-    } else {
-        record::put_varint(&mut out, place.incarnation.0 | IN_OTHER_SLOT);
-        out.extend_from_slice(&place.slot.to_be_bytes());
+        return out;
+    }
+    record::put_varint(&mut out, place.incarnation.0 | IN_OTHER_SLOT);
+    out.extend_from_slice(&(place.slot | size.map_or(0, |_| HAS_SIZE)).to_be_bytes());
+    if let Some(size) = size {
+        record::put_varint(&mut out, size.bytes);
+        record::put_varint(&mut out, size.nodes);
     }
     out
 }
 
 impl Stored {
+    /// Reads the [`payload_head`]. The type's metadata follows it.
+    fn split_payload(
+        &self,
+        db: PhysicalDb,
+        slot: u16,
+    ) -> Option<(ElementPlace, Option<Size>, &[u8])> {
+        let mut rest = &self.payload[..];
+        let incarnation = record::take_varint(&mut rest)?;
+        let slot = match incarnation & IN_OTHER_SLOT {
+            0 => slot,
+            _ => u16::from_be_bytes(*rest.split_off(..size_of::<u16>())?.first_chunk()?),
+        };
+        let size = match slot & HAS_SIZE {
+            0 => None,
+            _ => Some(Size {
+                bytes: record::take_varint(&mut rest)?,
+                nodes: record::take_varint(&mut rest)?,
+            }),
+        };
+        let place = ElementPlace {
+            slot: slot & !HAS_SIZE,
+            db,
+            incarnation: Incarnation(incarnation & !IN_OTHER_SLOT),
+        };
+        Some((place, size, rest))
+    }
+
     /// The place of a large collection's elements, and its type's metadata. `slot` is the slot of the key.
     pub(crate) fn elements(&self, db: PhysicalDb, slot: u16) -> Result<(ElementPlace, &[u8])> {
-        let mut rest = &self.payload[..];
-        let mut parse = || {
-            let incarnation = record::take_varint(&mut rest)?;
-            let slot = match incarnation & IN_OTHER_SLOT {
-                0 => slot,
-                _ => u16::from_be_bytes(*rest.split_off(..size_of::<u16>())?.first_chunk()?),
-            };
-            Some(ElementPlace {
-                slot,
-                db,
-                incarnation: Incarnation(incarnation & !IN_OTHER_SLOT),
-            })
-        };
-        let place = parse().ok_or_else(|| {
-            Error::corrupt("record of a collection", format!("{:02x?}", self.payload))
-        })?;
-        Ok((place, rest))
+        let corrupt = || Error::corrupt("record of a collection", format!("{:02x?}", self.payload));
+        let (place, _, meta) = self.split_payload(db, slot).ok_or_else(corrupt)?;
+        Ok((place, meta))
+    }
+
+    /// The size of a large collection. Its record has that once it was written from memory at [`crate::level::BACKLOGS`].
+    pub(crate) fn size(&self) -> Option<Size> {
+        if self.encoding.is_flat() {
+            return None;
+        }
+        self.split_payload(PhysicalDb(0), 0)?.1
     }
 
     /// The type's metadata in the record of a large collection's key.

@@ -11,6 +11,7 @@ use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, W
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
 use crate::ids::{LogIndex, SLOT_COUNT};
+use crate::level::{BACKLOGS, Level};
 use crate::types::Kind;
 use crate::types::table::Table;
 
@@ -290,7 +291,7 @@ impl Database {
         &mut self,
         record_key: &RecordKey<'_>,
         key: &[u8],
-        index: LogIndex,
+        (index, level): (LogIndex, Level),
         is_new: bool,
     ) {
         let at = record_key.position;
@@ -304,7 +305,12 @@ impl Database {
         };
         let head = head(entry, index);
         if let Some((place, object)) = entry.collected() {
-            let payload = collection::payload(place, at.slot, object);
+            let mut payload = collection::payload_head(
+                place,
+                at.slot,
+                object.size().filter(|_| level >= BACKLOGS),
+            );
+            object.meta(&mut payload);
             self.write_set
                 .put(record_key, &[&head.encode(), &payload], is_new);
             return;

@@ -10,14 +10,16 @@ use crate::dataset::checkpoint::copies::relocate;
 use crate::dataset::cold::layers::RecordOrder;
 use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::{Position, slot_of};
-use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey};
+use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, order};
 use crate::dataset::sharded::export::{self, database_of, malformed};
 use crate::ids::{DB_COUNT, DbIndex, Slot};
 use crate::proto::remote::held_query::Of;
-use crate::proto::remote::{ElementSpan, HeldPage, HeldQuery, KeySpan, RawRecord, SlotCount};
+use crate::proto::remote::{
+    ElementSpan, HeldPage, HeldQuery, KeySpan, RankQuery, RawRecord, SlotCount,
+};
 use crate::proto::shard::MovedKey;
 use crate::shard::Slots;
-use crate::types::Kind;
+use crate::types::{Kind, SortedSet};
 
 /// The place of every collection's elements in queries and pages.
 pub(super) const COMMON_PLACE: ElementPlace = ElementPlace {
@@ -41,7 +43,9 @@ impl HeldQuery {
     /// The slot that it reads. `None` for the counts.
     pub fn slot(&self) -> Option<Slot> {
         match self.of.as_ref()? {
-            Of::Key(key) | Of::Elements(ElementSpan { key, .. }) => Some(slot_of(key)),
+            Of::Key(key)
+            | Of::Elements(ElementSpan { key, .. })
+            | Of::Rank(RankQuery { key, .. }) => Some(slot_of(key)),
             Of::Keys(span) => Position::from_cursor(span.first).map(|at| Slot(at.slot)),
             Of::Counts(_) => None,
         }
@@ -79,6 +83,7 @@ impl Dataset {
                 .push(export::read(self, db, self.hasher.position(key), key)?.0),
             Of::Keys(span) => page.keys = self.keys_of(db, span)?,
             Of::Elements(span) => page.records = self.elements_of(db, span)?,
+            Of::Rank(query) => page = self.rank_in_memory(db, query).unwrap_or_default(),
             Of::Counts(_) => page.counts = self.counts_of(slots),
         }
         Ok(page)
@@ -143,6 +148,28 @@ impl Dataset {
             .take(span.most as usize)
             .map(|it| it.map(common))
             .collect()
+    }
+
+    /// The records on disk have no ranks, but the tree in memory has.
+    fn rank_in_memory(&self, db: PhysicalDb, query: &RankQuery) -> Option<HeldPage> {
+        let entry = self
+            .database(db)
+            .find(self.hasher.position(&query.key), &query.key)?;
+        let (set, mut page) = (
+            entry.collected()?.1.read::<SortedSet>()?,
+            HeldPage::default(),
+        );
+        match order::split_place(&query.place) {
+            Some((score, _)) if score.is_nan() => page.rank = Some(set.len() as u64),
+            Some((score, name)) => page.rank = Some(set.count_before(score, name) as u64),
+            None => {
+                let (member, score) = set
+                    .range(set.len().min(query.rank as usize)..set.len())
+                    .next()?;
+                page.place = Some(order::place_near(score, &member.to_vec()).to_vec().into());
+            }
+        }
+        Some(page)
     }
 
     fn collection_at(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(Kind, ElementPlace)>> {

@@ -14,14 +14,15 @@ use crate::dataset::checkpoint::copies::relocate;
 use crate::dataset::checkpoint::write_set::Departures;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{
-    self, ElementPlace, Incarnation, LONG_KEY_BYTES, ParsedKey, PhysicalDb, RecordHeader, RecordKey,
+    self, ELEMENTS_PREFIX_BYTES, ElementPlace, Incarnation, LONG_KEY_BYTES, ParsedKey, PhysicalDb,
+    RecordHeader, RecordKey,
 };
 use crate::dataset::memory::collection::payload_head;
 use crate::dataset::sharded::export::{self, KnownKeys};
 use crate::engine::{Reader, Scan};
 use crate::ids::LogIndex;
 use crate::proto::remote::held_query::Of;
-use crate::proto::remote::{ElementSpan, HeldQuery, KeySpan};
+use crate::proto::remote::{ElementSpan, HeldPage, HeldQuery, KeySpan, RankQuery};
 use crate::proto::shard::MovedKey;
 use crate::types::KeyHasher;
 use crate::{Error, Result};
@@ -88,8 +89,13 @@ impl HeldRecords {
             let long_keys = &mut self.seen.lock().keys.long_keys;
             long_keys.entry((db, at)).or_default().insert(key.to_vec());
         }
-        let place = (!encoding.is_flat())
-            .then(|| payload_head(self.private_place(&record_key, db, key), at.slot));
+        let place = (!encoding.is_flat()).then(|| {
+            payload_head(
+                self.private_place(&record_key, db, key),
+                at.slot,
+                export::size_of_moved(moved),
+            )
+        });
         let parts = [&head.encode()[..], &place.unwrap_or_default(), payload];
         Ok(Some((record_key.to_vec().into(), parts.concat().into())))
     }
@@ -177,8 +183,7 @@ impl HeldRecords {
         backwards: bool,
         most: usize,
     ) -> Result<Page> {
-        let nth = usize::try_from(incarnation.0 / 2).unwrap_or(usize::MAX);
-        let Some((key, place)) = self.seen.lock().collections.get(nth).cloned() else {
+        let Some((key, place)) = self.collection(incarnation) else {
             return Ok(Page::new());
         };
         let common = |key| Bytes::from(relocate(key, place, COMMON_PLACE));
@@ -202,6 +207,34 @@ impl HeldRecords {
                 )
             })
             .collect())
+    }
+
+    /// The key and the private place of a collection of the Regions.
+    fn collection(&self, incarnation: Incarnation) -> Option<(Bytes, ElementPlace)> {
+        self.seen
+            .lock()
+            .collections
+            .get(usize::try_from(incarnation.0 / 2).ok()?)
+            .cloned()
+    }
+
+    /// Asks for the rank of the place in an engine key. If the key ends before its place, asks for the place of `rank`.
+    fn ask_rank(&self, engine_key: &[u8], rank: usize) -> Result<Arc<HeldPage>> {
+        let ParsedKey::Element { db, incarnation } = record::parse_key(engine_key)? else {
+            return Ok(Arc::default());
+        };
+        let Some((key, _)) = self.collection(incarnation) else {
+            return Ok(Arc::default());
+        };
+        let place = Bytes::copy_from_slice(engine_key.split_at(ELEMENTS_PREFIX_BYTES).1);
+        self.source.read(&HeldQuery {
+            db: db.0.into(),
+            of: Some(Of::Rank(RankQuery {
+                key,
+                place,
+                rank: rank as u64,
+            })),
+        })
     }
 
     fn pages(&self, start: &[u8], end: &[u8], backwards: bool) -> Scan<'_> {
@@ -255,5 +288,17 @@ impl Reader for HeldRecords {
     /// The range lies within one collection.
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.pages(start, end, true)
+    }
+
+    fn rank_of(&self, key: &[u8]) -> Result<Option<usize>> {
+        Ok(self.ask_rank(key, 0)?.rank.map(|rank| rank as usize))
+    }
+
+    fn key_near(&self, prefix: &[u8], rank: usize) -> Result<Option<Vec<u8>>> {
+        Ok(self
+            .ask_rank(prefix, rank)?
+            .place
+            .as_ref()
+            .map(|place| [prefix, place].concat()))
     }
 }

@@ -29,8 +29,8 @@ use crate::engine::Reader;
 use crate::ids::{DB_COUNT, DbIndex, Slot};
 use crate::proto::shard::{MovedElement, MovedKey};
 use crate::shard::Slots;
-use crate::types::{Encoding, Kind};
-use crate::{Error, Result};
+use crate::types::{Encoding, Kind, Size};
+use crate::{Error, Result, level};
 
 /// The overhead that each record adds to a chunk's size. It stands for the work that the record causes.
 const RECORD_BYTES: usize = 160;
@@ -427,7 +427,19 @@ pub(crate) fn read(
         Some(_) => &meta[..],
         None => object.payload(),
     };
-    Ok((moved(name, &object, payload), place))
+    let mut moved = moved(name, &object, payload);
+    if let Some(size) = object.size().filter(|_| dataset.level() >= level::BACKLOGS) {
+        (moved.size_bytes, moved.size_nodes) = (Some(size.bytes), size.nodes);
+    }
+    Ok((moved, place))
+}
+
+/// The size of a large collection, if its source knows it.
+pub(crate) fn size_of_moved(moved: &MovedKey) -> Option<Size> {
+    Some(Size {
+        bytes: moved.size_bytes?,
+        nodes: moved.size_nodes,
+    })
 }
 
 /// The type and the encoding of a key that has a payload.

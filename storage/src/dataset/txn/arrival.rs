@@ -14,7 +14,7 @@ use crate::dataset::cold::walk::{self, Range, WalkedKey};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::entry::Flat;
-use crate::dataset::sharded::export::{database_of, malformed, type_of};
+use crate::dataset::sharded::export::{database_of, malformed, size_of_moved, type_of};
 
 use crate::level::BOUNDED_UPKEEP;
 use crate::proto::shard::{MovedElement, MovedKey};
@@ -108,6 +108,7 @@ impl Txn<'_> {
             expire_at_ms: moved.expire_at_ms,
             place,
             meta: moved.payload.as_deref().unwrap_or_default().to_vec(),
+            size: size_of_moved(moved),
         })
     }
 

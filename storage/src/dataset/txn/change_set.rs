@@ -129,7 +129,7 @@ impl Txn<'_> {
         moved: &MovedKey,
     ) -> Result<()> {
         let outline = self.put_moved_elements(place, moved)?;
-        let record_key = self.record_key(to.db, to.at, to.key);
+        let (record_key, level) = (self.record_key(to.db, to.at, to.key), self.level());
         let database = self.dataset.database_mut(to.db);
         let is_whole = database.update(to.at, to.key, |entry| {
             entry.set_expire(outline.expire_at_ms);
@@ -141,7 +141,7 @@ impl Txn<'_> {
             object.finish(&outline.meta).ok()
         });
         if is_whole.flatten().is_some() {
-            database.write_back(&record_key, to.key, self.index, false);
+            database.write_back(&record_key, to.key, (self.index, level), false);
         } else {
             if let Some(entry) = database.take(to.at, to.key) {
                 database.discard(entry);

@@ -67,6 +67,7 @@ impl Txn<'_> {
     /// Sets [`Self::limits`], which are Redis's defaults at first.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
+        self.limits.serves_backlogs = self.level() >= level::BACKLOGS;
         self.limits.tables_merge = self.level() >= level::COMMON_CURSORS;
         if self.level() < level::CHUNKED_STRINGS {
             self.limits.string_max_flat_bytes = usize::MAX;

@@ -110,10 +110,19 @@ impl Txn<'_> {
         let Some((place, object)) = part else {
             return Ok(0);
         };
+        let unread_bytes = match stored.size() {
+            Some(_) => self.dataset.reader(place, &stored).expired_value_bytes(
+                stored.meta()?,
+                now_ms,
+                limit,
+            )?,
+            None => 0,
+        };
         let part = Part {
             stored,
             place,
             object,
+            unread_bytes,
         };
         self.note(db, "hexpired", key);
         let remove = self.remover(limit);

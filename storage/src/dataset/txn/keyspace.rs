@@ -117,11 +117,11 @@ impl Txn<'_> {
             return Ok(false);
         }
         let record_key = self.record_key(db, at, key);
-        let is_unwritten = self.is_unwritten(db, key);
+        let (is_unwritten, level) = (self.is_unwritten(db, key), self.level());
         let database = self.dataset.database_mut(db);
         database.update(at, key, |entry| entry.set_expire(expire_at_ms));
         if is_unwritten || !database.write_head(&record_key, key, index) {
-            database.write_back(&record_key, key, index, false);
+            database.write_back(&record_key, key, (index, level), false);
         }
         self.note_change(db, at, key, Happened::Written);
         Ok(true)

@@ -2,21 +2,25 @@
 
 use super::Txn;
 use super::fields::EXPIRED_FIELDS_PER_WRITE;
+use super::transfer::{Outline, TransferDestination};
 use crate::Result;
 use crate::dataset::cold::part::{Focus, KeyNeed, Selection};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored};
-use crate::dataset::memory::collection::{self, ElementRecords, IsCollected, LargeValue};
+use crate::dataset::memory::collection::{ElementRecords, IsCollected, LargeValue};
+use crate::dataset::memory::entry::Flat;
 use crate::dataset::object::{Object, ReadValue, is_expired};
 use crate::dataset::watch::Happened;
 use crate::random;
-use crate::types::{Edit, Large, Parts};
+use crate::types::{Edit, Large, Parts, Records, Size};
 
 /// A part of a collection that is only on disk.
 pub(super) struct Part {
     pub(super) stored: Stored,
     pub(super) place: ElementPlace,
     pub(super) object: LargeValue,
+    /// The length of the values that it has left out, because their fields are about to be removed.
+    pub(super) unread_bytes: usize,
 }
 
 /// The part that a command has read, and may change next.
@@ -42,7 +46,9 @@ impl Txn<'_> {
             };
             if may_use_part {
                 let seed = random::next(&mut { self.seed });
-                self.focus.push(Focus::to_change(need, &self.limits, seed));
+                self.focus.push(
+                    Focus::to_change(need, &self.limits, seed).delivering_at(self.delivery_ms()),
+                );
             }
         }
     }
@@ -138,6 +144,7 @@ impl Txn<'_> {
             stored,
             place,
             object,
+            unread_bytes: 0,
         }))
     }
 
@@ -168,6 +175,7 @@ impl Txn<'_> {
             stored: found.stored,
             place,
             object: found.object?,
+            unread_bytes: 0,
         })
     }
 
@@ -180,14 +188,19 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         self.cached_part = None;
-        let (db, index) = (self.physical, self.index);
+        let db = self.physical;
         let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
         let record_key = self.record_key(db, at, key);
         let Part {
             stored,
             place,
             object,
+            unread_bytes,
         } = part;
+        let absent_size = stored
+            .size()
+            .zip(object.size())
+            .map(|(all, here)| all - here - Size::new(unread_bytes, 0));
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let hasher = &dataset.hasher;
         let database = dataset.databases.of_mut(db);
@@ -206,29 +219,44 @@ impl Txn<'_> {
         let mut value = C::from_large(large);
         let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
-        let changed = edit.is_changed();
-        if value.is_vacant() {
-            self.erase_cold(db, at, key, &stored)?;
-            self.note_change(db, at, key, Happened::Deleted);
-            return Ok(result);
+        let (changed, discards) = (edit.is_changed(), edit.into_discards());
+        let (to, expire_at_ms, is_vacant) = (
+            TransferDestination { db, at, key },
+            stored.expire_at_ms,
+            value.is_vacant(),
+        );
+        match value.into_parts() {
+            Parts::Large(_) if !changed && !is_vacant => return Ok(result),
+            Parts::Large(mut large) if !is_vacant => {
+                large.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
+                let mut outline = Outline::of_object(&C::wrap(large), place, expire_at_ms);
+                outline.size = outline
+                    .size
+                    .zip(absent_size)
+                    .map(|(here, absent)| here + absent);
+                outline.place = self.discard(to, &outline, stored.size(), discards)?;
+                self.put_outline(to, &outline);
+            }
+            rest => {
+                records.end();
+                database.write_set.copies.remove(place);
+                database.delete_key(&record_key, expire_at_ms, false);
+                if let (Parts::Flat(encoding, value), false) = (&rest, is_vacant) {
+                    self.write_new_flat(
+                        to,
+                        Flat {
+                            value,
+                            kind: C::KIND,
+                            encoding: *encoding,
+                            expire_at_ms,
+                        },
+                    );
+                }
+            }
         }
-        let Parts::Large(mut large) = value.into_parts() else {
-            return Err(super::collections::wrong_type(key));
-        };
-        if changed {
-            large.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            let head = RecordHeader {
-                kind: stored.kind,
-                encoding: stored.encoding,
-                index,
-                expire_at_ms: stored.expire_at_ms,
-                key,
-            };
-            let payload = collection::payload(place, at.slot, &C::wrap(large));
-            database
-                .write_set
-                .put(&record_key, &[&head.encode(), &payload], false);
-            self.note_edit(db, at, key);
+        match is_vacant {
+            true => self.note_change(db, at, key, Happened::Deleted),
+            false => self.note_edit(db, at, key),
         }
         Ok(result)
     }

@@ -120,7 +120,7 @@ impl Txn<'_> {
         else {
             return;
         };
-        let (now_ms, index) = (self.now_ms, self.index);
+        let (now_ms, index, level) = (self.now_ms, self.index, self.level());
         let record_key = self.record_key(db, at, &key);
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, work) = (&dataset.hasher, &dataset.work);
@@ -142,7 +142,7 @@ impl Txn<'_> {
             work.note_size(at.slot, object);
         });
         if there.is_some() {
-            database.write_back(&record_key, &key, index, is_new);
+            database.write_back(&record_key, &key, (index, level), is_new);
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::Txn;
 use crate::Result;
 use crate::dataset::cold::footprint;
-use crate::dataset::cold::part::{DRAWN_MAX_WITHOUT_ROOM, Focus, KeyNeed, Selection};
+use crate::dataset::cold::part::{DRAWN_MAX_WITHOUT_ROOM, Effort, Focus, KeyNeed, Selection};
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 
@@ -28,6 +28,17 @@ impl Txn<'_> {
                         footprint::at_most(value)
                     }
                     None if database.is_complete(at.slot) => 0,
+                    None if trusts_memory => match self
+                        .dataset
+                        .read_cold(self.physical, at, key)?
+                        .and_then(|it| it.footprint())
+                    {
+                        Some(bytes) => {
+                            is_exact = false;
+                            bytes
+                        }
+                        None => self.bytes_to_load(source, most_bytes)?,
+                    },
                     _ => self.bytes_to_load(source, most_bytes)?,
                 };
                 if bytes > most_bytes {
@@ -66,8 +77,15 @@ impl Txn<'_> {
             return Ok(0);
         }
         if let Some(need) = need.clone().filter(|_| may_be_part) {
+            let effort = match self.limits.serves_backlogs {
+                true if need.selection.is_bounded_in(&stored) => return Ok(0),
+                true => Effort::WITHOUT_ROOM,
+                false => Effort::QUICK,
+            };
             let focus = Focus::to_change(need, &self.limits, 0).within(most_bytes);
-            let part = self.dataset.part_of(db, at.slot, &stored, &focus, now_ms)?;
+            let part = self
+                .dataset
+                .part_within(effort, (db, at.slot), &stored, &focus, now_ms)?;
             if part.is_some() {
                 return Ok(0);
             }

@@ -18,7 +18,7 @@ use crate::dataset::memory::collection::{self, ElementRecords, LargeValue};
 use crate::dataset::memory::entry::{BoxedValue, Entry};
 use crate::dataset::watch::Happened;
 use crate::ids::DbIndex;
-use crate::types::{Edit, Encoding, Kind, Layout};
+use crate::types::{Edit, Encoding, Kind, Layout, Size};
 use crate::{Result, level};
 
 /// An entry copies collections in memory until they take `maxmemory` divided by this. It leaves further ones to the checkpoint.
@@ -38,6 +38,7 @@ pub(super) struct Outline {
     pub(super) expire_at_ms: Option<u64>,
     pub(super) place: ElementPlace,
     pub(super) meta: Vec<u8>,
+    pub(super) size: Option<Size>,
 }
 
 impl Outline {
@@ -49,10 +50,15 @@ impl Outline {
             expire_at_ms: stored.expire_at_ms,
             place,
             meta: meta.to_vec(),
+            size: stored.size(),
         })
     }
 
-    fn of_object(object: &LargeValue, place: ElementPlace, expire_at_ms: Option<u64>) -> Self {
+    pub(super) fn of_object(
+        object: &LargeValue,
+        place: ElementPlace,
+        expire_at_ms: Option<u64>,
+    ) -> Self {
         let mut meta = Vec::new();
         object.meta(&mut meta);
         Self {
@@ -61,11 +67,15 @@ impl Outline {
             expire_at_ms,
             place,
             meta,
+            size: object.size(),
         }
     }
 
-    fn estimated_bytes(&self) -> usize {
-        (elements_of(&self.meta) * ELEMENT_BYTES) as usize
+    pub(super) fn estimated_bytes(&self) -> usize {
+        let elements = elements_of(&self.meta);
+        self.size.map_or(elements * ELEMENT_BYTES, |size| {
+            footprint::on_disk(self.kind, elements, size)
+        }) as usize
     }
 }
 
@@ -313,7 +323,7 @@ impl Txn<'_> {
         put(&mut edit);
     }
 
-    fn write_later(
+    pub(super) fn write_later(
         &mut self,
         source: Arc<CopySnapshot>,
         disk_bytes: usize,
@@ -350,9 +360,10 @@ impl Txn<'_> {
             self.dataset.work.note_size(to.at.slot, object);
         }
         let record_key = self.record_key(to.db, to.at, to.key);
+        let level = self.level();
         let database = self.dataset.database_mut(to.db);
         database.insert(to.at, entry);
-        database.write_back(&record_key, to.key, self.index, false);
+        database.write_back(&record_key, to.key, (self.index, level), false);
     }
 
     /// Creates a key by its record alone.
@@ -362,8 +373,8 @@ impl Txn<'_> {
         self.write_cold(to, outline);
     }
 
-    /// Writes the record of a key that is counted, and not in memory.
-    pub(super) fn write_cold(&mut self, to: TransferDestination<'_>, outline: &Outline) {
+    /// Puts the record of a large collection's key.
+    pub(super) fn put_outline(&mut self, to: TransferDestination<'_>, outline: &Outline) {
         let record_key = self.record_key(to.db, to.at, to.key);
         let head = RecordHeader {
             kind: outline.kind,
@@ -372,12 +383,23 @@ impl Txn<'_> {
             expire_at_ms: outline.expire_at_ms,
             key: to.key,
         };
-        let place = collection::payload_head(outline.place, to.at.slot);
+        let place = collection::payload_head(
+            outline.place,
+            to.at.slot,
+            outline.size.filter(|_| self.level() >= level::BACKLOGS),
+        );
         let database = self.dataset.database_mut(to.db);
         database
             .write_set
             .put(&record_key, &[&head.encode(), &place, &outline.meta], false);
-        database
+    }
+
+    /// Writes the record of a key that is counted, and not in memory.
+    pub(super) fn write_cold(&mut self, to: TransferDestination<'_>, outline: &Outline) {
+        self.put_outline(to, outline);
+        let record_key = self.record_key(to.db, to.at, to.key);
+        self.dataset
+            .database_mut(to.db)
             .unsaved_cold_keys
             .insert(record_key.to_vec(), self.index);
         if !self.dataset.owns(to.at.slot) {

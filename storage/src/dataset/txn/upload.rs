@@ -69,6 +69,7 @@ impl Txn<'_> {
         let (db, at) = (self.physical, self.position(key));
         let empty = self.dataset.database_mut(db).take(at, key);
         let outline = Outline {
+            size: None,
             kind: Kind::String,
             encoding: Encoding::Chunks,
             expire_at_ms: empty.and_then(|entry| entry.expire_at_ms()),

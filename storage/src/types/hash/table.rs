@@ -9,8 +9,8 @@ use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    Draw, Elements, Large, Missing, MissingExpiries, Multiset, check_len, count_absent, digest,
-    split_key,
+    Draw, Elements, Large, Missing, MissingExpiries, Multiset, Size, check_len, count_absent,
+    digest, split_key,
 };
 use crate::{Error, Result};
 
@@ -309,6 +309,10 @@ impl Large for HashTable {
 
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.fields.memory_bytes() + self.expiries.0.memory_bytes()
+    }
+
+    fn size(&self) -> Option<Size> {
+        Some(Size::new(self.content_bytes(), 0))
     }
 
     fn content_bytes(&self) -> usize {

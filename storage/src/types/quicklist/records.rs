@@ -1,9 +1,9 @@
 //! Encodes a large list as records, and rebuilds it from them.
 
-use super::{AbsentRun, ListEnds, Node, QuickList, id_of};
+use super::{EMPTY_BYTES, Node, QuickList, id_of};
 use crate::Result;
 use crate::types::listpack::Listpack;
-use crate::types::{Edit, Elements, Encoding, Large, Missing, check_len, count_absent, digest};
+use crate::types::{Edit, Elements, Encoding, End, Large, Missing, Size, check_len, digest};
 
 impl Large for QuickList {
     const ENCODING: Encoding = Encoding::Quicklist;
@@ -17,10 +17,17 @@ impl Large for QuickList {
         size_of::<Self>() + self.nodes.capacity() * size_of::<Node>() + counts + self.bytes
     }
 
+    fn size(&self) -> Option<Size> {
+        let here = Size::new(
+            self.entry_bytes + self.nodes.len() * EMPTY_BYTES,
+            self.nodes.len(),
+        );
+        Some(self.absent.iter().fold(here, |size, run| size + run.size))
+    }
+
     fn meta(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&(self.len as u64).to_le_bytes());
-        let absent = self.absent.map(|absent| (absent.first, absent.last));
-        let (first, last) = absent.unwrap_or_default();
+        let (first, last) = (self.absent_end(End::Head), self.absent_end(End::Tail));
         let first = first.or_else(|| Some(self.nodes.front()?.id));
         let last = last.or_else(|| Some(self.nodes.back()?.id));
         for id in [first, last].into_iter().flatten() {
@@ -35,23 +42,9 @@ impl Large for QuickList {
     ) -> Result<Option<Self>> {
         let mut list = Self::default();
         list.load_nodes(elements)?;
-        let elements = count_absent("list", meta, list.len)?;
-        if elements > 0 {
-            let (here, ends) = (&list.nodes, ListEnds::of(meta));
-            let absent = |id: [u8; 8], here: Option<&Node>| {
-                let id = u64::from_be_bytes(id);
-                (here.map(|node| node.id) != Some(id)).then_some(id)
-            };
-            list.absent = Some(AbsentRun {
-                elements,
-                before: missing.gap.as_deref().map_or(Ok(u64::MAX), id_of)?,
-                first: ends
-                    .as_ref()
-                    .and_then(|ends| absent(ends.first, here.front())),
-                last: ends.and_then(|ends| absent(ends.last, here.back())),
-            });
-            list.len += elements;
-        }
+        list.absent.clone_from(&missing.runs);
+        list.len += list.absent();
+        list.finish(meta)?;
         Ok(Some(list))
     }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::load::{self, CONSUMER, DELETED, GROUP, GroupNames};
-use super::{DELETED_BYTES, NAMED_BYTES, PENDING_BYTES, StreamId, StreamLog};
+use super::group_records::kind_of;
+use super::load::{CONSUMER, DELETED, GROUP, GroupNames};
+use super::{DELETED_BYTES, NAMED_BYTES, StreamId, StreamLog};
 
 impl StreamLog {
     pub(super) fn set_node_record(
@@ -13,9 +14,8 @@ impl StreamLog {
         first: StreamId,
         record: Option<&[u8]>,
     ) -> Option<()> {
-        if let Some(node) = self.nodes.remove(&first) {
+        if let Some(node) = self.take_node(first) {
             self.len -= node.live();
-            self.bytes -= node.capacity();
         }
         let deleted = self.deleted.remove(&first).unwrap_or_default();
         self.bytes -= deleted.len() * DELETED_BYTES;
@@ -57,7 +57,7 @@ impl StreamLog {
             self.load_record(&mut GroupNames::new(), GROUP, name, value)?;
             if let (Some(before), Some(now)) = (before, self.groups.get_mut(name)) {
                 (now.consumers, now.pending) = (before.consumers, before.pending);
-                now.by_age = before.by_age;
+                (now.by_age, now.released) = (before.by_age, before.released);
             }
         }
         Some(())
@@ -91,10 +91,10 @@ impl StreamLog {
         let group = self.groups.get_mut(&name[..])?;
         let id = StreamId::from_bytes(*id.first_chunk()?);
         // The record of its other kind may be gone, while the entry stays.
-        let is_meant = |pending| record.is_some() || load::kind_of(pending) == kind;
+        let is_meant = |pending| record.is_some() || kind_of(pending) == kind;
         if group.pending.get(&id).is_some_and(is_meant) {
             group.remove(id);
-            self.bytes -= PENDING_BYTES;
+            self.pending -= 1;
         }
         match record {
             Some(value) => self.load_record(&mut numbers, kind, rest, value),

@@ -1,13 +1,15 @@
 //! Consumer groups: the entries that consumers have read, and the ones not yet acknowledged.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::group_records::{GroupCounts, GroupState, Seniority};
 use super::id::StreamId;
-use super::{Entry, NAMED_BYTES, PENDING_BYTES, Stream, StreamRef, load};
+use super::{Entry, StreamRef};
 use crate::types::edit::Edit;
 
-/// A group of consumers.
+/// A group of consumers. In a part of a stream it holds only the consumers and pending entries that the command needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// Distinguishes its records from those of other groups.
@@ -21,7 +23,15 @@ pub struct Group {
     /// By name.
     pub consumers: BTreeMap<Arc<[u8]>, Consumer>,
     /// The pending entries in the order in which XREADGROUP claims them: by [`Pending::age`], turn and id.
-    pub(super) by_age: BTreeSet<(u64, u64, StreamId)>,
+    pub(super) by_age: BTreeSet<Seniority>,
+    /// How many of `pending` are released.
+    pub(super) released: usize,
+    /// `None` until its first change at [`crate::level::BACKLOGS`].
+    pub(super) state: Option<GroupState>,
+    /// What a part lacks.
+    pub(super) absent: GroupCounts,
+    /// The consumer that was changed last, whose record is still to be put.
+    pub(super) unwritten: Option<Arc<[u8]>>,
 }
 
 impl Group {
@@ -31,6 +41,101 @@ impl Group {
             last_id,
             entries_read,
             ..Self::default()
+        }
+    }
+
+    /// The number of pending entries.
+    pub fn pending_len(&self) -> usize {
+        self.pending.len() + self.absent.pending
+    }
+
+    /// The number of released entries.
+    pub fn released_len(&self) -> usize {
+        self.released + self.absent.released
+    }
+
+    /// The number of consumers.
+    pub fn consumers_len(&self) -> usize {
+        self.consumers.len() + self.absent.consumers
+    }
+
+    /// The counts for its record.
+    pub(super) fn counts(&self) -> GroupCounts {
+        let absent = Some(&self.absent).filter(|it| it.pending > 0);
+        let ends = [
+            self.pending.first_key_value(),
+            self.pending.last_key_value(),
+        ];
+        let ids = ends
+            .into_iter()
+            .flatten()
+            .map(|(&id, _)| id)
+            .chain(absent.into_iter().flat_map(|it| [it.first, it.last]));
+        let ages = self
+            .by_age
+            .first()
+            .map(|it| it.0)
+            .into_iter()
+            .chain(absent.map(|it| it.oldest));
+        GroupCounts {
+            pending: self.pending_len(),
+            released: self.released_len(),
+            consumers: self.consumers_len(),
+            first: ids.clone().min().unwrap_or_default(),
+            last: ids.max().unwrap_or_default(),
+            oldest: ages.min().unwrap_or(0),
+        }
+    }
+
+    /// Turns the counts of a part's records into those of what it lacks. Returns the pending entries that it lacks.
+    pub(super) fn count_absent(&mut self) -> Option<usize> {
+        if self.state.is_some() {
+            let absent = &mut self.absent;
+            absent.pending = absent.pending.checked_sub(self.pending.len())?;
+            absent.released = absent.released.checked_sub(self.released)?;
+            absent.consumers = absent.consumers.checked_sub(self.consumers.len())?;
+            for consumer in self.consumers.values_mut() {
+                consumer.absent = consumer.absent.checked_sub(consumer.pending.len())?;
+            }
+        }
+        Some(self.absent.pending)
+    }
+
+    /// Gives a whole group its state. The caller writes the records.
+    pub(super) fn begin_counting(&mut self, is_indexed: bool) {
+        for (number, consumer) in (1..).zip(self.consumers.values_mut()) {
+            consumer.number = number;
+        }
+        self.state = Some(GroupState {
+            is_indexed,
+            consumers_made: self.consumers.len() as u64,
+            newest: self.by_age.last().copied().unwrap_or_default(),
+            last_turn: self
+                .by_age
+                .iter()
+                .map(|&(_, turn, _)| turn)
+                .max()
+                .unwrap_or(0),
+        });
+    }
+
+    /// Notes that a consumer changes. Its record is put later, because many of its entries often change in a row.
+    pub(super) fn change_consumer(&mut self, name: &[u8], edit: &mut Edit<'_>) {
+        if self.unwritten.as_deref() != Some(name) {
+            self.write_consumer(edit);
+            self.unwritten = self
+                .consumers
+                .get_key_value(name)
+                .map(|(name, _)| Arc::clone(name));
+        }
+    }
+
+    /// Puts the record that [`Self::change_consumer`] has deferred.
+    pub(super) fn write_consumer(&mut self, edit: &mut Edit<'_>) {
+        if let Some(name) = self.unwritten.take()
+            && let Some(consumer) = self.consumers.get(&name)
+        {
+            self.put_consumer(&name, consumer, edit);
         }
     }
 
@@ -62,6 +167,7 @@ impl Group {
             owner.pending.insert(id);
         }
         self.by_age.insert((pending.age(), pending.turn, id));
+        self.released += usize::from(pending.is_released);
         self.pending.insert(id, pending);
     }
 
@@ -71,6 +177,7 @@ impl Group {
             owner.pending.remove(&id);
         }
         self.by_age.remove(&(gone.age(), gone.turn, id));
+        self.released -= usize::from(gone.is_released);
         Some(gone)
     }
 
@@ -89,28 +196,71 @@ impl Group {
         }
     }
 
-    /// Sets a pending entry with its record, after the others of its age. True if it is new.
-    fn set(&mut self, id: StreamId, mut pending: Pending, edit: &mut Edit<'_>) -> bool {
-        let before = self.remove(id);
-        if edit.limits().stream_has_turns {
-            pending.turn = self.last_turn(id, &pending);
-        }
-        if let Some(before) = before
-            .as_ref()
-            .filter(|it| it.is_plain() != pending.is_plain())
-        {
-            load::delete_pending(self.number, id, before, edit);
-        }
-        load::put_pending(self.number, id, &pending, before.is_none(), edit);
-        self.insert(id, pending);
-        before.is_none()
+    /// A turn that puts an entry after all others of its age. With a state, that needs no other entry.
+    fn next_turn(&mut self, id: StreamId, pending: &Pending) -> u64 {
+        let Some(state) = &mut self.state else {
+            return self.last_turn(id, pending);
+        };
+        let (age, turn, last) = state.newest;
+        let turn = match pending.age().cmp(&age) {
+            Ordering::Greater => 0,
+            Ordering::Equal => turn + u64::from(last > id),
+            Ordering::Less => state.last_turn + 1,
+        };
+        state.newest = state.newest.max((pending.age(), turn, id));
+        state.last_turn = state.last_turn.max(turn);
+        turn
     }
 
-    /// Removes a pending entry with its record. True if it was there.
-    fn acknowledge(&mut self, id: StreamId, edit: &mut Edit<'_>) -> bool {
-        let gone = self.remove(id);
-        gone.inspect(|gone| load::delete_pending(self.number, id, gone, edit))
-            .is_some()
+    /// Sets a pending entry with its records, after the others of its age. True if it is new.
+    pub(super) fn set(&mut self, id: StreamId, mut pending: Pending, edit: &mut Edit<'_>) -> bool {
+        let is_new = !self.take(id, edit);
+        if edit.limits().stream_has_turns {
+            pending.turn = self.next_turn(id, &pending);
+        }
+        if is_new && self.pending_len() == edit.limits().most_unindexed_pending() {
+            self.begin_indexing(edit);
+        }
+        self.change_consumer(&pending.consumer, edit);
+        self.put_pending(id, &pending, edit);
+        self.insert(id, pending);
+        is_new
+    }
+
+    fn begin_indexing(&mut self, edit: &mut Edit<'_>) {
+        let Some(state) = self.state.as_mut().filter(|state| !state.is_indexed) else {
+            return;
+        };
+        assert_eq!(
+            self.absent.pending, 0,
+            "a part holds the pending entries that it indexes"
+        );
+        state.is_indexed = true;
+        for (&id, pending) in &self.pending {
+            self.put_indexes(id, pending, edit);
+        }
+    }
+
+    /// Removes a pending entry with its records. True if it was there.
+    pub(super) fn take(&mut self, id: StreamId, edit: &mut Edit<'_>) -> bool {
+        let Some(gone) = self.remove(id) else {
+            return false;
+        };
+        self.change_consumer(&gone.consumer, edit);
+        self.delete_pending(id, &gone, edit);
+        true
+    }
+
+    /// A group without pending entries needs no indexes, and no turns.
+    pub(super) fn reset_if_empty(&mut self) {
+        if self.pending_len() == 0
+            && let Some(state) = &mut self.state
+        {
+            *state = GroupState {
+                consumers_made: state.consumers_made,
+                ..GroupState::default()
+            };
+        }
     }
 }
 
@@ -148,9 +298,12 @@ impl Pending {
     }
 
     /// Smaller for older entries. Released ones are the oldest.
-    fn age(&self) -> u64 {
-        self.delivered_ms
-            .saturating_add(u64::from(!self.is_released))
+    pub(super) fn age(&self) -> u64 {
+        Self::age_of(self.delivered_ms, self.is_released)
+    }
+
+    pub(super) fn age_of(delivered_ms: u64, is_released: bool) -> u64 {
+        delivered_ms.saturating_add(u64::from(!is_released))
     }
 
     /// Whether the record of kind 3 can hold it, which all versions read.
@@ -168,6 +321,17 @@ pub struct Consumer {
     pub active_ms: Option<u64>,
     /// The entries that were delivered to it and not acknowledged.
     pub pending: BTreeSet<StreamId>,
+    /// Names it in the indexes of its group.
+    pub(super) number: u64,
+    /// How many of its pending entries a part lacks.
+    pub(super) absent: usize,
+}
+
+impl Consumer {
+    /// The number of its pending entries.
+    pub fn pending_len(&self) -> usize {
+        self.pending.len() + self.absent
+    }
 }
 
 impl<'a> StreamRef<'a> {
@@ -180,151 +344,5 @@ impl<'a> StreamRef<'a> {
     ) -> impl Iterator<Item = (Entry<'a>, &'a Pending)> {
         let idle = group.idle(min_idle_ms, now_ms);
         idle.filter_map(move |(id, pending)| Some((self.entry(id)?, pending)))
-    }
-}
-
-impl Stream {
-    /// Adds a group. False if there is one of this name.
-    pub fn create_group(
-        &mut self,
-        name: &[u8],
-        last_id: StreamId,
-        entries_read: Option<u64>,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        let log = &mut *self.0;
-        if log.groups.contains_key(name) {
-            return false;
-        }
-        log.groups_made += 1;
-        log.bytes += name.len() + NAMED_BYTES;
-        let group = Group {
-            number: log.groups_made,
-            last_id,
-            entries_read,
-            ..Group::default()
-        };
-        load::put_group(name, &group, edit);
-        log.groups.insert(name.into(), group);
-        true
-    }
-
-    /// Removes a group with all that it has. True if it was there.
-    pub fn destroy_group(&mut self, name: &[u8], edit: &mut Edit<'_>) -> bool {
-        let Some(group) = self.0.groups.remove(name) else {
-            return false;
-        };
-        for consumer in group.consumers.keys() {
-            self.0.bytes -= consumer.len() + NAMED_BYTES;
-            load::delete_consumer(group.number, consumer, edit);
-        }
-        for (&id, pending) in &group.pending {
-            load::delete_pending(group.number, id, pending, edit);
-        }
-        self.0.bytes -= name.len() + NAMED_BYTES + group.pending.len() * PENDING_BYTES;
-        load::delete_group(name, edit);
-        true
-    }
-
-    /// Sets how far a group has read.
-    pub fn set_group(
-        &mut self,
-        name: &[u8],
-        last_id: StreamId,
-        entries_read: Option<u64>,
-        edit: &mut Edit<'_>,
-    ) {
-        if let Some(group) = self.0.groups.get_mut(name) {
-            (group.last_id, group.entries_read) = (last_id, entries_read);
-            load::put_group(name, group, edit);
-        }
-    }
-
-    /// Notes that a consumer was seen at `seen_ms`, and perhaps got something then. True if the consumer is new.
-    pub fn see_consumer(
-        &mut self,
-        name: &[u8],
-        consumer: &[u8],
-        seen_ms: u64,
-        active: bool,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        let Some(group) = self.0.groups.get_mut(name) else {
-            return false;
-        };
-        let is_new = !group.consumers.contains_key(consumer);
-        if is_new {
-            self.0.bytes += consumer.len() + NAMED_BYTES;
-            group.consumers.insert(consumer.into(), Consumer::default());
-        }
-        if let Some(known) = group.consumers.get_mut(consumer) {
-            known.seen_ms = seen_ms;
-            if active {
-                known.active_ms = Some(seen_ms);
-            }
-            load::put_consumer(group.number, consumer, known, edit);
-        }
-        is_new
-    }
-
-    /// Removes a consumer and its pending entries. Returns their number, or `None` if there is no such consumer.
-    pub fn delete_consumer(
-        &mut self,
-        name: &[u8],
-        consumer: &[u8],
-        edit: &mut Edit<'_>,
-    ) -> Option<usize> {
-        let group = self.0.groups.get_mut(name)?;
-        let gone = group.consumers.remove(consumer)?;
-        for &id in &gone.pending {
-            group.acknowledge(id, edit);
-        }
-        self.0.bytes -= consumer.len() + NAMED_BYTES + gone.pending.len() * PENDING_BYTES;
-        load::delete_consumer(group.number, consumer, edit);
-        Some(gone.pending.len())
-    }
-
-    /// Records that an entry was delivered to a consumer of the group, replacing any previous owner.
-    pub fn set_pending(
-        &mut self,
-        name: &[u8],
-        id: StreamId,
-        consumer: &[u8],
-        delivered_ms: u64,
-        count: u64,
-        edit: &mut Edit<'_>,
-    ) {
-        let Some(group) = self.0.groups.get_mut(name) else {
-            return;
-        };
-        let Some((owner, _)) = group.consumers.get_key_value(consumer) else {
-            return;
-        };
-        let pending = Pending::of(Arc::clone(owner), delivered_ms, count);
-        self.0.bytes += usize::from(group.set(id, pending, edit)) * PENDING_BYTES;
-    }
-
-    /// Makes an entry pending for no consumer, replacing any previous owner.
-    pub fn release(&mut self, name: &[u8], id: StreamId, count: u64, edit: &mut Edit<'_>) {
-        if let Some(group) = self.0.groups.get_mut(name) {
-            let is_new = group.set(id, Pending::released(count), edit);
-            self.0.bytes += usize::from(is_new) * PENDING_BYTES;
-        }
-    }
-
-    /// Removes a pending entry. True if it was there.
-    pub fn remove_pending(&mut self, name: &[u8], id: StreamId, edit: &mut Edit<'_>) -> bool {
-        let group = self.0.groups.get_mut(name);
-        let was_there = group.is_some_and(|group| group.acknowledge(id, edit));
-        self.0.bytes -= usize::from(was_there) * PENDING_BYTES;
-        was_there
-    }
-
-    /// Removes a pending entry from all groups. True if one had it.
-    pub fn drop_references(&mut self, id: StreamId, edit: &mut Edit<'_>) -> bool {
-        let groups = self.0.groups.values_mut();
-        let dropped: usize = groups.map(|it| usize::from(it.acknowledge(id, edit))).sum();
-        self.0.bytes -= dropped * PENDING_BYTES;
-        dropped > 0
     }
 }

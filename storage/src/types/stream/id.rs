@@ -43,7 +43,7 @@ impl StreamId {
     }
 
     /// Bytes that sort in the order of ids.
-    pub(super) fn to_bytes(self) -> [u8; 16] {
+    pub(crate) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }
 

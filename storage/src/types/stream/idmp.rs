@@ -153,6 +153,11 @@ fn place_bytes((producer, message): MessageNumbers) -> [u8; 16] {
 
 /// The keys of records, and what the reader of a part needs of their values.
 impl Idmp {
+    /// Bounds of the keys of all producers and messages.
+    pub(crate) fn all_keys() -> [[u8; 4]; 2] {
+        [PRODUCER, INDEX].map(u32::to_be_bytes)
+    }
+
     pub(crate) fn index_key(owner: u64, name: &[u8]) -> Vec<u8> {
         [&INDEX.to_be_bytes()[..], &IndexKey::new(owner, name).0].concat()
     }
@@ -371,7 +376,7 @@ impl Stream {
         self.0.idmp.head.window = limits.stream_idmp;
     }
 
-    /// Sets another window, and forgets all messages. The stream must be whole.
+    /// Sets another window, and forgets all messages. A part must hold them all.
     pub fn set_window(&mut self, window: IdmpWindow, edit: &mut Edit<'_>) {
         let idmp = &mut self.0.idmp;
         while let Some((&place, _)) = idmp.messages.first_key_value() {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use super::group::{Consumer, Group, Pending};
+use super::group::{Consumer, Group};
+use super::group_records::{ConsumerRecord, GroupRecord, PendingRecord};
 use super::id::StreamId;
 use super::idmp::{self, IdmpHead};
 use super::node::Node;
 use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
-use crate::types::{Elements, Large, Missing, digest, split_key};
+use crate::types::{Elements, Large, Missing, Size, digest, split_key};
 use crate::{Error, Result};
 
 /// The first four bytes of the keys of groups, consumers, pending entries, deleted entries; keys of nodes begin with a zero byte.
@@ -23,8 +23,11 @@ pub(super) const DELETED: u32 = 4 << 24;
 pub(super) const PRODUCER: u32 = 5 << 24;
 pub(super) const MESSAGE: u32 = 6 << 24;
 pub(super) const INDEX: u32 = 7 << 24;
-/// The key prefix of pending entries that are not [plain](Pending::is_plain). Their value begins with the turn and the released flag.
+/// The key prefix of pending entries that are not [plain](super::Pending::is_plain). Their value begins with the turn and the released flag.
 pub(super) const PENDING_IN_TURN: u32 = 8 << 24;
+/// The key prefixes of the indexes of pending entries.
+pub(super) const BY_CONSUMER: u32 = 9 << 24;
+pub(super) const BY_AGE: u32 = 10 << 24;
 
 /// Bytes of an id.
 const ID_BYTES: usize = 16;
@@ -32,7 +35,7 @@ const ID_BYTES: usize = 16;
 const END_NODES_BYTES: usize = 2 * ID_BYTES;
 
 /// In place of a number that is not known.
-const UNKNOWN: u64 = u64::MAX;
+pub(super) const UNKNOWN: u64 = u64::MAX;
 
 fn node_key(first: StreamId) -> (u32, [u8; 13]) {
     let [a, b, c, rest @ ..] = first.to_bytes();
@@ -47,88 +50,6 @@ pub(super) fn put_node(node: &Node, edit: &mut Edit<'_>) {
 pub(super) fn delete_node(first: StreamId, edit: &mut Edit<'_>) {
     let (hash, rest) = node_key(first);
     edit.delete(hash, &rest);
-}
-
-pub(super) fn put_group(name: &[u8], group: &Group, edit: &mut Edit<'_>) {
-    let value = [
-        &group.number.to_le_bytes()[..],
-        &group.last_id.to_bytes(),
-        &group.entries_read.unwrap_or(UNKNOWN).to_le_bytes(),
-    ];
-    edit.put(GROUP, name, &value);
-}
-
-pub(super) fn delete_group(name: &[u8], edit: &mut Edit<'_>) {
-    edit.delete(GROUP, name);
-}
-
-/// The rest of a record's key within the group with this number.
-fn in_group(number: u64, rest: &[u8]) -> Vec<u8> {
-    [&number.to_be_bytes()[..], rest].concat()
-}
-
-pub(super) fn put_consumer(group: u64, name: &[u8], consumer: &Consumer, edit: &mut Edit<'_>) {
-    let value = [
-        &consumer.seen_ms.to_le_bytes()[..],
-        &consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes(),
-    ];
-    edit.put(CONSUMER, &in_group(group, name), &value);
-}
-
-pub(super) fn delete_consumer(group: u64, name: &[u8], edit: &mut Edit<'_>) {
-    edit.delete(CONSUMER, &in_group(group, name));
-}
-
-pub(super) fn kind_of(pending: &Pending) -> u32 {
-    match pending.is_plain() {
-        true => PENDING,
-        false => PENDING_IN_TURN,
-    }
-}
-
-pub(super) fn put_pending(
-    group: u64,
-    id: StreamId,
-    pending: &Pending,
-    is_new: bool,
-    edit: &mut Edit<'_>,
-) {
-    let value = [
-        &pending.turn.to_le_bytes()[..],
-        &[pending.is_released.into()],
-        &pending.delivered_ms.to_le_bytes(),
-        &pending.count.to_le_bytes(),
-        &pending.consumer,
-    ];
-    let [_, _, plain @ ..] = &value;
-    let value = if pending.is_plain() {
-        &plain[..]
-    } else {
-        &value
-    };
-    let rest = in_group(group, &id.to_bytes());
-    edit.put_element(kind_of(pending), &rest, value, is_new);
-}
-
-pub(super) fn delete_pending(group: u64, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
-    edit.delete(kind_of(pending), &in_group(group, &id.to_bytes()));
-}
-
-/// The value of a record of a pending entry of this group.
-fn read_pending(kind: u32, group: &Group, mut value: &[u8]) -> Option<Pending> {
-    let (turn, is_released) = match kind {
-        PENDING => (0, false),
-        _ => (number(&mut value)?, *value.split_off_first()? != 0),
-    };
-    let (delivered_ms, count) = (number(&mut value)?, number(&mut value)?);
-    let pending = match is_released {
-        true => Pending::released(count),
-        false => {
-            let (consumer, _) = group.consumers.get_key_value(value)?;
-            Pending::of(Arc::clone(consumer), delivered_ms, count)
-        }
-    };
-    Some(Pending { turn, ..pending })
 }
 
 /// Records the deletion of an entry that its node's record still has.
@@ -200,6 +121,12 @@ impl StreamShape {
             .ok_or_else(|| Error::corrupt("node of a stream", format!("key {key:02x?}")))
     }
 
+    /// The id at the end of a key.
+    pub(crate) fn id_in(key: &[u8]) -> Result<StreamId> {
+        let id = key.last_chunk().copied().map(StreamId::from_bytes);
+        id.ok_or_else(|| Error::corrupt("stream", format!("key {key:02x?}")))
+    }
+
     /// The last id in a node, whether that entry is deleted or not.
     pub(crate) fn last_in(first: StreamId, bytes: &[u8]) -> StreamId {
         Node::from_bytes(first, bytes.to_vec()).last()
@@ -229,16 +156,16 @@ impl StreamShape {
 /// Names of groups by their numbers.
 pub(super) type GroupNames = BTreeMap<u64, Box<[u8]>>;
 
-/// A number that may not be known.
-fn known(number: u64) -> Option<u64> {
-    Some(number).filter(|&number| number != UNKNOWN)
-}
-
 impl StreamLog {
     /// Builds a stream from these records. Also returns the number of entries that its own record states.
-    fn gather(meta: &[u8], elements: &mut Elements<'_>) -> Result<(Self, usize)> {
+    fn gather(
+        meta: &[u8],
+        elements: &mut Elements<'_>,
+        missing: Option<&Missing>,
+    ) -> Result<(Self, usize)> {
         let corrupt = |what: &[u8]| Error::corrupt("stream", format!("{what:02x?}"));
         let (mut log, len, _) = Self::load_meta(meta).ok_or_else(|| corrupt(meta))?;
+        log.part = missing.map(|missing| Box::new(missing.nodes.clone()));
         let mut numbers = GroupNames::new();
         for element in elements {
             let (key, value) = element?;
@@ -272,15 +199,21 @@ impl StreamLog {
         numbers: &mut GroupNames,
         kind: u32,
         rest: &[u8],
-        mut value: &[u8],
+        value: &[u8],
     ) -> Option<()> {
+        let is_part = self.part.is_some();
         match kind {
             GROUP => {
+                let record = GroupRecord::decode(value)?;
                 let group = Group {
-                    number: number(&mut value)?,
-                    last_id: id(&mut value)?,
-                    entries_read: known(number(&mut value)?),
-                    ..Group::default()
+                    number: record.number,
+                    state: record.state,
+                    absent: if is_part {
+                        record.counts
+                    } else {
+                        Default::default()
+                    },
+                    ..Group::new(record.last_id, record.entries_read)
                 };
                 self.bytes += rest.len() + NAMED_BYTES;
                 numbers.insert(group.number, rest.into());
@@ -288,9 +221,12 @@ impl StreamLog {
             }
             CONSUMER => {
                 let (group, name) = self.group_of(numbers, rest)?;
+                let record = ConsumerRecord::decode(value)?;
                 let consumer = Consumer {
-                    seen_ms: number(&mut value)?,
-                    active_ms: known(number(&mut value)?),
+                    seen_ms: record.seen_ms,
+                    active_ms: record.active_ms,
+                    number: record.number,
+                    absent: if is_part { record.pending } else { 0 },
                     ..Consumer::default()
                 };
                 group.consumers.insert(name.into(), consumer);
@@ -298,17 +234,18 @@ impl StreamLog {
             }
             PENDING | PENDING_IN_TURN => {
                 let (group, mut rest) = self.group_of(numbers, rest)?;
-                let pending = read_pending(kind, group, value)?;
+                let pending = PendingRecord::decode(kind, value)?.in_group(group)?;
                 group.insert(id(&mut rest)?, pending);
-                self.bytes += PENDING_BYTES;
+                self.pending += 1;
             }
+            BY_CONSUMER | BY_AGE => {}
             PRODUCER | MESSAGE | INDEX => self.idmp.set_record(kind, rest, Some(value))?,
             DELETED => {
                 let mut rest = rest;
                 let id = id(&mut rest)?;
-                let (&first, node) = self.nodes.range_mut(..=id).next_back()?;
+                let (&first, node) = self.nodes.range(..=id).next_back()?;
                 let mark = node.mark_of(id)?;
-                node.delete_marked(&[mark]);
+                self.change_in_memory(first, |node| node.delete_marked(&[mark]));
                 self.len -= 1;
                 self.note_deleted(first, id);
             }
@@ -317,8 +254,7 @@ impl StreamLog {
                 let first = StreamId::from_bytes(*[&[a, b, c][..], rest].concat().first_chunk()?);
                 let node = Node::from_bytes(first, value.to_vec());
                 self.len += node.live();
-                self.bytes += node.capacity();
-                self.nodes.insert(first, node);
+                self.insert_node(node);
                 return (zero == 0 && rest.len() == 13).then_some(());
             }
         }
@@ -348,8 +284,21 @@ impl Large for StreamLog {
         // Nodes of the tree are two thirds full or better.
         size_of::<Self>()
             + self.bytes
+            + self.pending * PENDING_BYTES
             + self.idmp.bytes
             + self.nodes.len() * size_of::<Node>() * 3 / 2
+    }
+
+    fn size(&self) -> Option<Size> {
+        let trimmed = self
+            .part
+            .as_ref()
+            .and_then(|absent| absent.trimmed.as_ref());
+        let here = Size::new(
+            self.node_bytes + self.pending * PENDING_BYTES,
+            self.nodes.len(),
+        );
+        Some(trimmed.map_or(here, |run| here + run.size))
     }
 
     fn meta(&self, out: &mut Vec<u8>) {
@@ -367,8 +316,17 @@ impl Large for StreamLog {
         self.idmp.head.write(out);
     }
 
-    fn load_part(meta: &[u8], elements: &mut Elements<'_>, _: &Missing) -> Result<Option<Self>> {
-        let (mut log, len) = Self::gather(meta, elements)?;
+    fn load_part(
+        meta: &[u8],
+        elements: &mut Elements<'_>,
+        missing: &Missing,
+    ) -> Result<Option<Self>> {
+        let (mut log, len) = Self::gather(meta, elements, Some(missing))?;
+        for group in log.groups.values_mut() {
+            log.pending += group.count_absent().ok_or_else(|| {
+                Error::corrupt("stream", "a group has more than its record counts")
+            })?;
+        }
         log.len = len;
         let ends = StreamShape::of(meta).map_or([None; 2], |shape| [shape.first, shape.last]);
         log.absent = ends.map(|end| end.filter(|first| !log.nodes.contains_key(first)));
@@ -376,7 +334,7 @@ impl Large for StreamLog {
     }
 
     fn load(meta: &[u8], elements: &mut Elements<'_>) -> Result<Self> {
-        match Self::gather(meta, elements)? {
+        match Self::gather(meta, elements, None)? {
             (log, len) if log.len == len => Ok(log),
             _ => Err(Error::corrupt("stream", format!("{meta:02x?}"))),
         }
@@ -390,6 +348,7 @@ impl Large for StreamLog {
             PENDING | PENDING_IN_TURN => self.set_pending_record(kind, rest, record),
             PRODUCER | MESSAGE | INDEX => self.idmp.set_record(kind, rest, record),
             DELETED => self.set_deleted_record(rest, record),
+            BY_CONSUMER | BY_AGE => Some(()),
             _ => self.set_node_record(kind, rest, StreamShape::first_of(key)?, record),
         };
         changed.ok_or_else(|| Error::corrupt("stream", format!("record {key:02x?}")))
@@ -412,18 +371,13 @@ impl Large for StreamLog {
             put_node(node, edit);
         }
         for (name, group) in &self.groups {
-            put_group(name, group, edit);
-            for (name, consumer) in &group.consumers {
-                put_consumer(group.number, name, consumer, edit);
-            }
-            for (&id, pending) in &group.pending {
-                put_pending(group.number, id, pending, true, edit);
-            }
+            group.write_all(name, edit);
         }
         self.idmp.write_all(edit);
     }
 
     fn write_unwritten(&mut self, edit: &mut Edit<'_>) {
+        self.write_group(edit);
         let Some(first) = self.unwritten.take() else {
             return;
         };

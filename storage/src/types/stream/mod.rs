@@ -3,15 +3,19 @@
 //! Each node of entries, each group, each consumer and each pending entry has a record. The first four bytes of a record's key give its
 //! kind. For a node they are 0 and the start of its first id. For the other kinds the first byte is 1, 2 or 3. An individually deleted
 //! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted. The kinds 5 to 7 are those
-//! of `idmp`. A pending entry that is released, or has a turn, is of kind 8 instead of 3.
+//! of `idmp`. A pending entry that is released, or has a turn, is of kind 8 instead of 3. The kinds 9 and 10 index the pending
+//! entries: see `group_records`.
 
+mod consumers;
 mod follow;
 mod group;
+pub(crate) mod group_records;
 mod id;
 mod idmp;
 mod lag;
 mod load;
 mod node;
+mod part;
 pub(crate) mod rdb;
 mod trim;
 mod whole;
@@ -26,6 +30,7 @@ pub(crate) use idmp::{Idmp, SWEPT};
 pub use idmp::{IdmpWindow, Remembered};
 pub(crate) use load::StreamShape;
 pub use node::Entry;
+pub(crate) use part::{AbsentNodes, NodeSummary, TrimmedRun};
 pub use trim::{References, Trimmed};
 
 use super::codec::Dialect;
@@ -68,7 +73,16 @@ pub struct StreamLog {
     groups: BTreeMap<Arc<[u8]>, Group>,
     groups_made: u64,
     idmp: Idmp,
+    /// Bytes allocated, without the pending entries.
     bytes: usize,
+    /// The length of all nodes.
+    node_bytes: usize,
+    /// The pending entries of all groups.
+    pending: usize,
+    /// The group that was changed last, whose record is still to be put.
+    unwritten_group: Option<Arc<[u8]>>,
+    /// What a part knows of the nodes that it lacks.
+    part: Option<Box<AbsentNodes>>,
     /// The first id of the node that was changed last, whose record is still to be put: entries are often added, or deleted, one
     /// after the other.
     unwritten: Option<StreamId>,
@@ -168,8 +182,7 @@ impl Stream {
                 }
                 let names = fields.iter().map(|[name, _]| *name);
                 let node = Node::new(id, names);
-                log.bytes += node.capacity();
-                log.nodes.insert(id, node);
+                log.insert_node(node);
                 id
             }
         };
@@ -190,7 +203,7 @@ impl Stream {
         edit: &mut Edit<'_>,
     ) -> usize {
         let log = &mut *self.0;
-        let mut removed = 0;
+        let mut removed = log.discard_trimmed(edit);
         while let Some((&first, node)) = log.nodes.first_key_value() {
             let live = node.live();
             let done = matches!(keep, Keep::Last(kept) if log.len <= kept);
@@ -269,6 +282,33 @@ impl StreamLog {
         StreamRef(self, 0)
     }
 
+    /// Adds a node in memory. The caller counts its entries.
+    fn insert_node(&mut self, node: Node) {
+        self.bytes += node.capacity();
+        self.node_bytes += node.size_bytes();
+        self.nodes.insert(node.first(), node);
+    }
+
+    /// Removes a node in memory. The caller counts its entries.
+    fn take_node(&mut self, first: StreamId) -> Option<Node> {
+        let node = self.nodes.remove(&first)?;
+        self.bytes -= node.capacity();
+        self.node_bytes -= node.size_bytes();
+        Some(node)
+    }
+
+    /// Changes a node in memory. False if there is no such node.
+    fn change_in_memory(&mut self, first: StreamId, change: impl FnOnce(&mut Node)) -> bool {
+        let Some(node) = self.nodes.get_mut(&first) else {
+            return false;
+        };
+        let (capacity, bytes) = (node.capacity(), node.size_bytes());
+        change(node);
+        self.bytes = self.bytes + node.capacity() - capacity;
+        self.node_bytes = self.node_bytes + node.size_bytes() - bytes;
+        true
+    }
+
     /// Changes a node. Its record is put later.
     fn change_node(
         &mut self,
@@ -276,10 +316,7 @@ impl StreamLog {
         edit: &mut Edit<'_>,
         change: impl FnOnce(&mut Node),
     ) {
-        if let Some(node) = self.nodes.get_mut(&first) {
-            let before = node.capacity();
-            change(node);
-            self.bytes = self.bytes + node.capacity() - before;
+        if self.change_in_memory(first, change) {
             edit.changed();
             if self.unwritten != Some(first) {
                 self.write_unwritten(edit);
@@ -293,7 +330,7 @@ impl StreamLog {
         let deleted = self.deleted.get(&first).map_or(0, Vec::len);
         self.unwritten == Some(first)
             || deleted >= DELETED_MAX
-            || node.listpack().bytes().len() < NODE_SMALL_BYTES
+            || node.size_bytes() < NODE_SMALL_BYTES
     }
 
     /// Deletes an entry, and puts a record of that instead of the node's.
@@ -304,10 +341,7 @@ impl StreamLog {
         mark: DeletionMark,
         edit: &mut Edit<'_>,
     ) {
-        if let Some(node) = self.nodes.get_mut(&first) {
-            let before = node.capacity();
-            node.delete_marked(&[mark]);
-            self.bytes = self.bytes + node.capacity() - before;
+        if self.change_in_memory(first, |node| node.delete_marked(&[mark])) {
             self.note_deleted(first, id);
             load::put_deleted(id, edit);
         }
@@ -334,8 +368,7 @@ impl StreamLog {
     }
 
     fn remove_node(&mut self, first: StreamId, edit: &mut Edit<'_>) {
-        if let Some(node) = self.nodes.remove(&first) {
-            self.bytes -= node.capacity();
+        if let Some(node) = self.take_node(first) {
             if self.unwritten == Some(first) {
                 self.unwritten = None;
                 load::put_node(&node, edit);
@@ -359,7 +392,7 @@ impl<'a> StreamRef<'a> {
 
     /// Number of nodes.
     pub fn nodes(self) -> usize {
-        self.0.nodes.len()
+        self.0.nodes.len() + self.0.part.as_ref().map_or(0, |absent| absent.count)
     }
 
     /// The last id that was given, to an entry that may be gone.
@@ -432,6 +465,15 @@ impl<'a> StreamRef<'a> {
     /// The entry of this id.
     pub fn entry(self, id: StreamId) -> Option<Entry<'a>> {
         self.entries(id..=id).next()
+    }
+
+    /// Whether the entry of this id exists. A part may know that without holding the entry.
+    pub fn has(self, id: StreamId) -> bool {
+        self.0
+            .part
+            .as_ref()
+            .is_some_and(|absent| absent.entries.contains(&id))
+            || self.entry(id).is_some()
     }
 
     /// A group by its name.

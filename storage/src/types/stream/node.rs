@@ -152,6 +152,10 @@ impl Node {
         self.listpack.as_ref()
     }
 
+    pub(super) fn size_bytes(&self) -> usize {
+        self.listpack.size_bytes()
+    }
+
     pub(super) fn capacity(&self) -> usize {
         self.listpack.capacity()
     }

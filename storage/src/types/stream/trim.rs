@@ -29,7 +29,6 @@ pub struct Trimmed {
 
 impl Stream {
     /// Removes the oldest entries one by one, as far as `references` allows. With a `limit`, it stops before a node that could exceed it.
-    /// The stream must be whole.
     pub fn trim_referenced(
         &mut self,
         keep: Keep,
@@ -38,6 +37,7 @@ impl Stream {
         edit: &mut Edit<'_>,
     ) -> Trimmed {
         let (mut trimmed, mut one_stays) = (Trimmed::default(), false);
+        trimmed.len = self.0.discard_trimmed(edit);
         let is_acked = references == References::Acked;
         let read_by_all = self.as_ref().read_by_all();
         let mut from = Some(StreamId::MIN);

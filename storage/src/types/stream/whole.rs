@@ -3,7 +3,7 @@
 use super::group::Group;
 use super::id::StreamId;
 use super::node::Node;
-use super::{NAMED_BYTES, PENDING_BYTES, Stream, StreamLog};
+use super::{NAMED_BYTES, Stream, StreamLog};
 use crate::types::Large;
 use crate::types::edit::Edit;
 
@@ -20,9 +20,9 @@ impl StreamLog {
             false => Node::checked(first, bytes)?,
         };
         self.len += node.live();
-        self.bytes += node.capacity();
+
         self.last_id = node.last();
-        self.nodes.insert(first, node);
+        self.insert_node(node);
         Some(())
     }
 
@@ -50,7 +50,8 @@ impl StreamLog {
         }
         self.groups_made += 1;
         group.number = self.groups_made;
-        self.bytes += name.len() + NAMED_BYTES + group.pending.len() * PENDING_BYTES;
+        self.bytes += name.len() + NAMED_BYTES;
+        self.pending += group.pending.len();
         for consumer in group.consumers.keys() {
             self.bytes += consumer.len() + NAMED_BYTES;
         }
@@ -65,6 +66,14 @@ impl Stream {
         *self.0 = log.clone();
         self.0.forget_all_deleted();
         self.0.idmp.settle_window(edit.limits());
+        for group in self
+            .0
+            .groups
+            .values_mut()
+            .filter(|_| edit.limits().serves_backlogs)
+        {
+            group.begin_counting(group.pending.len() > edit.limits().most_unindexed_pending());
+        }
         self.0.write_all(edit);
         edit.changed();
     }

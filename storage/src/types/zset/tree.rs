@@ -10,7 +10,7 @@ use crate::types::kind::Encoding;
 use crate::types::ranked::{self, Member, Ranked, Ranking, order};
 use crate::types::table::{HashRange, LookupStage, TableOrder};
 use crate::types::{
-    Draw, Elements, Large, Missing, MissingScores, check_len, count_absent, digest, split_key,
+    Draw, Elements, Large, Missing, MissingScores, Size, check_len, count_absent, digest, split_key,
 };
 use crate::{Error, Result};
 
@@ -232,6 +232,10 @@ impl Large for ZSetTree {
 
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.members.memory_bytes() + self.ranking.memory_bytes()
+    }
+
+    fn size(&self) -> Option<Size> {
+        Some(Size::new(self.content_bytes(), 0))
     }
 
     fn content_bytes(&self) -> usize {

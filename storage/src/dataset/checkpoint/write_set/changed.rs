@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use hashbrown::HashTable;
@@ -43,6 +43,8 @@ pub(super) struct Collections {
     places: usize,
     /// The number of collections whose changes have a score order.
     by_score: AtomicUsize,
+    /// Whether a reader has ever sorted records by key.
+    has_orders: AtomicBool,
     /// The approximate bytes of all sorted indexes.
     ordered_bytes: AtomicUsize,
 }
@@ -105,19 +107,23 @@ impl Collections {
         })
     }
 
-    /// The records of a collection in order; `key_of` gives the engine key of one.
+    /// The records of a collection in order; `key_of` gives the engine key of one. Void records are left out: they came and went in this set.
     pub(super) fn in_order<'c>(
         &'c self,
         prefix: &ElementsPrefix,
         key_of: impl Fn(RecordPlace) -> Option<&'c [u8]>,
+        is_void: impl Fn(RecordPlace) -> bool,
     ) -> Option<&'c RecordPlaces> {
         let changed = self.get(prefix)?;
         let order = changed.in_order.get_or_init(|| {
             let places = changed.places.iter();
             let keyed =
                 places.filter_map(|&place| Some((Bytes::copy_from_slice(key_of(place)?), place)));
-            let order: RecordPlaces = keyed.collect();
+            let mut order: RecordPlaces = keyed.collect();
             self.add_ordered(order.keys());
+            self.has_orders.store(true, Ordering::Relaxed);
+            // The members of sorted sets are revived in another way, which does not keep this order.
+            order.retain(|_, place| changed.has_scores || !is_void(*place));
             Box::new(order)
         });
         Some(order)
@@ -142,6 +148,19 @@ impl Collections {
     fn add_ordered<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
         let bytes: usize = keys.map(|key| key.len() + ORDERED_BYTES).sum();
         self.ordered_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The order by key, if a reader has built one.
+    #[inline]
+    pub(super) fn in_order_mut(
+        &mut self,
+        prefix: Option<&ElementsPrefix>,
+    ) -> Option<&mut RecordPlaces> {
+        let prefix = prefix.filter(|_| *self.has_orders.get_mut())?;
+        self.get_mut(prefix)?
+            .in_order
+            .get_mut()
+            .map(|order| &mut **order)
     }
 
     /// The score order, if a reader has built one. The caller must keep it up to date.

@@ -110,6 +110,12 @@ impl ChunkedRecords {
         })
     }
 
+    /// Whether a record came and went in this set, so that it hides nothing. A scan of a queue would pass thousands of these.
+    fn is_void(&self, place: RecordPlace) -> bool {
+        self.lengths(place)
+            .is_some_and(|it| it.was_new && it.value == TOMBSTONE)
+    }
+
     /// The engine key of a record.
     fn key(&self, place: RecordPlace) -> Option<&[u8]> {
         let lengths = self.lengths(place)?;
@@ -181,9 +187,11 @@ impl ChunkedRecords {
         collection: &ElementsPrefix,
         range: KeyRange<'_>,
     ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'r>> {
-        let order = self
-            .collections
-            .in_order(collection, |place| self.key(place))?;
+        let order = self.collections.in_order(
+            collection,
+            |place| self.key(place),
+            |place| self.is_void(place),
+        )?;
         let found = order.range::<[u8], _>(range);
         Some(found.map(|(key, &place)| (key.clone(), self.value(place))))
     }
@@ -491,6 +499,12 @@ impl WriteSet {
     pub(crate) fn delete(&mut self, key: &RecordKey<'_>) {
         let place = self.place(key, 0, false);
         self.write_value(place, TOMBSTONE, &[], key.len());
+        if key.elements_prefix().is_some()
+            && self.records.is_void(place)
+            && let Some(order) = self.records.collections.in_order_mut(key.elements_prefix())
+        {
+            order.remove(&key.to_vec()[..]);
+        }
     }
 
     /// Releases a record's old value if it is kept outside the arena. `length` is the record's old length or marker.
@@ -523,6 +537,11 @@ impl WriteSet {
             lengths.map_or((0, 0, false), |it| (it.room, it.value, it.was_new));
         self.unmark(old, was);
         if room >= length {
+            if was == TOMBSTONE
+                && let Some(order) = self.records.collections.in_order_mut(key.elements_prefix())
+            {
+                order.insert(key.to_vec().into(), old);
+            }
             return old;
         }
         // A value that has grown is likely to grow again. With doubling, all abandoned copies together are no larger than the last one.

@@ -66,8 +66,8 @@ impl ElementReader<'_> {
         Ok(Some(times))
     }
 
-    /// Up to `limit` fields that have expired at `now_ms`, earliest first. Their values are not read: the fields are about to be removed,
-    /// and reading thousands takes long.
+    /// Up to `limit` fields that have expired at `now_ms`, earliest first. Their values are left out: the fields are about to be removed,
+    /// and thousands may not fit into memory.
     pub(super) fn expired_fields(
         &self,
         meta: &[u8],
@@ -83,6 +83,20 @@ impl ElementReader<'_> {
             found.records.insert(field, record_without_value(at_ms));
         }
         Ok(found)
+    }
+
+    /// The length of the values that [`Self::expired_fields`] leaves out.
+    pub(crate) fn expired_value_bytes(
+        &self,
+        meta: &[u8],
+        now_ms: u64,
+        limit: usize,
+    ) -> Result<usize> {
+        let fields = self.expired_fields(meta, now_ms, limit)?.records;
+        fields
+            .iter()
+            .map(|(field, head)| Ok(self.element(field)?.1.len() - head.len()))
+            .sum()
     }
 
     /// Whether more than [`PART_MAX_EXPIRED`] fields have expired at `now_ms`.

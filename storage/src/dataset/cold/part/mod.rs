@@ -1,13 +1,15 @@
 //! Reads under the lock the few elements that a command needs of a large collection on disk.
 //!
 //! The command names them in a [`KeyNeed`]. It then works on a *part*: an ordinary structure that holds these elements and counts the
-//! others. Changes go to the write set as usual, so records and replies do not depend on what was in memory. Every read here is bounded. A
-//! command that needs more gets no part, and the collection is loaded instead.
+//! others. Changes go to the write set as usual, so records and replies do not depend on what was in memory. The memory of a part is
+//! bounded, and so is its time if memory has room for the whole ([`Effort`]). A command that needs more loads the collection instead.
 
 mod bloom;
 mod chunks;
+mod effort;
 mod expiries;
 mod list;
+mod operand;
 mod ranks;
 mod reader;
 mod search;
@@ -19,7 +21,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-pub(crate) use self::ranks::Effort;
+pub(crate) use self::effort::Effort;
 pub use self::ranks::{RankSelection, RankSpan};
 pub(crate) use self::reader::ElementReader;
 use self::reader::PartElements;
@@ -27,21 +29,22 @@ pub use self::reader::index_range;
 pub use self::search::{Search, Searched};
 pub(crate) use self::selection::Focus;
 use self::selection::{DRAWN_MAX, WALKED_MAX};
-pub use self::selection::{ElementNames, KeyNeed, LongSelection, Selection};
+pub use self::selection::{ElementNames, KeyNeed, ListSearch, LongSelection, Selection};
+pub use self::stream::{GroupNeed, StreamNeed};
 use super::layers::Layers;
-use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::table::HashRange;
 use crate::types::{Draw, Drawn, Kind, split_key};
+use crate::{Result, level};
 
 /// Larger collections are not loaded under the lock: it would take tens of milliseconds. See [`super::loading`].
 pub(crate) const LOADED_MAX_ELEMENTS: u64 = 20_000;
 /// The approximate bytes that an element takes in memory.
 pub(crate) const ELEMENT_BYTES: u64 = 128;
-/// A collection above `maxmemory` divided by this is not loaded for a rank query.
+/// A collection above `maxmemory` divided by this is not loaded for a command that a part can serve.
 const READ_PARTS: u64 = 2;
 
 /// The most elements drawn from a part of a collection that does not fit into memory. This may take tens of milliseconds.
@@ -164,35 +167,78 @@ impl Dataset {
         focus: &Focus,
         now_ms: u64,
     ) -> Result<Option<(ElementPlace, LargeValue)>> {
+        self.part_within(self.effort_for(stored), (db, slot), stored, focus, now_ms)
+    }
+
+    /// The effort that a part of this collection is worth. A private data set would have to load it again for each run.
+    pub(crate) fn effort_for(&self, stored: &Stored) -> Effort {
+        let share = self.capacity.share_bytes(READ_PARTS);
+        let fits = share.is_none_or(|share| stored.footprint().is_some_and(|bytes| bytes < share));
+        match self.level() < level::BACKLOGS || (fits && self.private.is_none()) {
+            true => Effort::QUICK,
+            false => Effort::WITHOUT_ROOM,
+        }
+    }
+
+    /// Whether it is needless to try if a part serves this selection.
+    pub(crate) fn has_part_for_certain<M>(
+        &self,
+        stored: &Stored,
+        selection: &Selection<M>,
+    ) -> bool {
+        self.level() >= level::BACKLOGS
+            && selection.is_bounded_in(stored)
+            && (matches!(selection, Selection::Stream(_) | Selection::Size)
+                || !self.effort_for(stored).is_quick())
+    }
+
+    /// Like [`Self::part_of`], with this effort.
+    pub(crate) fn part_within(
+        &self,
+        effort: Effort,
+        (db, slot): (PhysicalDb, u16),
+        stored: &Stored,
+        focus: &Focus,
+        now_ms: u64,
+    ) -> Result<Option<(ElementPlace, LargeValue)>> {
         let (place, _) = stored.elements(db, slot)?;
-        let part = self.read_part(self.reader(place, stored), stored, focus, now_ms)?;
+        let part = self.read_part(self.reader(place, stored), stored, focus, now_ms, effort)?;
         Ok(part.map(|part| (place, part)))
     }
 
-    /// Like [`Self::part_of`], through `reader`.
+    /// Like [`Self::part_within`], through `reader`.
     pub(crate) fn read_part(
         &self,
         reader: ElementReader<'_>,
         stored: &Stored,
         focus: &Focus,
         now_ms: u64,
+        effort: Effort,
     ) -> Result<Option<LargeValue>> {
         let meta = stored.meta()?;
+        // A script is refused if its command gets no part, and older members must agree.
+        let is_older = self.level() < level::BACKLOGS || !focus.limits.serves_backlogs;
         let found = match stored.kind {
-            Kind::List => reader.of_list(meta, focus)?,
-            Kind::Stream => reader.of_stream(meta, focus)?,
+            _ if is_older && focus.selection.is_for_backlogs() => None,
+            Kind::List => return reader.of_list(stored, focus, effort),
+            Kind::Stream if is_older => reader.of_stream_below_level(meta, focus)?,
+            Kind::Stream => return reader.of_stream(stored, focus, now_ms, effort),
             Kind::String => reader.of_string(meta, &focus.selection)?,
             Kind::Json => None,
             Kind::Bloom => Some(reader.of_bloom(meta, focus)?),
             kind @ (Kind::Set | Kind::Hash | Kind::ZSet) => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {
-                    Ok(_) if count > WALKED_MAX => return Ok(None),
+                    Ok(_)
+                        if count > WALKED_MAX && (effort.is_quick() || count > effort.members) =>
+                    {
+                        return Ok(None);
+                    }
                     Ok(from) => walked(reader.elements_from(from), count)?,
                     // No scan returns such a cursor.
                     Err(_) => PartElements::default(),
                 },
                 Selection::Ranks(selection) if kind == Kind::ZSet => {
-                    match reader.of_ranks(meta, selection, Effort::UNDER_LOCK)? {
+                    match reader.of_ranks(meta, selection, effort)? {
                         Some(found) => found,
                         None => return Ok(None),
                     }
@@ -205,24 +251,38 @@ impl Dataset {
                     };
                     return self.drawn(&reader, stored, meta, draw, focus.changes);
                 }
+                Selection::MembersOf(keys) if kind != Kind::Hash => match self.members_of_smallest(
+                    reader.place.db,
+                    keys,
+                    elements_of(meta),
+                    now_ms,
+                    effort,
+                )? {
+                    Some(members) => reader.named(&Selection::Elements(members))?,
+                    None => return Ok(None),
+                },
                 selection => reader.named(selection)?,
             }),
         };
         let Some(mut found) = found else {
             return Ok(None);
         };
-        let part = load(&reader, stored, meta, &mut found, (now_ms, focus.changes))?;
-        Ok(part.filter(|part| focus.selection.keeps_large(part, &focus.limits)))
+        load(&reader, stored, meta, &mut found, (now_ms, focus.changes))
     }
 
     /// Whether a part can serve this draw. It may still fail if many fields of a hash have expired.
-    pub(crate) fn may_draw(&self, meta: &[u8], drawn: Drawn) -> bool {
-        let (count, elements) = (drawn.count(), elements_of(meta));
+    pub(crate) fn may_draw(&self, stored: &Stored, drawn: Drawn) -> Result<bool> {
+        let (count, elements) = (drawn.count(), elements_of(stored.meta()?));
         // A draw of all elements needs the whole collection.
         let is_part = (count as u64) < elements;
-        is_part
-            && (count <= DRAWN_MAX
-                || (count <= DRAWN_MAX_WITHOUT_ROOM && !self.has_room_for(elements, READ_PARTS)))
+        let has_room = self.has_room_for(stored, READ_PARTS) && self.private.is_none();
+        Ok(is_part
+            && count
+                <= if has_room {
+                    DRAWN_MAX
+                } else {
+                    DRAWN_MAX_WITHOUT_ROOM
+                })
     }
 
     /// A part with the elements that a random draw needs.
@@ -234,7 +294,7 @@ impl Dataset {
         draw: Draw,
         changes: bool,
     ) -> Result<Option<LargeValue>> {
-        if !self.may_draw(meta, draw.drawn) {
+        if !self.may_draw(stored, draw.drawn)? {
             return Ok(None);
         }
         let mut found = PartElements::default();
@@ -280,14 +340,13 @@ impl Dataset {
         stored: &Stored,
         focus: Option<&Focus>,
     ) -> Option<LongSelection> {
-        let elements = elements_of(stored.meta().ok()?);
-        let focus = focus.filter(|_| !self.has_room_for(elements, READ_PARTS))?;
+        let focus = focus.filter(|_| !self.has_room_for(stored, READ_PARTS))?;
         focus.long_selection(stored)
     }
 
-    /// Whether a collection of `elements` small elements takes less than one of `parts` of the memory.
-    pub(crate) fn has_room_for(&self, elements: u64, parts: u64) -> bool {
-        let bytes = elements.saturating_mul(ELEMENT_BYTES);
+    /// Whether a large collection takes less than one of `parts` of the memory.
+    pub(crate) fn has_room_for(&self, stored: &Stored, parts: u64) -> bool {
+        let bytes = stored.guessed_footprint();
         self.capacity
             .share_bytes(parts)
             .is_none_or(|share| bytes < share)

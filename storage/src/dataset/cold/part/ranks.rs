@@ -4,33 +4,21 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::effort::{Effort, FEW, PART_MAX_BYTES};
 use super::reader::{ElementReader, PartElements, PartRecords, index_range};
 use super::search::Searched;
 use crate::Result;
 use crate::dataset::cold::layers::RecordOrder;
-use crate::dataset::format::record::order::{self, RankPlace, before_score, place_of};
-use crate::dataset::format::record::{LONG_KEY_BYTES, RecordKey, elements_of};
+use crate::dataset::format::record::order::{self, RankPlace, before_score, place_near, place_of};
+use crate::dataset::format::record::{
+    ELEMENTS_PREFIX_BYTES, LONG_KEY_BYTES, ORDERED_KEY_BYTES, RecordKey, elements_of,
+};
 use crate::types::{MissingScores, score_bounds_of_meta};
 
 /// This many members are counted from one end before the other end is tried.
 const NEAR_STEPS: usize = 1 << 10;
-
-/// The most work for one part. A command that needs more loads the whole set.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Effort {
-    /// The most members in the part.
-    pub(crate) members: usize,
-    /// The most members that are counted or skipped.
-    pub(crate) steps: usize,
-}
-
-impl Effort {
-    /// The limits under the Region's lock. This much work takes a few milliseconds.
-    pub(crate) const UNDER_LOCK: Self = Self {
-        members: 4096,
-        steps: 16 << 10,
-    };
-}
+/// Passing this many members is quicker than asking for a rank.
+const PASSED_STEPS: usize = 32;
 
 /// The members of a sorted set that a command selects by their order.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,6 +90,58 @@ impl<'d> ElementReader<'d> {
         })
     }
 
+    /// Like [`Self::ranked`], but long members are in their exact order too. On disk they are ordered by their truncated keys.
+    fn in_order(
+        &self,
+        span: &(RankPlace, RankPlace),
+        backwards: bool,
+    ) -> impl Iterator<Item = Result<(f64, Bytes)>> + use<'d> {
+        let (mut members, mut alike) = (
+            self.ranked(span, backwards).peekable(),
+            ScoredMembers::new(),
+        );
+        std::iter::from_fn(move || {
+            if alike.is_empty() {
+                let (score, member) = match members.next()? {
+                    Ok(found) if found.1.len() >= ORDERED_KEY_BYTES => found,
+                    short => return Some(short),
+                };
+                let is_alike = |other: &(f64, Bytes)| {
+                    other.0 == score
+                        && other.1.get(..ORDERED_KEY_BYTES) == member.get(..ORDERED_KEY_BYTES)
+                };
+                while let Some(Ok(other)) = members.next_if(|it| it.as_ref().is_ok_and(is_alike)) {
+                    alike.push(other);
+                }
+                alike.push((score, member));
+                alike
+                    .sort_unstable_by(|(_, a), (_, b)| if backwards { a.cmp(b) } else { b.cmp(a) });
+            }
+            alike.pop().map(Ok)
+        })
+    }
+
+    /// How many members come before a place, if that is known without counting them.
+    fn known_rank(&self, place: &[u8], effort: Effort) -> Result<Option<usize>> {
+        match effort.is_quick() {
+            true => Ok(None),
+            false => self
+                .layers
+                .rank_of(self.place, &[&self.place.ranks().prefix(), place].concat()),
+        }
+    }
+
+    /// A place shortly before a rank, and how many members lie in between, if that is known without counting them.
+    fn known_place(&self, rank: usize, effort: Effort) -> Result<Option<(RankPlace, usize)>> {
+        let Some(key) = self.layers.key_near(self.place, rank)? else {
+            return Ok(None);
+        };
+        let place = RankPlace::from_slice(key.split_at(ELEMENTS_PREFIX_BYTES).1);
+        Ok(self
+            .known_rank(&place, effort)?
+            .map(|before| (place, rank - before)))
+    }
+
     /// The members that a command needs, and their ranks. `None` if that takes more than `effort`.
     pub(crate) fn of_ranks(
         &self,
@@ -125,12 +165,22 @@ impl<'d> ElementReader<'d> {
                 if most > effort.members || passed > effort.steps {
                     return Ok(None);
                 }
-                let members = self.members(&all, backwards, skipped, most)?;
+                let is_far = skipped > PASSED_STEPS && !effort.is_quick();
+                let members = match is_far
+                    .then(|| self.known_place(from, effort))
+                    .transpose()?
+                    .flatten()
+                {
+                    Some((place, skipped)) => {
+                        self.members(&(place, all.1), false, skipped, most, effort)?
+                    }
+                    None => self.members(&all, backwards, skipped, most, effort)?,
+                };
                 Ok(members.map(|members| self.part_of(&members, from, 0)))
             }
-            RankSelection::RankOf(member) => self.rank_of(&all, member, len, effort.steps),
-            RankSelection::Count(span) => match places(span, (first, last)) {
-                Some((from, to)) => self.counted(&clamp(from, to, &all), effort.steps),
+            RankSelection::RankOf(member) => self.rank_of(&all, member, len, effort),
+            RankSelection::Count(span) => match places(span, (first, last), effort) {
+                Some((from, to)) => self.counted(&clamp(from, to, &all), (&all, len), effort),
                 None => Ok(None),
             },
             RankSelection::Span {
@@ -138,12 +188,12 @@ impl<'d> ElementReader<'d> {
                 most,
                 backwards,
             } => {
-                let Some((from, to)) = places(span, (first, last)) else {
+                let Some((from, to)) = places(span, (first, last), effort) else {
                     return Ok(None);
                 };
                 let span = clamp(from, to, &all);
                 let limit = (*most).min(effort.members + 1);
-                let members = self.members(&span, *backwards, 0, limit)?;
+                let members = self.members(&span, *backwards, 0, limit, effort)?;
                 let members = members.filter(|members| members.len() <= effort.members);
                 Ok(members.map(|members| self.part_of(&members, 0, 0)))
             }
@@ -183,22 +233,25 @@ impl<'d> ElementReader<'d> {
         [&hash.to_be_bytes()[..], member].concat().into()
     }
 
-    /// Members from one end of a span, in ascending order. `None` if the order of some is unknown.
+    /// Members from one end of a span, in ascending order. `None` if they are too long for this effort.
     fn members(
         &self,
         span: &(RankPlace, RankPlace),
         backwards: bool,
         skipped: usize,
         most: usize,
+        effort: Effort,
     ) -> Result<Option<ScoredMembers>> {
         let limit = skipped.saturating_add(most);
-        let mut members = ScoredMembers::new();
-        let walk = self.ranked(span, backwards).take(limit);
+        let (mut members, mut long_bytes) = (ScoredMembers::new(), 0);
+        let walk = self.in_order(span, backwards).take(limit);
         for (nth, found) in walk.enumerate() {
             let (score, member) = found?;
-            // Long members are ordered on disk by their truncated keys, not by their whole names.
             if member.len() >= LONG_KEY_BYTES {
-                return Ok(None);
+                long_bytes += if nth >= skipped { member.len() } else { 0 };
+                if effort.is_quick() || (members.len() > FEW && long_bytes > PART_MAX_BYTES) {
+                    return Ok(None);
+                }
             }
             if nth >= skipped {
                 members.push((score, member));
@@ -245,20 +298,60 @@ impl<'d> ElementReader<'d> {
         Ok(Some(count))
     }
 
+    /// The number of members in a span of a set with `len` members. It counts either them or the others, whichever are few.
+    fn count_either(
+        &self,
+        span: &(RankPlace, RankPlace),
+        (all, len): (&(RankPlace, RankPlace), usize),
+        effort: Effort,
+    ) -> Result<Option<usize>> {
+        if let Some(before) = self.known_rank(&span.0, effort)?
+            && let Some(end) = self.known_rank(&span.1, effort)?
+        {
+            return Ok(Some(end.saturating_sub(before)));
+        }
+        let (front, back) = (
+            (all.0.clone(), span.0.clone()),
+            (span.1.clone(), all.1.clone()),
+        );
+        let mut steps = PASSED_STEPS;
+        loop {
+            if let Some(count) = self.count(span, false, steps)? {
+                return Ok(Some(count));
+            }
+            if let Some(before) = self.count(&front, false, steps)?
+                && let Some(after) = self.count(&back, true, steps)?
+            {
+                return Ok(len.checked_sub(before + after));
+            }
+            steps = match steps {
+                _ if steps >= effort.steps => return Ok(None),
+                PASSED_STEPS => NEAR_STEPS,
+                NEAR_STEPS => Effort::QUICK.steps,
+                _ => effort.steps,
+            };
+        }
+    }
+
     /// The first and the last member of a span, and how many are between them.
     fn counted(
         &self,
         span: &(RankPlace, RankPlace),
-        most_steps: usize,
+        set: (&(RankPlace, RankPlace), usize),
+        effort: Effort,
     ) -> Result<Option<PartElements>> {
-        let Some(count) = self.count(span, false, most_steps)? else {
+        let count = match effort.is_quick() {
+            true => self.count(span, false, effort.steps)?,
+            false => self.count_either(span, set, effort)?,
+        };
+        let Some(count) = count else {
             return Ok(None);
         };
-        let Some(mut members) = self.members(span, false, 0, 1)? else {
+        let Some(mut members) = self.members(span, false, 0, 1, effort)? else {
             return Ok(None);
         };
         if count > 1 {
-            match self.members(span, true, 0, 1)? {
+            match self.members(span, true, 0, 1, effort)? {
                 Some(last) => members.extend(last),
                 None => return Ok(None),
             }
@@ -316,7 +409,7 @@ impl<'d> ElementReader<'d> {
         all: &(RankPlace, RankPlace),
         member: &[u8],
         len: usize,
-        most_steps: usize,
+        effort: Effort,
     ) -> Result<Option<PartElements>> {
         let key = RecordKey::element(self.hasher, self.place, self.hasher.hash(member), member);
         let Some(record) = self.layers.get(&key)? else {
@@ -324,29 +417,39 @@ impl<'d> ElementReader<'d> {
         };
         let score = record.split_last_chunk();
         let score = score.map(|(_, score)| f64::from_le_bytes(*score));
-        let Some(score) = score.filter(|_| member.len() < LONG_KEY_BYTES) else {
+        let Some(score) = score.filter(|_| member.len() < LONG_KEY_BYTES || !effort.is_quick())
+        else {
             return Ok(None);
         };
-        let at = place_of(score, member);
-        let (front, back) = ((all.0.clone(), at.clone()), (at, all.1.clone()));
-        for steps in [NEAR_STEPS.min(most_steps), most_steps] {
-            let mut before = self.count(&front, false, steps)?;
-            if before.is_none() {
-                let from_it_on = self.count(&back, true, steps)?;
-                before = from_it_on.and_then(|after| len.checked_sub(after));
-            }
-            if let Some(before) = before {
-                let members = [(score, Bytes::copy_from_slice(member))];
-                return Ok(Some(self.part_of(&members, before, 0)));
+        let at = place_near(score, member);
+        let Some(mut before) =
+            self.count_either(&(all.0.clone(), at.clone()), (all, len), effort)?
+        else {
+            return Ok(None);
+        };
+        if member.len() > ORDERED_KEY_BYTES {
+            for found in self.in_order(&(at, all.1.clone()), false) {
+                if found?.1 == member {
+                    break;
+                }
+                before += 1;
             }
         }
-        Ok(None)
+        Ok(Some(self.part_of(
+            &[(score, Bytes::copy_from_slice(member))],
+            before,
+            0,
+        )))
     }
 }
 
 /// The positions of a span's bounds. `None` if they are unknown: members are ordered by name only if all scores are equal, and long members
 /// are not in that order on disk.
-fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, RankPlace)> {
+fn places(
+    span: &RankSpan,
+    (first, last): (f64, f64),
+    effort: Effort,
+) -> Option<(RankPlace, RankPlace)> {
     Some(match span {
         RankSpan::Scores(min, max) => (
             match *min {
@@ -362,7 +465,14 @@ fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, Rank
         ),
         RankSpan::Members(min, max) => {
             let is_short = |end: &Bound<Box<[u8]>>| match end {
-                Bound::Included(member) | Bound::Excluded(member) => member.len() < LONG_KEY_BYTES,
+                Bound::Included(member) | Bound::Excluded(member) => {
+                    member.len()
+                        < if effort.is_quick() {
+                            LONG_KEY_BYTES
+                        } else {
+                            ORDERED_KEY_BYTES
+                        }
+                }
                 Bound::Unbounded => true,
             };
             if first != last || !is_short(min) || !is_short(max) {

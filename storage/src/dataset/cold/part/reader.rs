@@ -10,9 +10,6 @@ use crate::dataset::memory::collection::LargeValue;
 use crate::types::{KeyHasher, Kind, Missing};
 use crate::{Error, Result};
 
-/// The most nodes in a part. Reading them takes a few milliseconds. A command that needs more loads the whole collection.
-pub(super) const PART_MAX_NODES: usize = 1024;
-
 /// Nodes and other records of a part, by the elements' keys (hash and rest).
 pub(crate) type PartRecords = BTreeMap<Bytes, Bytes>;
 
@@ -29,6 +26,16 @@ impl PartElements {
         let records = self.records.iter();
         let mut elements = records.map(|(key, value)| Ok((key.clone(), value.clone())));
         LargeValue::load_part(kind, meta, &mut elements, &self.missing)
+    }
+
+    /// Like [`Self::load`], but frees each record once the part has it.
+    pub(crate) fn into_part(self, kind: Kind, meta: &[u8]) -> Result<Option<LargeValue>> {
+        LargeValue::load_part(
+            kind,
+            meta,
+            &mut self.records.into_iter().map(Ok),
+            &self.missing,
+        )
     }
 }
 
@@ -67,6 +74,19 @@ impl<'d> ElementReader<'d> {
         // One more zero byte is the next possible key.
         let end = [&prefix[..], to, &[0]].concat();
         self.records((&start, &end), backwards)
+    }
+
+    /// The elements whose keys begin with `prefix`, in order.
+    pub(crate) fn with_prefix(
+        &self,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'d> {
+        // No key on disk is longer.
+        self.walk(
+            prefix,
+            &[prefix, &[u8::MAX; record::LONG_KEY_BYTES]].concat(),
+            false,
+        )
     }
 
     /// The elements from `hash` on, in key order. That is the order of their hashes, or of a list's nodes.

@@ -1,10 +1,13 @@
 //! How a command says which elements it needs.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::ranks::RankSelection;
+use super::effort::FEW;
+use super::ranks::{RankSelection, RankSpan};
+use super::stream::StreamNeed;
 use crate::dataset::format::record::Stored;
 use crate::types::stream::{Keep, StreamId};
 use crate::types::{Drawn, End, Kind, Layout, Limits};
@@ -95,6 +98,44 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
         /// The entries.
         entries: Box<Selection>,
     },
+    /// The elements of a list that a search by value finds.
+    Find(ListSearch),
+    /// The element of a list at this position, which is replaced.
+    Replace(i64),
+    /// The members that the smallest set or sorted set at these keys has.
+    MembersOf(Arc<[Box<[u8]>]>),
+    /// Several parts of a stream and its groups.
+    Stream(Vec<StreamNeed>),
+    /// No elements, for a command that loads the whole collection below [`crate::level::BACKLOGS`].
+    Size,
+}
+
+/// A search for an element of a list.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListSearch {
+    /// The element.
+    pub element: Box<[u8]>,
+    /// The end at which the search begins.
+    pub from: End,
+    /// It ends at this number of matches.
+    pub matches: usize,
+    /// The most elements that it compares.
+    pub within: usize,
+    /// Whether an element is inserted beside the match. Otherwise the matches may be removed.
+    pub inserts: bool,
+}
+
+impl ListSearch {
+    /// A search of the whole list, which inserts nothing.
+    pub fn new(element: &[u8], from: End, matches: usize) -> Self {
+        Self {
+            element: element.into(),
+            from,
+            matches,
+            within: usize::MAX,
+            inserts: false,
+        }
+    }
 }
 
 impl<M> Selection<M> {
@@ -105,6 +146,43 @@ impl<M> Selection<M> {
             Self::Walk { count, .. } => *count <= WALKED_MAX,
             Self::Message { entries, .. } => entries.is_small(),
             Self::Draw(drawn) => drawn.count() <= DRAWN_MAX,
+            _ => false,
+        }
+    }
+
+    /// Whether it gives no part below [`crate::level::BACKLOGS`].
+    pub(super) fn is_for_backlogs(&self) -> bool {
+        matches!(
+            self,
+            Self::Find(_) | Self::Replace(_) | Self::MembersOf(_) | Self::Stream(_) | Self::Size
+        )
+    }
+
+    /// Whether its part of this collection is small for certain, however many records are passed to find it.
+    pub(crate) fn is_bounded_in(&self, stored: &Stored) -> bool {
+        let are_few =
+            |start: i64, stop: i64| (start < 0) == (stop < 0) && start.abs_diff(stop) < FEW as u64;
+        match (stored.kind, self) {
+            (_, Self::Size) | (Kind::List, Self::KeepRange { .. } | Self::Replace(_)) => true,
+            (Kind::List, &Self::Take { head, tail }) => head.saturating_add(tail) <= FEW,
+            (Kind::List, &Self::Range { start, stop }) => are_few(start, stop),
+            (Kind::List, Self::Find(search)) => search.matches <= FEW,
+            (Kind::ZSet, Self::Ranks(selection)) => match *selection {
+                RankSelection::Ranks { start, stop } => are_few(start, stop),
+                RankSelection::RankOf(_) | RankSelection::Count(RankSpan::Scores(..)) => true,
+                RankSelection::Span {
+                    span: RankSpan::Scores(..),
+                    most,
+                    ..
+                } => most <= FEW,
+                _ => false,
+            },
+            (Kind::Stream, Self::Add(_) | Self::Delete(_) | Self::KeepEntries { .. }) => true,
+            (Kind::Stream, Self::Entries { count, .. }) => *count <= FEW,
+            (Kind::Stream, Self::Message { entries, .. }) => entries.is_bounded_in(stored),
+            (Kind::Stream, Self::Stream(needs)) => {
+                needs.iter().all(|need| need.is_bounded_in(stored))
+            }
             _ => false,
         }
     }
@@ -147,6 +225,8 @@ pub(crate) struct Focus {
     pub(super) changes: bool,
     /// The most bytes of a list's or stream's part, set by [`Self::within`].
     pub(super) most_bytes: usize,
+    /// The time at which the command delivers entries of a stream, if that is not the time of the lookup.
+    pub(super) delivery_ms: Option<u64>,
 }
 
 impl Focus {
@@ -166,6 +246,11 @@ impl Focus {
                 Selection::Elements(members.into_iter().map(Box::from).collect())
             }
             Selection::String => Selection::String,
+            Selection::Find(search) => Selection::Find(search),
+            Selection::Replace(index) => Selection::Replace(index),
+            Selection::MembersOf(keys) => Selection::MembersOf(keys),
+            Selection::Stream(needs) => Selection::Stream(needs),
+            Selection::Size => Selection::Size,
             Selection::Add(end) => Selection::Add(end),
             Selection::Walk { cursor, count } => Selection::Walk { cursor, count },
             Selection::Ranks(selection) => Selection::Ranks(selection),
@@ -201,6 +286,7 @@ impl Focus {
             seed,
             changes: false,
             most_bytes: usize::MAX,
+            delivery_ms: None,
         }
     }
 
@@ -213,6 +299,14 @@ impl Focus {
         let most_bytes = (load_max_bytes / 2).max(LEAST_BYTES);
         let most_bytes = usize::try_from(most_bytes).unwrap_or(usize::MAX);
         Self { most_bytes, ..self }
+    }
+
+    /// Sets the time at which the command delivers entries of a stream.
+    pub(crate) fn delivering_at(self, at_ms: u64) -> Self {
+        Self {
+            delivery_ms: Some(at_ms),
+            ..self
+        }
     }
 
     /// Whether the focus applies to `key`. The focus of a string command applies to all keys.

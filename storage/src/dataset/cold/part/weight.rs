@@ -1,6 +1,6 @@
 //! Decides whether a cold collection may be read under the lock.
 //!
-//! Its record has the number of elements, but not their size. So a collection with few elements is read until it exceeds a byte limit.
+//! Its record tells that. If the record lacks the size, a collection with few elements is read until it exceeds a byte limit.
 
 use bytes::Bytes;
 
@@ -19,8 +19,16 @@ type CollectionRecords = Vec<(Bytes, Bytes)>;
 impl Dataset {
     /// Whether a command that needs all elements should have them loaded first, without the lock.
     pub(crate) fn takes_long(&self, db: PhysicalDb, slot: u16, stored: &Stored) -> Result<bool> {
-        let records = || self.short_records(db, slot, stored, self.work.preload_from_elements);
-        Ok(!stored.encoding.is_flat() && records()?.is_none())
+        let elements = self.work.preload_from_elements;
+        Ok(match stored.size() {
+            Some(size) => {
+                self.has_many(stored)? || size.bytes >= elements.saturating_mul(BYTES_PER_ELEMENT)
+            }
+            None => {
+                !stored.encoding.is_flat()
+                    && self.short_records(db, slot, stored, elements)?.is_none()
+            }
+        })
     }
 
     /// Whether the number of elements alone makes the load [take long](Self::takes_long). This needs no disk read.
@@ -60,6 +68,11 @@ impl Dataset {
             Layout::Members | Layout::Nodes => elements.saturating_mul(BYTES_PER_ELEMENT),
             // Their elements have a fixed size.
             Layout::Chunks | Layout::Blocks => u64::MAX,
+        };
+        let most_bytes = match stored.size() {
+            Some(size) if size.bytes >= most_bytes => return Ok(None),
+            Some(_) => u64::MAX,
+            None => most_bytes,
         };
         let (mut records, mut bytes) = (CollectionRecords::new(), 0);
         for record in self.reader(place, stored).elements_from(0) {

@@ -12,7 +12,8 @@
 //! logical one it is. The engine limits key lengths, so a key of [`LONG_KEY_BYTES`] or more is truncated and ends with a keyed digest. The
 //! value then holds the full key. A value has: a format byte; a byte of kind, encoding and flags; the write index as varint; the expiry as
 //! varint, if flagged; the key, if it is long; and the payload. The payload of a string or flat collection is its bytes. That of a large
-//! collection is its incarnation as varint (plus 1 if the elements' slot:u16 follows), then data that its type defines.
+//! collection is its incarnation as varint (plus 1 if the elements' slot:u16 follows), its size as two varints if the
+//! slot's highest bit is set, then data that its type defines.
 //!
 //! An incarnation is an even number, unique in the Region, made from the index of the entry in which the collection became large. So
 //! RENAME, DEL and overwriting need not touch elements: a new incarnation hides the old one's elements. For members and fields,
@@ -41,6 +42,8 @@ const ELEMENT: u8 = 0x01;
 /// Keys of this length or more are truncated on disk.
 pub(crate) const LONG_KEY_BYTES: usize = 1024;
 const DIGEST_BYTES: usize = 16;
+/// What a truncated key keeps. Longer keys that agree up to here are in no order on disk.
+pub(crate) const ORDERED_KEY_BYTES: usize = LONG_KEY_BYTES - DIGEST_BYTES;
 
 /// The length of the prefix before the key.
 pub(crate) const PREFIX_BYTES: usize = 9;
@@ -302,10 +305,7 @@ fn bounded<'a>(hasher: &KeyHasher, key: &'a [u8]) -> Cow<'a, [u8]> {
 
 #[cold]
 fn cut(hasher: &KeyHasher, key: &[u8]) -> Vec<u8> {
-    let mut rest = key
-        .get(..LONG_KEY_BYTES - DIGEST_BYTES)
-        .unwrap_or(key)
-        .to_vec();
+    let mut rest = key.get(..ORDERED_KEY_BYTES).unwrap_or(key).to_vec();
     rest.extend_from_slice(&hasher.digest(key));
     rest
 }

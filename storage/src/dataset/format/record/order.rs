@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::dataset::format::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER};
+use crate::dataset::format::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER, ORDERED_KEY_BYTES};
 use crate::{Error, Result};
 
 /// Marks a score of -0, which sorts in the place of 0.
@@ -46,6 +46,17 @@ pub(crate) fn place_of(score: f64, member: &[u8]) -> RankPlace {
     let mut place = before_score(score, false);
     place.extend_from_slice(member);
     place
+}
+
+/// The place of a member, or of the first of the long members that begin like it.
+pub(crate) fn place_near(score: f64, member: &[u8]) -> RankPlace {
+    place_of(score, member.get(..ORDERED_KEY_BYTES).unwrap_or(member))
+}
+
+/// The score and the name in a place. The score is NaN for the place after infinity.
+pub(crate) fn split_place(place: &[u8]) -> Option<(f64, &[u8])> {
+    let (score, member) = place.split_first_chunk()?;
+    Some((score_of(u64::from_be_bytes(*score)), member))
 }
 
 /// Score and member of a record.

@@ -1,23 +1,29 @@
-//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries. For XADD with IDMP, also the few
-//! producers and messages that the command reads.
+//! Parts of streams below [`crate::level::BACKLOGS`]. A script is refused where these give up, so they must read exactly the nodes that
+//! older members read.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords};
-use super::selection::{Focus, Selection};
+use super::messages::MessageReader;
+use crate::Result;
+use crate::dataset::cold::part::effort::PART_MAX_NODES;
+use crate::dataset::cold::part::reader::{ElementReader, PartElements, PartRecords};
+use crate::dataset::cold::part::selection::{Focus, Selection};
 use crate::types::Missing;
-use crate::types::stream::{Idmp, Keep, SWEPT, StreamId, StreamShape};
-use crate::{Error, Result};
+use crate::types::stream::{Keep, StreamId, StreamShape};
 
 impl ElementReader<'_> {
     /// The nodes of a stream that a command needs, and the records of their deleted entries. `None` if they are too many.
-    pub(super) fn of_stream(&self, meta: &[u8], focus: &Focus) -> Result<Option<PartElements>> {
+    pub(crate) fn of_stream_below_level(
+        &self,
+        meta: &[u8],
+        focus: &Focus,
+    ) -> Result<Option<PartElements>> {
         let Some(shape) = &StreamShape::of(meta) else {
             return Ok(None);
         };
-        let mut part = StreamPart {
+        let mut part = OlderPart {
             reader: self,
             shape,
             records: PartRecords::new(),
@@ -30,7 +36,12 @@ impl ElementReader<'_> {
                 name,
                 entries,
             } => {
-                part.message(producer, name)?;
+                MessageReader {
+                    reader: self,
+                    shape,
+                    records: &mut part.records,
+                }
+                .message(producer, name)?;
                 entries
             }
             selection => selection,
@@ -59,7 +70,7 @@ impl ElementReader<'_> {
 }
 
 /// A part of a stream, being gathered.
-struct StreamPart<'n, 'd> {
+struct OlderPart<'n, 'd> {
     reader: &'n ElementReader<'d>,
     shape: &'n StreamShape,
     records: PartRecords,
@@ -69,7 +80,7 @@ struct StreamPart<'n, 'd> {
     room_bytes: usize,
 }
 
-impl StreamPart<'_, '_> {
+impl OlderPart<'_, '_> {
     fn walk(
         &self,
         ids: RangeInclusive<StreamId>,
@@ -256,57 +267,4 @@ impl StreamPart<'_, '_> {
             spare > 1
         })
     }
-}
-
-/// The records that [`crate::types::stream::Stream::remember`] reads.
-impl StreamPart<'_, '_> {
-    fn message(&mut self, producer: &[u8], name: &[u8]) -> Result<()> {
-        let head = self.shape.idmp;
-        for key in self.messages(head.swept, u64::MAX, SWEPT)? {
-            self.producer(Idmp::producer_in(&key).ok_or_else(damaged)?)?;
-        }
-        let Some(number) = self.number_of(0, producer)? else {
-            return Ok(());
-        };
-        let (len, from) = self.producer(number)?;
-        if len >= head.window.max_size {
-            self.messages((number, from), number, 1)?;
-        }
-        if let Some(message) = self.number_of(number, name)? {
-            let key = Idmp::message_key((number, message));
-            self.records.extend([self.reader.element(&key)?]);
-        }
-        Ok(())
-    }
-
-    /// Reads up to `count` messages from `from` on, ending with the producer `last`. Returns their keys.
-    fn messages(&mut self, from: (u64, u64), last: u64, count: usize) -> Result<Vec<Bytes>> {
-        let (from, to) = (Idmp::message_key(from), Idmp::message_key((last, u64::MAX)));
-        let found = self.reader.walk(&from, &to, false).take(count);
-        let found: Vec<_> = found.collect::<Result<_>>()?;
-        self.records.extend(found.iter().cloned());
-        Ok(found.into_iter().map(|(key, _)| key).collect())
-    }
-
-    /// Reads a producer. Returns its number of messages, and where they begin.
-    fn producer(&mut self, number: u64) -> Result<(u64, u64)> {
-        let key = Idmp::producer_key(number);
-        let value = match self.records.get(&key[..]) {
-            Some(value) => value.clone(),
-            None => self.reader.element(&key)?.1,
-        };
-        let extent = Idmp::extent_in(&value).ok_or_else(damaged);
-        self.records.insert(key.into(), value);
-        extent
-    }
-
-    fn number_of(&self, owner: u64, name: &[u8]) -> Result<Option<u64>> {
-        let found = self.reader.find(&Idmp::index_key(owner, name))?;
-        let number = found.map(|(_, value)| Idmp::number_in(&value).ok_or_else(damaged));
-        number.transpose()
-    }
-}
-
-fn damaged() -> Error {
-    Error::corrupt("stream", "a record of its producers is too short")
 }

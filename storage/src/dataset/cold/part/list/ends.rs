@@ -1,13 +1,13 @@
-//! Parts of lists: the nodes at either end.
+//! Reads the consecutive nodes at the ends of a list.
 
-use bytes::Bytes;
-
-use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords, index_range};
-use super::selection::{Focus, Selection};
+use super::ListPart;
 use crate::Result;
+use crate::dataset::cold::part::effort::PART_MAX_NODES;
+use crate::dataset::cold::part::reader::index_range;
+use crate::dataset::cold::part::selection::Selection;
 use crate::dataset::memory::collection::{IsCollected, LargeValue};
 use crate::types::listpack::ListpackRef;
-use crate::types::{End, JOINED_MAX_BYTES, Limits, List, ListEnds};
+use crate::types::{End, JOINED_MAX_BYTES, Limits, List};
 
 /// Extra nodes read beyond those that lose elements. They give the list's new ends, and the nodes that may be merged afterwards.
 const SPARE_NODES: usize = 2;
@@ -15,61 +15,43 @@ const SPARE_NODES: usize = 2;
 /// Up to this many elements, the end node alone is tried first. A node rarely has more.
 const ONE_NODE_ELEMENTS: usize = 16;
 
-impl ElementReader<'_> {
-    /// The nodes of a list that a command needs. `None` if they are too many.
-    pub(super) fn of_list(&self, meta: &[u8], focus: &Focus) -> Result<Option<PartElements>> {
-        let Some(ends) = &ListEnds::of(meta) else {
-            return Ok(None);
-        };
-        let Some(reach) = ListReach::of(&focus.selection, ends.len, &focus.limits) else {
-            return Ok(None);
-        };
-        let (mut part, mut after) = (PartElements::default(), PartRecords::new());
-        let mut room_bytes = focus.most_bytes;
-        if !self.run(ends, reach.head, false, &mut room_bytes, &mut part.records)?
-            || !self.run(ends, reach.tail, true, &mut room_bytes, &mut after)?
-        {
-            return Ok(None);
-        }
-        let head = part.records.keys().next_back();
-        let is_behind = |key: &&Bytes| head.is_none_or(|head| *key > head);
-        part.missing.gap = after.keys().next().filter(is_behind).cloned();
-        part.records.append(&mut after);
-        Ok(Some(part))
+impl ListPart<'_> {
+    /// Reads the nodes that the command reaches from the ends. False if they are too many.
+    pub(super) fn read_ends(&mut self) -> Result<bool> {
+        let reach = ListReach::of(&self.focus.selection, self.ends.len, &self.focus.limits);
+        let elements: usize = [reach.head, reach.tail]
+            .iter()
+            .flatten()
+            .map(|reach| reach.elements)
+            .sum();
+        // A node has at least one element, and about a dozen if they have a usual length.
+        let may_fit = elements <= PART_MAX_NODES * 64 || !self.effort.is_quick();
+        Ok(may_fit && self.run(reach.head, End::Head)? && self.run(reach.tail, End::Tail)?)
     }
 
-    /// Reads the nodes within `reach` of one end of a list. Returns false if they are too many, or use up `room_bytes`.
-    fn run(
-        &self,
-        ends: &ListEnds,
-        reach: Option<EndReach>,
-        backwards: bool,
-        room_bytes: &mut usize,
-        into: &mut PartRecords,
-    ) -> Result<bool> {
+    /// Reads the nodes within `reach` of one end. False if they are too many.
+    fn run(&mut self, reach: Option<EndReach>, end: End) -> Result<bool> {
         let Some(reach) = reach else {
             return Ok(true);
         };
         if reach.may_be_one_node() {
-            let end = if backwards { &ends.last } else { &ends.first };
-            let (key, value) = self.element(end)?;
-            if reach.is_within(&value, backwards) {
-                into.insert(key, value);
+            let node = self.node_at(end)?;
+            if reach.is_within(&node.record, end == End::Tail) {
+                self.nodes.insert(node.id, node);
                 return Ok(true);
             }
         }
         let (mut elements, mut spare, mut left_bytes) = (0, 0, 0);
-        for (nodes, pair) in self.walk(&ends.first, &ends.last, backwards).enumerate() {
-            if nodes >= PART_MAX_NODES || *room_bytes == 0 {
+        for (nodes, node) in self.walk(end, None).enumerate() {
+            if self.effort.is_full(nodes, self.bytes, self.focus) {
                 return Ok(false);
             }
-            let (key, value) = pair?;
-            *room_bytes = room_bytes.saturating_sub(value.len());
+            let node = node?;
             if elements >= reach.elements {
-                left_bytes += value.len();
+                left_bytes += node.record.len();
             }
-            elements += ListpackRef::new(&value).len();
-            into.insert(key, value);
+            elements += node.indexes().len();
+            self.keep(node);
             if elements >= reach.elements && spare >= reach.spare && left_bytes >= reach.left_bytes
             {
                 break;
@@ -125,8 +107,7 @@ struct ListReach {
 }
 
 impl ListReach {
-    /// Returns `None` if the command needs too many elements.
-    fn of(selection: &Selection, len: usize, limits: &Limits) -> Option<Self> {
+    fn of(selection: &Selection, len: usize, limits: &Limits) -> Self {
         let read = |elements| {
             Some(EndReach {
                 elements,
@@ -156,10 +137,7 @@ impl ListReach {
                 (at_head, (tail > 0).then(|| taken(tail, left_bytes)))
             }
         };
-        let both = [head, tail].into_iter().flatten();
-        let elements: usize = both.map(|reach| reach.elements).sum();
-        // A node has at least one element, and about a dozen if they have a usual length.
-        (elements <= PART_MAX_NODES * 64).then_some(Self { head, tail })
+        Self { head, tail }
     }
 }
 

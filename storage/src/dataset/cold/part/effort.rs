@@ -1,0 +1,53 @@
+//! How much may be read for one part.
+
+use super::selection::Focus;
+
+/// The most nodes in a quick part. Reading them takes a few milliseconds.
+pub(super) const PART_MAX_NODES: usize = 1024;
+/// Any other part may have more nodes, until they take this much.
+pub(super) const PART_MAX_BYTES: usize = 32 << 20;
+/// A part for this many elements is never too large, however long they are.
+pub(super) const FEW: usize = 16;
+
+/// The most work for one part. A command that needs more loads the whole collection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Effort {
+    /// The most members in the part.
+    pub(crate) members: usize,
+    /// The most members that are counted or skipped.
+    pub(crate) steps: usize,
+}
+
+impl Effort {
+    /// For a collection that could be loaded without the lock instead. This much work takes a few milliseconds.
+    pub(crate) const QUICK: Self = Self {
+        members: 4096,
+        steps: 16 << 10,
+    };
+
+    /// For a collection that does not fit into memory. It passes any number of records, and only its memory is bounded.
+    pub(crate) const WITHOUT_ROOM: Self = Self {
+        members: 64 << 10,
+        steps: usize::MAX,
+    };
+
+    pub(crate) fn is_quick(self) -> bool {
+        self.steps < usize::MAX
+    }
+
+    /// Whether a scan must give up after this many nodes.
+    pub(super) fn ends_after(self, nodes: usize) -> bool {
+        self.is_quick() && nodes >= PART_MAX_NODES
+    }
+
+    /// Whether a part with these nodes takes no further one.
+    pub(super) fn is_full(self, nodes: usize, bytes: usize, focus: &Focus) -> bool {
+        match self.is_quick() {
+            true => bytes >= focus.most_bytes || nodes >= PART_MAX_NODES,
+            false => {
+                (nodes > 2 * FEW && bytes >= focus.most_bytes)
+                    || (nodes >= PART_MAX_NODES && bytes >= PART_MAX_BYTES)
+            }
+        }
+    }
+}
