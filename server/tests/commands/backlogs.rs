@@ -281,3 +281,19 @@ fn parts_of_streams_behave_like_the_whole() {
 fn parts_of_sets_behave_like_the_whole() {
     compare(SETS, "z");
 }
+
+#[test]
+fn a_deleted_entry_stays_deleted_when_the_greatest_deleted_id_is_lowered() {
+    let mut trial = Trial::new(0);
+    trial.raise_level();
+    for line in [
+        "9* XADD s > f $",
+        "XDEL s 5-1",
+        "XSETID s 9-1 MAXDELETEDID 1-1",
+        "XRANGE s 4 6",
+    ] {
+        let commands = trial.commands(line);
+        trial.run(&commands);
+        trial.cold.iter_mut().for_each(Replica::cool);
+    }
+}

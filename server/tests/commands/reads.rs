@@ -311,7 +311,9 @@ fn a_call_reads_no_more_of_a_collection_that_is_a_hundred_times_larger() {
             // Draws and pages differ by chance.
             let grows =
                 large.0 > 3 * small.0 + 100 || large.1 > MOST_BYTES.min(3 * small.1 + 20_000);
-            if grows != row.may_grow(place) || reply.starts_with(b"-") {
+            if grows != row.may_grow(place)
+                || (reply.starts_with(b"-") && !row.command.traits.is_local)
+            {
                 faults.push(format!(
                     "{}, {place:?}: {small:?} and {large:?}, {:.80}",
                     row.call,

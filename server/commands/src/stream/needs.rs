@@ -137,8 +137,25 @@ fn ends<M>(options: &AddOptions<'_>) -> Selection<M> {
 }
 
 /// XSETID, which compares with the last entry.
-pub(super) fn last_entry<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |_| Some(Selection::Add(End::Tail)))
+pub(super) fn last_entry<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
+    let option = args
+        .get(3..)?
+        .as_chunks()
+        .0
+        .iter()
+        .rfind(|[word, _]| word.eq_ignore_ascii_case(b"MAXDELETEDID"));
+    match option
+        .and_then(|[_, id]| parse::id(id, 0).ok())
+        .filter(|&id| id != StreamId::MIN && limits.serves_backlogs)
+    {
+        Some(id) => several(args, |_| {
+            Ok(vec![
+                StreamNeed::Entries(Selection::Add(End::Tail)),
+                StreamNeed::DeletionsAfter(id),
+            ])
+        }),
+        None => at_key(args, |_| Some(Selection::Add(End::Tail))),
+    }
 }
 
 /// XREAD. `None` if its arguments are invalid.

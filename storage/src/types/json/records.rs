@@ -146,8 +146,9 @@ impl Large for Paged {
         Ok(paged)
     }
 
+    /// A part holds nothing, and is never changed.
     fn load_part(_: &[u8], _: &mut Elements<'_>, _: &Missing) -> Result<Option<Self>> {
-        Ok(None)
+        Ok(Some(Self::default()))
     }
 
     fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {

@@ -271,7 +271,14 @@ impl Stream {
         let log = &mut *self.0;
         log.last_id = last_id;
         log.entries_added = entries_added.unwrap_or(log.entries_added);
-        log.max_deleted_id = max_deleted_id.unwrap_or(log.max_deleted_id);
+        if let Some(id) = max_deleted_id
+            && id < std::mem::replace(&mut log.max_deleted_id, id)
+        {
+            // The reader of a part looks for no records of deletions in the nodes after that id.
+            for first in Vec::from_iter(log.deleted.range(id..).map(|(&first, _)| first)) {
+                log.change_node(first, edit, |_| ());
+            }
+        }
         edit.changed();
     }
 }

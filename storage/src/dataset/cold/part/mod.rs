@@ -224,7 +224,9 @@ impl Dataset {
             Kind::Stream if is_older => reader.of_stream_below_level(meta, focus)?,
             Kind::Stream => return reader.of_stream(stored, focus, now_ms, effort),
             Kind::String => reader.of_string(meta, &focus.selection)?,
-            Kind::Json => None,
+            Kind::Json if is_older => None,
+            // No JSON command names a part, so this one needs only the key.
+            Kind::Json => Some(PartElements::default()),
             Kind::Bloom => Some(reader.of_bloom(meta, focus)?),
             kind @ (Kind::Set | Kind::Hash | Kind::ZSet) => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {

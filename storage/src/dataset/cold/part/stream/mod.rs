@@ -151,6 +151,7 @@ impl StreamPart<'_> {
                     self.found.records.extend([pair?]);
                 }
             }
+            &StreamNeed::DeletionsAfter(id) => self.read_deletions_after(id)?,
             StreamNeed::NodeCount => self.count_nodes()?,
             StreamNeed::Group(name, need) => {
                 if let Some(key) = self.read_group(name)? {

@@ -25,6 +25,8 @@ pub enum StreamNeed {
         /// What becomes of pending entries.
         references: References,
     },
+    /// The nodes after this id that have records of deleted entries.
+    DeletionsAfter(StreamId),
     /// All messages that it remembers.
     Messages,
     /// The number of its nodes.
@@ -112,7 +114,7 @@ impl StreamNeed {
         use GroupNeed::{AutoClaimed, Claimable, Consumers, History, Listed, New};
         match self {
             Self::Entries(selection) => selection.is_bounded_in(stored),
-            Self::Ids(_) | Self::Messages | Self::NodeCount => true,
+            Self::Ids(_) | Self::DeletionsAfter(_) | Self::Messages | Self::NodeCount => true,
             Self::Trim { .. } => false,
             Self::Group(_, need) | Self::Groups(need) => match *need {
                 Consumers(count)

@@ -234,6 +234,16 @@ impl<'d> StreamPart<'d> {
         Ok(())
     }
 
+    pub(super) fn read_deletions_after(&mut self, id: StreamId) -> Gathered {
+        let [from, to] = [id, self.shape.max_deleted_id].map(StreamShape::deletion_key);
+        for pair in self.reader.walk(&from, &to, false) {
+            self.node_of(StreamShape::id_in(&pair?.0)?)?
+                .iter()
+                .try_for_each(|node| self.keep(node))?;
+        }
+        Ok(())
+    }
+
     /// Reads the nodes of entries that are deleted, and those that may become the ends of the stream.
     pub(super) fn read_deleted(&mut self, ids: &[StreamId]) -> Gathered {
         self.read_ids(ids)?;
