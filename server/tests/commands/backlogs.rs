@@ -4,11 +4,12 @@
 
 use std::ops::Range;
 
+use storage::engine::Reader;
 use storage::ids::{DbIndex, FIRST_REGION};
 use storage::level::{BACKLOGS, Level};
 use storage::proto::command::RaftCmdRequest;
-use storage::random;
 use storage::types::Limits;
+use storage::{keys, random};
 
 use super::load::{comparable, entry, seeds};
 use super::private::{request, run_privately};
@@ -40,6 +41,9 @@ const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some 
     ZCOUNT z -inf/#/0 inf/#|ZRANGE z #/-# #/-# WITHSCORES|ZPOPMIN/ZPOPMAX z ?|ZRANGEBYSCORE z ? # LIMIT ? ?|ZREMRANGEBYRANK z 60 62|\
     SINTER/SDIFF few/none e _/other|SINTERCARD 2 e few|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
     ZINTERSTORE/ZDIFFSTORE out 2 some/few z|ZINTERCARD 2 z e|!DEL few some|!SINTERSTORE e e few|!ZINTERSTORE z 2 z some";
+
+const STRINGS: &str = "SET a/b/c LONG/LONG/?|MSET a LONG/? b LONG/?|APPEND a/b/c LONG/?|GET/GETDEL/DEL/STRLEN a/b/c|SETRANGE a/b # ?|\
+    PEXPIRE a/b/c ?/9999999|RENAME a/b/c a/b/c|COPY a/b b/c REPLACE|RPUSH a/b $ +|BITOP OR a b c|SCAN 0 COUNT 100";
 
 struct Trial {
     random: u64,
@@ -103,6 +107,7 @@ impl Trial {
                 "x".repeat([1, 40, 90, 200, 300, 500, 1100, 0, 0, 0][number % 10])
             ),
             "$" => "y".repeat(1100),
+            "LONG" => number.to_string().repeat(9000),
             // A member. Some differ only behind the part that is ordered on disk.
             "^" => format!(
                 "{}{number}",
@@ -217,6 +222,16 @@ impl Trial {
         }
     }
 
+    /// Deletes all keys, which must leave no record.
+    fn assert_nothing_leaks(&mut self) {
+        let commands = self.commands("DEL a b c l s z e few some other out");
+        self.run(&commands);
+        for replica in self.cold.iter_mut().chain([&mut self.participant]) {
+            replica.cool();
+            assert_eq!(replica.engine.scan(&[keys::DATA], &[]).count(), 0);
+        }
+    }
+
     /// Leaves the records of the cold replicas in any of their layers.
     fn interfere(&mut self) {
         let choice = self.below(12);
@@ -261,9 +276,10 @@ fn compare(all: &str, key: &str) {
             trial.interfere();
         }
         assert!(
-            on_parts > ENTRIES / 3,
+            on_parts > ENTRIES / 3 || key.is_empty(),
             "only {on_parts} entries have left the collection on disk"
         );
+        trial.assert_nothing_leaks();
     }
 }
 
@@ -296,4 +312,9 @@ fn a_deleted_entry_stays_deleted_when_the_greatest_deleted_id_is_lowered() {
         trial.run(&commands);
         trial.cold.iter_mut().for_each(Replica::cool);
     }
+}
+
+#[test]
+fn detached_strings_behave_like_others() {
+    compare(STRINGS, "");
 }

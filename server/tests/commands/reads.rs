@@ -47,6 +47,7 @@ const FINISH: &str = "
     c('xreadgroup', 'group', 'group', 'calm', 'count', 3, 'streams', 'stream', '>')
     c('sadd', 'few', 'e1', 'e500', 'other') c('set', 'bits', ('x'):rep(1100000 + 100 * n))
     c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(n * 2) .. '0]')
+    for i = 1, 5 do c('set', 'string' .. i, ('x'):rep(10 * n)) end
     c('bf.reserve', 'filter', 0.01, n * 20) for i = 1, n / 10 do c('bf.add', 'filter', i) end";
 
 /// Records and their bytes.

@@ -17,7 +17,7 @@ use storage::skew::ClockSkew;
 
 pub(super) struct Replica {
     pub(super) machine: Machine,
-    engine: Arc<MemoryEngine>,
+    pub(super) engine: Arc<MemoryEngine>,
     log: Vec<Bytes>,
     frozen: Option<Checkpoint>,
 }

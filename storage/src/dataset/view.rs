@@ -672,7 +672,7 @@ impl<'a> View<'a> {
         Ok((0, keys))
     }
 
-    /// Gives `visit` every key with its value, in the order of [`Self::scan`].
+    /// Gives `visit` every key in the order of [`Self::scan`]. Its value lacks the elements of a large collection, or a long string.
     pub fn for_each_key(&self, mut visit: impl FnMut(&[u8], &Object<'a>)) -> Result<()> {
         let shared = SharedScan::default();
         for slot in self.dataset.owned_slots(self.physical, 0) {
@@ -692,7 +692,7 @@ impl<'a> View<'a> {
     ) -> Result<()> {
         for slot in self.dataset.owned_slots(self.physical, 0) {
             let mut range = self.range(Position { slot, hash: 0 }, u32::MAX);
-            range.elements = true;
+            (range.elements, range.strings) = (true, true);
             let flow = walk::walk_slot(self.dataset, range, |_, group| {
                 group.iter().try_for_each(|found| {
                     visit(&found.key, self.finds(found).then_some(&found.object))
@@ -751,6 +751,7 @@ impl<'a> View<'a> {
     fn range(&self, from: Position, last_hash: u32) -> Range {
         Range {
             now_ms: self.now_ms,
+            strings: false,
             ..Range::of_names(self.physical, from, last_hash)
         }
     }

@@ -375,6 +375,9 @@ impl Drop for LsmEngine {
 
 impl Reader for LsmEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        if let Some(compactor) = &self.compactor {
+            compactor.count_read();
+        }
         let mut found = Ok(None);
         let mut read = || found = self.keyspace.get(key);
         match &self.read_timer {
@@ -477,6 +480,12 @@ impl Engine for LsmEngine {
     fn reclaim(&self, least: super::DeadPart) {
         if let Some(compactor) = &self.compactor {
             compactor.reclaim(least);
+        }
+    }
+
+    fn limit_dead_data(&self, live_bytes: u64) {
+        if let Some(compactor) = &self.compactor {
+            compactor.limit_dead_data(&self.keyspace, live_bytes);
         }
     }
 

@@ -162,6 +162,8 @@ pub trait Engine: Reader + 'static {
     /// Frees the space of deleted and obsolete pairs in the background, if they make up at least this part of the data on disk. Returns at
     /// once, and does not affect reads.
     fn reclaim(&self, _least: DeadPart) {}
+    /// Keeps the files near twice the size of the live pairs, which the caller knows. May wait for a compaction that is under way.
+    fn limit_dead_data(&self, _live_bytes: u64) {}
     /// A consistent view of the present state, unaffected by later writes. It holds back the removal of old files.
     fn view(&self) -> Arc<dyn Reader>;
     /// Bytes on disk, approximately.

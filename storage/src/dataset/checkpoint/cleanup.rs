@@ -13,7 +13,9 @@ use bytes::Bytes;
 use super::disk_usage::{DiskUsage, FlushIndexes, size_of_record};
 use super::fill::FlatRecords;
 use crate::dataset::Dataset;
-use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, Stored};
+use crate::dataset::format::record::{
+    ElementPlace, Incarnation, PhysicalDb, RecordKey, Stored, detached,
+};
 use crate::engine::Engine;
 use crate::ids::{RegionId, SLOT_COUNT};
 use crate::{Result, keys};
@@ -183,6 +185,7 @@ fn purge(
         }
         read_bytes += size_of_record(&key, &value);
         if RecordKey::of_key(&key).is_some() && !Stored::may_be_large(&value) {
+            deleted.extend(detached::key_of_string(&key, &value).map(|key| (key, None)));
             deleted.push((Bytes::copy_from_slice(&key), None));
         }
     }

@@ -82,6 +82,11 @@ impl DiskUsage {
         })
     }
 
+    /// The bytes of all live records, once all are counted.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
+        self.uncounted.is_empty().then(|| self.bytes.iter().sum())
+    }
+
     /// Its record in the kv engine.
     pub(crate) fn record(&self, region: RegionId) -> (Bytes, Option<Bytes>) {
         let mut value = Vec::new();

@@ -7,6 +7,7 @@ pub(super) mod fill;
 pub(super) mod uploads;
 pub(super) mod write_set;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Dataset;
-use super::format::record::{self, PhysicalDb, RecordKey};
+use super::format::record::{self, PhysicalDb, RecordKey, detached};
 use super::format::system;
 use super::memory::databases::Databases;
 use crate::cpu_cache::WARM_KEYS;
@@ -22,9 +23,9 @@ use crate::dataset::cold::sweep::expiry_of_large;
 use crate::engine::Engine;
 use crate::ids::{ALL_DB_COUNT, LogIndex, RegionId};
 use crate::proto::store::RegionLocalState;
-use crate::{Result, keys};
+use crate::{Result, keys, level};
 use disk_usage::{DiskUsage, FlushIndexes};
-use write_set::{FrozenSet, LastWrite, WriteSet, rank_records};
+use write_set::{FrozenRecord, FrozenSet, LastWrite, WriteSet, rank_records};
 
 /// A checkpoint starts when the write set takes `maxmemory` divided by this.
 const CHECKPOINT_PARTS: u64 = 16;
@@ -121,6 +122,7 @@ impl Checkpoint {
                 .then_with(|| a_set.key(*a).cmp(b_set.key(*b)))
         });
         let ranks = rank_records(sets);
+        let strings = self.detached_strings(engine, &order)?;
         let mut copies: Vec<_> = sets.iter().flat_map(|set| set.copies.iter()).collect();
         copies.sort_unstable_by_key(|copy| copy.place);
         let data = || {
@@ -131,7 +133,13 @@ impl Checkpoint {
             });
             let copied = copies.iter().flat_map(|copy| copy.records());
             let copied = copied.map(|record| record.map(|(key, value)| (key, Some(value))));
-            overlay(changed, overlay(ranks.range(&[], &[]), copied))
+            let strings = strings
+                .iter()
+                .map(|(key, bytes)| (key.clone(), bytes.map(Bytes::copy_from_slice)));
+            overlay(
+                changed,
+                overlay(ranks.range(&[], &[]), overlay(strings, copied)),
+            )
         };
         let (index, flushed_at) = (self.frozen.index, self.frozen.flushed_at);
         let mut usage = match self.counts_bytes {
@@ -139,6 +147,9 @@ impl Checkpoint {
             false => None,
         };
         if let Some(usage) = &mut usage {
+            if let Some(bytes) = usage.total_bytes() {
+                engine.limit_dead_data(bytes);
+            }
             usage.count_checkpoint(engine, index, &flushed_at, data())?;
             usage.evicted_element_bytes += self.evicted_element_bytes;
         }
@@ -159,6 +170,32 @@ impl Checkpoint {
             usage: usage.map(Box::new),
             expiries,
         })
+    }
+
+    /// The records of the strings that it detaches, and the deletions of those that its `records` replace.
+    fn detached_strings(
+        &self,
+        engine: &dyn Engine,
+        records: &[(FrozenRecord, &FrozenSet)],
+    ) -> Result<BTreeMap<Bytes, Option<&[u8]>>> {
+        let mut strings = BTreeMap::new();
+        for &(record, set) in records
+            .iter()
+            .filter(|(_, set)| self.has_stale_records || !set.replaced.is_empty())
+        {
+            let key = set.key(record);
+            if RecordKey::of_key(key)
+                .is_some_and(|it| self.has_stale_records || set.replaced.contains(&it.position))
+            {
+                let old = engine
+                    .get(key)?
+                    .and_then(|old| detached::key_of_string(key, &old));
+                strings.extend(old.map(|key| (key, None)));
+            }
+        }
+        let new = self.frozen.sets.iter().flat_map(|set| &set.detached);
+        strings.extend(new.map(|(key, bytes)| (key.clone(), Some(&bytes[..]))));
+        Ok(strings)
     }
 
     /// Whether the deletions that it leaves out are indeed needless.
@@ -245,7 +282,12 @@ impl Dataset {
                 database.large_value(hasher.position(key), key, index)
             })
         };
-        let sets = self.databases.iter_mut().map(freeze).collect();
+        let mut sets: Vec<_> = self.databases.iter_mut().map(freeze).collect();
+        if self.level() >= level::BACKLOGS {
+            for (set, flushed_at) in sets.iter_mut().zip(self.databases.flush_indexes()) {
+                set.detach_strings(flushed_at);
+            }
+        }
         // This comes after the freeze of the write sets, because it takes the list of dead collections.
         system.extend(system::records(self));
         system.sort_unstable();

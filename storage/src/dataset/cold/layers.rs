@@ -35,7 +35,7 @@ pub(crate) enum RecordOrder {
 pub(crate) struct Layers<'d> {
     newest: Option<RecordLayer<'d>>,
     frozen: Option<RecordLayer<'d>>,
-    disk: &'d dyn Reader,
+    pub(super) disk: &'d dyn Reader,
 }
 
 impl Dataset {

@@ -7,7 +7,7 @@ use super::part::{Effort, Focus, KeyNeed, Selection};
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored, elements_of};
+use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored, detached, elements_of};
 use crate::engine::Reader;
 use crate::ids::DbIndex;
 use crate::types::{Kind, Limits};
@@ -35,6 +35,9 @@ impl ColdKeys {
         // Read all keys, so that the next check finds them in a cache.
         for (key, from_elements) in &self.keys {
             if let Some(record) = self.disk.get(key)? {
+                detached::key_of_string(key, &record)
+                    .map(|string| self.disk.get(&string))
+                    .transpose()?;
                 let stored = Stored::decode(&record)?;
                 is_any |=
                     !stored.encoding.is_flat() && elements_of(stored.meta()?) >= *from_elements;

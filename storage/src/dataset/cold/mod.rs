@@ -134,8 +134,12 @@ impl Dataset {
         let Some(value) = layers.get(key)? else {
             return Ok(None);
         };
-        let stored = Stored::decode(&value)?;
-        Ok((!self.database(db).hides(&stored)).then_some(stored))
+        let mut stored = Stored::decode(&value)?;
+        if self.database(db).hides(&stored) {
+            return Ok(None);
+        }
+        stored.attach(layers.disk, || key.to_vec())?;
+        Ok(Some(stored))
     }
 
     /// Whether the key has changed since the last durable checkpoint. For a key that is not in memory, this means that it was deleted, or

@@ -173,7 +173,11 @@ impl Dataset {
             self.moving.arrived.insert((db, key.into()));
             return Ok(());
         }
-        self.load_now_or_later(db, at, key, &stored, LoadRoom::Free)?;
+        let mut whole = stored.clone();
+        whole.attach(&*self.engine, || {
+            RecordKey::new(&self.hasher, db, at, key).to_vec()
+        })?;
+        self.load_now_or_later(db, at, key, &whole, LoadRoom::Free)?;
         if self.capacity.is_memory_cache()
             && let Some(entry) = self.database(db).find(at, key)
         {

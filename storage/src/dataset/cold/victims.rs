@@ -76,7 +76,10 @@ impl Candidate {
             key: stored.long_key.as_deref().unwrap_or(rest).into(),
             written: stored.index,
             expire_at_ms: stored.expire_at_ms,
-            record_bytes: size_of_record(key, value),
+            record_bytes: size_of_record(key, value)
+                + stored
+                    .detached_string(key)
+                    .map_or(0, |(key, len)| key.len() as u64 + len),
             elements: elements.map(|(place, _)| place),
             element_bytes: elements.zip(stored.size()).map(|((_, meta), size)| {
                 footprint::on_disk(stored.kind, record::elements_of(meta), size)

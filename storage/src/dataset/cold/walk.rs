@@ -50,6 +50,8 @@ pub(crate) struct Range {
     pub(crate) now_ms: u64,
     /// Whether the elements of large collections that are only on disk are wanted.
     pub(crate) elements: bool,
+    /// Whether the bytes of long strings are wanted.
+    pub(crate) strings: bool,
 }
 
 impl Range {
@@ -61,6 +63,7 @@ impl Range {
             last_hash,
             now_ms: 0,
             elements: false,
+            strings: true,
         }
     }
 }
@@ -270,6 +273,9 @@ impl<'a> SlotOnDisk<'a> {
             }
             if database.hides(&stored) {
                 continue;
+            }
+            if self.range.strings {
+                stored.attach(&*self.dataset.engine, || engine_key.to_vec())?;
             }
             let key = Cow::Owned(key);
             let object = self.object(position, stored)?;

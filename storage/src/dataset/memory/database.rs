@@ -139,7 +139,7 @@ impl Database {
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
-        save_large(&mut self.write_set, &entry, false);
+        before_change(&mut self.write_set, at, &entry, false);
         Some(entry)
     }
 
@@ -240,7 +240,7 @@ impl Database {
             .find_mut(at.hash, has(key))?;
         let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
         let old_fields = entry.next_field_expiry_ms();
-        save_large(&mut self.write_set, entry, false);
+        before_change(&mut self.write_set, at, entry, false);
         let result = change(entry);
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
@@ -264,7 +264,7 @@ impl Database {
             .find_mut(at.hash, has(key))?;
         let old_bytes = entry.allocated_bytes();
         let old_fields = entry.next_field_expiry_ms();
-        save_large(&mut self.write_set, entry, true);
+        before_change(&mut self.write_set, at, entry, true);
         let result = change(entry, &mut self.write_set, &mut self.dead);
         self.write_set.undo.edited = None;
         self.field_expiry
@@ -432,9 +432,10 @@ fn has(key: &[u8]) -> impl Fn(&Entry) -> bool {
     move |entry| entry.key() == key
 }
 
-/// Behind a savepoint, saves a value that the write set only marks, before it changes.
+/// Notes a long value that is about to change. Behind a savepoint it is saved too, because the write set only marks it.
 #[inline]
-fn save_large(write_set: &mut WriteSet, entry: &Entry, is_edit: bool) {
+fn before_change(write_set: &mut WriteSet, at: Position, entry: &Entry, is_edit: bool) {
+    write_set.note_replaced(at, entry.bytes().len());
     if write_set.undo.is_on
         && entry.bytes().len() > LARGE_BYTES
         && let Some(bytes) = entry.shared_bytes()

@@ -302,6 +302,7 @@ impl Txn<'_> {
             Some(stored.elements(db, at.slot)?.0)
         };
         let database = self.dataset.database_mut(db);
+        database.write_set.note_replaced(at, stored.payload.len());
         database.delete_key(&record_key, stored.expire_at_ms, dead.is_none());
         if let Some(place) = dead {
             database.mark_elements_for_cleanup(place);

@@ -116,7 +116,8 @@ impl Txn<'_> {
         }
         let database = self.dataset.database_mut(db);
         let old_expire = stored.as_ref().and_then(|stored| stored.expire_at_ms);
-        if stored.is_some() {
+        if let Some(stored) = &stored {
+            database.write_set.note_replaced(at, stored.payload.len());
             // The key is counted already, and creating the new value counts it again.
             database.counts.subtract(at.slot);
             database.count_expiring(old_expire, None);

@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
+use lsm_tree::compaction::PullDown;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::background::Background;
@@ -36,6 +37,15 @@ const MANY_RUNS: usize = 32;
 const SELDOM_READ_RUNS: usize = 24;
 /// That is what the usual number of runs takes with checkpoints of the default size.
 const SELDOM_READ_BYTES: u64 = 512 << 20;
+/// An ingestion that knows the live data waits for a compaction once the first level, and the tables beyond twice that data,
+/// both take this much.
+const WAITING_BYTES: u64 = 128 << 20;
+/// A compaction may take minutes, so writers are only slowed down.
+const LONGEST_WAIT: Duration = Duration::from_millis(500);
+/// A lookup checks a filter in each run. That takes as long as compacting this many bytes.
+const BYTES_PER_FILTER_CHECK: u64 = 256;
+/// After this many lookups, the thread checks whether they are worth a compaction.
+const READS_PER_CHECK: u64 = 1 << 15;
 /// After a failure the thread waits for one, two, four … of these intervals, or as many requests.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MOST_WAITS: u32 = 64;
@@ -44,7 +54,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CompactionRequest {
-    /// A run was added: perhaps there are too many.
+    /// A run was added, or there were many lookups: perhaps the runs are too many.
     Level,
     /// Much data may be dead.
     Reclaim(DeadPart),
@@ -61,7 +71,14 @@ pub(super) struct CompactionState {
     failures: AtomicU32,
     /// Whether compactions fail while many runs wait for them.
     is_behind: AtomicBool,
-    is_compacting: AtomicBool,
+    /// Held during a compaction.
+    compacting: Mutex<()>,
+    /// The lookups since the first level was last compacted.
+    reads: AtomicU64,
+    /// The bytes of the live pairs, as the last ingestion has known them. 0 once a reclaim has used them.
+    pub(super) live_bytes: AtomicU64,
+    /// The size of the tables after the last reclaim, if that freed little. A view may hold dead pairs for long.
+    pub(super) unreclaimed_bytes: AtomicU64,
     is_seldom_read: AtomicBool,
 }
 
@@ -93,7 +110,7 @@ impl CompactionState {
 
     /// Whether a compaction is running while at least [`MANY_RUNS`] runs wait. See [`crate::engine::Engine::is_congested`].
     pub(super) fn is_congested(&self, keyspace: &Keyspace) -> bool {
-        self.is_compacting.load(Ordering::Relaxed) && keyspace.tree.l0_run_count() >= MANY_RUNS
+        self.compacting.is_locked() && keyspace.tree.l0_run_count() >= MANY_RUNS
     }
 
     /// Marks the tables of failed work, numbered from `first` on, for removal. Tables that other work is writing now are not lost.
@@ -180,6 +197,28 @@ impl Compactor {
     /// Asks the thread to check soon whether much data is dead, and to remove it.
     pub(super) fn reclaim(&self, least: DeadPart) {
         self.request(CompactionRequest::Reclaim(least));
+    }
+
+    /// See [`crate::engine::Engine::limit_dead_data`].
+    pub(super) fn limit_dead_data(&self, keyspace: &Keyspace, live_bytes: u64) {
+        let excess = keyspace.disk_space().saturating_sub(2 * live_bytes);
+        if excess > WAITING_BYTES && keyspace.tree.current_version().l0().size() > WAITING_BYTES {
+            drop(self.state.compacting.try_lock_for(LONGEST_WAIT));
+        }
+        if excess > reclaim::TABLE_BYTES {
+            self.state
+                .live_bytes
+                .store(live_bytes.max(1), Ordering::Relaxed);
+            self.reclaim(DeadPart::Half);
+        }
+    }
+
+    /// Notes a lookup.
+    #[inline]
+    pub(super) fn count_read(&self) {
+        if (self.state.reads.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(READS_PER_CHECK) {
+            self.request(CompactionRequest::Level);
+        }
     }
 
     fn request(&self, request: CompactionRequest) {
@@ -319,8 +358,26 @@ impl CompactionWorker {
         if version.l0().run_count() < MANY_RUNS && self.space.should_delay_compaction(first_two) {
             return Ok(());
         }
-        let strategy = Arc::clone(&self.keyspace.config.compaction_strategy);
-        self.run_one(|seqno| self.keyspace.tree.compact(strategy, seqno))
+        let runs = version.l0().run_count();
+        // Once the lookups have spent on a few runs what their compaction takes, it is likely to pay.
+        let is_much_read = (2..usize::from(L0_TABLES)).contains(&runs)
+            && self.state.reads.load(Ordering::Relaxed) * runs as u64 * BYTES_PER_FILTER_CHECK
+                > first_two.max(reclaim::TABLE_BYTES);
+        let next_level = (0..)
+            .zip(version.iter_levels())
+            .skip(1)
+            .find(|(_, level)| !level.is_empty());
+        let strategy = match next_level.filter(|_| is_much_read) {
+            Some((next, _)) => Arc::new(PullDown(0, next)),
+            None => Arc::clone(&self.keyspace.config.compaction_strategy),
+        };
+        // It would keep the replaced tables.
+        drop(version);
+        self.run_one(|seqno| self.keyspace.tree.compact(strategy, seqno))?;
+        if is_much_read || !(2..usize::from(L0_TABLES)).contains(&runs) {
+            self.state.reads.store(0, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Runs a compaction. If it fails, marks its unfinished tables for removal.
@@ -329,9 +386,11 @@ impl CompactionWorker {
         compaction: impl FnOnce(u64) -> Result<(), fjall::LsmError>,
     ) -> fjall::Result<()> {
         let first = self.keyspace.tree.get_next_table_id();
-        self.state.is_compacting.store(true, Ordering::Relaxed);
+        let compacting = self.state.compacting.lock();
         let done = compaction(self.seqno());
-        self.state.is_compacting.store(false, Ordering::Relaxed);
+        // Under heavy writes this thread never rests, and the replaced tables would stay during the next compaction.
+        release_old_states(&self.database, &self.keyspace, &self.opening);
+        MutexGuard::unlock_fair(compacting);
         done.map_err(|error| {
             self.state.abandon(&self.keyspace, first);
             error.into()

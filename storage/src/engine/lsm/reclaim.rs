@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fjall::{AbstractTree, UserKey};
 
@@ -23,7 +23,7 @@ const SAMPLE_PAIRS: usize = 16;
 /// Fewer are read if they take this many bytes.
 const SAMPLE_BYTES: usize = 64 << 10;
 /// Tables are cut at this size, as fjall's own compactions cut them.
-const TABLE_BYTES: u64 = 64_000_000;
+pub(super) const TABLE_BYTES: u64 = 64_000_000;
 
 thread_local! {
     static STOP: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
@@ -53,11 +53,25 @@ impl CompactionWorker {
     /// Compacts everything if it is worth it.
     pub(super) fn reclaim(&self, least: DeadPart) -> fjall::Result<()> {
         let before = self.keyspace.disk_space();
-        if before < MIN_BYTES || !self.is_dead(least) {
+        let live = self.state.live_bytes.swap(0, Ordering::Relaxed);
+        let is_known_dead =
+            live > 0 && before > 2 * live.max(self.state.unreclaimed_bytes.load(Ordering::Relaxed));
+        if before < MIN_BYTES || !(is_known_dead || self.is_dead(least)) {
             return Ok(());
         }
         self.run_one(|seqno| self.keyspace.tree.major_compact(TABLE_BYTES, seqno))?;
         let after = self.keyspace.disk_space();
+        let left = self
+            .keyspace
+            .tree
+            .current_version()
+            .iter_levels()
+            .last()
+            .map_or(0, |level| level.size());
+        self.state.unreclaimed_bytes.store(
+            if left > before / 4 * 3 { left } else { 0 },
+            Ordering::Relaxed,
+        );
         tracing::debug!(before, after, "reclaimed disk space");
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! A write set that no longer changes. A checkpoint writes it, and readers use it until then.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -9,8 +10,10 @@ use super::{
 };
 use crate::dataset::checkpoint::copies::PendingCopies;
 use crate::dataset::cold::run::{Run, RunBuilder};
+use crate::dataset::format::position::Position;
 use crate::dataset::format::record::order::ScoreChange;
-use crate::dataset::format::record::{ElementsPrefix, sort_prefix};
+use crate::dataset::format::record::{ElementsPrefix, detached, sort_prefix};
+use crate::ids::LogIndex;
 
 /// A database's part of a checkpoint.
 pub(crate) struct FrozenSet {
@@ -19,6 +22,10 @@ pub(crate) struct FrozenSet {
     pub(super) large: BTreeMap<RecordPlace, SharedValue>,
     pub(crate) size_bytes: usize,
     pub(crate) copies: PendingCopies,
+    /// The changed keys that may have a detached string on disk.
+    pub(crate) replaced: BTreeSet<Position>,
+    /// The records of the strings that it detaches.
+    pub(crate) detached: Vec<(Bytes, Arc<Vec<u8>>)>,
     /// Deleted collections. Their records are not written: the cleanup would only have to delete them again.
     pub(super) dead: BTreeSet<ElementsPrefix>,
 }
@@ -41,6 +48,16 @@ impl FrozenSet {
             .filter(|(prefix, _)| !self.dead.contains(*prefix));
         let places = sorted_sets.flat_map(|(_, places)| places.iter().copied());
         places.filter_map(|place| self.records.score_change_at(place))
+    }
+
+    /// Gives the long strings records of their own.
+    pub(crate) fn detach_strings(&mut self, flushed_at: LogIndex) {
+        for (&place, SharedValue { head, bytes }) in &mut self.large {
+            detached::detach(head, bytes.len(), flushed_at);
+            let key = detached::key_of_string(self.records.key(place).unwrap_or_default(), head);
+            self.detached
+                .extend(key.map(|key| (key, std::mem::take(bytes))));
+        }
     }
 
     pub(crate) fn len(&self) -> usize {

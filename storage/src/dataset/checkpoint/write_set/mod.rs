@@ -19,7 +19,7 @@ mod indexed;
 mod tests;
 mod undo;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -31,12 +31,14 @@ use self::changed::Collections;
 use self::chunk::RecordChunk;
 pub(crate) use self::departures::Departures;
 pub(crate) use self::followed::Followed;
-pub(crate) use self::frozen::{FrozenSet, rank_records};
+pub(crate) use self::frozen::{FrozenRecord, FrozenSet, rank_records};
 use self::index::{BUCKET_BYTES, Index};
 pub use self::indexed::{Indexes, SearchIndex};
 pub(crate) use self::undo::{Former, UndoLog};
 use super::copies::PendingCopies;
 use crate::cpu_cache;
+use crate::dataset::format::position::Position;
+use crate::dataset::format::record::detached::ATTACHED_MAX_BYTES;
 use crate::dataset::format::record::order::ScoreChange;
 use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
 
@@ -249,6 +251,8 @@ pub(crate) struct WriteSet {
     large: BTreeMap<RecordPlace, LargeMark>,
     arena_bytes: usize,
     large_bytes: usize,
+    /// The changed keys that may have a detached string on disk.
+    replaced: BTreeSet<Position>,
     /// The changes of collections being loaded.
     followed: Vec<Followed>,
     /// Notes what changes in the slots that move away.
@@ -292,6 +296,14 @@ impl WriteSet {
         next.departures = self.departures.take();
         next.indexes = std::mem::take(&mut self.indexes);
         std::mem::replace(self, next)
+    }
+
+    /// Notes that a flat value of this length is about to change or go.
+    #[inline]
+    pub(crate) fn note_replaced(&mut self, at: Position, bytes: usize) {
+        if bytes > ATTACHED_MAX_BYTES {
+            self.replaced.insert(at);
+        }
     }
 
     /// Number of records.
@@ -650,6 +662,8 @@ impl WriteSet {
             large,
             size_bytes: self.arena_bytes + self.large_bytes + self.ranks_bytes,
             copies: self.copies,
+            replaced: self.replaced,
+            detached: Vec::new(),
             dead: dead
                 .iter()
                 .flat_map(|place| [place.prefix(), place.expiries().prefix()])

@@ -7,6 +7,7 @@
 //! | `01` slot:u16 db:u8 `01` incarnation:u64 number:u32 | one chunk of a large string: a byte of flags, its bytes |
 //! | `01` slot:u16 db:u8 `01` incarnation + 1:u64 expiry:u64 hash:u32 field | one field of a large hash that expires, in the order of times: a byte of flags |
 //! | `01` slot:u16 db:u8 `01` incarnation + 1:u64 score:u64 member | one member of a large sorted set, in their order: a byte of flags; one more for a score of -0 |
+//! | `01` 16383:u16 db:u8 `01` incarnation:u64 engine key | a long string, which is [`detached`] from its key: its bytes |
 //!
 //! Integers are big endian, so that the order on disk is the order of SCAN. `db` is the physical database: SWAPDB only changes which
 //! logical one it is. The engine limits key lengths, so a key of [`LONG_KEY_BYTES`] or more is truncated and ends with a keyed digest. The
@@ -22,6 +23,7 @@
 //!
 //! A record counts as deleted if its write index, or the index in its incarnation, is below its database's `flushed_at`.
 
+pub(crate) mod detached;
 pub(crate) mod order;
 
 use std::borrow::Cow;
@@ -64,6 +66,8 @@ pub(crate) const TIME_BYTES: usize = 8;
 pub(crate) const LONG_MEMBER: u8 = 0x01;
 
 const FORMAT: u8 = 1;
+/// The format of a record whose string is [`detached`].
+const DETACHED: u8 = 2;
 const KIND_MASK: u8 = 0x0f;
 const ENCODING_SHIFT: u8 = 4;
 const ENCODING_MASK: u8 = 0x03;
@@ -402,6 +406,8 @@ pub(crate) struct Stored {
     /// The key when it is a long one.
     pub(crate) long_key: Option<Bytes>,
     pub(crate) payload: Bytes,
+    /// The payload only tells where the string is, until [`Self::attach`].
+    is_detached: bool,
 }
 
 impl Stored {
@@ -429,10 +435,10 @@ impl Stored {
     pub(crate) fn decode(value: &Bytes) -> Result<Self> {
         let mut input: &[u8] = value;
         Self::decode_parts(&mut input, value).ok_or_else(|| match value.first() {
-            Some(&found) if found > FORMAT => Error::Format {
+            Some(&found) if found > DETACHED => Error::Format {
                 what: "record",
                 found: found.into(),
-                known: FORMAT.into(),
+                known: DETACHED.into(),
             },
             _ => Error::corrupt(
                 "record",
@@ -442,7 +448,7 @@ impl Stored {
     }
 
     fn decode_parts(input: &mut &[u8], value: &Bytes) -> Option<Self> {
-        let &[FORMAT, flags] = input.split_off(..2)? else {
+        let &[format @ (FORMAT | DETACHED), flags] = input.split_off(..2)? else {
             return None;
         };
         let index = LogIndex(take_varint(input)?);
@@ -465,6 +471,7 @@ impl Stored {
             expire_at_ms,
             long_key,
             payload: value.slice_ref(input),
+            is_detached: format == DETACHED,
         })
     }
 }
@@ -486,7 +493,7 @@ pub(crate) fn sort_prefix(key: &[u8]) -> (u64, u64) {
 
 /// The write index of a record's value, without decoding the rest.
 pub(crate) fn write_index(value: &[u8]) -> Option<LogIndex> {
-    let (&[FORMAT, _], mut rest) = value.split_first_chunk::<2>()? else {
+    let (&[FORMAT | DETACHED, _], mut rest) = value.split_first_chunk::<2>()? else {
         return None;
     };
     take_varint(&mut rest).map(LogIndex)
