@@ -87,6 +87,7 @@ pub use cold::part::{
 pub use cold::sweep::{SweepCursor, Swept};
 pub use cold::victims::DiskChooser;
 pub use format::position::{first_cursor, has_hash_tag, slot_of, slot_of_cursor};
+pub(crate) use format::record::detached::detached_bytes;
 pub use memory::access::set_counting;
 pub use memory::database::Garbage;
 pub use memory::databases::Databases;

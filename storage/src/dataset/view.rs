@@ -584,11 +584,8 @@ impl<'a> View<'a> {
         focus: Option<&Focus>,
     ) -> Result<Option<LargeValue>> {
         let (dataset, db) = (self.dataset, self.physical);
-        let long_from = dataset.work.preload_from_elements;
-        if let Some(object) = dataset.read_if_short(db, at.slot, stored, long_from)? {
-            return Ok(Some(object));
-        }
-        if !self.loads {
+        let takes_long = dataset.takes_long(db, at.slot, stored)?;
+        if takes_long && !self.loads {
             let unread = || {
                 Box::new(UnreadKey {
                     db: self.db,
@@ -600,7 +597,11 @@ impl<'a> View<'a> {
             return Ok(None);
         }
         let most_bytes = dataset.limits().read_load_max_bytes();
-        if let Some(loaded) = self.loaded_bytes.get().filter(|_| most_bytes < u64::MAX) {
+        if let Some(loaded) = self
+            .loaded_bytes
+            .get()
+            .filter(|_| takes_long && most_bytes < u64::MAX)
+        {
             let (place, _) = stored.elements(db, at.slot)?;
             let left = most_bytes.saturating_sub(loaded);
             let bytes = footprint::of(&dataset.reader(place, stored), stored, left)?;

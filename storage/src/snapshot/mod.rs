@@ -19,12 +19,14 @@
 //! [`ReceivedSnapshot`].
 
 mod file;
+mod progress;
 mod receiver;
 mod source;
 
 use bytes::Bytes;
 
 pub use file::{ReceivedSnapshot, SnapshotRecords, clean};
+pub use progress::ScanProgress;
 pub use receiver::SnapshotReceiver;
 pub use source::SnapshotSource;
 

@@ -8,7 +8,7 @@ use prost::Message;
 use raft::eraftpb;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{CHUNK_BYTES, FORMAT, MAGIC, SnapshotChunk};
+use super::{CHUNK_BYTES, FORMAT, MAGIC, ScanProgress, SnapshotChunk};
 use crate::engine::Reader;
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, RaftApplyState, RegionLocalState, SnapshotHeader};
@@ -39,6 +39,7 @@ struct SourcePosition {
     buffer: BytesMut,
     digest: Xxh3,
     records: u64,
+    progress: ScanProgress,
     sequence: u64,
 }
 
@@ -172,7 +173,10 @@ impl SnapshotSource {
             crc32: crc32fast::hash(&bytes),
             bytes,
             last,
-            percent: percent(&self.ranges, &position.stage),
+            percent: match position.stage {
+                SourceStage::Tail | SourceStage::Done => 100,
+                _ => position.progress.percent(),
+            },
         };
         position.sequence += 1;
         Ok(Some(chunk))
@@ -231,6 +235,7 @@ impl SnapshotSource {
             position.put(&key);
             position.put(&value);
             position.records += 1;
+            position.progress.reach(&key, &value);
             if position.buffer.len() >= CHUNK_BYTES {
                 // The successor of a key in byte order is the key followed by a zero.
                 let mut next = BytesMut::with_capacity(key.len() + 1);
@@ -264,6 +269,7 @@ impl SourcePosition {
             buffer: BytesMut::new(),
             digest: Xxh3::new(),
             records: 0,
+            progress: ScanProgress::default(),
             sequence: 0,
         }
     }
@@ -274,52 +280,7 @@ impl SourcePosition {
     }
 }
 
-/// How much of the stream is read, 0 to 100.
-fn percent(ranges: &[(Bytes, Bytes); 2], stage: &SourceStage) -> u8 {
-    let SourceStage::Records { range, from } = stage else {
-        return if matches!(stage, SourceStage::Head) {
-            0
-        } else {
-            100
-        };
-    };
-    let [_, (start, end)] = ranges;
-    let slot = |key: &Bytes| keys::slot_of_record(key).map_or(0, u64::from);
-    let all = slot(end).saturating_sub(slot(start)).max(1);
-    match range {
-        0 => 0,
-        _ => u8::try_from(slot(from).saturating_sub(slot(start)) * 100 / all)
-            .unwrap_or(100)
-            .min(99),
-    }
-}
-
 fn record_length(bytes: &[u8]) -> Result<u32> {
     u32::try_from(bytes.len())
         .map_err(|_| Error::corrupt("record", format!("{} bytes long", bytes.len())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{SourceStage, percent};
-    use crate::ids::{FIRST_REGION, SLOT_COUNT};
-    use crate::keys;
-
-    #[test]
-    fn progress_is_estimated_from_the_current_slot() {
-        let ranges = [
-            keys::system_records(FIRST_REGION),
-            keys::data_records(0, SLOT_COUNT),
-        ];
-        let at = |range: usize, slot: u16| {
-            let (from, _) = keys::data_records(slot, SLOT_COUNT);
-            percent(&ranges, &SourceStage::Records { range, from })
-        };
-        assert_eq!(percent(&ranges, &SourceStage::Head), 0);
-        assert_eq!(at(0, 0), 0);
-        assert_eq!(at(1, 0), 0);
-        assert_eq!(at(1, SLOT_COUNT / 2), 50);
-        assert_eq!(at(1, SLOT_COUNT - 1), 99);
-        assert_eq!(percent(&ranges, &SourceStage::Tail), 100);
-    }
 }

@@ -134,8 +134,8 @@ pub const ROWS: &[Directive] = &[
         "0",
         memory_of!(maxdisk_bytes, 0, LONG_MAX),
         "The limit of the data on a node's disk. `0` means no limit. Above it, keys are evicted by `maxmemory-policy`, so a cache can be \
-         many times larger than memory. With `noeviction`, commands that add data fail with `OOM`. The files take more space than the \
-         data: see docs/settings.md#limit-the-data-on-disk.",
+         many times larger than memory. With `noeviction`, commands that add data fail with `OOM`. The directory takes up to three times \
+         as much, and 3 GB more: see docs/settings.md#limit-the-data-on-disk.",
     )
     .own()
     .cluster_wide(),

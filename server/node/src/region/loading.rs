@@ -88,7 +88,7 @@ impl ReadLoads {
             // Too large. A script meets that limit itself, and only its one call fails.
             (None, Some((_, bytes))) if *bytes > most_bytes => None,
             (None, Some(_)) => load(machine, db, key)?,
-            // Measuring takes nearly as long as loading. A read's loads fit together if each takes only its share.
+            // A read's loads fit together if each takes only its share.
             (None, None) => match try_load(machine, db, key, most_bytes / MAX_PER_READ as u64)? {
                 Some(headroom) => Some(headroom),
                 None => {

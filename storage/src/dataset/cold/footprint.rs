@@ -1,17 +1,20 @@
-//! Estimates the memory that a large collection takes once it is loaded.
+//! Estimates the memory that a large collection takes once it is loaded. That bounds every load before it begins.
 //!
 //! The estimate follows from the size in the collection's own record. Without one, the elements are read, with the same result. So it is the
 //! same on all replicas. Entries use it to refuse commands, so changing the formula needs a new level.
 
 use super::part::{ELEMENT_BYTES, ElementReader};
 use crate::Result;
-use crate::dataset::format::record::{Stored, elements_of};
+use crate::dataset::Dataset;
+use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::stream::StreamShape;
 use crate::types::{Kind, Layout, Size};
 
 /// The key of an element's record begins with a hash.
 const HASH_BYTES: usize = 4;
+/// Reading this many bytes takes as long as reading one small element.
+const BYTES_PER_ELEMENT: u64 = 512;
 
 /// The bytes that a member counts besides those of its record. A short member takes about half of that.
 fn of_member(kind: Kind) -> u64 {
@@ -40,11 +43,59 @@ impl Stored {
     }
 }
 
+impl Dataset {
+    /// Whether a command that needs all elements should have them loaded first, without the lock.
+    pub(crate) fn takes_long(&self, db: PhysicalDb, slot: u16, stored: &Stored) -> Result<bool> {
+        self.takes_as_long_as(self.work.preload_from_elements, (db, slot), stored)
+    }
+
+    /// Whether the number of elements alone makes the load [take long](Self::takes_long). This needs no disk read.
+    pub(crate) fn has_many(&self, stored: &Stored) -> Result<bool> {
+        Ok(!stored.encoding.is_flat()
+            && elements_of(stored.meta()?) >= self.work.preload_from_elements)
+    }
+
+    /// Whether loading a value takes at least as long as reading this number of small `elements`.
+    pub(super) fn takes_as_long_as(
+        &self,
+        elements: u64,
+        (db, slot): (PhysicalDb, u16),
+        stored: &Stored,
+    ) -> Result<bool> {
+        if stored.encoding.is_flat() {
+            return Ok(false);
+        }
+        let (place, meta) = stored.elements(db, slot)?;
+        Ok(elements_of(meta) >= elements
+            || exceeds(
+                &self.reader(place, stored),
+                stored,
+                elements.saturating_mul(BYTES_PER_ELEMENT),
+            )?)
+    }
+}
+
+/// Whether the number of its elements tells a value's size, because they are stretches of bytes.
+fn counts_bytes(kind: Kind) -> bool {
+    matches!(kind, Kind::String | Kind::Json | Kind::Bloom)
+}
+
+/// Whether a cold collection may take more than `most_bytes`.
+pub(super) fn exceeds(
+    reader: &ElementReader<'_>,
+    stored: &Stored,
+    most_bytes: u64,
+) -> Result<bool> {
+    Ok(match counts_bytes(stored.kind) {
+        true => stored.guessed_footprint() > most_bytes,
+        false => most_bytes < u64::MAX && of(reader, stored, most_bytes)? > most_bytes,
+    })
+}
+
 /// About the memory that a cold collection takes once it is loaded, for MEMORY USAGE.
 pub(crate) fn likely(reader: &ElementReader<'_>, stored: &Stored) -> Result<u64> {
     Ok(match stored.kind {
-        // They count stretches of bytes as their elements.
-        Kind::String | Kind::Json | Kind::Bloom => stored.guessed_footprint(),
+        kind if counts_bytes(kind) => stored.guessed_footprint(),
         kind => of(reader, stored, u64::MAX)? - stored.element_count() * of_member(kind) / 2,
     })
 }

@@ -131,7 +131,7 @@ impl CollectionLoad {
         }
     }
 
-    /// Makes the load give up once it has read more than `most_bytes`. So it need not be [measured](Self::footprint) first.
+    /// Makes the load give up if the collection takes more than `most_bytes`.
     pub fn within(self, most_bytes: u64) -> Self {
         Self { most_bytes, ..self }
     }
@@ -153,7 +153,7 @@ impl CollectionLoad {
     }
 }
 
-/// `None` if the elements take more than `most_bytes`, by their number or by their length.
+/// `None` if the elements take more than `most_bytes`.
 fn read_records(
     collection: &CollectionSnapshot,
     most_bytes: u64,
@@ -161,22 +161,19 @@ fn read_records(
 ) -> Result<Option<LargeValue>> {
     let (stored, reader) = (&collection.stored, collection.reader());
     let meta = stored.meta()?;
-    if stored.guessed_footprint() > most_bytes {
+    if footprint::exceeds(&reader, stored, most_bytes)? {
         return Ok(None);
     }
     let (mut read, mut reported) = (0, 0);
-    let elements = reader.elements_from(0).take_while(|element| {
+    let mut elements = reader.elements_from(0).inspect(|element| {
         let bytes = |(key, value): &(Bytes, Bytes)| (key.len() + value.len()) as u64;
         read += element.as_ref().map_or(0, bytes);
         if read - reported >= PROGRESS_BYTES {
             reported = read;
             progress(read);
         }
-        read <= most_bytes
     });
-    let object = LargeValue::load(stored.kind, meta, &mut elements.fuse());
-    // If the limit cut the elements short, the collection looks corrupt. That error is ignored.
-    (read <= most_bytes).then_some(object).transpose()
+    LargeValue::load(stored.kind, meta, &mut elements).map(Some)
 }
 
 impl Loaded {

@@ -221,14 +221,10 @@ impl Dataset {
         stored: &Stored,
         room: LoadRoom,
     ) -> Result<()> {
-        if stored.encoding.is_flat() {
+        if !self.takes_as_long_as(LOADED_MAX_ELEMENTS + 1, (db, at.slot), stored)? {
             return self.install_record(db, at, key, stored);
         }
-        let (place, _) = stored.elements(db, at.slot)?;
-        match self.read_if_short(db, at.slot, stored, LOADED_MAX_ELEMENTS + 1)? {
-            Some(object) => self.install_large((at, key), place, object, stored.expire_at_ms),
-            None => self.residency.loads.push(db, key, room),
-        }
+        self.residency.loads.push(db, key, room);
         Ok(())
     }
 

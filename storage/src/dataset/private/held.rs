@@ -31,6 +31,8 @@ use crate::{Error, Result};
 const FIRST_PAGE: usize = 2;
 const LAST_PAGE: usize = 1024;
 const PAGE_GROWTH: usize = 4;
+/// Pages of long records stop growing at about this size.
+const PAGE_BYTES: usize = 1 << 20;
 
 type Page = Vec<(Bytes, Bytes)>;
 
@@ -249,7 +251,10 @@ impl HeldRecords {
                     true => (start, last.to_vec()),
                     false => ([last, &[0][..]].concat(), end),
                 });
-            most = LAST_PAGE.min(PAGE_GROWTH * most);
+            let bytes: usize = page.iter().flatten().map(|(_, value)| value.len()).sum();
+            most = (PAGE_GROWTH * most)
+                .min(PAGE_BYTES * most / bytes.max(1))
+                .clamp(FIRST_PAGE, LAST_PAGE);
             Some(page)
         });
         Box::new(pages.flat_map(|page| {

@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
-use storage::ids::SLOT_COUNT;
-use storage::keys;
+use storage::snapshot::ScanProgress;
 
 /// Bytes between two reads of the clocks: about a millisecond of work.
 const SLICE_BYTES: usize = 256 << 10;
@@ -29,6 +28,7 @@ pub(super) struct BackupPace {
     slice_start: Duration,
     other_threads: LoadGauge,
     is_busy: bool,
+    progress: ScanProgress,
     shown: Instant,
 }
 
@@ -49,6 +49,7 @@ impl BackupPace {
             slice_start: own,
             other_threads: LoadGauge::new(Instant::now(), others),
             is_busy: true,
+            progress: ScanProgress::default(),
             shown: Instant::now(),
         }
     }
@@ -63,6 +64,7 @@ impl BackupPace {
 
     /// The work has come to this record.
     pub(super) fn reach(&mut self, key: &[u8], value: &[u8]) {
+        self.progress.reach(key, value);
         self.bytes += key.len() + value.len();
         if self.bytes < SLICE_BYTES {
             return;
@@ -78,9 +80,7 @@ impl BackupPace {
         self.slice_start = own;
         if now - self.shown >= PROGRESS_INTERVAL {
             self.shown = now;
-            let percent =
-                100 * u32::from(keys::slot_of_record(key).unwrap_or(0)) / u32::from(SLOT_COUNT);
-            tracing::info!("{}: {percent} %", self.activity);
+            tracing::info!("{}: {} %", self.activity, self.progress.percent());
         }
     }
 }

@@ -15,7 +15,6 @@ mod reader;
 mod search;
 mod selection;
 mod stream;
-mod weight;
 
 use std::collections::BTreeSet;
 

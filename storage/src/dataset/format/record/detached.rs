@@ -1,5 +1,5 @@
-//! A long flat string is *detached* on disk: its key's record says only where it is and how long, and its bytes have a record of their own. So a scan of
-//! keys does not read them.
+//! A long flat string is *detached* on disk: its key's record says only where it is and how long, and its bytes have a record of their own.
+//! So a scan of keys does not read them.
 //!
 //! Those records are elements of the last slot. In the slot of their key, they would share blocks with keys. Their incarnation is the last
 //! one of their database's latest flush, so a new value overwrites the old one, and the next flush hides it. Only checkpoints make and
@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::{
     DETACHED, ElementPlace, INCARNATION_BITS, INCARNATION_STEP, Incarnation, KIND_MASK, ParsedKey,
-    Stored, parse_key, put_varint, take_varint,
+    RecordKey, Stored, parse_key, put_varint, take_varint,
 };
 use crate::engine::Reader;
 use crate::ids::{LogIndex, SLOT_COUNT};
@@ -22,8 +22,19 @@ pub(crate) const ATTACHED_MAX_BYTES: usize = 16 << 10;
 
 /// The engine key of the string, from the engine key and the record of its key. `None` if it is not detached.
 pub(crate) fn key_of_string(key: &[u8], record: &[u8]) -> Option<Bytes> {
-    let record = Bytes::copy_from_slice(Some(record).filter(|it| it.first() == Some(&DETACHED))?);
-    Some(Stored::decode(&record).ok()?.detached_string(key)?.0)
+    Some(string_of(key, record)?.0)
+}
+
+/// The length of the string that any record has detached, or 0.
+pub(crate) fn detached_bytes(key: &[u8], record: &[u8]) -> u64 {
+    string_of(key, record).map_or(0, |(_, len)| len)
+}
+
+fn string_of(key: &[u8], record: &[u8]) -> Option<(Bytes, u64)> {
+    let is_detached = record.first() == Some(&DETACHED) && RecordKey::of_key(key).is_some();
+    Stored::decode(&is_detached.then(|| Bytes::copy_from_slice(record))?)
+        .ok()?
+        .detached_string(key)
 }
 
 /// Turns the head of a flat value of `len` bytes into its key's whole record, if the value is to be detached.
