@@ -37,6 +37,9 @@ const STREAMS: &str = "40* XADD s > f &|9* XADD s > f ?|XGROUP CREATE s g/h 0 MK
     XGROUP CREATECONSUMER s g @|!XGROUP DELCONSUMER s g/h @|!XGROUP DESTROY s g/h|!XGROUP SETID s g %|!XREADGROUP GROUP h @ STREAMS s >>|\
     !XTRIM s MAXLEN =/~ # _/DELREF/ACKED|!XTRIM s MINID =/~ % _/DELREF/ACKED|!XADD s _/DELREF/ACKED MAXLEN ~ # LIMIT 0/20 > f &|\
     !XADD s _/ACKED MAXLEN # >/1-1 f &|!XDEL s % +|!XIDMPRECORD s p & %|!XCFGSET s IDMP-MAXSIZE ?";
+/// Most entries stay pending, so a trim passes many nodes that it does not change.
+const UNACKNOWLEDGED: &str = "40* XADD s > f &|XGROUP CREATE s g 0 MKSTREAM|XREADGROUP GROUP g @ _/_/_/_/NOACK STREAMS s >>|XACK s g % +|\
+    XTRIM s MAXLEN/MINID 0/#/% ACKED|XADD s ACKED MAXLEN ~ 0/# LIMIT 0/20 > f &|XINFO STREAM s|!XGROUP DELCONSUMER s g @";
 const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some ? ^ ? ^|ZREM z ^ ^ ^|ZINCRBY z ? ^|ZRANK/ZREVRANK z ^|\
     ZCOUNT z -inf/#/0 inf/#|ZRANGE z #/-# #/-# WITHSCORES|ZPOPMIN/ZPOPMAX z ?|ZRANGEBYSCORE z ? # LIMIT ? ?|ZREMRANGEBYRANK z 60 62|\
     SINTER/SDIFF few/none e _/other|SINTERCARD 2 e few|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
@@ -291,6 +294,11 @@ fn parts_of_lists_behave_like_the_whole() {
 #[test]
 fn parts_of_streams_behave_like_the_whole() {
     compare(STREAMS, "s");
+}
+
+#[test]
+fn trims_of_parts_keep_what_is_not_acknowledged() {
+    compare(UNACKNOWLEDGED, "s");
 }
 
 #[test]

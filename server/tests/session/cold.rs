@@ -368,7 +368,7 @@ fn a_command_that_needs_the_whole_collection_loads_it() {
     std::thread::scope(|scope| {
         for mut other in others {
             scope.spawn(move || {
-                assert_eq!(other.text("LPOS list 20000"), "20000");
+                assert_eq!(other.text("SORT_RO list LIMIT 20000 1"), "20000");
                 assert_eq!(other.text("HGETALL hash").split(' ').count(), 2 * ELEMENTS);
                 assert_eq!(other.text("ZRANGE zset 0 -1").split(' ').count(), ELEMENTS);
                 assert_eq!(other.text("ZCARD zset"), "30000");

@@ -25,7 +25,7 @@ use super::Dataset;
 use super::checkpoint::uploads::PendingUpload;
 use super::cold::part::{Focus, KeyNeed};
 use super::format::position::Position;
-use super::format::record::{PhysicalDb, RecordKey};
+use super::format::record::{PhysicalDb, RecordKey, Stored};
 use super::memory::collection::Incarnations;
 use super::object::{Object, is_expired};
 use super::view::View;
@@ -391,14 +391,20 @@ impl<'a> Txn<'a> {
     pub fn preload(&mut self, key: &[u8], need: Option<&KeyNeed<'_>>) -> Result<()> {
         self.unfocus();
         let (db, at) = (self.physical, self.position(key));
+        let dataset = &*self.dataset;
+        let is_wanted = |stored: &Stored| match need {
+            // A geo search usually needs only a part.
+            _ if stored.kind == Kind::ZSet && !dataset.has_room_for(stored, 1) => Ok(false),
+            Some(_) if dataset.effort_for(stored).is_quick() => {
+                dataset.is_to_be_loaded(self.db, key, need)
+            }
+            _ => Ok(need.is_none()),
+        };
         match self.dataset.read_if_cold(db, at, key)? {
             Some(stored)
                 if !stored.encoding.is_flat()
                     && !is_expired(stored.expire_at_ms, self.expiry_ms)
-                    && (need.is_none() || (self.dataset.effort_for(&stored).is_quick() && self.dataset.is_to_be_loaded(self.db, key, need)?))
-// A geo search usually needs only a part.
-                    && (stored.kind != Kind::ZSet
-                        || self.dataset.has_room_for(&stored, 1)) =>
+                    && is_wanted(&stored)? =>
             {
                 self.install_record(db, at, key, &stored)
             }

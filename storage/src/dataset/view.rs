@@ -673,7 +673,7 @@ impl<'a> View<'a> {
         Ok((0, keys))
     }
 
-    /// Gives `visit` every key in the order of [`Self::scan`]. Its value lacks the elements of a large collection, or a long string.
+    /// Gives `visit` every key in the order of [`Self::scan`]. Its value may lack its elements or its string.
     pub fn for_each_key(&self, mut visit: impl FnMut(&[u8], &Object<'a>)) -> Result<()> {
         let shared = SharedScan::default();
         for slot in self.dataset.owned_slots(self.physical, 0) {
@@ -752,8 +752,7 @@ impl<'a> View<'a> {
     fn range(&self, from: Position, last_hash: u32) -> Range {
         Range {
             now_ms: self.now_ms,
-            strings: false,
-            ..Range::of_names(self.physical, from, last_hash)
+            ..Range::of_names(self.physical, from, last_hash).without_strings()
         }
     }
 

@@ -441,6 +441,9 @@ pub struct KeySpan {
     pub last: u64,
     #[prost(uint32, tag = "3")]
     pub most: u32,
+    /// flat strings may come empty
+    #[prost(bool, tag = "4")]
+    pub omits_strings: bool,
 }
 /// Records of the large collection at `key`, with `start <= engine key < end`. Engine keys have slot, database and incarnation 0.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,7 +1,8 @@
 //! Reads an entry's records from the disk before the entry takes the exclusive lock. So readers do not wait for a writer's disk reads.
 //!
 //! [`EarlyReads`] sits between [`super::layers`] and the kv engine, and caches the results of reads. When the entry repeats these reads,
-//! they are served from memory. Its other reads go to the disk.
+//! they are served from memory. Its other reads go to the disk. Their short records are cached too, because each call of a script looks its
+//! keys up several times.
 //!
 //! The cache is valid until the next checkpoint is done. Before that, the engine changes only in records that a layer above it has too, or
 //! that no key refers to.
@@ -19,12 +20,15 @@ use crate::ids::LogIndex;
 
 /// The most bytes of keys and records that are cached. Further reads only fill the caches of the engine and the operating system.
 const MAX_BYTES: usize = 1 << 20;
+/// A longer record that the entry itself reads is not cached.
+const SHORT_RECORD_BYTES: usize = 256;
 
 /// A cache of the disk reads that were made for one entry before it takes the lock.
 pub struct EarlyReads {
     disk: Arc<dyn Reader>,
     checkpoint_index: LogIndex,
     room_bytes: AtomicUsize,
+    is_finished: bool,
     records: Mutex<BTreeMap<Vec<u8>, Option<Bytes>>>,
     scans: Mutex<BTreeMap<ScanRange, Arc<Mutex<Beginning>>>>,
 }
@@ -50,16 +54,16 @@ impl EarlyReads {
             disk,
             checkpoint_index,
             room_bytes: AtomicUsize::new(MAX_BYTES),
+            is_finished: false,
             records: Mutex::default(),
             scans: Mutex::default(),
         }
     }
 
-    /// Stops caching. Returns `None` if nothing was read, or if a checkpoint has finished since.
+    /// Hands the cache to the entry. Returns `None` if a checkpoint has finished since it began.
     pub(crate) fn finish(mut self, checkpoint_index: LogIndex) -> Option<Self> {
-        *self.room_bytes.get_mut() = 0;
-        let is_empty = self.records.get_mut().is_empty() && self.scans.get_mut().is_empty();
-        (!is_empty && self.checkpoint_index == checkpoint_index).then_some(self)
+        self.is_finished = true;
+        (self.checkpoint_index == checkpoint_index).then_some(self)
     }
 
     fn take_room(&self, bytes: usize) -> bool {
@@ -78,7 +82,7 @@ impl EarlyReads {
         let mut scans = self.scans.lock();
         let beginning = match scans.get(&range) {
             Some(beginning) => Arc::clone(beginning),
-            None if self.take_room(start.len() + end.len()) => {
+            None if !self.is_finished && self.take_room(start.len() + end.len()) => {
                 Arc::clone(scans.entry(range.clone()).or_default())
             }
             None => return range.after(None, &*self.disk),
@@ -100,8 +104,15 @@ impl Reader for EarlyReads {
             return Ok(record.clone());
         }
         let record = self.disk.get(key)?;
-        if self.take_room(key.len() + record.as_ref().map_or(0, Bytes::len)) {
-            records.insert(key.to_vec(), record.clone());
+        let bytes = record.as_ref().map_or(0, Bytes::len);
+        let is_short = bytes <= SHORT_RECORD_BYTES;
+        if (is_short || !self.is_finished) && self.take_room(key.len() + bytes) {
+            // A short record would keep its whole block in memory.
+            let kept = match is_short {
+                true => record.as_deref().map(Bytes::copy_from_slice),
+                false => record.clone(),
+            };
+            records.insert(key.to_vec(), kept);
         }
         Ok(record)
     }
@@ -156,7 +167,10 @@ impl Iterator for RememberedScan<'_> {
         // Cache only the next pair in order. After an error or a lack of room, a later pair would leave a gap.
         if nth == pairs.len() {
             match &next {
-                Some(Ok(pair)) if self.early.take_room(pair.0.len() + pair.1.len()) => {
+                Some(Ok(pair))
+                    if !self.early.is_finished
+                        && self.early.take_room(pair.0.len() + pair.1.len()) =>
+                {
                     pairs.push(pair.clone());
                 }
                 Some(_) => {}

@@ -6,7 +6,7 @@ use super::part::{ELEMENT_BYTES, Effort, Focus, LongSelection, walked};
 use super::snapshot::CollectionSnapshot;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::format::record::{PhysicalDb, Stored};
+use crate::dataset::format::record::{LONG_KEY_BYTES, PhysicalDb, Stored};
 use crate::dataset::object::{ReadValue, is_expired};
 use crate::ids::DbIndex;
 use crate::types::Kind;
@@ -108,12 +108,14 @@ impl Dataset {
             return Ok(None);
         }
         let share = self.limits().maxmemory_bytes / FETCHED_PARTS / ELEMENT_BYTES;
+        let members = Effort::WITHOUT_ROOM.members.max(share as usize);
         Ok(Some(Fetch {
             collection: self.collection_snapshot(db, at.slot, key, stored)?,
             selection,
             effort: Effort {
-                members: Effort::QUICK.members.max(share as usize),
-                steps: usize::MAX,
+                members,
+                member_bytes: members * LONG_KEY_BYTES,
+                ..Effort::WITHOUT_ROOM
             },
         }))
     }

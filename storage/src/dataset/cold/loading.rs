@@ -245,7 +245,11 @@ impl Dataset {
             Kind::Stream => limits.read_load_max_bytes(),
             _ => Limits::load_limit(limits.maxmemory_bytes, limits.command_max_bytes) as u64,
         };
-        let focus = Focus::to_read(need.clone(), 0).within(load_max_bytes);
+        let focus = Focus::to_read(need.clone(), 0);
+        let focus = match self.effort_for(&stored).is_quick() {
+            true => focus.within(load_max_bytes),
+            false => focus.on_trial(),
+        };
         let part = self.part_within(Effort::QUICK, (db, slot), &stored, &focus, now_ms)?;
         Ok(part.is_none() && self.takes_long(db, slot, &stored)?)
     }

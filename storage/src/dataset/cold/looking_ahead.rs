@@ -111,7 +111,7 @@ impl Dataset {
         };
         if let Some(need) = need.filter(|need| !is_too_much(need)) {
             let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, &stored);
-            let focus = Focus::to_change(need, limits, 0);
+            let focus = Focus::to_change(need, limits, 0).on_trial();
             self.read_part(reader, &stored, &focus, self.now_ms(), Effort::QUICK)?;
         }
         Ok(())

@@ -50,7 +50,7 @@ pub(crate) struct Range {
     pub(crate) now_ms: u64,
     /// Whether the elements of large collections that are only on disk are wanted.
     pub(crate) elements: bool,
-    /// Whether the bytes of long strings are wanted.
+    /// Whether the bytes of strings are wanted.
     pub(crate) strings: bool,
 }
 
@@ -64,6 +64,14 @@ impl Range {
             now_ms: 0,
             elements: false,
             strings: true,
+        }
+    }
+
+    /// For a walk that reads no string.
+    pub(crate) fn without_strings(self) -> Self {
+        Self {
+            strings: false,
+            ..self
         }
     }
 }
@@ -212,7 +220,8 @@ impl<'a> SlotOnDisk<'a> {
             Some(hash) => record::prefix(range.db, Position { slot, hash }).to_vec(),
             None => record::slot_end(range.db, slot).to_vec(),
         };
-        // The disk of a private data set is read slot by slot.
+        // The disk of a private data set is read slot by slot, and its scans omit strings.
+        assert!(dataset.private.is_none() || !range.strings);
         let disk = match shared.filter(|_| dataset.private.is_none()) {
             Some(shared) => shared.range(dataset, &start, end.clone()),
             None => dataset.engine.scan(&start, &end),

@@ -8,7 +8,7 @@ use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::copies::relocate;
 use crate::dataset::cold::layers::RecordOrder;
-use crate::dataset::cold::walk::{self, Range};
+use crate::dataset::cold::walk::{self, Range, WalkedKey};
 use crate::dataset::format::position::{Position, slot_of};
 use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, order};
 use crate::dataset::sharded::export::{self, database_of, malformed};
@@ -92,13 +92,9 @@ impl Dataset {
     fn keys_of(&self, db: PhysicalDb, span: &KeySpan) -> Result<Vec<MovedKey>> {
         let from = Position::from_cursor(span.first).ok_or_else(|| malformed("no such slot"))?;
         let mut found = Vec::new();
-        let range = Range::of_names(db, from, span.last as u32);
+        let range = Range::of_names(db, from, span.last as u32).without_strings();
         let _ = walk::walk_slot(self, range, |hash, group| {
-            found.extend(
-                group
-                    .drain(..)
-                    .map(|it| (Position { hash, ..from }, it.key)),
-            );
+            found.extend(group.drain(..).map(|it| (Position { hash, ..from }, it)));
             match found.len() >= span.most as usize {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
@@ -106,7 +102,17 @@ impl Dataset {
         })?;
         found
             .iter()
-            .map(|(at, key)| Ok(export::read(self, db, *at, key)?.0))
+            .map(|(at, WalkedKey { key, object })| {
+                Ok(
+                    match span.omits_strings
+                        && object.kind() == Kind::String
+                        && object.encoding().is_flat()
+                    {
+                        true => export::moved(export::named(self, db, key), object, &[]),
+                        false => export::read(self, db, *at, key)?.0,
+                    },
+                )
+            })
             .collect()
     }
 

@@ -128,7 +128,9 @@ impl HeldRecords {
             ParsedKey::Meta { .. } if backwards => {
                 Err(Error::corrupt("scan", "of keys, backwards"))
             }
-            ParsedKey::Meta { db, position, .. } => self.keys(db, position, (start, end), most),
+            ParsedKey::Meta { db, position, .. } => {
+                self.keys(db, position, (start, end), most, true)
+            }
             ParsedKey::Element { incarnation, .. } => {
                 self.elements(incarnation, (start, Some(end)), backwards, most)
             }
@@ -142,6 +144,7 @@ impl HeldRecords {
         from: Position,
         (start, end): (&[u8], &[u8]),
         most: usize,
+        omits_strings: bool,
     ) -> Result<Page> {
         let last = match record::parse_key(end) {
             Ok(ParsedKey::Meta {
@@ -159,6 +162,7 @@ impl HeldRecords {
                 first: at.cursor(),
                 last: last.cursor(),
                 most: most as u32 + 1,
+                omits_strings,
             };
             let found = self.source.read(&HeldQuery {
                 db: db.0.into(),
@@ -277,7 +281,9 @@ impl Reader for HeldRecords {
                     .map_or(Ok(None), |moved| self.record(db, moved))?
             }
             // A truncated key names no key in memory.
-            ParsedKey::Meta { .. } => self.scan(key, &[key, &[0]].concat()).next().transpose()?,
+            ParsedKey::Meta { db, position, .. } => self
+                .keys(db, position, (key, &[key, &[0]].concat()), 1, false)?
+                .pop(),
             ParsedKey::Element { incarnation, .. } => {
                 self.elements(incarnation, (key, None), false, 1)?.pop()
             }
@@ -285,7 +291,7 @@ impl Reader for HeldRecords {
         Ok(found.map(|(_, value)| value))
     }
 
-    /// The range lies within the keys of one slot and database, or within one collection.
+    /// The range lies within the keys of one slot and database, or within one collection. The records of keys may lack their strings.
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.pages(start, end, false)
     }

@@ -290,7 +290,7 @@ impl Export {
             .long_keys
             .remove(&(db, position))
             .unwrap_or_default();
-        let range = Range::of_names(db, position, position.hash);
+        let range = Range::of_names(db, position, position.hash).without_strings();
         walk::for_each(dataset, range, |found| {
             keys.insert(found.key.into_owned());
         })?;
@@ -463,7 +463,7 @@ pub(crate) fn malformed(what: &str) -> Error {
 }
 
 /// A key with only its name. Without a payload, it means that the key is deleted.
-fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
+pub(crate) fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
     let logical = dataset.databases.logical(db);
     MovedKey {
         db: logical.map_or(0, |db| db.get().into()),
@@ -472,7 +472,7 @@ fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
     }
 }
 
-fn moved(name: MovedKey, object: &Object<'_>, payload: &[u8]) -> MovedKey {
+pub(crate) fn moved(name: MovedKey, object: &Object<'_>, payload: &[u8]) -> MovedKey {
     MovedKey {
         payload: Some(Bytes::copy_from_slice(payload)),
         kind: object.kind().code().into(),

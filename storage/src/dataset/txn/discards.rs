@@ -14,6 +14,8 @@ use crate::types::{Discard, Size};
 
 /// The most records that are deleted one by one. Their deletions take about 12 MB.
 const MOST_DELETIONS: usize = 1 << 16;
+/// The most memory that a deletion takes on its way into a change set.
+const SENT_DELETION_BYTES: usize = 1024;
 
 impl Txn<'_> {
     /// Carries out the discards of an edit that has led to `outline`, and returns where the collection's elements are then.
@@ -32,8 +34,10 @@ impl Txn<'_> {
             .size
             .zip(size_before)
             .is_some_and(|(now, before)| now.bytes < before.bytes / 2);
-        // A change set would have to hold the whole copy.
-        let are_many = records > MOST_DELETIONS && self.dataset.private.is_none();
+        // A change set must hold the whole copy, and may be refused for that. So it has as many deletions as memory allows.
+        let are_many = records > MOST_DELETIONS
+            && (self.dataset.private.is_none()
+                || records > self.limits.command_max_bytes / SENT_DELETION_BYTES);
         if records > 0 && (is_halved || are_many) && self.dataset.may_be_source(place) {
             let rest = Arc::new(self.dataset.share_elements(place).without(discards));
             self.dataset

@@ -19,6 +19,12 @@ impl StreamLog {
             // Indexing many entries at once could take more memory than the node has.
             group.begin_counting(false);
             group.put_consumers(edit);
+        } else if group
+            .state
+            .as_mut()
+            .is_some_and(|state| std::mem::take(&mut state.is_unsaved))
+        {
+            group.put_consumers(edit);
         }
         edit.changed();
         Some(group)

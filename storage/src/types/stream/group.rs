@@ -108,6 +108,7 @@ impl Group {
         }
         self.state = Some(GroupState {
             is_indexed,
+            is_unsaved: false,
             consumers_made: self.consumers.len() as u64,
             newest: self.by_age.last().copied().unwrap_or_default(),
             last_turn: self

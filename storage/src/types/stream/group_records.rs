@@ -8,8 +8,8 @@
 //! | index by consumer | the group's number, the consumer's number, the id | nothing |
 //! | index by age | the group's number, age, turn, the id | the consumer's number, or 0 |
 //!
-//! A group that was last written below [`crate::level::BACKLOGS`] lacks what follows "then", and a part holds all of it. Only the reader of
-//! a part needs the indexes, and only a group with many pending entries has them.
+//! A group that was last written below [`crate::level::BACKLOGS`] lacks what follows "then", and the reader of a part counts that. Only
+//! that reader needs the indexes, and only a group with many pending entries has them.
 
 use std::sync::Arc;
 
@@ -29,6 +29,8 @@ pub(crate) type Seniority = (u64, u64, StreamId);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupState {
     pub(crate) is_indexed: bool,
+    /// The reader of a part has counted it. The records on disk lack the counts until the group changes.
+    pub(super) is_unsaved: bool,
     pub(super) consumers_made: u64,
     /// No pending entry comes after this, and none has a greater turn than `last_turn`.
     pub(super) newest: Seniority,
@@ -117,10 +119,11 @@ impl GroupRecord {
                 ..GroupCounts::default()
             },
         };
-        if let Some(&is_indexed) = input.split_off_first() {
+        if let Some(&flags) = input.split_off_first() {
             let (newest, first, last) = (id(input)?, id(input)?, id(input)?);
             record.state = Some(GroupState {
-                is_indexed: is_indexed != 0,
+                is_indexed: flags & 1 != 0,
+                is_unsaved: flags & 2 != 0,
                 consumers_made: number(input)?,
                 newest: (number(input)?, number(input)?, newest),
                 last_turn: number(input)?,
@@ -143,7 +146,7 @@ impl GroupRecord {
         out.extend_from_slice(&self.entries_read.unwrap_or(UNKNOWN).to_le_bytes());
         if let Some(state) = &self.state {
             let (counts, (age, turn, newest)) = (&self.counts, state.newest);
-            out.push(state.is_indexed.into());
+            out.push(u8::from(state.is_indexed) | u8::from(state.is_unsaved) << 1);
             out.extend_from_slice(
                 [newest, counts.first, counts.last]
                     .map(StreamId::to_bytes)
@@ -164,6 +167,30 @@ impl GroupRecord {
             out.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
         }
         out
+    }
+
+    /// Gives an older record its counts, but without pending entries.
+    pub(crate) fn begin_counting(&mut self, consumers: usize) {
+        self.state = Some(GroupState {
+            is_unsaved: true,
+            consumers_made: consumers as u64,
+            ..GroupState::default()
+        });
+        self.counts.consumers = consumers;
+    }
+
+    /// Adds a pending entry to those counts.
+    pub(crate) fn count(&mut self, seniority @ (_, turn, id): Seniority, is_released: bool) {
+        let state = self.state.get_or_insert_default();
+        state.newest = state.newest.max(seniority);
+        state.last_turn = state.last_turn.max(turn);
+        let counts = &mut self.counts;
+        (counts.first, counts.last) = match counts.pending {
+            0 => (id, id),
+            _ => (counts.first.min(id), counts.last.max(id)),
+        };
+        counts.pending += 1;
+        counts.released += usize::from(is_released);
     }
 
     pub(crate) fn is_indexed(&self) -> bool {
@@ -207,6 +234,16 @@ impl GroupRecord {
 }
 
 impl ConsumerRecord {
+    pub(crate) fn encode(&self) -> [[u8; 8]; 4] {
+        [
+            self.seen_ms,
+            self.active_ms.unwrap_or(UNKNOWN),
+            self.number,
+            self.pending as u64,
+        ]
+        .map(u64::to_le_bytes)
+    }
+
     pub(crate) fn decode(mut value: &[u8]) -> Option<Self> {
         let input = &mut value;
         Some(Self {
@@ -292,13 +329,13 @@ impl Group {
     }
 
     pub(super) fn put_consumer(&self, name: &[u8], consumer: &Consumer, edit: &mut Edit<'_>) {
-        let numbers = [
-            consumer.seen_ms,
-            consumer.active_ms.unwrap_or(UNKNOWN),
-            consumer.number,
-            consumer.pending_len() as u64,
-        ];
-        let all @ [times @ .., _, _] = &numbers.map(u64::to_le_bytes);
+        let record = ConsumerRecord {
+            seen_ms: consumer.seen_ms,
+            active_ms: consumer.active_ms,
+            number: consumer.number,
+            pending: consumer.pending_len(),
+        };
+        let all @ [times @ .., _, _] = &record.encode();
         let value = if self.state.is_some() {
             &all[..]
         } else {

@@ -367,7 +367,9 @@ mod tests {
             let groups = stream.groups();
             groups
                 .map(|(name, group)| {
-                    let consumers = group.consumers.clone();
+                    let mut consumers = group.consumers.clone();
+                    // Only records have numbers.
+                    consumers.values_mut().for_each(|it| it.number = 0);
                     (
                         name.to_vec(),
                         group.last_id,

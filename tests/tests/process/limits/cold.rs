@@ -55,14 +55,13 @@ fn many_copies_of_long_elements_and_writes_that_load_them() {
 fn writes_that_need_all_of_a_collection_larger_than_memory() {
     on_capped_node(|client| {
         (0..50).for_each(|_| Works("RPUSH l <100|<55000|x> >").run(client));
-        Refused("LREM l 0 a").run(client);
-        Refused("LTRIM l 0 0").run(client);
+        Refused("SORT l ALPHA STORE m").run(client);
         Fails("MULTI; INCR n; LPOP l 4999; EXEC", MEMORY).run(client);
-        let three = errors(client, "INCR n; LREM l 0 a; INCR n");
+        let three = errors(client, "INCR n; LPOP l 4999; INCR n");
         assert!(matches!(three[..], [None, Some(_), None]), "{three:?}");
         assert_eq!(client.text(&["GET", "n"]), "2");
-        Refused("LRANGE l 0 -1; LPOS l a; DUMP l; SORT_RO l ALPHA").run(client);
-        Fails("MULTI; SET m 1; MEMORY USAGE l; EXEC", MEMORY).run(client);
+        Refused("LRANGE l 0 -1; DUMP l; SORT_RO l ALPHA").run(client);
+        Works("LREM l 0 a; LPOS l a; MULTI; SET m 1; MEMORY USAGE l; EXEC").run(client);
         for text in [
             "INCR l",
             "INCREX l",
@@ -74,7 +73,7 @@ fn writes_that_need_all_of_a_collection_larger_than_memory() {
         Works("MSETEX 1 l x NX; MULTI; SET m 1; MGET m l; EXEC").run(client);
         // The first of these scripts only reads, the second one for long, and the others are in the log.
         for before in ["", "for~i=1,2e7~do~end~", "redis.call('set','m',1)~"] {
-            for call in ["'lrange','l',0,-1", "'lrem','l',0,'a'", "'ltrim','l',0,0"] {
+            for call in ["'lrange','l',0,-1", "'rpop','l',4999"] {
                 let errors = errors(client, &format!("EVAL {before}redis.call({call}) 0"));
                 assert!(
                     errors[0].as_ref().is_some_and(|it| it.contains(MEMORY)),
@@ -86,7 +85,7 @@ fn writes_that_need_all_of_a_collection_larger_than_memory() {
             .run(client);
         Works("LPOP l 5; LTRIM l 5 -1; RENAME l m; EXPIRE m 9999").run(client);
         assert_eq!(client.text(&["LLEN", "m"]), "4990");
-        Works("DEL m").run(client);
+        Works("LTRIM m 2000 2001; LRANGE m 0 -1; DEL m").run(client);
     });
 }
 
@@ -96,16 +95,18 @@ fn few_long_elements_after_short_ones() {
     on_capped_node(|client| {
         Works("RPUSH l <1000|% >").run(client);
         (0..300).for_each(|_| Works("RPUSH l <1000000|x>").run(client));
-        Refused("LREM l 0 a; LTRIM l 0 0; LPOS l a; LRANGE l 0 -1; RPOP l 299").run(client);
+        Refused("LRANGE l 0 -1; RPOP l 299").run(client);
         Fails(
-            "EVAL redis.call('incr','n')~redis.call('ltrim','l',0,0) 0",
+            "EVAL redis.call('incr','n')~redis.call('rpop','l',299) 0",
             MEMORY,
         )
         .run(client);
-        Works("RPOP l 2; LRANGE l -3 -1").run(client);
+        Works("LREM l 0 a; LPOS l a; RPOP l 2; LRANGE l -3 -1").run(client);
         // Many uses would load it, if there were room.
         Works("<3000|LLEN l;>").run(client);
         assert_eq!(client.text(&["LINDEX", "l", "7"]), "7");
+        Works("LTRIM l 0 0").run(client);
+        assert_eq!(client.text(&["LLEN", "l"]), "1");
     });
 }
 
@@ -113,9 +114,10 @@ fn few_long_elements_after_short_ones() {
 fn a_range_of_long_entries() {
     on_capped_node(|client| {
         (0..300).for_each(|_| Works("XADD x * f <1000000|v>").run(client));
-        Refused("XRANGE x - +; XTRIM x MAXLEN 1").run(client);
+        Refused("XRANGE x - +").run(client);
         Works("XRANGE x - + COUNT 3; XTRIM x MAXLEN 290").run(client);
         assert_eq!(client.text(&["XLEN", "x"]), "290");
+        Works("XTRIM x MAXLEN 1; XRANGE x - +").run(client);
     });
 }
 
@@ -136,18 +138,25 @@ fn sort_reads_only_what_its_patterns_name() {
     });
 }
 
-/// It takes a machine of a gigabyte.
 #[test]
-fn by_default_consumers_drain_a_stream_that_is_larger_than_memory() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &["--maxmemory", "32mb"]);
-    let mut client = node.client();
-    until_limited(&mut client);
-    Works("XGROUP CREATE x g 0 MKSTREAM").run(&mut client);
-    (0..14).for_each(|_| Works("<100|XADD x * f <100000|v>;>").run(&mut client));
-    Works("XREADGROUP GROUP g c COUNT 1 STREAMS x 18446744073709551615-18446744073709551615; XPENDING x g").run(&mut client);
-    Works("EVAL redis.call('xautoclaim','x','g','d',0,0,'justid') 0; XTRIM x MAXLEN 1")
-        .run(&mut client);
+fn consumers_drain_a_stream_that_is_larger_than_memory() {
+    on_capped_node(|client| {
+        Works("XGROUP CREATE x g 0 MKSTREAM").run(client);
+        (0..30).for_each(|_| Works("<100|XADD x * f <100000|v>;>").run(client));
+        // The greatest id stands for new entries. Without COUNT, each call delivers what fits.
+        (0..20).for_each(|_| {
+            Works("XREADGROUP GROUP g c STREAMS x 18446744073709551615-18446744073709551615")
+                .run(client)
+        });
+        Works("EVAL redis.call('xautoclaim','x','g','d',0,0,'justid') 0; XINFO STREAM x FULL")
+            .run(client);
+        assert_eq!(client.text(&["XTRIM", "x", "MAXLEN", "1", "ACKED"]), "0");
+        assert_eq!(
+            client.text(&["XGROUP", "DELCONSUMER", "x", "g", "c"]),
+            "2900"
+        );
+        assert_eq!(client.text(&["XTRIM", "x", "MAXLEN", "1"]), "2999");
+    });
 }
 
 #[test]
@@ -194,11 +203,11 @@ fn all_replicas_refuse_the_same_collections_in_scripts() {
         ("SADD s <500|#.% >", "'sintercard',1,'s','limit',1"),
         ("HSET h <400|#.% %<10|v> >", "'hrandfield','h',200"),
         ("ZADD z <200|% #.% >", "'zintercard',1,'z','limit',1"),
-        ("RPUSH l <20|<1000|x> >", "'lrem','l',1,'a'"),
         (
-            "<20|XADD x * f <1000|v>;>",
-            "'xinfo','stream','x','full','count',1",
+            "RPUSH l <20|<1000|x> >",
+            "'sort','l','by','nosort','limit',0,1",
         ),
+        ("<20|XADD x * f <1000|v>;>", "'dump','x'"),
     ];
     for (grow, call) in types {
         let script =

@@ -5,7 +5,7 @@ use super::selection::Focus;
 /// The most nodes in a quick part. Reading them takes a few milliseconds.
 pub(super) const PART_MAX_NODES: usize = 1024;
 /// Any other part may have more nodes, until they take this much.
-pub(super) const PART_MAX_BYTES: usize = 32 << 20;
+const PART_MAX_BYTES: usize = 32 << 20;
 /// A part for this many elements is never too large, however long they are.
 pub(super) const FEW: usize = 16;
 
@@ -16,6 +16,10 @@ pub(crate) struct Effort {
     pub(crate) members: usize,
     /// The most members that are counted or skipped.
     pub(crate) steps: usize,
+    /// The most bytes of the members in the part. A write has several copies of them.
+    pub(crate) member_bytes: usize,
+    /// Whether a long span may be counted by the members outside it. Older versions give up there.
+    pub(crate) counts_outside: bool,
 }
 
 impl Effort {
@@ -23,12 +27,15 @@ impl Effort {
     pub(crate) const QUICK: Self = Self {
         members: 4096,
         steps: 16 << 10,
+        member_bytes: 8 << 20,
+        counts_outside: true,
     };
 
     /// For a collection that does not fit into memory. It passes any number of records, and only its memory is bounded.
     pub(crate) const WITHOUT_ROOM: Self = Self {
         members: 64 << 10,
         steps: usize::MAX,
+        ..Self::QUICK
     };
 
     pub(crate) fn is_quick(self) -> bool {

@@ -217,6 +217,10 @@ impl Dataset {
         let meta = stored.meta()?;
         // A script is refused if its command gets no part, and older members must agree.
         let is_older = self.level() < level::BACKLOGS || !focus.limits.serves_backlogs;
+        let effort = Effort {
+            counts_outside: !is_older,
+            ..effort
+        };
         let found = match stored.kind {
             _ if is_older && focus.selection.is_for_backlogs() => None,
             Kind::List => return reader.of_list(stored, focus, effort),

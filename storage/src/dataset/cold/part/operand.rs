@@ -1,6 +1,6 @@
 //! Parts of the large operands of an intersection or difference: the members that a smaller operand has.
 
-use super::effort::{Effort, PART_MAX_BYTES};
+use super::effort::Effort;
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::record::PhysicalDb;
@@ -53,24 +53,30 @@ impl Dataset {
             let records = self
                 .reader(stored.elements(db, *slot)?.0, stored)
                 .elements_from(0);
-            return gather(records.map(|it| Ok(split_key(&it?.0)?.1.into())));
+            return gather(effort, records.map(|it| Ok(split_key(&it?.0)?.1.into())));
         }
         let plain = smallest.set().into_iter().flat_map(|set| set.iter());
         let scored = smallest
             .zset()
             .into_iter()
             .flat_map(|set| set.iter().map(|(member, _)| member));
-        gather(plain.chain(scored).map(|member| Ok(member.to_vec().into())))
+        gather(
+            effort,
+            plain.chain(scored).map(|member| Ok(member.to_vec().into())),
+        )
     }
 }
 
 /// `None` if the members are too long for a part.
-fn gather(members: impl Iterator<Item = Result<Box<[u8]>>>) -> Result<Option<Members>> {
+fn gather(
+    effort: Effort,
+    members: impl Iterator<Item = Result<Box<[u8]>>>,
+) -> Result<Option<Members>> {
     let mut bytes = 0;
     let fits = |member: Result<Box<[u8]>>| {
         let member = member?;
         bytes += member.len();
-        Ok((bytes <= PART_MAX_BYTES).then_some(member))
+        Ok((bytes <= effort.member_bytes).then_some(member))
     };
     members.map(fits).collect()
 }

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::effort::{Effort, FEW, PART_MAX_BYTES};
+use super::effort::{Effort, FEW};
 use super::reader::{ElementReader, PartElements, PartRecords, index_range};
 use super::search::Searched;
 use crate::Result;
@@ -243,15 +243,15 @@ impl<'d> ElementReader<'d> {
         effort: Effort,
     ) -> Result<Option<ScoredMembers>> {
         let limit = skipped.saturating_add(most);
-        let (mut members, mut long_bytes) = (ScoredMembers::new(), 0);
+        let (mut members, mut bytes) = (ScoredMembers::new(), 0);
         let walk = self.in_order(span, backwards).take(limit);
         for (nth, found) in walk.enumerate() {
             let (score, member) = found?;
-            if member.len() >= LONG_KEY_BYTES {
-                long_bytes += if nth >= skipped { member.len() } else { 0 };
-                if effort.is_quick() || (members.len() > FEW && long_bytes > PART_MAX_BYTES) {
-                    return Ok(None);
-                }
+            bytes += if nth >= skipped { member.len() } else { 0 };
+            if (member.len() >= LONG_KEY_BYTES && effort.is_quick())
+                || (members.len() > FEW && bytes > effort.member_bytes)
+            {
+                return Ok(None);
             }
             if nth >= skipped {
                 members.push((score, member));
@@ -340,9 +340,9 @@ impl<'d> ElementReader<'d> {
         set: (&(RankPlace, RankPlace), usize),
         effort: Effort,
     ) -> Result<Option<PartElements>> {
-        let count = match effort.is_quick() {
-            true => self.count(span, false, effort.steps)?,
-            false => self.count_either(span, set, effort)?,
+        let count = match effort.counts_outside {
+            true => self.count_either(span, set, effort)?,
+            false => self.count(span, false, effort.steps)?,
         };
         let Some(count) = count else {
             return Ok(None);

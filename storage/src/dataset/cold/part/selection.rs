@@ -301,6 +301,14 @@ impl Focus {
         Self { most_bytes, ..self }
     }
 
+    /// For a part that is read only to be dropped again. It gives up soon if the elements are long.
+    pub(crate) fn on_trial(self) -> Self {
+        Self {
+            most_bytes: 2 << 20,
+            ..self
+        }
+    }
+
     /// Sets the time at which the command delivers entries of a stream.
     pub(crate) fn delivering_at(self, at_ms: u64) -> Self {
         Self {

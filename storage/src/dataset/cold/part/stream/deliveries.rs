@@ -105,7 +105,7 @@ impl<'d> StreamPart<'d> {
             return Ok(());
         }
         let mut delivered = self.begin_delivery(count);
-        for (nth, pending) in self.oldest_first(group)?.enumerate() {
+        for (nth, pending) in self.oldest_first(group).enumerate() {
             let pending = pending?;
             if nth == 0 {
                 group.counts.oldest = pending.delivered_ms;
@@ -139,6 +139,7 @@ impl<'d> StreamPart<'d> {
             self.begin_delivery(count),
         );
         for (nth, pending) in self
+            .reader
             .pending(group, start..=StreamId::MAX, false)
             .enumerate()
         {

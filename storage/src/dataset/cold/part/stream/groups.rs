@@ -1,6 +1,6 @@
 //! Reads the groups of a stream, their consumers and their pending entries: see [`crate::types::stream::group_records`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -68,9 +68,8 @@ impl ReadPending {
     }
 }
 
-/// The scans of a group's pending entries.
-impl<'d> StreamPart<'d> {
-    /// Those within `ids`, from one end.
+impl<'d> ElementReader<'d> {
+    /// A group's pending entries within `ids`, from one end.
     pub(super) fn pending(
         &self,
         group: &GroupRecord,
@@ -82,7 +81,7 @@ impl<'d> StreamPart<'d> {
             group.counts.last.min(*ids.end()),
         );
         let of_kind = |&kind| {
-            let records = self.reader.walk(
+            let records = self.walk(
                 &group.pending_key(kind, first),
                 &group.pending_key(kind, last),
                 backwards,
@@ -113,6 +112,25 @@ impl<'d> StreamPart<'d> {
         }))
     }
 
+    /// The oldest pending entries that come after `last`, as many as a part may hold.
+    fn oldest_after(
+        &self,
+        group: &GroupRecord,
+        last: Option<Seniority>,
+    ) -> Result<BTreeSet<Seniority>> {
+        let mut oldest = BTreeSet::new();
+        for pending in self.pending(group, ALL, false) {
+            oldest.extend(Some(pending?.seniority).filter(|&it| Some(it) > last));
+            if oldest.len() > Effort::WITHOUT_ROOM.members {
+                oldest.pop_last();
+            }
+        }
+        Ok(oldest)
+    }
+}
+
+/// The scans of a group's pending entries.
+impl<'d> StreamPart<'d> {
     /// Those that a range of an index names.
     fn indexed(&self, group: GroupRecord, [from, to]: [Vec<u8>; 2]) -> PendingScan<'d> {
         let reader = self.reader;
@@ -129,9 +147,7 @@ impl<'d> StreamPart<'d> {
         name: &[u8],
         ids: RangeInclusive<StreamId>,
     ) -> Result<PendingScan<'d>> {
-        let consumer = self
-            .read_consumer(group, name)?
-            .filter(|it| it.pending > 0 || group.state.is_none());
+        let consumer = self.read_consumer(group, name)?.filter(|it| it.pending > 0);
         let name = Some(Bytes::copy_from_slice(name));
         Ok(match consumer {
             None => Box::new(std::iter::empty()),
@@ -141,20 +157,27 @@ impl<'d> StreamPart<'d> {
                 Box::new(self.indexed(*group, keys).take(consumer.pending))
             }
             Some(_) => Box::new(
-                self.pending(group, ids, false)
+                self.reader
+                    .pending(group, ids, false)
                     .filter(move |it| it.as_ref().map_or(true, |it| it.consumer == name)),
             ),
         })
     }
 
     /// All, in the order in which XREADGROUP claims them.
-    pub(super) fn oldest_first(&self, group: &GroupRecord) -> Result<PendingScan<'d>> {
+    pub(super) fn oldest_first(&self, &group: &GroupRecord) -> PendingScan<'d> {
         if group.is_indexed() {
-            return Ok(self.indexed(*group, group.keys_by_age()));
+            return self.indexed(group, group.keys_by_age());
         }
-        let mut all: Vec<_> = self.pending(group, ALL, false).collect::<Result<_>>()?;
-        all.sort_unstable_by_key(|it| it.seniority);
-        Ok(Box::new(all.into_iter().map(Ok)))
+        let (reader, mut oldest, mut last) = (self.reader, BTreeSet::new(), None);
+        Box::new((0..group.counts.pending).map(move |_| {
+            if oldest.is_empty() {
+                oldest = reader.oldest_after(&group, last)?;
+            }
+            last = oldest.pop_first();
+            let (.., id) = last.ok_or_else(damaged)?;
+            ReadPending::find(&reader, &group, id)?.ok_or_else(damaged)
+        }))
     }
 }
 
@@ -182,14 +205,44 @@ impl StreamPart<'_> {
 
     fn keep_group(&mut self, (key, value): (Bytes, Bytes)) -> Result<Vec<u8>> {
         if !self.groups.contains_key(&key[..]) {
-            let group = GroupRecord::decode(&value).ok_or_else(damaged)?;
+            let mut group = GroupRecord::decode(&value).ok_or_else(damaged)?;
             if group.state.is_none() {
-                self.read_consumers(&group)?;
-                self.keep_all(&group, self.pending(&group, ALL, false))?;
+                self.count_group(&mut group)?;
             }
             self.groups.insert(key.to_vec(), group);
         }
         Ok(key.into())
+    }
+
+    /// Gives an older group and its consumers the counts that their records lack. Keeps no pending entry.
+    fn count_group(&mut self, group: &mut GroupRecord) -> Result<()> {
+        let mut counts: BTreeMap<_, _> = self
+            .read_consumers(group)?
+            .into_iter()
+            .map(|name| (name, 0))
+            .collect();
+        let all = self.reader.pending(group, ALL, false);
+        group.begin_counting(counts.len());
+        for pending in all {
+            let ReadPending {
+                consumer,
+                seniority,
+                ..
+            } = pending?;
+            group.count(seniority, consumer.is_none());
+            if let Some(name) = consumer {
+                *counts.get_mut(&name).ok_or_else(damaged)? += 1;
+            }
+        }
+        for (number, (name, pending)) in (1..).zip(counts) {
+            let mut consumer = self.read_consumer(group, &name)?.ok_or_else(damaged)?;
+            (consumer.number, consumer.pending) = (number, pending);
+            self.found.records.insert(
+                group.consumer_key(&name).into(),
+                consumer.encode().concat().into(),
+            );
+        }
+        Ok(())
     }
 
     fn read_consumer(
@@ -213,7 +266,7 @@ impl StreamPart<'_> {
         for pair in self.reader.with_prefix(&prefix) {
             let (key, value) = pair?;
             names.push(key.slice(prefix.len()..));
-            self.found.records.insert(key, value);
+            self.found.records.entry(key).or_insert(value);
         }
         Ok(names)
     }
@@ -239,22 +292,30 @@ impl StreamPart<'_> {
         all.try_for_each(|pending| self.keep_pending(group, &pending?))
     }
 
-    /// Reads the pending entries within `ids` of the groups with these keys, and returns their ids.
+    /// The ids within `ids` that are pending in the groups with these keys.
+    pub(super) fn references(
+        &self,
+        groups: &[Vec<u8>],
+        ids: RangeInclusive<StreamId>,
+    ) -> Result<BTreeSet<StreamId>> {
+        let groups = groups.iter().filter_map(|key| self.groups.get(key));
+        groups
+            .flat_map(|group| self.reader.pending(group, ids.clone(), false))
+            .map(|pending| Ok(pending?.id))
+            .collect()
+    }
+
+    /// Keeps those pending entries.
     pub(super) fn read_references(
         &mut self,
         groups: &[Vec<u8>],
         ids: RangeInclusive<StreamId>,
-    ) -> Result<BTreeSet<StreamId>> {
-        let mut found = BTreeSet::new();
+    ) -> Result<()> {
         for key in groups {
             let group = *self.groups.get(key).ok_or_else(damaged)?;
-            let pending = self.pending(&group, ids.clone(), false);
-            self.keep_all(
-                &group,
-                pending.inspect(|it| found.extend(it.as_ref().map(|it| it.id))),
-            )?;
+            self.keep_all(&group, self.reader.pending(&group, ids.clone(), false))?;
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Reads what a command needs of the group with this key.
@@ -284,7 +345,7 @@ impl StreamPart<'_> {
             GroupNeed::Pending(ref ids) => self.read_changed(group, ids)?,
             GroupNeed::PendingEnds => {
                 for backwards in [false, true] {
-                    self.keep_all(group, self.pending(group, ALL, backwards).take(1))?;
+                    self.keep_all(group, self.reader.pending(group, ALL, backwards).take(1))?;
                 }
             }
             GroupNeed::Listed {
@@ -295,7 +356,7 @@ impl StreamPart<'_> {
             } => {
                 let all = match consumer {
                     Some(name) => self.pending_of(group, name, ids.clone())?,
-                    None => self.pending(group, ids.clone(), false),
+                    None => self.reader.pending(group, ids.clone(), false),
                 };
                 self.list(group, all, min_idle_ms, count)?;
             }
@@ -350,7 +411,7 @@ impl StreamPart<'_> {
                 .abs_diff(self.focus.limits.most_unindexed_pending())
                 <= ids.len();
         if may_get_indexes {
-            return self.keep_all(group, self.pending(group, ALL, false));
+            return self.keep_all(group, self.reader.pending(group, ALL, false));
         }
         let reader = self.reader;
         self.keep_all(
@@ -375,11 +436,11 @@ impl StreamPart<'_> {
         {
             return Ok(());
         }
-        if let Some(first) = self.pending(group, ALL, false).next() {
+        if let Some(first) = self.reader.pending(group, ALL, false).next() {
             group.counts.first = first?.id;
         }
         if group.is_indexed()
-            && let Some(oldest) = self.oldest_first(group)?.next()
+            && let Some(oldest) = self.oldest_first(group).next()
         {
             group.counts.oldest = oldest?.seniority.0;
         }

@@ -294,7 +294,7 @@ impl<'d> StreamPart<'d> {
             .min()
             .unwrap_or(StreamId::MAX);
         let (mut len, mut is_certain, mut goes_on) = (self.shape.len, true, true);
-        let (mut held, mut held_bytes) = (0, 0);
+        let (mut held, mut held_bytes, mut one_stays, mut passed) = (0, 0, false, None);
         for (nth, node) in self.walk(ALL, false).enumerate() {
             give_up_if(
                 self.effort.ends_after(nth) || self.effort.is_full(held, held_bytes, self.focus),
@@ -304,7 +304,7 @@ impl<'d> StreamPart<'d> {
             if !goes_on {
                 return self.keep(&node);
             }
-            let pending = self.read_references(&groups, node.first..=last)?;
+            let pending = self.references(&groups, node.first..=last)?;
             let (may_go, must_go) = match keep {
                 Keep::Last(kept) => (len + 1 - live >= kept, len - live > kept),
                 Keep::From(id) => (last < id, last < id),
@@ -313,15 +313,25 @@ impl<'d> StreamPart<'d> {
                 && node.first <= read_by_all
                 && (limit == 0 || self.shape.len - len + live <= limit);
             is_certain &= goes_on && must_go && last <= read_by_all && pending.is_empty();
-            len -= node
+            let removed = node
                 .ids()
                 .filter(|id| !is_acked || (*id <= read_by_all && !pending.contains(id)))
                 .count();
-            if is_certain && !self.nodes.contains_key(&node.first) {
+            len -= removed;
+            let is_known = self.nodes.contains_key(&node.first);
+            if is_certain && !is_known {
                 self.add_trimmed(&node);
                 continue;
             }
+            if removed == 0 && one_stays && goes_on && must_go && !is_known {
+                passed = Some(node);
+                continue;
+            }
+            one_stays |= removed < live;
             self.keep(&node)?;
+            if !pending.is_empty() {
+                self.read_references(&groups, node.first..=last)?;
+            }
             (held, held_bytes) = (
                 held + 1,
                 held_bytes
@@ -332,6 +342,11 @@ impl<'d> StreamPart<'d> {
                 // Some of its entries stay.
                 break;
             }
+        }
+        // Of the nodes that stay unchanged, this one may become the last.
+        if let Some(node) = passed {
+            self.keep(&node)?;
+            self.read_references(&groups, node.first..=node.summary.last)?;
         }
         Ok(())
     }
