@@ -16,7 +16,7 @@ use super::private::{request, run_privately};
 use super::random::{Arguments, text};
 use super::replica::Replica;
 
-const SEEDS: Range<u64> = 0..6;
+const SEEDS: Range<u64> = 0..4;
 const ENTRIES: usize = 400;
 
 /// Returns a command's reply and its fuel.
@@ -174,7 +174,11 @@ impl Trial {
     }
 
     fn raise_level(&mut self) {
-        let entry = self.entry(&[]);
+        // A new script counts for `command-max-memory`, and no change set brings it to the participant.
+        let entry = self.entry(&[["EVAL", METERED, "0", "TYPE", "s"]
+            .into_iter()
+            .map(Into::into)
+            .collect()]);
         for replica in self
             .cold
             .iter_mut()

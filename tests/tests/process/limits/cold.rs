@@ -1,6 +1,6 @@
 //! Entries that meet more data than memory holds.
 
-use tests::process::{Client, Cluster, Server, wait_for_equal_digests};
+use tests::process::{Client, Cluster, Server, until, wait_for_equal_digests};
 
 use super::Step::{Fails, Refused, Works};
 use super::{MEMORY, OPTIONS, capped, errors, until_limited};
@@ -157,6 +157,30 @@ fn consumers_drain_a_stream_that_is_larger_than_memory() {
         );
         assert_eq!(client.text(&["XTRIM", "x", "MAXLEN", "1"]), "2999");
     });
+}
+
+#[test]
+fn many_pending_entries_go_in_a_transaction_across_regions() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(
+        dir.path(),
+        &[OPTIONS, ["--sharding", "yes", "--regions-per-node", "2"]].concat(),
+    );
+    let client = &mut node.client();
+    until("two Regions", || {
+        (client.info("raft", "raft_sharding") == "balanced").then_some(())
+    });
+    Works("XGROUP CREATE x g 0 MKSTREAM").run(client);
+    for _ in 0..40 {
+        Works("EVAL for~i=1,1e4~do~redis.call('xadd',KEYS[1],'*','f',i)~end 1 x").run(client);
+        Works("XREADGROUP GROUP g c STREAMS x 18446744073709551615-18446744073709551615")
+            .run(client);
+    }
+    capped([&node], || {
+        Works("MULTI; INCR n; XGROUP DESTROY x g; EXEC").run(client)
+    });
+    Fails("XPENDING x g", "NOGROUP").run(client);
+    assert_eq!(client.text(&["XLEN", "x"]), "400000");
 }
 
 #[test]
