@@ -19,6 +19,8 @@ use crate::{Error, Result};
 const KEYS: usize = 512;
 /// From that level on, it also stops after this many bytes of keys and flat values.
 const BYTES: usize = 256 << 10;
+/// A large collection counts this much: on disk, its key shares a block with elements, which may be long. Not all replicas know its size.
+const COLLECTION_BYTES: usize = 16 << 10;
 
 /// Where a check begins. The default is before all keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,6 +93,9 @@ impl Dataset {
                     }
                     for found in group {
                         (keys, bytes) = (keys + 1, bytes + found.flat_bytes());
+                        if !found.object.encoding().is_flat() {
+                            bytes += COLLECTION_BYTES;
+                        }
                         digest =
                             digest.wrapping_add(walk::outline(DbIndex(db), found, &mut buffer));
                     }
