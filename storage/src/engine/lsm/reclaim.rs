@@ -15,7 +15,7 @@ use super::compact::CompactionWorker;
 use crate::engine::DeadPart;
 
 /// Less than this on disk is not worth a compaction.
-const MIN_BYTES: u64 = 16 << 20;
+const MIN_BYTES: u64 = 2 << 20;
 /// How many places in each table are sampled to estimate its dead pairs.
 const SAMPLES: u32 = 6;
 /// How many pairs are read at each place.
@@ -246,6 +246,18 @@ mod tests {
         worker.reclaim(DeadPart::Half).unwrap();
         assert!(tables(&engine) < full / 10, "{} of {full}", tables(&engine));
         assert_eq!(engine.scan(b"", b"").count(), 1000);
+    }
+
+    /// An ordinary compaction between two slices of a deletion leaves only the last slice.
+    #[test]
+    fn the_last_megabytes_of_a_deletion_leave_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
+        ingest(&engine, 0, 4000, true);
+        let full = tables(&engine);
+        ingest(&engine, 0, 4000, false);
+        engine.reclaim(DeadPart::Half);
+        assert!(shrinks_below(&engine, full / 10), "{}", tables(&engine));
     }
 
     #[test]
