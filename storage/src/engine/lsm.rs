@@ -33,6 +33,7 @@ mod compact;
 mod creation;
 mod failure;
 mod flush;
+mod gaps;
 mod journal;
 mod keeper;
 mod memtable;
@@ -71,6 +72,7 @@ use crate::{Error, Result};
 use append::Appender;
 use compact::Compactor;
 use failure::EngineFailure;
+use gaps::Gaps;
 use keeper::FileKeeper;
 use obsolete::Obsolete;
 pub use obsolete::ObsoleteFilter;
@@ -209,6 +211,8 @@ pub struct LsmEngine {
     trimmer: Option<Trimmer>,
     /// Present if the engine is written by ingestions.
     compactor: Option<Compactor>,
+    /// Present with the compactor.
+    gaps: Option<Arc<Gaps>>,
     appender: Arc<Appender>,
     /// Present if writes are not synced one by one.
     presync: Option<Presync>,
@@ -277,6 +281,7 @@ impl LsmEngine {
         }
         Ok(Self {
             dir: dir.to_owned(),
+            gaps: options.ingests.then(|| Arc::new(Gaps::new(&database))),
             database,
             keyspace,
             obsolete,
@@ -297,6 +302,7 @@ impl LsmEngine {
         LsmView {
             snapshot: self.database.snapshot(),
             keyspace: self.keyspace.clone(),
+            gaps: self.gaps.clone(),
         }
     }
 
@@ -328,6 +334,8 @@ impl LsmEngine {
             compactor.state.abandon(&self.keyspace, first);
         }
         drop(ingesting);
+        // The tables that one compaction has replaced must not wait for the end of the next.
+        trim::release_old_states(&self.database, &self.keyspace, &self.opening);
         self.space.want(self.keyspace.disk_space());
         compactor.ingested();
         self.keeper.wake();
@@ -388,11 +396,11 @@ impl Reader for LsmEngine {
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.view_now().scan_owned(start, end)
+        self.view_now().into_scan(start, end, false)
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.view_now().scan_back_owned(start, end)
+        self.view_now().into_scan(start, end, true)
     }
 }
 
@@ -502,31 +510,37 @@ impl Engine for LsmEngine {
     }
 }
 
+#[derive(Clone)]
 struct LsmView {
     snapshot: Snapshot,
     keyspace: Keyspace,
+    gaps: Option<Arc<Gaps>>,
 }
 
 impl LsmView {
-    /// The iterator keeps the snapshot alive by itself, so it may outlive this view.
-    fn range(&self, start: &[u8], end: &[u8]) -> Option<fjall::Iter> {
-        if end.is_empty() {
-            Some(self.snapshot.range(&self.keyspace, start..))
-        } else if start < end {
-            Some(self.snapshot.range(&self.keyspace, start..end))
-        } else {
-            None
+    fn into_scan(mut self, start: &[u8], end: &[u8], backwards: bool) -> Scan<'static> {
+        match self.gaps.take().filter(|_| start < end) {
+            Some(gaps) => {
+                let keys = Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end);
+                gaps.scan(self, keys, backwards)
+            }
+            None => self.pairs(start, end, backwards),
         }
     }
 
-    fn scan_owned(&self, start: &[u8], end: &[u8]) -> Scan<'static> {
-        let pairs = self.range(start, end).into_iter().flatten();
-        Box::new(pairs.map(read_pair))
-    }
-
-    fn scan_back_owned(&self, start: &[u8], end: &[u8]) -> Scan<'static> {
-        let pairs = self.range(start, end).map(Iterator::rev);
-        Box::new(pairs.into_iter().flatten().map(read_pair))
+    /// The iterator keeps the snapshot alive by itself, so it may outlive this view.
+    fn pairs(&self, start: &[u8], end: &[u8], backwards: bool) -> Scan<'static> {
+        let pairs = if end.is_empty() {
+            self.snapshot.range(&self.keyspace, start..)
+        } else if start < end {
+            self.snapshot.range(&self.keyspace, start..end)
+        } else {
+            return Box::new(std::iter::empty());
+        };
+        match backwards {
+            true => Box::new(pairs.rev().map(read_pair)),
+            false => Box::new(pairs.map(read_pair)),
+        }
     }
 }
 
@@ -554,11 +568,11 @@ impl Reader for LsmView {
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.scan_owned(start, end)
+        self.clone().into_scan(start, end, false)
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.scan_back_owned(start, end)
+        self.clone().into_scan(start, end, true)
     }
 }
 

@@ -24,7 +24,7 @@ use super::background::Background;
 use super::keeper::FileKeeper;
 use super::obsolete::ObsoleteFilter;
 use super::space::DiskSpace;
-use super::trim::release_old_states;
+use super::trim::{oldest_seqno_in_use, release_old_states};
 use super::{L0_TABLES, Stopwatch, engine_error, reclaim, tables, writeback};
 use crate::engine::DeadPart;
 use crate::{Error, Result};
@@ -424,12 +424,7 @@ impl CompactionWorker {
     fn seqno(&self) -> u64 {
         // Keeps snapshots from being opened meanwhile.
         let _opening = self.opening.write();
-        let snapshots = &self.database.supervisor.snapshot_tracker;
-        if snapshots.open_snapshots() > 0 {
-            snapshots.get_seqno_safe_to_gc()
-        } else {
-            snapshots.get()
-        }
+        oldest_seqno_in_use(&self.database)
     }
 }
 
@@ -502,6 +497,28 @@ mod tests {
         }
         ingest(&engine, 0).unwrap();
         assert!(comes(|| runs(&engine) == 0));
+    }
+
+    #[test]
+    fn replaced_tables_are_deleted_although_some_view_is_always_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
+        let older = engine.view();
+        for number in 0..=u32::from(L0_TABLES) {
+            ingest(&engine, number).unwrap();
+        }
+        assert!(comes(|| runs(&engine) < usize::from(L0_TABLES) - 1));
+        let files = || writeback::numbers(&tables(&engine.keyspace)).unwrap();
+        let has_replaced = || files().any(|file| !known(&engine.keyspace).contains(&file));
+        // No further compaction ends.
+        let _compacting = state(&engine).compacting.lock();
+        ingest(&engine, 0).unwrap();
+        let newer = engine.view();
+        assert!(has_replaced());
+        drop(older);
+        ingest(&engine, 100).unwrap();
+        assert!(comes(|| !has_replaced()));
+        assert_eq!(newer.scan(b"", b"").count(), usize::from(L0_TABLES) + 3);
     }
 
     #[test]

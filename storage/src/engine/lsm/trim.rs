@@ -105,8 +105,8 @@ enum Trimmed {
     TooManyToCopy,
 }
 
-/// Releases all states but the newest, with their flushed memtables and replaced tables. Returns false if one is still needed. Snapshots
-/// that are opened from now on see the newest state or a later one. Reads without a snapshot always see the newest.
+/// Releases the states that no snapshot sees, with their flushed memtables and replaced tables. Returns false if an old one may still be
+/// needed. Snapshots that are opened from now on see the newest state or a later one. Reads without a snapshot always see the newest.
 pub(super) fn release_old_states(
     database: &Database,
     keyspace: &Keyspace,
@@ -114,14 +114,27 @@ pub(super) fn release_old_states(
 ) -> bool {
     // Keeps snapshots from being opened meanwhile.
     let _opening = opening.write();
-    let snapshots = &database.supervisor.snapshot_tracker;
-    if snapshots.open_snapshots() > 0 || keyspace.tree.sealed_memtable_count() > 0 {
+    if keyspace.tree.sealed_memtable_count() > 0 {
         return false;
     }
+    let snapshots = &database.supervisor.snapshot_tracker;
+    // The last snapshot may close at any time, so this comes first.
+    let is_all = snapshots.open_snapshots() == 0;
+    let seqno = oldest_seqno_in_use(database);
     let mut states = keyspace.tree.get_version_history_lock();
     // Files that could not be deleted are deleted with the next flush.
-    let _ = states.maintenance(keyspace.path(), snapshots.get());
-    true
+    let _ = states.maintenance(keyspace.path(), seqno);
+    is_all
+}
+
+/// No snapshot sees what was replaced before this sequence number. While some are open, fjall renews it only with a flush or an ingestion.
+/// The caller keeps snapshots from being opened.
+pub(super) fn oldest_seqno_in_use(database: &Database) -> u64 {
+    let snapshots = &database.supervisor.snapshot_tracker;
+    match snapshots.open_snapshots() {
+        0 => snapshots.get(),
+        _ => snapshots.get_seqno_safe_to_gc(),
+    }
 }
 
 /// The state of the trim thread.
