@@ -3,7 +3,7 @@
 
 use storage::dataset::{KeyNeed, Taken};
 use storage::level::{Level, WAITS};
-use storage::types::Limits;
+use storage::types::{Kind, Limits};
 
 use super::cost::Cost;
 use super::needs::{KeyNeeds, NeedsFn};
@@ -351,6 +351,22 @@ impl DataCommand {
     #[inline]
     pub fn is_for_strings(&self) -> bool {
         matches!(self.spec.group, Group::String | Group::HyperLogLog)
+    }
+
+    /// The type of the values that it reads, unless it takes any.
+    #[inline]
+    pub fn value_type(&self) -> Option<Kind> {
+        Some(match self.spec.group {
+            Group::String | Group::Bitmap | Group::HyperLogLog => Kind::String,
+            Group::Hash => Kind::Hash,
+            Group::List => Kind::List,
+            Group::Stream => Kind::Stream,
+            Group::Set => Kind::Set,
+            Group::SortedSet | Group::Geo => Kind::ZSet,
+            Group::Json => Kind::Json,
+            Group::Bloom => Kind::Bloom,
+            _ => return None,
+        })
     }
 
     /// The memory limit for the collections that it must load whole.

@@ -194,10 +194,11 @@ impl<'a> Call<'a> {
         if let DataHandler::Program(program) = self.command.handler {
             return script::read(program, self.args, view, seed, skew, None, effects, out);
         }
-        if !view.is_complete()
-            && let Some(needs) = self.command.needs(self.args, &Limits::default())
-        {
-            view.focus(needs, seed);
+        if !view.is_complete() {
+            view.expect_type(self.command.value_type());
+            if let Some(needs) = self.command.needs(self.args, &Limits::default()) {
+                view.focus(needs, seed);
+            }
         }
         if self.is_search()
             && let Err(error) = effects

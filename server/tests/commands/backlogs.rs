@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 
+use prost::Message;
 use storage::engine::Reader;
 use storage::ids::{DbIndex, FIRST_REGION};
 use storage::level::{BACKLOGS, Level};
@@ -319,11 +320,32 @@ fn a_deleted_entry_stays_deleted_when_the_greatest_deleted_id_is_lowered() {
         "XDEL s 5-1",
         "XSETID s 9-1 MAXDELETEDID 1-1",
         "XRANGE s 4 6",
+        // The first step stays within the node.
+        "XDEL s 9-1",
+        "XSETID s 9-1 MAXDELETEDID 8-1",
+        "XSETID s 9-1 MAXDELETEDID 1-1",
+        "XRANGE s 7 9",
     ] {
         let commands = trial.commands(line);
         trial.run(&commands);
         trial.cold.iter_mut().for_each(Replica::cool);
     }
+}
+
+#[test]
+fn a_trim_across_regions_sends_deletions_instead_of_a_large_rest() {
+    let mut trial = Trial::new(0);
+    trial.limits.command_max_bytes = 1 << 20;
+    trial.raise_level();
+    for _ in 0..10 {
+        let commands = trial.commands("RPUSH l $ +");
+        trial.run(&commands);
+    }
+    let trim = trial.commands("LTRIM l 300 -1");
+    let (_, changes) =
+        run_privately(trial.participant.machine.dataset(), &trial.entry(&trim)).unwrap();
+    assert!(changes.encoded_len() < 50_000, "{}", changes.encoded_len());
+    trial.run(&trim);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use storage::dataset::{Dataset, DatasetOptions, NodeLimits, Participants};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId, Term};
+use storage::level::BACKLOGS;
 use storage::proto::command::{RaftCmdRequest, RequestHeader};
 use storage::proto::remote::{HeldPage, HeldQuery};
 use storage::proto::shard::MovedKey;
@@ -324,6 +325,41 @@ fn a_call_reads_no_more_of_a_collection_that_is_a_hundred_times_larger() {
         }
     }
     assert!(faults.is_empty(), "{faults:#?}");
+    // A rank costs its distance from the nearer end.
+    for call in ["ZRANK zset e17000", "ZRANK zset e43000"] {
+        let (_, (records, _)) = data[1].run(call, Place::Cold).unwrap();
+        assert!(records < 2 * 17_000 + 100, "{call}: {records}");
+    }
+}
+
+#[test]
+fn the_memory_of_an_older_collection_is_estimated_from_a_sample() {
+    let [older, newer] = [BACKLOGS.0 - 1, BACKLOGS.0].map(|level| {
+        let disk = MemoryEngine::new();
+        let machine = open(disk.clone());
+        let fill = "for i = 1, 2000 do local c, value = redis.call, ('x'):rep(1000)
+            c('rpush', 'list', value) c('hset', 'hash', i, value) c('xadd', 'stream', '*', 'f', value) end";
+        let at_level = |words: &[&str]| RaftCmdRequest {
+            raise_level: level,
+            ..entry_of(words, 0)
+        };
+        apply(&machine, &at_level(&["GET", "nothing"]));
+        apply(&machine, &at_level(&["EVAL", fill, "0"]));
+        let checkpoint = machine.change().freeze().unwrap();
+        checkpoint.run(&*disk).unwrap();
+        ["list", "hash", "stream"].map(|key| {
+            let reads = Reads::default();
+            let cold = open(Arc::new(Counted(Arc::clone(&disk), reads.clone())));
+            let dataset = cold.dataset().read();
+            reads.take();
+            let usage = dataset.view(DbIndex(0), NOW_MS).memory_usage(key.as_bytes());
+            (usage.unwrap().unwrap(), reads.take().1)
+        })
+    });
+    for ((estimate, read_bytes), (usage, _)) in older.into_iter().zip(newer) {
+        assert!((100_000..400_000).contains(&read_bytes), "{read_bytes}");
+        assert!(estimate.abs_diff(usage) < usage / 20, "{estimate}, {usage}");
+    }
 }
 
 #[test]

@@ -56,6 +56,8 @@ pub struct View<'a> {
     random: Cell<u64>,
     met: RefCell<Met>,
     focus: Cow<'a, [Focus]>,
+    /// See [`Self::expect_type`].
+    expected: Option<Kind>,
     /// Whether the view may read a whole large collection from the disk: see [`Self::without_loading`].
     loads: bool,
     /// Bytes of the collections that the view has read whole. Counted only after [`Self::limit_loads`].
@@ -118,6 +120,7 @@ impl<'a> View<'a> {
             random: Cell::new(now_ms),
             met: RefCell::default(),
             focus: Cow::Borrowed(&[]),
+            expected: None,
             loads: true,
             loaded_bytes: Cell::new(None),
             notes_missed: false,
@@ -180,6 +183,17 @@ impl<'a> View<'a> {
             }
         }
         self.focus = Cow::Owned(focus);
+    }
+
+    /// Declares that the command reads only values of this type, so that no other is read just to find that it is wrong. A command for sorted
+    /// sets may also read sets.
+    pub fn expect_type(&mut self, kind: Option<Kind>) {
+        self.expected = kind;
+    }
+
+    fn is_wrong_type(&self, kind: Kind) -> bool {
+        self.expected
+            .is_some_and(|expected| kind != expected && (expected, kind) != (Kind::ZSet, Kind::Set))
     }
 
     /// Whether all keys of the database are in memory. A focus then has no effect.
@@ -529,7 +543,7 @@ impl<'a> View<'a> {
             return Ok(Some(Object::disk(stored, None, self.now_ms)));
         }
         let has_parts = !stored.encoding.is_flat();
-        if !elements && has_parts {
+        if has_parts && (!elements || self.is_wrong_type(stored.kind)) {
             self.dataset.note_use_of_part(self.physical, key, &stored);
             return Ok(Some(Object::disk(stored, None, self.now_ms)));
         }

@@ -220,6 +220,53 @@ fn a_large_collection_makes_room_before_its_elements_are_deleted() {
 }
 
 #[test]
+fn a_long_string_makes_room_for_all_its_bytes() {
+    const LONG_BYTES: usize = 2 << 20;
+    let mut bench = Bench::memory().raised();
+    bench.dataset.set_cache_role(true, false);
+    limit(&mut bench, 1 << 30, EvictionPolicy::AllKeysLru);
+    (0..4).for_each(|n| bench.set(&key(n), &vec![b'v'; LONG_BYTES]));
+    bench.checkpoint();
+    let most = bench.dataset.used_disk() - 10_000;
+    limit(&mut bench, most, EvictionPolicy::AllKeysLru);
+    evict(&mut bench, &mut DiskChooser::default());
+    assert_eq!(count(&bench, 0..4), 3);
+    assert!(bench.dataset.used_disk() <= most + 10_000 - LONG_BYTES as u64);
+}
+
+#[test]
+fn a_renamed_collection_counts_once_and_a_copied_one_twice() {
+    let mut bench = Bench::memory().raised();
+    limit(&mut bench, 1 << 30, EvictionPolicy::AllKeysLru);
+    let fill = bench.entry(0, |txn| {
+        txn.edit_hash(&key(0), |hash, edit| {
+            for field in 0..KEYS {
+                hash.set(&key(field), &[b'v'; VALUE_BYTES], edit);
+            }
+        })
+    });
+    fill.unwrap();
+    bench.checkpoint();
+    let one = bench.dataset.used_disk();
+    let assert_counted = |bench: &mut Bench, times: u64| {
+        bench.checkpoint();
+        let used = bench.dataset.used_disk();
+        assert!(used.abs_diff(times * one) < one / 20, "{used} for {one}");
+        bench.clean_up();
+        assert_eq!(bench.dataset.used_disk(), bench.live_bytes());
+    };
+    for n in 0..2 {
+        bench
+            .entry(0, |txn| txn.rename(&key(n), &key(n + 1)))
+            .unwrap();
+    }
+    assert_counted(&mut bench, 1);
+    let copied = bench.entry(0, |txn| txn.copy(&key(2), &key(3), DbIndex(0)));
+    copied.unwrap();
+    assert_counted(&mut bench, 2);
+}
+
+#[test]
 fn a_store_becomes_a_cache_only_if_it_is_known_to_fit_or_with_consent() {
     let mut bench = filled(EvictionPolicy::NoEviction);
     let used = bench.dataset.used_disk();

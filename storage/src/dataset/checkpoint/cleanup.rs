@@ -6,10 +6,12 @@
 //! A cleanup also counts a slice of the records for `maxdisk`, while their [size](super::disk_usage) is not known. With `memory-only`, it
 //! deletes a slice of the [old records](super::fill) of flat values.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::copies::PendingCopy;
 use super::disk_usage::{DiskUsage, FlushIndexes, size_of_record};
 use super::fill::FlatRecords;
 use crate::dataset::Dataset;
@@ -46,6 +48,13 @@ impl Cleaning {
     /// Adds the collections deleted since the last freeze. The next checkpoint writes their notes.
     pub(crate) fn note(&mut self, places: Vec<ElementPlace>) {
         self.noted.extend(places);
+    }
+
+    /// The bytes of the copies whose sources are deleted with the checkpoint under way.
+    pub(super) fn replaced_bytes<'c>(&self, copies: impl Iterator<Item = &'c PendingCopy>) -> u64 {
+        let deleted = LazyCell::new(|| BTreeSet::from_iter(&self.noted));
+        let replacing = copies.filter(|copy| copy.replaces(|place| deleted.contains(place)));
+        replacing.map(|copy| copy.disk_bytes as u64).sum()
     }
 
     /// The checkpoint with the notes is durable, so their cleanup may begin.

@@ -27,7 +27,8 @@ pub(crate) struct CopySnapshot {
     /// Sorted lazily by the first reader, which usually does not hold the lock.
     changes: LazyLock<Run, Box<dyn FnOnce() -> Run + Send>>,
     below: Arc<dyn Reader>,
-    depth: usize,
+    /// The places of the snapshots below it, from the disk upwards.
+    ancestors: Vec<ElementPlace>,
     memory_bytes: usize,
 }
 
@@ -39,13 +40,14 @@ impl CopySnapshot {
             memory_bytes: changes.memory_bytes(),
             changes: LazyLock::new(Box::new(|| changes.sort())),
             below,
-            depth: 0,
+            ancestors: Vec::new(),
         }
     }
 
     /// The same snapshot without some of its records.
     pub(crate) fn without(self: Arc<Self>, mut discards: Vec<Discard>) -> Self {
-        let (place, depth, memory_bytes) = (self.place, self.depth + 1, self.memory_bytes);
+        let (place, ancestors, memory_bytes) =
+            (self.place, self.places().collect(), self.memory_bytes);
         for key in discards
             .iter_mut()
             .flat_map(|it| [&mut it.keys.start, &mut it.keys.end])
@@ -58,7 +60,7 @@ impl CopySnapshot {
             discards,
         });
         Self {
-            depth,
+            ancestors,
             memory_bytes,
             ..Self::new(place, RunBuilder::default(), rest)
         }
@@ -67,6 +69,11 @@ impl CopySnapshot {
     /// The place that its engine keys name. For an unchanged copy, this is the place of the source.
     pub(crate) fn place(&self) -> ElementPlace {
         self.place
+    }
+
+    /// The places of all collections that its records come from.
+    fn places(&self) -> impl Iterator<Item = ElementPlace> {
+        self.ancestors.iter().copied().chain([self.place])
     }
 
     /// Sorts the changes now, so that the first read need not.
@@ -174,7 +181,7 @@ pub(crate) struct PendingCopy {
 impl PendingCopy {
     /// Whether another pending copy may build on this one.
     pub(crate) fn may_be_source(&self) -> bool {
-        self.source.depth < MAX_DEPTH
+        self.source.ancestors.len() < MAX_DEPTH
     }
 
     /// A snapshot of the copy, with the `changes` made to it since.
@@ -183,9 +190,14 @@ impl PendingCopy {
             return Arc::clone(&self.source);
         }
         let mut snapshot = CopySnapshot::new(self.place, changes, Arc::new(self.clone()));
-        snapshot.depth = self.source.depth + 1;
+        snapshot.ancestors = self.source.places().collect();
         snapshot.memory_bytes += self.source.memory_bytes;
         Arc::new(snapshot)
+    }
+
+    /// Whether it takes the place of a deleted collection, as after RENAME or a long trim.
+    pub(crate) fn replaces(&self, is_deleted: impl Fn(&ElementPlace) -> bool) -> bool {
+        self.source.places().any(|place| is_deleted(&place))
     }
 
     /// All its records, in order.

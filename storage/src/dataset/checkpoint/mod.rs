@@ -298,7 +298,9 @@ impl Dataset {
             flushed_at: self.databases.flush_indexes(),
         });
         self.frozen = Some(Arc::clone(&frozen));
-        let element_bytes = self.disk.freeze();
+        // Until the cleanup, these would count twice, and a cache would evict other keys for them.
+        let copies = frozen.sets.iter().flat_map(|set| set.copies.iter());
+        let element_bytes = self.disk.freeze() + self.cleaning.replaced_bytes(copies);
         Some(Checkpoint {
             region: self.region,
             counts_bytes: self.limits().maxdisk_bytes > 0,

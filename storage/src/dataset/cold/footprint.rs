@@ -3,11 +3,13 @@
 //! The estimate follows from the size in the collection's own record. Without one, the elements are read, with the same result. So it is the
 //! same on all replicas. Entries use it to refuse commands, so changing the formula needs a new level.
 
+use super::SLICE_BYTES;
 use super::part::{ELEMENT_BYTES, ElementReader};
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
+use crate::types::listpack::ListpackRef;
 use crate::types::stream::StreamShape;
 use crate::types::{Kind, Layout, Size};
 
@@ -76,7 +78,7 @@ impl Dataset {
 }
 
 /// Whether the number of its elements tells a value's size, because they are stretches of bytes.
-fn counts_bytes(kind: Kind) -> bool {
+pub(super) fn counts_bytes(kind: Kind) -> bool {
     matches!(kind, Kind::String | Kind::Json | Kind::Bloom)
 }
 
@@ -94,10 +96,42 @@ pub(super) fn exceeds(
 
 /// About the memory that a cold collection takes once it is loaded, for MEMORY USAGE.
 pub(crate) fn likely(reader: &ElementReader<'_>, stored: &Stored) -> Result<u64> {
-    Ok(match stored.kind {
-        kind if counts_bytes(kind) => stored.guessed_footprint(),
-        kind => of(reader, stored, u64::MAX)? - stored.element_count() * of_member(kind) / 2,
-    })
+    let (kind, count) = (stored.kind, stored.element_count());
+    if counts_bytes(kind) {
+        return Ok(stored.guessed_footprint());
+    }
+    let bytes = match stored.size() {
+        Some(size) => size.bytes,
+        None => sampled(reader, kind, count)?,
+    };
+    Ok(bytes + count * of_member(kind) / 2)
+}
+
+/// Estimates the bytes of `count` elements from the first ones.
+fn sampled(reader: &ElementReader<'_>, kind: Kind, count: u64) -> Result<u64> {
+    let (mut bytes, mut elements) = (0, 0);
+    for record in reader.elements_from(0) {
+        let (key, value) = record?;
+        bytes += of_record(kind, &key, &value);
+        elements += match kind {
+            Kind::List => ListpackRef::new(&value).len(),
+            Kind::Stream => StreamShape::entries_in(&key, &value),
+            _ => 1,
+        } as u64;
+        if bytes >= SLICE_BYTES {
+            return Ok(bytes.saturating_mul(count) / elements.max(1));
+        }
+    }
+    Ok(bytes)
+}
+
+/// The bytes that an element's record counts for.
+fn of_record(kind: Kind, key: &[u8], value: &[u8]) -> u64 {
+    (match kind.layout() {
+        Layout::Members => key.len().saturating_sub(HASH_BYTES) + value.len(),
+        _ if kind == Kind::Stream => StreamShape::memory_bytes_of(key, value),
+        _ => value.len(),
+    }) as u64
 }
 
 /// About the bytes of a collection's records on disk, with their keys.
@@ -122,11 +156,7 @@ pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -
     while bytes <= most_bytes
         && let Some((key, value)) = records.next().transpose()?
     {
-        bytes += match kind.layout() {
-            Layout::Members => key.len().saturating_sub(HASH_BYTES) + value.len(),
-            _ if kind == Kind::Stream => StreamShape::memory_bytes_of(&key, &value),
-            _ => value.len(),
-        } as u64;
+        bytes += of_record(kind, &key, &value);
     }
     Ok(bytes)
 }

@@ -57,6 +57,8 @@ struct Candidate {
     elements: Option<ElementPlace>,
     /// The bytes of the elements, if the key's record tells them.
     element_bytes: Option<u64>,
+    /// The length of a long string, document or filter. Its zeros may have no records.
+    length: u64,
 }
 
 impl Candidate {
@@ -84,13 +86,21 @@ impl Candidate {
             element_bytes: elements.zip(stored.size()).map(|((_, meta), size)| {
                 footprint::on_disk(stored.kind, record::elements_of(meta), size)
             }),
+            length: match footprint::counts_bytes(stored.kind) {
+                true => stored.guessed_footprint(),
+                false => 0,
+            },
         })
     }
 
     /// If the size of its elements is unknown, they are counted up to `enough_bytes`.
     fn into_victim(self, db: DbIndex, engine: &dyn Reader, enough_bytes: u64) -> Result<Victim> {
         let element_bytes = match (self.elements, self.element_bytes) {
-            (Some(place), None) => size_of_elements(engine, place, enough_bytes)?,
+            (Some(place), None) => match size_of_elements(engine, place, enough_bytes)? {
+                all if all < enough_bytes => all,
+                // If the rest did not count, other keys would be evicted for it until the cleanup.
+                first => first.max(self.length),
+            },
             (_, recorded) => recorded.unwrap_or(0),
         };
         Ok(Victim {
@@ -161,6 +171,7 @@ impl DiskChooser {
                     record_bytes: 0,
                     elements: None,
                     element_bytes: None,
+                    length: 0,
                 }),
             }
         };

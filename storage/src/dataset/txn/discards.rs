@@ -16,6 +16,8 @@ use crate::types::{Discard, Size};
 const MOST_DELETIONS: usize = 1 << 16;
 /// The most memory that a deletion takes on its way into a change set.
 const SENT_DELETION_BYTES: usize = 1024;
+/// A copy of `command-max-memory` divided by this fits into a change set easily.
+const SENT_COPY_PARTS: usize = 16;
 
 impl Txn<'_> {
     /// Carries out the discards of an edit that has led to `outline`, and returns where the collection's elements are then.
@@ -34,11 +36,16 @@ impl Txn<'_> {
             .size
             .zip(size_before)
             .is_some_and(|(now, before)| now.bytes < before.bytes / 2);
-        // A change set must hold the whole copy, and may be refused for that. So it has as many deletions as memory allows.
-        let are_many = records > MOST_DELETIONS
-            && (self.dataset.private.is_none()
-                || records > self.limits.command_max_bytes / SENT_DELETION_BYTES);
-        if records > 0 && (is_halved || are_many) && self.dataset.may_be_source(place) {
+        let (are_many, most_bytes) = (records > MOST_DELETIONS, self.limits.command_max_bytes);
+        // A change set must hold the whole copy, and may be refused for that. Instead of a large one it has as many deletions as memory allows.
+        let avoids_copy = self.dataset.private.is_some()
+            && outline.estimated_bytes() > most_bytes / SENT_COPY_PARTS
+            && records <= MOST_DELETIONS.max(most_bytes / SENT_DELETION_BYTES);
+        if records > 0
+            && (is_halved || are_many)
+            && !avoids_copy
+            && self.dataset.may_be_source(place)
+        {
             let rest = Arc::new(self.dataset.share_elements(place).without(discards));
             self.dataset
                 .database_mut(to.db)

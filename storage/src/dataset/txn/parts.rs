@@ -122,7 +122,10 @@ impl Txn<'_> {
             // Decide whether a part is possible before removing any field. Otherwise the fallback would remove more fields on top.
             let (place, meta) = stored.elements(db, at.slot)?;
             let reader = self.dataset.reader(place, &stored);
-            if reader.has_many_expired(meta, self.expiry_ms)? {
+            let is_above_level = |focus| self.dataset.is_above_level(focus);
+            if self.focus.get(nth).is_some_and(is_above_level)
+                || reader.has_many_expired(meta, self.expiry_ms)?
+            {
                 return Ok(None);
             }
             self.remove_fields_of_part(at, key, stored, EXPIRED_FIELDS_PER_WRITE)?;

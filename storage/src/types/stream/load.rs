@@ -103,6 +103,14 @@ impl StreamShape {
         }
     }
 
+    /// The number of entries in a record.
+    pub(crate) fn entries_in(key: &[u8], value: &[u8]) -> usize {
+        match key.first() {
+            Some(0) => Node::from_bytes(StreamId::MIN, value.to_vec()).live(),
+            _ => 0,
+        }
+    }
+
     /// The key of the node with this first id.
     pub(crate) fn node_key(first: StreamId) -> Vec<u8> {
         let (high, rest) = node_key(first);

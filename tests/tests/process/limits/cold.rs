@@ -63,6 +63,11 @@ fn writes_that_need_all_of_a_collection_larger_than_memory() {
         Refused("LRANGE l 0 -1; DUMP l; SORT_RO l ALPHA").run(client);
         Works("LREM l 0 a; LPOS l a; MULTI; SET m 1; MEMORY USAGE l; EXEC").run(client);
         for text in [
+            "GET l",
+            "BITCOUNT l",
+            "HGETALL l",
+            "SUNION l",
+            "ZUNION 1 l",
             "INCR l",
             "INCREX l",
             "MULTI; SET m 1; GET l; EXEC",
@@ -70,7 +75,7 @@ fn writes_that_need_all_of_a_collection_larger_than_memory() {
         ] {
             Fails(text, "WRONGTYPE").run(client);
         }
-        Works("MSETEX 1 l x NX; MULTI; SET m 1; MGET m l; EXEC").run(client);
+        Works("MGET m l; MSETEX 1 l x NX; MULTI; SET m 1; MGET m l; EXEC").run(client);
         // The first of these scripts only reads, the second one for long, and the others are in the log.
         for before in ["", "for~i=1,2e7~do~end~", "redis.call('set','m',1)~"] {
             for call in ["'lrange','l',0,-1", "'rpop','l',4999"] {
@@ -156,6 +161,34 @@ fn consumers_drain_a_stream_that_is_larger_than_memory() {
             "2900"
         );
         assert_eq!(client.text(&["XTRIM", "x", "MAXLEN", "1"]), "2999");
+    });
+}
+
+/// Each entry would bring its whole node into memory.
+#[test]
+fn entries_that_are_scattered_over_a_stream() {
+    on_capped_node(|client| {
+        for first in (1..400_000).step_by(10_000) {
+            let script = format!(
+                "EVAL for~i={first},{first}+9999~do~redis.call('xadd','x',i,'f',('v'):rep(390))~end 0"
+            );
+            assert_eq!(errors(client, &script), [None]);
+        }
+        Works("XGROUP CREATE x g 0").run(client);
+        Fails("XCLAIM x g c 0 <40000|%5 > FORCE JUSTID", MEMORY).run(client);
+        Fails("XDEL x <40000|%5 >", MEMORY).run(client);
+        for digit in 1..=4 {
+            assert_eq!(
+                errors(
+                    client,
+                    &format!("XCLAIM x g c 0 <5000|{digit}%5 > FORCE JUSTID")
+                ),
+                [None]
+            );
+        }
+        Fails("XREADGROUP GROUP g c STREAMS x 0", MEMORY).run(client);
+        Works("XREADGROUP GROUP g c COUNT 5000 STREAMS x 0; XDEL x <5000|%5 >").run(client);
+        assert_eq!(client.text(&["XLEN", "x"]), "395000");
     });
 }
 

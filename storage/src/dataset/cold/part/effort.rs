@@ -58,3 +58,10 @@ impl Effort {
         }
     }
 }
+
+/// Whether a stream's entries lie in too many nodes for a part, which holds the whole node of each. A delivery of neighbouring entries ends
+/// before that, and a selection that [is bounded](super::Selection::is_bounded_in) has fewer nodes.
+pub(super) fn are_too_scattered(nodes: usize, bytes: usize, focus: &Focus) -> bool {
+    let most_bytes = focus.most_bytes.min(focus.limits.command_max_bytes / 2);
+    nodes > 4 * PART_MAX_NODES && bytes > most_bytes.max(PART_MAX_BYTES)
+}

@@ -205,6 +205,16 @@ impl Dataset {
         Ok(part.map(|part| (place, part)))
     }
 
+    /// Whether only the parts of older versions exist. A script is refused if its command gets no part, and older members must agree.
+    fn acts_as_older(&self, focus: &Focus) -> bool {
+        self.level() < level::BACKLOGS || !focus.limits.serves_backlogs
+    }
+
+    /// Whether a focus gives no part, because older members have none for it.
+    pub(crate) fn is_above_level(&self, focus: &Focus) -> bool {
+        self.acts_as_older(focus) && focus.selection.is_for_backlogs()
+    }
+
     /// Like [`Self::part_within`], through `reader`.
     pub(crate) fn read_part(
         &self,
@@ -215,14 +225,13 @@ impl Dataset {
         effort: Effort,
     ) -> Result<Option<LargeValue>> {
         let meta = stored.meta()?;
-        // A script is refused if its command gets no part, and older members must agree.
-        let is_older = self.level() < level::BACKLOGS || !focus.limits.serves_backlogs;
+        let is_older = self.acts_as_older(focus);
         let effort = Effort {
             counts_outside: !is_older,
             ..effort
         };
         let found = match stored.kind {
-            _ if is_older && focus.selection.is_for_backlogs() => None,
+            _ if self.is_above_level(focus) => None,
             Kind::List => return reader.of_list(stored, focus, effort),
             Kind::Stream if is_older => reader.of_stream_below_level(meta, focus)?,
             Kind::Stream => return reader.of_stream(stored, focus, now_ms, effort),

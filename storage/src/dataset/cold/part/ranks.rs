@@ -15,8 +15,6 @@ use crate::dataset::format::record::{
 };
 use crate::types::{MissingScores, score_bounds_of_meta};
 
-/// This many members are counted from one end before the other end is tried.
-const NEAR_STEPS: usize = 1 << 10;
 /// Passing this many members is quicker than asking for a rank.
 const PASSED_STEPS: usize = 32;
 
@@ -281,14 +279,9 @@ impl<'d> ElementReader<'d> {
     }
 
     /// The number of members in a span. `None` above `most_steps`.
-    fn count(
-        &self,
-        span: &(RankPlace, RankPlace),
-        backwards: bool,
-        most_steps: usize,
-    ) -> Result<Option<usize>> {
+    fn count(&self, span: &(RankPlace, RankPlace), most_steps: usize) -> Result<Option<usize>> {
         let mut count = 0;
-        for found in self.ranked(span, backwards) {
+        for found in self.ranked(span, false) {
             found?;
             count += 1;
             if count > most_steps {
@@ -310,27 +303,22 @@ impl<'d> ElementReader<'d> {
         {
             return Ok(Some(end.saturating_sub(before)));
         }
-        let (front, back) = (
-            (all.0.clone(), span.0.clone()),
-            (span.1.clone(), all.1.clone()),
-        );
-        let mut steps = PASSED_STEPS;
-        loop {
-            if let Some(count) = self.count(span, false, steps)? {
+        if let Some(count) = self.count(span, PASSED_STEPS)? {
+            return Ok(Some(count));
+        }
+        let mut inside = self.ranked(span, false);
+        let mut outside = self
+            .ranked(&(all.0.clone(), span.0.clone()), false)
+            .chain(self.ranked(&(span.1.clone(), all.1.clone()), true));
+        for count in 0..=effort.steps {
+            if inside.next().transpose()?.is_none() {
                 return Ok(Some(count));
             }
-            if let Some(before) = self.count(&front, false, steps)?
-                && let Some(after) = self.count(&back, true, steps)?
-            {
-                return Ok(len.checked_sub(before + after));
+            if outside.next().transpose()?.is_none() {
+                return Ok(len.checked_sub(count));
             }
-            steps = match steps {
-                _ if steps >= effort.steps => return Ok(None),
-                PASSED_STEPS => NEAR_STEPS,
-                NEAR_STEPS => Effort::QUICK.steps,
-                _ => effort.steps,
-            };
         }
+        Ok(None)
     }
 
     /// The first and the last member of a span, and how many are between them.
@@ -342,7 +330,7 @@ impl<'d> ElementReader<'d> {
     ) -> Result<Option<PartElements>> {
         let count = match effort.counts_outside {
             true => self.count_either(span, set, effort)?,
-            false => self.count(span, false, effort.steps)?,
+            false => self.count(span, effort.steps)?,
         };
         let Some(count) = count else {
             return Ok(None);

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::effort::FEW;
 use super::ranks::{RankSelection, RankSpan};
-use super::stream::StreamNeed;
+use super::stream::{QUICK_COUNT, StreamNeed};
 use crate::dataset::format::record::Stored;
 use crate::types::stream::{Keep, StreamId};
 use crate::types::{Drawn, End, Kind, Layout, Limits};
@@ -177,11 +177,12 @@ impl<M> Selection<M> {
                 } => most <= FEW,
                 _ => false,
             },
-            (Kind::Stream, Self::Add(_) | Self::Delete(_) | Self::KeepEntries { .. }) => true,
+            (Kind::Stream, Self::Add(_) | Self::KeepEntries { .. }) => true,
+            (Kind::Stream, Self::Delete(ids)) => ids.len() <= QUICK_COUNT,
             (Kind::Stream, Self::Entries { count, .. }) => *count <= FEW,
             (Kind::Stream, Self::Message { entries, .. }) => entries.is_bounded_in(stored),
             (Kind::Stream, Self::Stream(needs)) => {
-                needs.iter().all(|need| need.is_bounded_in(stored))
+                needs.len() <= FEW && needs.iter().all(|need| need.is_bounded_in(stored))
             }
             _ => false,
         }

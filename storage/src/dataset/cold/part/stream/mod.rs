@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use self::messages::MessageReader;
+pub(super) use self::needs::QUICK_COUNT;
 pub use self::needs::{GroupNeed, StreamNeed};
 use self::nodes::StreamNode;
 use super::effort::Effort;
@@ -75,6 +76,7 @@ impl ElementReader<'_> {
             node_count: stored.size().map(|size| size.nodes as usize),
             found: PartElements::default(),
             nodes: BTreeMap::new(),
+            node_bytes: 0,
             last_read: None,
             groups: BTreeMap::new(),
         };
@@ -98,6 +100,8 @@ struct StreamPart<'d> {
     /// All but the nodes and the groups' own records.
     found: PartElements,
     nodes: BTreeMap<StreamId, Rc<StreamNode>>,
+    /// The memory of `nodes`.
+    node_bytes: usize,
     /// The node of the last lookup, which may not be in the part.
     last_read: Option<Rc<StreamNode>>,
     /// By the keys of their records.

@@ -6,8 +6,8 @@ use crate::dataset::cold::part::selection::Selection;
 use crate::dataset::format::record::Stored;
 use crate::types::stream::{Keep, References, StreamId};
 
-/// A delivery or listing of this many entries is quick.
-const QUICK_COUNT: usize = 256;
+/// A delivery, listing or deletion of this many entries is quick.
+pub(crate) const QUICK_COUNT: usize = 256;
 
 /// Something that a command needs of a stream.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,8 +114,9 @@ impl StreamNeed {
         use GroupNeed::{AutoClaimed, Claimable, Consumers, History, Listed, New};
         match self {
             Self::Entries(selection) => selection.is_bounded_in(stored),
-            Self::Ids(_) | Self::DeletionsAfter(_) | Self::Messages | Self::NodeCount => true,
-            Self::Trim { .. } => false,
+            Self::Ids(ids) => ids.len() <= QUICK_COUNT,
+            Self::Messages | Self::NodeCount => true,
+            Self::DeletionsAfter(_) | Self::Trim { .. } => false,
             Self::Group(_, need) | Self::Groups(need) => match *need {
                 Consumers(count)
                 | New(count)

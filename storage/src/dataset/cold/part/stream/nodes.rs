@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{Gathered, StreamPart, give_up_if};
 use crate::Result;
+use crate::dataset::cold::part::effort::are_too_scattered;
 use crate::dataset::cold::part::reader::ElementReader;
 use crate::types::stream::{Keep, NodeSummary, References, StreamId, StreamShape, TrimmedRun};
 
@@ -145,8 +146,12 @@ impl<'d> StreamPart<'d> {
     }
 
     pub(super) fn keep(&mut self, node: &Rc<StreamNode>) -> Gathered {
-        self.nodes.insert(node.first, Rc::clone(node));
-        give_up_if(self.effort.ends_after(self.nodes.len()))
+        if self.nodes.insert(node.first, Rc::clone(node)).is_none() {
+            self.node_bytes +=
+                node.summary.size.bytes as usize + size_of_val(&node.summary.entries[..]);
+        }
+        let (nodes, bytes) = (self.nodes.len(), self.node_bytes);
+        give_up_if(self.effort.ends_after(nodes) || are_too_scattered(nodes, bytes, self.focus))
     }
 
     /// Reads the end nodes if the stream's record is so old that it does not name them.
@@ -235,7 +240,8 @@ impl<'d> StreamPart<'d> {
     }
 
     pub(super) fn read_deletions_after(&mut self, id: StreamId) -> Gathered {
-        let [from, to] = [id, self.shape.max_deleted_id].map(StreamShape::deletion_key);
+        // An earlier XSETID may have put the greatest deleted id before some deletions of its node.
+        let [from, to] = [id, StreamId::MAX].map(StreamShape::deletion_key);
         for pair in self.reader.walk(&from, &to, false) {
             self.node_of(StreamShape::id_in(&pair?.0)?)?
                 .iter()
