@@ -185,8 +185,8 @@ impl<'a> View<'a> {
         self.focus = Cow::Owned(focus);
     }
 
-    /// Declares that the command reads only values of this type, so that no other is read just to find that it is wrong. A command for sorted
-    /// sets may also read sets.
+    /// Declares that the command reads only values of this type, so that no other is read just to find that it is wrong. A command for
+    /// sorted sets may also read sets.
     pub fn expect_type(&mut self, kind: Option<Kind>) {
         self.expected = kind;
     }

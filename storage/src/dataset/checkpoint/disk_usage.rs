@@ -32,7 +32,8 @@ pub(crate) struct DiskUsage {
     index: LogIndex,
     /// By physical database.
     bytes: [u64; ALL_DB_COUNT as usize],
-    /// The part of `bytes` that is in elements of evicted collections, and of those that a copy has replaced. They stay until a cleanup, but have made room already.
+    /// The part of `bytes` that is in elements of evicted collections, and of those that a copy has replaced. They stay until a cleanup,
+    /// but have made room already.
     pub(crate) evicted_element_bytes: u64,
     /// The records from this engine key on are not counted yet. Empty if all are counted.
     uncounted: Bytes,

@@ -3,7 +3,6 @@
 //! The estimate follows from the size in the collection's own record. Without one, the elements are read, with the same result. So it is the
 //! same on all replicas. Entries use it to refuse commands, so changing the formula needs a new level.
 
-use super::SLICE_BYTES;
 use super::part::{ELEMENT_BYTES, ElementReader};
 use crate::Result;
 use crate::dataset::Dataset;
@@ -17,6 +16,8 @@ use crate::types::{Kind, Layout, Size};
 const HASH_BYTES: usize = 4;
 /// Reading this many bytes takes as long as reading one small element.
 const BYTES_PER_ELEMENT: u64 = 512;
+/// MEMORY USAGE reads this much of a collection whose record lacks its size.
+const SAMPLE_BYTES: u64 = 256 << 10;
 
 /// The bytes that a member counts besides those of its record. A short member takes about half of that.
 fn of_member(kind: Kind) -> u64 {
@@ -118,7 +119,7 @@ fn sampled(reader: &ElementReader<'_>, kind: Kind, count: u64) -> Result<u64> {
             Kind::Stream => StreamShape::entries_in(&key, &value),
             _ => 1,
         } as u64;
-        if bytes >= SLICE_BYTES {
+        if bytes >= SAMPLE_BYTES {
             return Ok(bytes.saturating_mul(count) / elements.max(1));
         }
     }

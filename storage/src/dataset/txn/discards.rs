@@ -37,7 +37,7 @@ impl Txn<'_> {
             .zip(size_before)
             .is_some_and(|(now, before)| now.bytes < before.bytes / 2);
         let (are_many, most_bytes) = (records > MOST_DELETIONS, self.limits.command_max_bytes);
-        // A change set must hold the whole copy, and may be refused for that. Instead of a large one it has as many deletions as memory allows.
+        // A change set must hold the whole copy, and may be refused for that. So it has deletions instead, while memory allows.
         let avoids_copy = self.dataset.private.is_some()
             && outline.estimated_bytes() > most_bytes / SENT_COPY_PARTS
             && records <= MOST_DELETIONS.max(most_bytes / SENT_DELETION_BYTES);
