@@ -138,7 +138,7 @@ def beyond_memory(part: Measured) -> list[str]:
     """The rates, and the memory that they took."""
     peaks = ", ".join(f"{product(name)} {peak >> 20} MB" for name, peak in part.samples["peak_bytes"].items())
     sizes = f"{part.plan.data_mb} MB of data in values of {LARGE_VALUE_BYTES:,} bytes. Each server is given {part.plan.memory_mb} MB."
-    return [*rates_and_costs(part), "", sizes, f"Peak of resident memory: {peaks}."]
+    return [*rates_and_costs(part), "", sizes, f"Peak of resident memory: {peaks}. Commit {Build.of(part.version_line)}."]
 
 
 def memory(part: Measured) -> list[str]:
