@@ -26,7 +26,7 @@
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
-//! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys |
+//! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
 
 use std::fmt;
 
@@ -204,6 +204,9 @@ pub const MEMORY_ONLY: Level = Level(16);
 /// From here on the records of collections hold their sizes, and those of consumer groups their counts. More commands work on parts of
 /// cold collections, so scripts are refused fewer. Checkpoints write long strings apart from their keys' records.
 pub const BACKLOGS: Level = Level(16);
+
+/// From here on search has synonyms, dictionaries, suggestions, settings, the commands of RediSearch 1, and more options in definitions.
+pub const SEARCH_PAGES: Level = Level(16);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,6 +1,8 @@
 //! What an index needs of its owner: documents, and limits.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -49,6 +51,12 @@ pub trait Document {
     ) -> Result;
 }
 
+/// The words of a dictionary, or of a group of synonyms.
+pub type Words = Arc<BTreeSet<Bytes>>;
+
+/// The id of a group of synonyms, and its words in lower case.
+pub type SynonymGroup = (Bytes, Words);
+
 /// The documents of an index, as they were put.
 pub trait Source {
     /// Calls `visit` with a document of the index. `is_use` is true if the client gets its fields.
@@ -61,6 +69,16 @@ pub trait Source {
 
     /// A hint that this path of these documents is about to be read.
     fn expect(&mut self, _keys: &[&[u8]], _path: &[u8]) {}
+
+    /// The index's groups of synonyms that have this word, which is in lower case.
+    fn synonyms(&self, _word: &[u8]) -> Vec<SynonymGroup> {
+        Vec::new()
+    }
+
+    /// The dictionary of this name.
+    fn dictionary(&self, _name: &[u8]) -> Option<Words> {
+        None
+    }
 
     /// Allows work that takes about `ns` nanoseconds, or ends the search.
     fn spend(&mut self, ns: u64) -> Result;

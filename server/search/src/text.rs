@@ -107,7 +107,7 @@ pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// Unicode's lower case, letter by letter, so that a prefix stays a prefix. Of other encodings only ASCII changes.
-pub(crate) fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
+pub fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
     match str::from_utf8(&text) {
         Ok(letters) if !letters.is_ascii() => letters
             .chars()

@@ -43,7 +43,7 @@ impl Twins {
 
     fn merged(&mut self, verb: Verb, command: &[Vec<u8>]) -> Found {
         let slices = slices(command);
-        let request = Request::parse(verb, &slices).unwrap();
+        let request = Request::parse(verb, &slices, &search::Settings::DEFAULT).unwrap();
         let statistics = request.needs_statistics().then(|| {
             let mut sum = Statistics::default();
             for part in self.parts(verb, &Stage::Count, command) {

@@ -165,13 +165,15 @@ impl Store {
     }
 
     pub(crate) fn part(&mut self, verb: Verb, arguments: &[Vec<u8>]) -> Result<Part> {
-        self.index
-            .run(&Request::parse(verb, &slices(arguments))?, &mut self.keys)
+        self.index.run(
+            &Request::parse(verb, &slices(arguments), &search::Settings::DEFAULT)?,
+            &mut self.keys,
+        )
     }
 
     pub(crate) fn run(&mut self, verb: Verb, arguments: &[Vec<u8>]) -> Result<Found> {
         let arguments = slices(arguments);
-        let request = Request::parse(verb, &arguments)?;
+        let request = Request::parse(verb, &arguments, &search::Settings::DEFAULT)?;
         let part = self.index.run(&request, &mut self.keys)?;
         request.finish(vec![part], &mut self.keys)
     }

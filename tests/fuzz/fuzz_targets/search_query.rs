@@ -91,7 +91,7 @@ impl Source for Budget {
 fn run(verb: Verb, arguments: &[&[u8]], parameter: &[u8]) {
     let arguments = [arguments, &[b"PARAMS", b"2", b"p", parameter]].concat();
     let budget = &mut Budget { left_ns: MAX_NS };
-    let found = Request::parse(verb, &arguments)
+    let found = Request::parse(verb, &arguments, &search::Settings::DEFAULT)
         .and_then(|request| request.finish(vec![INDEX.run(&request, budget)?], budget));
     match found {
         Ok(found) => {

@@ -23,15 +23,6 @@ const QUICK_MICROS: usize = 1000;
 /// A search that cannot be deferred goes on with a backfill for this long. Then it is an error.
 const BACKFILL_MICROS: usize = 200_000;
 
-const VERBS: [(&str, Verb); 6] = [
-    ("FT.SEARCH", Verb::Search),
-    ("FT.AGGREGATE", Verb::Aggregate),
-    ("FT.HYBRID", Verb::Hybrid),
-    ("FT.INFO", Verb::Info),
-    ("FT.TAGVALS", Verb::TagValues),
-    ("FT.DROPINDEX", Verb::Keys),
-];
-
 /// A parsed command that reads an index.
 pub struct Command<'a> {
     /// Which command it is.
@@ -52,10 +43,7 @@ pub fn timed_out(timeout_ms: u64) -> CommandError {
 impl<'a> Command<'a> {
     /// The verb of the command with this name, if it reads an index.
     pub fn verb_of(name: &[u8]) -> Option<Verb> {
-        VERBS
-            .iter()
-            .find(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()))
-            .map(|(_, verb)| *verb)
+        Verb::named(name)
     }
 
     /// Parses the arguments of a command that has a verb, the name first.
@@ -64,7 +52,7 @@ impl<'a> Command<'a> {
         Ok(Self {
             verb,
             began: Instant::now(),
-            request: Request::parse(verb, &args[2..])?,
+            request: Request::parse(verb, &args[2..], &search::Settings::DEFAULT)?,
         })
     }
 

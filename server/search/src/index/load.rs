@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::matching::Matcher;
+use super::run::Run;
 use super::{DocId, FieldId};
 use crate::error::{Error, Result};
 use crate::part::Row;
-use crate::request::{KEY, Load};
+use crate::request::{KEY, Load, Search};
 use crate::schema::{FieldKind, KeyType};
 use crate::text;
 use crate::value::{Value, parse_number};
@@ -176,5 +177,36 @@ impl Matcher<'_, '_> {
                 it
             })
         }))
+    }
+}
+
+impl Run<'_, '_, '_> {
+    /// The fields of rows before those that the request names: the distances of its query.
+    pub(super) fn loading(&self, has_all: bool, converts_numbers: bool) -> Loading {
+        let distances = self.matcher.distances.iter().enumerate();
+        let fields = distances
+            .map(|(nth, (name, _))| (Bytes::copy_from_slice(name), Origin::Distance(nth)))
+            .collect();
+        Loading {
+            fields,
+            has_all,
+            converts_numbers,
+            all_matches: self.request.dialect >= 3,
+        }
+    }
+
+    /// The fields that FT.SEARCH returns. `sort` is the origin of its SORTBY.
+    pub(super) fn loading_of(&self, search: &Search, sort: Option<Origin>) -> Loading {
+        let mut loading = self.loading(search.returned.is_none(), false);
+        match (&search.returned, search.sort.as_ref().zip(sort)) {
+            (Some(returned), _) => {
+                loading.fields.clear();
+                self.matcher.plan(returned, &mut loading);
+            }
+            (None, sort) => loading
+                .fields
+                .extend(sort.map(|(sort, origin)| (sort.name.clone(), origin))),
+        }
+        loading
     }
 }

@@ -3,6 +3,7 @@
 //! Each document has a small number, so sets of documents are bitmaps. A document keeps the numbers of its words in order. They serve its
 //! removal, phrases and scores, so a word needs no list of positions.
 
+mod aggregating;
 mod graphs;
 mod load;
 mod matching;

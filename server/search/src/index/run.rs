@@ -4,25 +4,24 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use super::load::{Loading, Origin};
+use super::load::Origin;
 use super::matching::Matcher;
 use super::scoring::Scoring;
 use super::{Column, DocId, Index};
-use crate::aggregate::{self, Pipeline};
 use crate::error::{Error, Result, shown};
 use crate::part::{Part, Row};
 use crate::query::Query;
-use crate::request::{Aggregation, Hybrid, Kind, MAX_ROWS, Request, SCORE, Search, Stage, Verb};
+use crate::request::{Kind, Request, Search, Stage, Verb};
 use crate::source::{Meter, Source};
 use crate::value::Value;
 
 /// A document that was found, before its fields are read.
 #[derive(Default)]
-struct Hit {
-    id: DocId,
-    score: Option<f64>,
-    distance: Option<f64>,
-    sort: Value,
+pub(super) struct Hit {
+    pub(super) id: DocId,
+    pub(super) score: Option<f64>,
+    pub(super) distance: Option<f64>,
+    pub(super) sort: Value,
 }
 
 impl Index {
@@ -113,17 +112,17 @@ fn rows_of_keys<'k>(keys: impl Iterator<Item = &'k [u8]>, meter: &mut Meter<'_>)
 }
 
 /// A request whose query has matched.
-struct Run<'r, 'm, 's> {
-    matcher: Matcher<'m, 's>,
-    matches: &'r roaring::RoaringBitmap,
+pub(super) struct Run<'r, 'm, 's> {
+    pub(super) matcher: Matcher<'m, 's>,
+    pub(super) matches: &'r roaring::RoaringBitmap,
     /// `None` if no score is needed.
-    scoring: Option<Scoring<'r>>,
-    request: &'m Request<'m>,
-    query: &'m Query<'m>,
+    pub(super) scoring: Option<Scoring<'r>>,
+    pub(super) request: &'m Request<'m>,
+    pub(super) query: &'m Query<'m>,
 }
 
-impl<'m> Run<'_, 'm, '_> {
-    fn score(&mut self, id: DocId) -> Result<Option<f64>> {
+impl Run<'_, '_, '_> {
+    pub(super) fn score(&mut self, id: DocId) -> Result<Option<f64>> {
         let doc = &self.matcher.index.docs[id];
         self.matcher
             .meter
@@ -132,7 +131,7 @@ impl<'m> Run<'_, 'm, '_> {
     }
 
     /// The first `count` matches in `order`, and then by key. `sort` gives their values for that.
-    fn best(
+    pub(super) fn best(
         &mut self,
         count: usize,
         sort: Option<&Origin>,
@@ -178,7 +177,7 @@ impl<'m> Run<'_, 'm, '_> {
     }
 
     /// The first `count` neighbours of the query's KNN.
-    fn neighbours(&mut self, count: usize) -> Result<Vec<Hit>> {
+    pub(super) fn neighbours(&mut self, count: usize) -> Result<Vec<Hit>> {
         let nearest = self.query.nearest.as_ref().expect("the caller has checked");
         let found = self
             .matcher
@@ -197,7 +196,7 @@ impl<'m> Run<'_, 'm, '_> {
     }
 
     /// A row without fields.
-    fn row(
+    pub(super) fn row(
         &self,
         Hit {
             id,
@@ -212,20 +211,6 @@ impl<'m> Run<'_, 'm, '_> {
             distance,
             sort,
             fields: Vec::new(),
-        }
-    }
-
-    /// The fields of rows before those that the request names: the distances of its query.
-    fn loading(&self, has_all: bool, converts_numbers: bool) -> Loading {
-        let distances = self.matcher.distances.iter().enumerate();
-        let fields = distances
-            .map(|(nth, (name, _))| (Bytes::copy_from_slice(name), Origin::Distance(nth)))
-            .collect();
-        Loading {
-            fields,
-            has_all,
-            converts_numbers,
-            all_matches: self.request.dialect >= 3,
         }
     }
 
@@ -262,19 +247,7 @@ impl<'m> Run<'_, 'm, '_> {
                 )
             }
         };
-        let mut loading = self.loading(search.returned.is_none(), false);
-        match (
-            &search.returned,
-            search.sort.as_ref().zip(sort_origin(self)?),
-        ) {
-            (Some(returned), _) => {
-                loading.fields.clear();
-                self.matcher.plan(returned, &mut loading);
-            }
-            (None, sort) => loading
-                .fields
-                .extend(sort.map(|(sort, origin)| (sort.name.clone(), origin))),
-        }
+        let loading = self.loading_of(search, sort_origin(self)?);
         let is_final =
             self.request.stage == Stage::Whole && (self.query.nearest.is_none() || is_by_distance);
         let mut rows = Vec::with_capacity(hits.len());
@@ -288,152 +261,6 @@ impl<'m> Run<'_, 'm, '_> {
         }
         Ok(Part {
             total,
-            rows,
-            ..Part::default()
-        })
-    }
-
-    /// The fields that an aggregation names, and those of the schema that its steps use.
-    fn loading_for(&self, aggregation: &Aggregation, given: &[Bytes]) -> Result<Loading> {
-        let mut loading = self.loading(aggregation.loads_all, true);
-        self.matcher.plan(&aggregation.loads, &mut loading);
-        let is_known = |name: &Bytes| {
-            given.contains(name) || aggregation.loads.iter().any(|it| it.name == name)
-        };
-        for name in aggregation
-            .pipeline
-            .inputs()
-            .into_iter()
-            .filter(|it| !is_known(it))
-        {
-            match self.matcher.property(&name) {
-                Ok(origin) => loading.fields.push((name, origin)),
-                Err(_) if aggregation.loads_all => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(loading)
-    }
-
-    fn aggregate(&mut self, aggregation: &Aggregation) -> Result<Part> {
-        let pipeline = &aggregation.pipeline;
-        let hits = match (&self.query.nearest, pipeline.first_rows()) {
-            (Some(_), _) => Some(self.neighbours(usize::MAX)?),
-            (None, Some(count)) => {
-                Some(self.best(count, None, |a, b| aggregate::by_score(a.score, b.score))?)
-            }
-            (None, None) => None,
-        };
-        let given = Vec::from_iter(aggregation.adds_scores.then(|| Bytes::from_static(SCORE)));
-        let loading = self.loading_for(aggregation, &given)?;
-        // The other indexes may have nearer neighbours, so no step may drop any yet.
-        let pipeline = Some(pipeline).filter(|_| self.query.nearest.is_none());
-        let (mut part, mut bytes) = (Part::default(), 0);
-        let is_cut = hits.is_some() && pipeline.is_some();
-        let (mut chosen, mut all) = (hits.map(Vec::into_iter), self.matches.iter());
-        while let Some(hit) = match &mut chosen {
-            Some(hits) => hits.next(),
-            None => all
-                .next()
-                .map(|id| {
-                    self.score(id).map(|score| Hit {
-                        id,
-                        score,
-                        ..Hit::default()
-                    })
-                })
-                .transpose()?,
-        } {
-            let (id, mut row) = (hit.id, self.row(hit));
-            row.fields.extend(
-                given
-                    .iter()
-                    .map(|name| (name.clone(), Value::Number(row.score.unwrap_or(0.0)))),
-            );
-            self.matcher.load(id, &loading, false, &mut row)?;
-            if pipeline.map_or(Ok(true), |it| it.run_on_row(&mut row, self.matcher.meter))? {
-                part.total += 1;
-                bytes += row.bytes();
-                self.matcher.meter.hold(2 * row.bytes())?;
-                part.rows.push(row);
-                self.drop_surplus(pipeline, &mut part.rows, &mut bytes, 2)?;
-            }
-        }
-        self.drop_surplus(pipeline, &mut part.rows, &mut bytes, 1)?;
-        if is_cut {
-            part.total = self.matches.len();
-        }
-        Ok(part)
-    }
-
-    /// Drops the rows that the next steps would drop, if there are `factor` times as many as they keep.
-    fn drop_surplus(
-        &mut self,
-        pipeline: Option<&Pipeline>,
-        rows: &mut Vec<Row>,
-        bytes: &mut usize,
-        factor: usize,
-    ) -> Result {
-        if let Some(pipeline) = pipeline.filter(|it| {
-            it.kept_rows()
-                .is_some_and(|kept| rows.len() > kept.saturating_mul(factor))
-        }) {
-            self.matcher.meter.spend(rows.len(), 200)?;
-            pipeline.keep_first(rows);
-            let left = rows.iter().map(Row::bytes).sum();
-            self.matcher
-                .meter
-                .release(2 * (std::mem::replace(bytes, left) - left));
-        }
-        match rows.len() > MAX_ROWS * factor {
-            true => Err(Error::too_many_rows()),
-            false => Ok(()),
-        }
-    }
-
-    /// The best documents by text, and the best by vector. [`Hybrid`] combines them.
-    fn hybrid(&mut self, hybrid: &'m Hybrid<'m>) -> Result<Part> {
-        let mut hits = self.best(hybrid.window, None, |a, b| {
-            aggregate::by_score(a.score, b.score)
-        })?;
-        let mut matcher = Matcher::new(
-            self.matcher.index,
-            &self.request.matching,
-            hybrid.vectors.text,
-            &mut *self.matcher.meter,
-        );
-        let matches = matcher.filter(&hybrid.vectors.filter)?;
-        let nearest = hybrid.vectors.nearest.as_ref().expect("VSIM has made it");
-        let (by_text, within) = (hits.len(), hybrid.radius.unwrap_or(f64::INFINITY));
-        let metric = matcher.metric(nearest)?;
-        for (id, distance) in matcher
-            .nearest(nearest, nearest.count.min(hybrid.window), &matches)?
-            .into_iter()
-            .filter(|it| it.1 <= within)
-        {
-            matcher.meter.spend(by_text, 1)?;
-            let at = hits[..by_text]
-                .iter()
-                .position(|it| it.id == id)
-                .unwrap_or_else(|| {
-                    hits.push(Hit {
-                        id,
-                        ..Hit::default()
-                    });
-                    hits.len() - 1
-                });
-            (hits[at].distance, hits[at].sort) =
-                (Some(distance), Value::Number(metric.similarity(distance)));
-        }
-        let loading = self.loading_for(&hybrid.aggregation, &hybrid.names())?;
-        let mut rows = Vec::new();
-        for hit in hits {
-            let (id, mut row) = (hit.id, self.row(hit));
-            self.matcher.load(id, &loading, true, &mut row)?;
-            self.matcher.meter.hold(2 * row.bytes())?;
-            rows.push(row);
-        }
-        Ok(Part {
             rows,
             ..Part::default()
         })

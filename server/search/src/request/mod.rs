@@ -3,18 +3,20 @@
 mod aggregation;
 mod hybrid;
 mod search;
+mod stage;
 
 use bytes::Bytes;
-use prost::Message;
 
 pub(crate) use self::aggregation::Aggregation;
 pub use self::aggregation::Cursor;
 pub(crate) use self::hybrid::Hybrid;
 pub(crate) use self::search::Search;
+pub use self::stage::Stage;
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::part::{Found, Part, Row, Statistics};
+use crate::part::{Found, Part, Row};
 use crate::query::{Parameters, Proximity, Query};
+use crate::settings::Settings;
 use crate::source::{Meter, Source};
 use crate::text::Language;
 
@@ -22,15 +24,10 @@ use crate::text::Language;
 pub(crate) const MAX_ROWS: usize = 1_000_000;
 /// The most fields that a request may name.
 const MAX_LOADS: usize = 4096;
-/// Below the time for which a node waits for the answer of another.
-const DEFAULT_TIMEOUT_MS: u64 = 5000;
 
 /// The names of a row's key and score.
 pub(crate) const KEY: &[u8] = b"__key";
 pub(crate) const SCORE: &[u8] = b"__score";
-
-/// The option by which a node asks for a [`Part`]. Its value is empty for [`Stage::Count`], and otherwise a byte and any [`Statistics`].
-const PART: &str = "_PART";
 
 /// A command that reads an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,46 +46,25 @@ pub enum Verb {
     Keys,
 }
 
+const VERBS: [(&str, Verb); 6] = [
+    ("FT.SEARCH", Verb::Search),
+    ("FT.AGGREGATE", Verb::Aggregate),
+    ("FT.HYBRID", Verb::Hybrid),
+    ("FT.INFO", Verb::Info),
+    ("FT.TAGVALS", Verb::TagValues),
+    ("FT.DROPINDEX", Verb::Keys),
+];
+
 impl Verb {
     /// The most keys that an index returns for [`Self::Keys`].
     pub const MOST_KEYS: usize = 1000;
-}
 
-/// What an index is asked for.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Stage {
-    /// It has all documents.
-    Whole,
-    /// It has some of them, and returns only its [`Statistics`].
-    Count,
-    /// It has some of them, and scores them by the statistics of all, if there are any.
-    Part(Option<Statistics>),
-}
-
-impl Stage {
-    /// The arguments that ask for this stage. They go right after the index's name.
-    pub fn arguments(&self) -> Vec<Vec<u8>> {
-        let value = match self {
-            Self::Whole => return Vec::new(),
-            Self::Count => Vec::new(),
-            Self::Part(None) => vec![0],
-            Self::Part(Some(statistics)) => [vec![1], statistics.encode_to_vec()].concat(),
-        };
-        vec![PART.into(), value]
-    }
-
-    /// Takes what [`Self::arguments`] has made. A query that is this word, with options, is too rare to matter.
-    fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
-        if args.rest().len() < 2 || args.peek() != Some(PART.as_bytes()) || !args.flag(PART) {
-            return Ok(Self::Whole);
-        }
-        args.parsed("a stage", |value| match value {
-            [] => Some(Self::Count),
-            [0] => Some(Self::Part(None)),
-            [_, statistics @ ..] => Statistics::decode(statistics)
-                .ok()
-                .map(|it| Self::Part(Some(it))),
-        })
+    /// The verb of the command with this name.
+    pub fn named(name: &[u8]) -> Option<Self> {
+        VERBS
+            .iter()
+            .find(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()))
+            .map(|(_, verb)| *verb)
     }
 }
 
@@ -170,6 +146,8 @@ pub struct Request<'a> {
     pub stage: Stage,
     /// After this time it is an error.
     pub timeout_ms: u64,
+    /// The settings with which it was parsed.
+    pub settings: Settings,
     pub(crate) kind: Kind<'a>,
     pub(crate) matching: Matching<'a>,
     pub(crate) dialect: usize,
@@ -179,6 +157,7 @@ pub struct Request<'a> {
 struct Options<'a> {
     matching: Matching<'a>,
     parameters: Parameters<'a>,
+    settings: Settings,
     timeout_ms: u64,
     dialect: usize,
 }
@@ -215,9 +194,7 @@ impl<'a> Options<'a> {
         } else if args.flag("INFIELDS") {
             matching.fields = Some(args.list()?.rest()).filter(|it| !it.is_empty());
         } else if args.flag("TIMEOUT") {
-            self.timeout_ms = Some(args.integer(0..=usize::MAX)? as u64)
-                .filter(|it| *it > 0)
-                .unwrap_or(u64::MAX);
+            self.timeout_ms = args.integer(0..=usize::MAX)? as u64;
         } else if args.flag("DIALECT") {
             self.dialect = args.integer(1..=4)?;
         } else if args.flag("PARAMS") {
@@ -259,14 +236,19 @@ impl Scorer {
 
 impl<'a> Request<'a> {
     /// Parses the arguments of a command after the index's name.
-    pub fn parse(verb: Verb, arguments: &'a [&'a [u8]]) -> Result<Self> {
+    pub fn parse(verb: Verb, arguments: &'a [&'a [u8]], settings: &Settings) -> Result<Self> {
         let args = &mut Args::new(arguments, "the command");
         let stage = Stage::parse(args)?;
-        let dialect = if verb == Verb::Hybrid { 2 } else { 1 };
+        let dialect = if verb == Verb::Hybrid {
+            settings.dialect.max(2)
+        } else {
+            settings.dialect
+        };
         let mut options = Options {
             matching: Matching::default(),
             parameters: Parameters::new(),
-            timeout_ms: DEFAULT_TIMEOUT_MS,
+            timeout_ms: settings.timeout_ms,
+            settings: settings.clone(),
             dialect,
         };
         let kind = match verb {
@@ -282,7 +264,10 @@ impl<'a> Request<'a> {
         }
         Ok(Self {
             stage,
-            timeout_ms: options.timeout_ms,
+            timeout_ms: Some(options.timeout_ms)
+                .filter(|it| *it > 0)
+                .unwrap_or(u64::MAX),
+            settings: options.settings,
             kind,
             matching: options.matching,
             dialect: options.dialect,
