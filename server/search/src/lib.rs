@@ -36,6 +36,7 @@ mod text;
 mod value;
 mod vector;
 
+pub use aggregate::Condition;
 pub use error::{Error, Result};
 pub use index::{Index, SavedGraphs};
 pub use part::{Found, Part, Row, Statistics, Summary};

@@ -21,7 +21,11 @@ pub struct Row {
     /// Its distance, if it is among the nearest neighbours.
     pub(crate) distance: Option<f64>,
     /// Its value for the SORTBY of FT.SEARCH.
-    pub(crate) sort: Value,
+    pub sort: Value,
+    /// Its payload, for WITHPAYLOADS.
+    pub payload: Option<Bytes>,
+    /// How its score came about, for EXPLAINSCORE.
+    pub explanation: Value,
     /// Its fields, by name.
     pub fields: Vec<(Bytes, Value)>,
 }
@@ -47,7 +51,8 @@ impl Row {
             .fields
             .iter()
             .map(|(name, value)| NAME_BYTES + name.len() + value.bytes());
-        ROW_BYTES + self.key.len() + self.sort.bytes() + fields.sum::<usize>()
+        let extras = self.payload.as_ref().map_or(0, Bytes::len) + self.explanation.bytes();
+        ROW_BYTES + self.key.len() + self.sort.bytes() + extras + fields.sum::<usize>()
     }
 }
 
@@ -175,6 +180,10 @@ struct RowMessage {
     sort: FieldMessage,
     #[prost(message, repeated, tag = "5")]
     fields: Vec<FieldMessage>,
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    payload: Option<Bytes>,
+    #[prost(message, optional, tag = "7")]
+    explanation: Option<FieldMessage>,
 }
 
 #[derive(Message)]
@@ -235,6 +244,10 @@ impl Part {
             score: row.score,
             distance: row.distance,
             sort: FieldMessage::unnamed(row.sort),
+            payload: row.payload,
+            explanation: Some(row.explanation)
+                .filter(|it| *it != Value::Null)
+                .map(FieldMessage::unnamed),
             fields: row.fields.into_iter().map(FieldMessage::of).collect(),
         };
         PartMessage {
@@ -254,6 +267,10 @@ impl Part {
             score: row.score,
             distance: row.distance,
             sort: row.sort.into_value(),
+            payload: row.payload,
+            explanation: row
+                .explanation
+                .map_or(Value::Null, FieldMessage::into_value),
             fields: row
                 .fields
                 .into_iter()

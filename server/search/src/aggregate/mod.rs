@@ -3,6 +3,7 @@
 //! The leading APPLY and FILTER steps need only one row, so each index runs them as it loads its rows. If SORTBY or LIMIT follows, it also
 //! drops the rows that these would drop. All further steps run once, on the merged rows.
 
+mod condition;
 mod expression;
 mod functions;
 mod reducers;
@@ -12,6 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+pub use self::condition::Condition;
 use self::expression::Expression;
 use self::reducers::Grouping;
 use crate::args::Args;

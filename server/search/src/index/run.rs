@@ -211,6 +211,7 @@ impl Run<'_, '_, '_> {
             distance,
             sort,
             fields: Vec::new(),
+            ..Row::default()
         }
     }
 

@@ -1,0 +1,65 @@
+//! An expression that decides about one document outside a search: FILTER of FT.CREATE, and IF of FT.ADD.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::expression::Expression;
+use crate::error::{Error, Result};
+use crate::part::Row;
+use crate::query::Parameters;
+use crate::source::{Document, Meter, Source};
+use crate::value::Value;
+
+/// The most estimated work and memory for one document. They are fixed, so that all replicas decide alike.
+const MAX_NS: u64 = 100_000_000;
+const MAX_BYTES: usize = 128 << 20;
+
+/// A parsed expression, as that of FILTER in FT.AGGREGATE.
+#[derive(Clone, Debug)]
+pub struct Condition(Arc<Expression>);
+
+impl Condition {
+    /// Parses an expression without parameters.
+    pub fn parse(text: &[u8]) -> Result<Self> {
+        Expression::parse(text, &Parameters::new(), &mut 0).map(|it| Self(it.into()))
+    }
+
+    /// The names of the properties that it reads, each once and without `@`.
+    pub fn properties(&self) -> Vec<Bytes> {
+        let mut names = self.0.properties();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Whether it is true of these properties. Leave out those that the document lacks.
+    pub fn holds(&self, fields: Vec<(Bytes, Value)>) -> Result<bool> {
+        let row = Row {
+            fields,
+            ..Row::default()
+        };
+        let limits = &mut Limits { left_ns: MAX_NS };
+        Ok(self.0.evaluate(&row, &mut Meter::new(limits))?.is_true())
+    }
+}
+
+struct Limits {
+    left_ns: u64,
+}
+
+impl Source for Limits {
+    fn read(&mut self, _: &[u8], _: bool, _: &mut dyn FnMut(&dyn Document) -> Result) -> Result {
+        unreachable!("an expression reads only its row")
+    }
+
+    fn spend(&mut self, ns: u64) -> Result {
+        let left = self.left_ns.checked_sub(ns);
+        self.left_ns = left.ok_or_else(|| Error::limit("The expression takes too long"))?;
+        Ok(())
+    }
+
+    fn max_bytes(&self) -> usize {
+        MAX_BYTES
+    }
+}
