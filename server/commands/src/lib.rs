@@ -35,6 +35,7 @@ pub mod work;
 
 pub mod bitmap;
 pub mod bloom;
+pub mod documents;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
@@ -65,6 +66,7 @@ pub static FAMILIES: &[&[DataCommand]] = &[
     json::COMMANDS,
     bloom::COMMANDS,
     search::COMMANDS,
+    documents::COMMANDS,
     key::COMMANDS,
     sort::COMMANDS,
     script::COMMANDS,

@@ -11,6 +11,7 @@ mod write;
 use storage::dataset::Object;
 use storage::types::{HashRef, Item};
 
+pub(crate) use self::write::set_fields;
 use super::context::{ReadContext, WriteContext};
 use super::cost::{self, Cost};
 use super::docs::Doc;

@@ -29,7 +29,7 @@ pub(super) fn hmset(
     Ok(())
 }
 
-/// Sets all fields, and returns how many are new.
+/// Sets all fields of the arguments.
 fn set_all(
     command: &str,
     ctx: &mut WriteContext<'_, '_>,
@@ -39,6 +39,16 @@ fn set_all(
     let (pairs, []) = data.as_chunks::<2>() else {
         return Err(CommandError::arity(command));
     };
+    set_fields(ctx, key, pairs)
+}
+
+/// Sets fields to values, and returns how many are new.
+#[inline]
+pub(crate) fn set_fields(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    pairs: &[[&[u8]; 2]],
+) -> CommandResult<i64> {
     check_type(ctx, key)?;
     let added = ctx.txn.edit_hash(key, |hash, edit| {
         hash.expect(pairs, edit);

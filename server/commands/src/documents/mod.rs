@@ -1,0 +1,135 @@
+//! The deprecated commands of RediSearch 1, which call a hash a document: FT.ADD FT.SAFEADD FT.DEL FT.GET FT.MGET.
+//!
+//! They are hash commands that also read the definition of an index, and never its contents. So they are routed, limited and permitted by
+//! their keys, and all replicas answer them alike.
+
+mod add;
+mod docs;
+
+use resp::Writer;
+use search::{KeyType, Schema};
+use storage::dataset::{Object, SearchIndex, Txn};
+use storage::level::SEARCH_PAGES;
+use storage::types::Item;
+
+use crate::args::Args;
+use crate::budget::Budget;
+use crate::context::{ReadContext, WriteContext};
+use crate::docs::Doc;
+use crate::effects::{Effects, Write};
+use crate::error::{CommandError, CommandResult};
+use crate::key_specs::{KeySpec, MODIFY, READ, REMOVE};
+use crate::reply::write_item;
+use crate::search::find;
+use crate::spec::{DataCommand, Flags, Group};
+use crate::traits::Time;
+
+const HASH: Group = Group::Hash;
+
+/// The fields in which FT.ADD stores its options.
+const SCORE_FIELD: &[u8] = b"__score";
+const LANGUAGE_FIELD: &[u8] = b"__language";
+const PAYLOAD_FIELD: &[u8] = b"__payload";
+
+/// The commands for documents.
+pub static COMMANDS: &[DataCommand] = &[
+    add_row(docs::ADD),
+    add_row(docs::SAFEADD),
+    row(DataCommand::write(docs::DEL, -3, HASH, &[REMOVE.at(2)], del).effects(deletion))
+        .ignores_values()
+        .time(Time::Quick),
+    row(DataCommand::read(
+        docs::GET,
+        3,
+        HASH,
+        &[READ.at(2)],
+        get::<false>,
+    )),
+    row(DataCommand::read(
+        docs::MGET,
+        -3,
+        HASH,
+        &[READ.from(2)],
+        get::<true>,
+    )),
+];
+
+const fn row(row: DataCommand) -> DataCommand {
+    row.flags(Flags::MODULE).since(SEARCH_PAGES)
+}
+
+const fn add_row(doc: &'static Doc) -> DataCommand {
+    // IF reveals values, so the user must be allowed to read the key.
+    const KEYS: &[KeySpec] = &[MODIFY.at(2)];
+    row(DataCommand::write(doc, -4, HASH, KEYS, add::add).effects(add::effects))
+        .selecting(add::needs)
+        .time(Time::LongIf(add::has_condition))
+        .deny_oom()
+}
+
+fn schema_of(index: &SearchIndex) -> CommandResult<Schema> {
+    let arguments = Vec::from_iter(index.arguments.iter().map(|it| &it[..]));
+    Ok(Schema::parse(&arguments)?)
+}
+
+/// FT.DEL index key [DD]: deletes a key of any type, with or without DD.
+fn del(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    if args.remaining() > 3 {
+        return Err(CommandError::arity("ft.del"));
+    }
+    find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?;
+    let key = args.bytes()?;
+    args.flag("DD");
+    args.finish()?;
+    out.integer(ctx.delete(key)?.into());
+    Ok(())
+}
+
+/// Redis replicas have no indexes, so they get DEL.
+fn deletion(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> storage::Result<()> {
+    if write.has_event {
+        effects.push(txn.db(), &[b"DEL", write.args[2]]);
+    }
+    Ok(())
+}
+
+/// FT.GET index key, and FT.MGET index key [key ...]
+fn get<const ARE_SEVERAL: bool>(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let index = find(ctx.view.dataset(), ctx.view.db(), args.bytes()?)?;
+    let (schema, keys, start) = (schema_of(index)?, args.rest(), out.mark());
+    let hidden = [
+        schema.score_field.as_deref().unwrap_or(SCORE_FIELD),
+        LANGUAGE_FIELD,
+        PAYLOAD_FIELD,
+    ];
+    let is_shown = |field: Item<'_>| !hidden.contains(&field.bytes(&mut itoa::Buffer::new()));
+    if ARE_SEVERAL {
+        out.array(keys.len());
+    }
+    for key in keys {
+        Budget::of(&ctx.view).check_reply(out, start)?;
+        let object = match schema.key_type == KeyType::Hash && index.covers(key) {
+            true => ctx.view.lookup(key)?,
+            false => None,
+        };
+        let Some(hash) = object.as_ref().and_then(Object::hash) else {
+            out.null();
+            continue;
+        };
+        let (mark, mut count) = (out.mark(), 0);
+        for (field, value) in hash.iter().filter(|(field, _)| is_shown(*field)) {
+            write_item(field, out);
+            match value.is_empty() {
+                true => out.null(),
+                false => write_item(value, out),
+            }
+            count += 2;
+        }
+        out.array_since(mark, count);
+    }
+    Ok(())
+}
