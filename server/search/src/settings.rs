@@ -1,5 +1,10 @@
 //! The directives `search-*`, as searches see them.
 
+use std::sync::{PoisonError, RwLock};
+
+/// A process is one node, and all its Regions have the same settings. No entry's effect depends on them.
+static IN_FORCE: RwLock<Settings> = RwLock::new(Settings::DEFAULT);
+
 /// The settings that searches depend on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -46,4 +51,33 @@ impl Settings {
         cursor_max_idle_ms: 300_000,
         cursors_of_index: 128,
     };
+
+    /// The values of [`Self::scorer`].
+    pub const SCORERS: [&str; 9] = [
+        "BM25STD",
+        "BM25STD.TANH",
+        "BM25STD.NORM",
+        "BM25",
+        "TFIDF",
+        "TFIDF.DOCNORM",
+        "DISMAX",
+        "DOCSCORE",
+        "HAMMING",
+    ];
+
+    /// The settings of this node.
+    pub fn in_force() -> Self {
+        IN_FORCE
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Makes these the settings of this node. A search that has begun keeps its own.
+    pub fn put_in_force(&self) {
+        IN_FORCE
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(self);
+    }
 }

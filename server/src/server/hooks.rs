@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::config::directives::Directive;
-use base::config::{Settings, collections, insight, tls};
+use base::config::{Settings, collections, insight, search, tls};
 use node::client::closing;
 use node::region::Region;
 use node::services::Shared;
@@ -51,6 +51,9 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     });
     follow(shared, &names(insight::ROWS), |shared, new| {
         new.insight.apply_to(&shared.store.insight)
+    });
+    follow(shared, &names(search::ROWS), |_, new| {
+        new.search.put_in_force()
     });
     let memory = [
         "maxmemory",

@@ -74,7 +74,7 @@ fn a_rule_waits_until_all_members_can_read_it() {
         ("+msetex|k", 8),
         ("-vadd", 15),
         ("-@array", 15),
-        ("-ft.config|set", 15),
+        ("-ft.debug|set", 15),
     ] {
         let selector = Selector::parse(rules.as_bytes(), ChannelsDefault::None).expect(rules);
         assert_eq!(selector.needs_level().0, level, "{rules}");
@@ -84,7 +84,7 @@ fn a_rule_waits_until_all_members_can_read_it() {
 #[test]
 fn any_user_is_replicated_as_it_is() {
     let rules = "on,off,nopass,resetpass,>a b,<a b,reset,~*,~a),~,%R~*,%W~*,%R~a,%W~a,resetkeys,&*,&c),&,resetchannels,+@all,-@all,+@read,\
-                 -vadd,-@array,-ft.config|set,-vadd),\
+                 -vadd,-@array,-ft.debug|set,-vadd),\
                  -get,+select|0,+select|),-config|set,+config,-module,(+get ~a) &b),(),clearselectors,skip-sanitize-payload,db=1,resetdbs,alldbs,-script|show,+get|a b,~a\tb";
     let rules: Vec<_> = rules.split(',').map(str::as_bytes).collect();
     let (mut users, mut seed, mut accepted) = (Users::default(), 1, 0);

@@ -1,4 +1,5 @@
-//! The directives of Redis 7.2 that have no effect here. Tools read them, set them and put them back, so CONFIG keeps their values.
+//! The directives of Redis 7.2, and of search in 8.8, that have no effect here. Tools read them, set them and put them back, so CONFIG
+//! keeps their values.
 //!
 //! They are about forks, the append-only file, and Redis's own replication and memory management. The log says that they have no effect,
 //! and `tinykv.conf` omits them. A value that asks for a protection is met anyway, refused, or gets its own warning ([`redis_only`]).
@@ -10,6 +11,7 @@ use super::settings::Settings;
 use InertValues::{Bool, Int, Memory, OneOf, Text, Unchanged};
 
 const INT: i64 = i32::MAX as i64;
+const UINT: i64 = u32::MAX as i64;
 const LONG: i64 = i64::MAX;
 
 /// Which values are accepted.
@@ -86,7 +88,7 @@ const fn at_start(name: &'static str, default: &'static str) -> Directive {
     with_form(name, default, Text)
 }
 
-/// The rows, with Redis's defaults.
+/// The rows, with Redis's defaults. Only `search-on-*` differ: `fail` is what happens here.
 #[rustfmt::skip]
 pub static ROWS: &[Directive] = &[
     row("active-defrag-cycle-max", "25", Int(1, 99)),
@@ -160,6 +162,52 @@ pub static ROWS: &[Directive] = &[
     row("replica-ignore-maxmemory", "yes", Bool).aliases(&["slave-ignore-maxmemory"]),
     row("replica-lazy-flush", "no", Bool).aliases(&["slave-lazy-flush"]),
     at_start("replicaof", "").aliases(&["slaveof"]),
+    row("search-_bg-index-mem-pct-thr", "100", Int(0, 100)),
+    row("search-_bg-index-oom-pause-time", "0", Int(0, UINT)),
+    row("search-_fallback-to-main-thread-when-block-client-unavailable", "yes", Bool),
+    row("search-_free-resource-on-thread", "yes", Bool),
+    row("search-_info-on-zero-indexes", "no", Bool),
+    row("search-_max-trim-delay-ms", "5000", Int(1, UINT)),
+    row("search-_min-trim-delay-ms", "2000", Int(1, UINT)),
+    row("search-_numeric-compress", "no", Bool),
+    row("search-_numeric-ranges-parents", "0", Int(0, 2)),
+    row("search-_print-profile-clock", "yes", Bool),
+    row("search-_prioritize-intersect-union-children", "no", Bool),
+    at_start("search-_simulate-in-flex", "no"),
+    row("search-_trimming-state-check-delay-ms", "100", Int(1, UINT)),
+    row("search-bg-index-sleep-duration-us", "1", Int(1, 999_999)),
+    at_start("search-bg-index-sleep-gap", "100"),
+    row("search-conn-per-shard", "0", Int(0, UINT)),
+    row("search-connect-timeout", "10000", Int(0, INT)),
+    row("search-cursor-reply-threshold", "1", Int(1, LONG)),
+    row("search-disk-buffer-percentage", "20", Int(0, 100)),
+    row("search-enable-unstable-features", "no", Bool),
+    at_start("search-ext-load", ""),
+    row("search-fork-gc-clean-threshold", "100", Int(0, LONG)),
+    row("search-fork-gc-retry-interval", "5", Int(1, LONG)),
+    row("search-fork-gc-run-interval", "30", Int(1, LONG)),
+    row("search-fork-gc-sleep-before-exit", "0", Int(0, LONG)),
+    at_start("search-friso-ini", ""),
+    row("search-gc-scan-size", "100", Int(1, LONG)),
+    row("search-indexer-yield-every-ops", "1000", Int(1, UINT)),
+    at_start("search-io-threads", "1"),
+    at_start("search-max-doctablesize", "1000000"),
+    row("search-min-operation-workers", "4", Int(0, 16)),
+    row("search-min-phonetic-term-len", "3", Int(1, LONG)),
+    row("search-monitor-expiration", "yes", Bool),
+    at_start("search-no-gc", "no"),
+    at_start("search-no-mem-pools", "no"),
+    row("search-on-oom", "fail", OneOf("return, fail, ignore")),
+    row("search-on-timeout", "fail", OneOf("return, fail, return-strict")),
+    at_start("search-partial-indexed-docs", "no"),
+    at_start("search-raw-docid-encoding", "no"),
+    at_start("search-threads", "20"),
+    at_start("search-tiered-hnsw-buffer-limit", "1024"),
+    row("search-topology-validation-timeout", "30000", Int(0, LONG)),
+    row("search-union-iterator-heap", "20", Int(1, LONG)),
+    row("search-vss-max-resize", "0", Int(0, UINT)),
+    row("search-workers", "0", Int(0, 16)),
+    at_start("search-workers-priority-bias-threshold", "1"),
     at_start("server_cpulist", ""),
     at_start("set-proc-title", "yes"),
     row("shutdown-on-sigint", "default", Text),

@@ -104,6 +104,21 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
         &["no"],
         "clients that may read old data say so with CLIENT STALENESS",
     ),
+    (
+        &["search-on-timeout", "search-on-oom"],
+        &["fail"],
+        "a search is complete or an error, never a part of its result",
+    ),
+    (
+        &["search-monitor-expiration"],
+        &["yes"],
+        "a search never finds what has expired",
+    ),
+    (
+        &["search-ext-load", "search-friso-ini"],
+        &[""],
+        "search loads no extensions and no dictionaries for Chinese",
+    ),
     (&["enable-module-command"], &["no"], "there are no modules"),
     (
         &["lua-enable-deprecated-api"],

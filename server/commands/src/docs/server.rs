@@ -1,5 +1,7 @@
 //! The server.
 
+use storage::level::SEARCH_PAGES;
+
 use super::{Argument, Doc};
 
 /// In order of name.
@@ -113,6 +115,32 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new("debug", "1.0.0", "For developers and tests.")
         .complexity("As its subcommands")
         .system(),
+    Doc::new(
+        "ft.config",
+        "1.0.0",
+        "Reads and changes the directives of search, by their older names.",
+    )
+    .known_from(SEARCH_PAGES)
+    .complexity("As its subcommands"),
+    Doc::new(
+        "ft.config|get",
+        "1.0.0",
+        "Reads one option of search, or all.",
+    )
+    .complexity("O(1)")
+    .categories(&["@admin"])
+    .arguments(&[Argument::string("option")]),
+    Doc::new(
+        "ft.config|help",
+        "1.0.0",
+        "Explains one option of search, or all.",
+    )
+    .complexity("O(1)")
+    .categories(&["@admin"])
+    .arguments(&[Argument::string("option")]),
+    Doc::new("ft.config|set", "1.0.0", "Changes an option of search.")
+        .complexity("O(1)")
+        .arguments(&[Argument::string("option"), Argument::string("value")]),
     Doc::new(
         "info",
         "1.0.0",

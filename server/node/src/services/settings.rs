@@ -19,7 +19,7 @@ use bytes::Buf;
 use machine::framing;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
-use storage::level::{MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SETTINGS};
+use storage::level::{MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES, SETTINGS};
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -103,7 +103,12 @@ pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<
             .require(REDIS_8, "these keyspace events")
             .await?;
     }
-    for (name, level) in [("maxdisk", MAXDISK), ("read-leases", READS_WITHOUT_LEASES)] {
+    let of_search = base::config::search::ROWS
+        .iter()
+        .map(|row| (row.name, SEARCH_PAGES));
+    for (name, level) in
+        of_search.chain([("maxdisk", MAXDISK), ("read-leases", READS_WITHOUT_LEASES)])
+    {
         if changes.iter().any(|it| it.name == name) {
             shared.regions.require(level, name).await?;
         }

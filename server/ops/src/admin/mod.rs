@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`answer`] | encodes replies |
 //! | [`acl`] | ACL |
-//! | [`config`] | CONFIG |
+//! | [`config`], `search_config` | CONFIG, FT.CONFIG |
 //! | [`introspect`] | COMMAND |
 //! | [`info`] | INFO |
 //! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.SHARD and the other RAFT.* commands |
@@ -47,6 +47,7 @@ pub mod replicas;
 pub mod replication;
 pub mod save;
 pub mod scripts;
+mod search_config;
 pub mod server;
 mod settle;
 pub mod sync;
@@ -63,9 +64,10 @@ const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const STOPPING: CommandError = CommandError::of_text("ERR the server is stopping");
 
 /// The tables of admin commands.
-pub static FAMILIES: [&[AdminCommand]; 20] = [
+pub static FAMILIES: [&[AdminCommand]; 21] = [
     acl::COMMANDS,
     config::COMMANDS,
+    search_config::COMMANDS,
     introspect::COMMANDS,
     info::COMMANDS,
     replication::COMMANDS,
