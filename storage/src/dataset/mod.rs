@@ -71,6 +71,7 @@ pub use capacity::memory::{Headroom, IndexRoom, StoreMemory};
 pub use capacity::{Capacity, NodeLimits};
 pub use catalog::programs::{Digest, Program, Programs};
 pub use catalog::users::StoredUsers;
+pub use catalog::vocabulary::WordLists;
 pub use catalog::{CACHE_SETTING, StoredCatalog};
 pub use check::{CheckCursor, Checked};
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};

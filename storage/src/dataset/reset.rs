@@ -58,6 +58,7 @@ impl Dataset {
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
             self.databases
                 .change_indexes(db, |it| *it = Default::default());
+            self.remove_words(db, None);
             self.databases
                 .flush(db, flushed_at.unwrap_or(self.database(db).flushed_at));
             let database = self.database_mut(db);

@@ -143,7 +143,7 @@ impl Dataset {
         let data: usize = databases
             .map(super::memory::database::Database::data_bytes)
             .sum();
-        data as u64 + self.databases.index_bytes()
+        (data + self.catalog.vocabulary.bytes()) as u64 + self.databases.index_bytes()
     }
 
     /// Accounted bytes of what waits to be written to disk: the write set and the checkpoint under way.

@@ -596,6 +596,27 @@ pub struct Catalog {
     pub copy: u64,
     #[prost(message, repeated, tag = "10")]
     pub indexes: ::prost::alloc::vec::Vec<IndexDefinition>,
+    #[prost(message, repeated, tag = "11")]
+    pub words: ::prost::alloc::vec::Vec<WordChange>,
+    /// all other words are removed
+    #[prost(bool, tag = "12")]
+    pub replaces_words: bool,
+}
+/// Adds words to a dictionary or a group of synonyms, or removes them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WordChange {
+    /// logical in the catalog, physical in the name of a system record
+    #[prost(uint32, tag = "1")]
+    pub db: u32,
+    /// absent for a dictionary
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub index: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub list: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub words: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "5")]
+    pub removes: bool,
 }
 /// A program, named by its system record. Without a source, it is deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

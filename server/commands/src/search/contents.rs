@@ -88,7 +88,7 @@ pub struct Contents {
 
 /// The contents of an index, which are empty at first.
 pub fn of(stored: &SearchIndex) -> &Derived {
-    stored.contents(|| {
+    stored.derived(|| {
         let arguments = Vec::from_iter(stored.arguments.iter().map(|it| &it[..]));
         let schema = Arc::new(Schema::parse(&arguments).expect("FT.CREATE has checked it"));
         let mut hasher = Xxh3Default::new();

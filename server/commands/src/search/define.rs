@@ -1,4 +1,4 @@
-//! The definitions of indexes: FT.CREATE FT.ALTER FT.DROPINDEX FT.ALIASADD FT.ALIASUPDATE FT.ALIASDEL.
+//! The definitions of indexes: FT.CREATE FT.ALTER FT.DROPINDEX FT.DROP FT.ALIASADD FT.ALIASUPDATE FT.ALIASDEL.
 //!
 //! With `IS_LENIENT`, a command succeeds if its effect is there already.
 
@@ -7,9 +7,10 @@ use resp::Writer;
 use search::{KeyType, Schema};
 use storage::dataset::{Dataset, Indexes, SearchIndex};
 use storage::ids::DbIndex;
+use storage::level::SEARCH_PAGES;
 
-use super::find;
-use crate::args::Args;
+use super::{find, initial_scan};
+use crate::args::{Args, is_one_of};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 use crate::json;
@@ -18,9 +19,25 @@ use crate::json;
 const MAX_INDEXES: usize = 1000;
 const MAX_NAME_BYTES: usize = 1024;
 
-/// Whether a command is FT.DROPINDEX with DD. The client's node runs that: it deletes the keys, and then drops the index.
+/// These drops delete the keys unless they are told not to.
+const OLD_DROPS: &[&str] = &["FT.DROP", "FT._DROPIFX"];
+
+/// Whether a command drops an index with its keys. The client's node runs that: it deletes the keys, and then drops the index.
 pub fn deletes_keys(args: &[&[u8]]) -> bool {
-    matches!(args, [name, _, option] if name.eq_ignore_ascii_case(b"FT.DROPINDEX") && option.eq_ignore_ascii_case(b"DD"))
+    match args {
+        [name, _] => is_one_of(name, OLD_DROPS),
+        [name, _, option] => is_one_of(name, &["FT.DROPINDEX"]) && is_one_of(option, &["DD"]),
+        _ => false,
+    }
+}
+
+/// An error with Redis's text. All replicas must reply alike, so below its level it has the `former` one.
+fn error(ctx: &WriteContext<'_, '_>, text: &'static str, former: &'static str) -> CommandError {
+    CommandError::reply(if ctx.txn.level() >= SEARCH_PAGES {
+        text
+    } else {
+        former
+    })
 }
 
 /// The prefixes of the indexes that a command names or creates. Its user must be allowed to read all their keys.
@@ -30,6 +47,12 @@ pub fn prefixes_of(dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> Vec<Bytes>
         return Schema::parse(&args[2..])
             .map(|it| it.prefixes)
             .unwrap_or_default();
+    }
+    if ["FT.DICT", "FT.SUG", "FT.CONFIG"]
+        .iter()
+        .any(|it| name.starts_with(it.as_bytes()))
+    {
+        return Vec::new();
     }
     let names = args
         .iter()
@@ -46,7 +69,7 @@ pub fn prefixes_of(dataset: &Dataset, db: DbIndex, args: &[&[u8]]) -> Vec<Bytes>
 }
 
 /// The indexes of the command's database. A Region's copy of the catalog must not change by itself.
-fn indexes<'c>(ctx: &'c WriteContext<'_, '_>) -> CommandResult<&'c Indexes> {
+pub(super) fn indexes<'c>(ctx: &'c WriteContext<'_, '_>) -> CommandResult<&'c Indexes> {
     let dataset = ctx.txn.dataset();
     match dataset.shard().is_sharded() && ctx.txn.suspends_expiry() {
         true => Err(CommandError::reply(
@@ -70,8 +93,8 @@ fn check_new_name(name: &[u8], count: usize, what: &str) -> CommandResult {
     }
 }
 
-/// Checks a definition, and stores it.
-fn define(ctx: &mut WriteContext<'_, '_>, name: &[u8], arguments: &[&[u8]]) -> CommandResult {
+/// Checks a new definition.
+fn check(arguments: &[&[u8]]) -> CommandResult<Schema> {
     let schema = Schema::parse(arguments)?;
     for field in schema
         .fields
@@ -88,17 +111,15 @@ fn define(ctx: &mut WriteContext<'_, '_>, name: &[u8], arguments: &[&[u8]]) -> C
         };
         json::check_path(&field.path).map_err(invalid)?;
     }
-    let arguments = arguments
+    Ok(schema)
+}
+
+fn copied(arguments: &[&[u8]]) -> Vec<Bytes> {
+    arguments
         .iter()
         .copied()
         .map(Bytes::copy_from_slice)
-        .collect();
-    ctx.txn.set_index(SearchIndex::new(
-        Bytes::copy_from_slice(name),
-        arguments,
-        schema.prefixes,
-    ));
-    Ok(())
+        .collect()
 }
 
 /// FT.CREATE index [option ...] SCHEMA field [field ...]
@@ -110,7 +131,17 @@ pub(super) fn create<const IS_LENIENT: bool>(
     let (name, indexes) = (args.bytes()?, indexes(ctx)?);
     if indexes.get(name).is_none() {
         check_new_name(name, indexes.all().len(), "indexes")?;
-        define(ctx, name, args.rest())?;
+        let arguments = args.rest();
+        let prefixes = check(arguments)?.prefixes;
+        let arguments = match initial_scan::without_skip(arguments) {
+            Some(rest) if initial_scan::check_skip(ctx, &prefixes)? => copied(&rest),
+            _ => copied(arguments),
+        };
+        ctx.txn.set_index(SearchIndex::new(
+            Bytes::copy_from_slice(name),
+            arguments,
+            prefixes,
+        ));
     } else if !IS_LENIENT {
         return Err(CommandError::reply(
             "SEARCH_INDEX_EXISTS Index already exists",
@@ -128,11 +159,18 @@ pub(super) fn alter<const IS_LENIENT: bool>(
 ) -> CommandResult {
     indexes(ctx)?;
     let index = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?.clone();
-    args.flag("SKIPINITIALSCAN");
-    if !(args.flag("SCHEMA") && args.flag("ADD")) || args.is_empty() {
-        return Err(CommandError::reply(
-            "SEARCH_PARSE_ARGS ALTER must be followed by SCHEMA ADD and a field",
-        ));
+    let skips_scan = args.flag(initial_scan::SKIP);
+    for (word, text) in [
+        ("SCHEMA", "ALTER must be followed by SCHEMA"),
+        ("ADD", "Unknown action passed to ALTER SCHEMA"),
+    ] {
+        if !args.flag(word) {
+            return Err(error(
+                ctx,
+                text,
+                "SEARCH_PARSE_ARGS ALTER must be followed by SCHEMA ADD and a field",
+            ));
+        }
     }
     let (before, added) = (
         Vec::from_iter(index.arguments.iter().map(|it| &it[..])),
@@ -145,32 +183,51 @@ pub(super) fn alter<const IS_LENIENT: bool>(
     );
     if !(IS_LENIENT && old.field(&new.fields[0].name).is_some()) {
         let arguments = [&before, added].concat();
-        if Schema::parse(&arguments)?.fields.len() != old.fields.len() + new.fields.len() {
+        if check(&arguments)?.fields.len() != old.fields.len() + new.fields.len() {
             return Err(CommandError::reply(
                 "SEARCH_PARSE_ARGS The name of the new field is an option of the last one",
             ));
         }
-        define(ctx, &index.name, &arguments)?;
+        if skips_scan {
+            initial_scan::check_skip(ctx, &index.prefixes)?;
+        }
+        ctx.txn.set_index(SearchIndex::new(
+            index.name.clone(),
+            copied(&arguments),
+            index.prefixes.clone(),
+        ));
     }
     out.ok();
     Ok(())
 }
 
-/// FT.DROPINDEX index
+/// FT.DROPINDEX index, and FT.DROP index KEEPDOCS
 pub(super) fn drop_index<const IS_LENIENT: bool>(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let name = args.bytes()?;
-    if args.flag("DD") {
+    let is_old = is_one_of(args.all()[0], OLD_DROPS);
+    if is_old && args.is_empty() {
+        return Err(CommandError::reply(
+            "ERR FT.DROP without KEEPDOCS is not allowed in a transaction or a script. Send it by itself",
+        ));
+    }
+    if !is_old && args.flag("DD") {
         return Err(CommandError::reply(
             "ERR FT.DROPINDEX with DD is not allowed in a transaction or a script. Send it by itself",
         ));
     }
     // A primary sends the deletions by themselves, and redis-py 5 an empty argument.
-    let _ = args.flag("_FORCEKEEPDOCS") || args.flag("");
-    args.finish()?;
+    let _ = args.flag("_FORCEKEEPDOCS") || args.flag(if is_old { "KEEPDOCS" } else { "" });
+    if !args.is_empty() {
+        return Err(error(
+            ctx,
+            "SEARCH_ARG_UNRECOGNIZED Unknown argument",
+            "ERR syntax error",
+        ));
+    }
     if !(IS_LENIENT && indexes(ctx)?.get(name).is_none()) {
         let name = find(ctx.txn.dataset(), ctx.txn.db(), name)?.name.clone();
         indexes(ctx)?;
@@ -201,9 +258,14 @@ pub(super) fn update_alias(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (alias, indexes) = (args.bytes()?, indexes(ctx)?);
-    let name = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?
-        .name
-        .clone();
+    let name = match find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?) {
+        Err(_) if ctx.txn.level() >= SEARCH_PAGES => {
+            return Err(CommandError::reply(
+                "SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)",
+            ));
+        }
+        found => found?.name.clone(),
+    };
     if indexes.named(alias).is_some() {
         return Err(CommandError::reply(
             "SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name",
@@ -227,7 +289,9 @@ pub(super) fn delete_alias<const IS_LENIENT: bool>(
     if indexes(ctx)?.aliases().contains_key(alias) {
         ctx.txn.set_alias(alias, None);
     } else if !IS_LENIENT {
-        return Err(CommandError::reply(
+        return Err(error(
+            ctx,
+            "Alias does not exist",
             "SEARCH_INDEX_NOT_FOUND Alias does not exist",
         ));
     }

@@ -5,6 +5,10 @@ use crate::docs::{Argument, Doc};
 const INDEX: Argument = Argument::string("index");
 const ALIAS: Argument = Argument::string("alias");
 const QUERY: Argument = Argument::string("query");
+const DICT: Argument = Argument::string("dict");
+const TERMS: Argument = Argument::string("term").multiple();
+const KEEPDOCS: Argument = Argument::token("keepdocs", "KEEPDOCS").optional();
+const SKIP: Argument = Argument::token("skipinitialscan", "SKIPINITIALSCAN").optional();
 const VERBATIM: Argument = Argument::token("verbatim", "VERBATIM").optional();
 const SCORER: Argument = Argument::string("scorer").after("SCORER").optional();
 const TIMEOUT: Argument = Argument::integer("timeout").after("TIMEOUT").optional();
@@ -75,11 +79,13 @@ const OF_CREATE: &[Argument] = &[
         .after("SCORE_FIELD")
         .optional(),
     list("stopwords", "STOPWORDS"),
+    SKIP,
     Argument::token("schema", "SCHEMA"),
     FIELD,
 ];
 const OF_ALTER: &[Argument] = &[
     INDEX,
+    SKIP,
     Argument::token("schema", "SCHEMA"),
     Argument::token("add", "ADD"),
     FIELD,
@@ -136,6 +142,7 @@ const STEP: Argument = Argument::oneof(
 const DANGEROUS: &[&str] = &["@search", "@dangerous"];
 const IN_BACKGROUND: &str = "O(1), and O(N) for N keys in the background";
 const CONSTANT: &str = "O(1)";
+const WORDS: &str = "O(N) for N words";
 const MATCHES: &str = "O(N) for N matches";
 
 pub(super) const ALIASADDIFNX: &Doc = &Doc::new(
@@ -173,6 +180,25 @@ pub(super) const CREATEIFNX: &Doc = &Doc::new(
 .complexity(IN_BACKGROUND)
 .system()
 .arguments(OF_CREATE);
+
+pub(super) const DICTLIST: &Doc = &Doc::new(
+    "ft._dictlist",
+    "8.8.0",
+    "Lists the dictionaries of the database. Only TinyKV has this.",
+)
+.categories(&["@search", "@admin"])
+.complexity("O(N) for N dictionaries")
+.arguments(&[]);
+
+pub(super) const DROPIFX: &Doc = &Doc::new(
+    "ft._dropifx",
+    "2.0.0",
+    "Drops an index and its keys, if it exists.",
+)
+.categories(DANGEROUS)
+.system()
+.complexity("O(N) for N keys, or O(1) with KEEPDOCS")
+.arguments(&[INDEX, KEEPDOCS]);
 
 pub(super) const DROPINDEXIFX: &Doc = &Doc::new(
     "ft._dropindexifx",
@@ -242,13 +268,9 @@ pub(super) const ALIASUPDATE: &Doc = &Doc::new(
 .complexity(CONSTANT)
 .arguments(&[ALIAS, INDEX]);
 
-pub(super) const ALTER: &Doc = &Doc::new(
-    "ft.alter",
-    "1.0.0",
-    "Adds fields to an index, which is then rebuilt.",
-)
-.complexity(IN_BACKGROUND)
-.arguments(OF_ALTER);
+pub(super) const ALTER: &Doc = &Doc::new("ft.alter", "1.0.0", "Adds fields to an index.")
+    .complexity(IN_BACKGROUND)
+    .arguments(OF_ALTER);
 
 pub(super) const CREATE: &Doc = &Doc::new(
     "ft.create",
@@ -277,6 +299,29 @@ pub(super) const CURSOR: &Doc = &Doc::new(
     Argument::integer("count").after("COUNT").optional(),
 ]);
 
+pub(super) const DICTADD: &Doc = &Doc::new("ft.dictadd", "1.4.0", "Adds words to a dictionary.")
+    .complexity(WORDS)
+    .arguments(&[DICT, TERMS]);
+
+pub(super) const DICTDEL: &Doc =
+    &Doc::new("ft.dictdel", "1.4.0", "Removes words from a dictionary.")
+        .complexity(WORDS)
+        .arguments(&[DICT, TERMS]);
+
+pub(super) const DICTDUMP: &Doc =
+    &Doc::new("ft.dictdump", "1.4.0", "Lists the words of a dictionary.")
+        .complexity(WORDS)
+        .arguments(&[DICT]);
+
+pub(super) const DROP: &Doc = &Doc::new(
+    "ft.drop",
+    "1.0.0",
+    "Drops an index, and without KEEPDOCS its keys too.",
+)
+.categories(DANGEROUS)
+.complexity("O(N) for N keys, or O(1) with KEEPDOCS")
+.arguments(&[INDEX, KEEPDOCS]);
+
 pub(super) const DROPINDEX: &Doc = &Doc::new(
     "ft.dropindex",
     "2.0.0",
@@ -285,6 +330,19 @@ pub(super) const DROPINDEX: &Doc = &Doc::new(
 .categories(DANGEROUS)
 .complexity("O(1), or O(N) for N keys with DD")
 .arguments(OF_DROP);
+
+pub(super) const EXPLAIN: &Doc =
+    &Doc::new("ft.explain", "1.0.0", "Shows how a query is understood.")
+        .complexity(WORDS)
+        .arguments(&[INDEX, QUERY, PARAMS, DIALECT]);
+
+pub(super) const EXPLAINCLI: &Doc = &Doc::new(
+    "ft.explaincli",
+    "1.0.0",
+    "Shows how a query is understood, as a list of lines.",
+)
+.complexity(WORDS)
+.arguments(&[INDEX, QUERY, PARAMS, DIALECT]);
 
 pub(super) const HYBRID: &Doc = &Doc::new(
     "ft.hybrid",
@@ -334,6 +392,26 @@ pub(super) const INFO: &Doc = &Doc::new(
 .complexity(CONSTANT)
 .arguments(&[INDEX, PART]);
 
+pub(super) const PROFILE: &Doc = &Doc::new(
+    "ft.profile",
+    "2.2.0",
+    "Runs a query, and also tells its work.",
+)
+.complexity(MATCHES)
+.arguments(&[
+    INDEX,
+    Argument::oneof(
+        "querytype",
+        &[
+            Argument::token("search", "SEARCH"),
+            Argument::token("aggregate", "AGGREGATE"),
+            Argument::token("hybrid", "HYBRID"),
+        ],
+    ),
+    Argument::token("limited", "LIMITED").optional(),
+    QUERY.after("QUERY"),
+]);
+
 pub(super) const SEARCH: &Doc = &Doc::new(
     "ft.search",
     "1.0.0",
@@ -361,6 +439,60 @@ pub(super) const SEARCH: &Doc = &Doc::new(
     PARAMS,
     DIALECT,
 ]);
+
+pub(super) const SPELLCHECK: &Doc = &Doc::new(
+    "ft.spellcheck",
+    "1.4.0",
+    "Suggests corrections for the unknown words of a query.",
+)
+.complexity("O(N) for N words of the index")
+.arguments(&[
+    INDEX,
+    QUERY,
+    Argument::integer("distance").after("DISTANCE").optional(),
+    Argument::block(
+        "terms",
+        &[
+            Argument::oneof(
+                "inclusion",
+                &[
+                    Argument::token("include", "INCLUDE"),
+                    Argument::token("exclude", "EXCLUDE"),
+                ],
+            ),
+            DICT,
+        ],
+    )
+    .after("TERMS")
+    .optional()
+    .multiple()
+    .with_token_each(),
+    DIALECT,
+]);
+
+pub(super) const SYNADD: &Doc = &Doc::new(
+    "ft.synadd",
+    "1.2.0",
+    "Answers an error, as in Redis. Use FT.SYNUPDATE.",
+)
+.complexity(CONSTANT)
+.arguments(&[TERMS.optional()]);
+
+pub(super) const SYNDUMP: &Doc = &Doc::new(
+    "ft.syndump",
+    "1.2.0",
+    "Lists the synonyms of an index, each with its groups.",
+)
+.complexity(WORDS)
+.arguments(&[INDEX]);
+
+pub(super) const SYNUPDATE: &Doc = &Doc::new(
+    "ft.synupdate",
+    "1.2.0",
+    "Adds words to a group of synonyms.",
+)
+.complexity(WORDS)
+.arguments(&[INDEX, Argument::string("group"), SKIP, TERMS]);
 
 pub(super) const TAGVALS: &Doc =
     &Doc::new("ft.tagvals", "1.0.0", "Lists the distinct tags of a field.")

@@ -7,7 +7,8 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `define` | the writes, which change only definitions |
+//! | `define`, `initial_scan` | the writes, which change only definitions; SKIPINITIALSCAN |
+//! | `words` | synonyms and dictionaries |
 //! | [`contents`], `document` | keeps an index up to date; a key as the index sees it |
 //! | `run` | runs a command on the index of one Region, and merges the parts of several |
 //! | `reply`, `info` | the replies |
@@ -17,17 +18,21 @@ mod define;
 mod docs;
 mod document;
 mod info;
+mod initial_scan;
 mod reply;
 mod run;
+mod words;
 
 use std::sync::Arc;
 
 use storage::dataset::{Dataset, SearchIndex};
 use storage::ids::DbIndex;
+use storage::level::SEARCH_PAGES;
 
 pub use self::define::{deletes_keys, prefixes_of};
 pub use self::reply::write_rows;
 pub use self::run::{Command, Keys, timed_out};
+pub use self::words::Lexicon;
 use crate::args::Args;
 use crate::context::ReadContext;
 use crate::docs::Doc;
@@ -73,6 +78,27 @@ pub static COMMANDS: &[DataCommand] = &[
     read(docs::INFO, -2, run::read),
     read(docs::TAGVALS, -3, run::read),
     read(docs::CURSOR, -4, cursor),
+    read(docs::EXPLAIN, -3, run::read).since(SEARCH_PAGES),
+    read(docs::EXPLAINCLI, -3, run::read).since(SEARCH_PAGES),
+    read(docs::PROFILE, -5, run::read).since(SEARCH_PAGES),
+    read(docs::SPELLCHECK, -3, run::read).since(SEARCH_PAGES),
+    define(docs::DROP, -2, define::drop_index::<false>)
+        .or_read(|args| args.len() < 4, run::read)
+        .since(SEARCH_PAGES),
+    define(docs::DROPIFX, -2, define::drop_index::<true>)
+        .or_read(|args| args.len() < 4, run::read)
+        .since(SEARCH_PAGES),
+    define(docs::SYNUPDATE, -4, words::update_synonyms)
+        .deny_oom()
+        .since(SEARCH_PAGES),
+    define(docs::SYNADD, -1, words::add_synonyms).since(SEARCH_PAGES),
+    read(docs::SYNDUMP, 2, words::dump_synonyms).since(SEARCH_PAGES),
+    define(docs::DICTADD, -3, words::add_to_dictionary)
+        .deny_oom()
+        .since(SEARCH_PAGES),
+    define(docs::DICTDEL, -3, words::delete_from_dictionary).since(SEARCH_PAGES),
+    read(docs::DICTDUMP, 2, words::dump_dictionary).since(SEARCH_PAGES),
+    read(docs::DICTLIST, 1, words::list_dictionaries).since(SEARCH_PAGES),
 ];
 
 /// The index with this name or alias. Libraries match the error's text, and older ones the texts of older servers.

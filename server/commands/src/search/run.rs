@@ -6,13 +6,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use prost::Message;
 use resp::Writer;
-use search::{Document, Error, Found, KeyType, Part, Request, Source, Stage, Summary, Verb};
+use search::{
+    Document, Error, Found, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb,
+    Words,
+};
 use storage::dataset::{SearchIndex, View};
 use storage::proto::shard::IndexDefinition;
 
 use super::contents::{self, Contents, Lag};
 use super::document::KeyDocument;
-use super::{find, info, reply};
+use super::{Lexicon, find, info, initial_scan, reply};
 use crate::args::Args;
 use crate::budget::too_large_to_load;
 use crate::context::ReadContext;
@@ -48,11 +51,11 @@ impl<'a> Command<'a> {
 
     /// Parses the arguments of a command that has a verb, the name first.
     pub fn parse(args: &'a [&'a [u8]]) -> CommandResult<Self> {
-        let verb = Self::verb_of(args[0]).expect("the caller has checked");
+        let verb = Self::verb_of(args[0]).ok_or(CommandError::SYNTAX)?;
         Ok(Self {
             verb,
             began: Instant::now(),
-            request: Request::parse(verb, &args[2..], &search::Settings::DEFAULT)?,
+            request: Request::parse(verb, &args[2..], &search::Settings::in_force())?,
         })
     }
 
@@ -179,6 +182,7 @@ impl Keys<'_, '_> {
 /// The source of a search under the Region's lock. It has no clock, so it believes the estimates of work.
 struct UnderLock<'v, 'a> {
     keys: Keys<'v, 'a>,
+    lexicon: Lexicon,
     may_defer: bool,
     left_ns: u64,
     /// Why a key could not be read.
@@ -208,6 +212,14 @@ impl Source for UnderLock<'_, '_> {
             .warm_commands(keys.iter().map(|key| (*key, args)));
     }
 
+    fn synonyms(&self, word: &[u8]) -> Vec<SynonymGroup> {
+        self.lexicon.synonyms(word)
+    }
+
+    fn dictionary(&self, name: &[u8]) -> Option<Words> {
+        self.lexicon.dictionary(name)
+    }
+
     fn spend(&mut self, ns: u64) -> search::Result {
         self.left_ns = self.left_ns.checked_sub(ns).ok_or(Error::Interrupted)?;
         Ok(())
@@ -225,8 +237,19 @@ pub(super) fn read(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let view = &ctx.view;
+    // Only a node's own request for the keys has that many arguments.
+    if Command::verb_of(args.all()[0]) == Some(Verb::Keys)
+        && args.all()[2] != Stage::Count.arguments()[0]
+    {
+        return Err(CommandError::arity(
+            &String::from_utf8_lossy(args.all()[0]).to_lowercase(),
+        ));
+    }
     let stored: &Arc<SearchIndex> = find(view.dataset(), view.db(), args.bytes()?)?;
     let (command, derived) = (Command::parse(args.all())?, contents::of(stored));
+    if command.verb == Verb::Keys {
+        initial_scan::check_deletion(stored)?;
+    }
     if command.request.cursor().is_some() && command.request.stage == Stage::Whole {
         return super::cursor(ctx, args, out);
     }
@@ -283,6 +306,7 @@ pub(super) fn read(
     };
     let source = &mut UnderLock {
         keys,
+        lexicon: Lexicon::of(view, stored),
         may_defer: ctx.may_defer,
         left_ns,
         error: None,

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use commands::error::{CommandError, CommandResult};
 use commands::search::contents::{self, Contents, Lag};
-use commands::search::{Command, Keys, find, timed_out};
+use commands::search::{Command, Keys, Lexicon, find, timed_out};
 use machine::{Call, framing};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use resp::Writer;
-use search::{Document, Error, Source};
+use search::{Document, Error, Source, SynonymGroup, Words};
 use storage::dataset::{Dataset, Resource, SearchIndex};
 use storage::proto::command::Request;
 
@@ -221,9 +221,11 @@ impl<'s> Search<'s> {
             contents.unscanned_slots(&dataset.view(self.reader.db, now_ms)),
             dataset.limits().command_max_bytes,
         );
+        let lexicon = Lexicon::of(&dataset.view(self.reader.db, now_ms), &self.index);
         let dataset = keeps_lock.then_some(dataset);
         let source = &mut Unlocked {
             search: self,
+            lexicon,
             dataset,
             keeps_lock,
             now_ms,
@@ -243,6 +245,7 @@ impl<'s> Search<'s> {
 /// The keys as they were when the index had caught up.
 struct Unlocked<'u> {
     search: &'u Search<'u>,
+    lexicon: Lexicon,
     /// The Region's lock, while it is held.
     dataset: Option<RwLockReadGuard<'u, Dataset>>,
     keeps_lock: bool,
@@ -304,6 +307,14 @@ impl Source for Unlocked<'_> {
     ) -> search::Result {
         self.try_read(key, is_use, visit)
             .unwrap_or_else(|stop| self.interrupt(stop))
+    }
+
+    fn synonyms(&self, word: &[u8]) -> Vec<SynonymGroup> {
+        self.lexicon.synonyms(word)
+    }
+
+    fn dictionary(&self, name: &[u8]) -> Option<Words> {
+        self.lexicon.dictionary(name)
     }
 
     fn spend(&mut self, _: u64) -> search::Result {

@@ -76,10 +76,7 @@ impl Regions {
                 .await
                 .map(|sizes| out.integer(sizes.values().sum::<usize>() as i64)),
             Cover::Random => broadcast.random_key(out).await,
-            Cover::Flush => {
-                self.drop_flushed_indexes(batch).await?;
-                return Ok(response_of(self.flush(batch).await));
-            }
+            Cover::Flush => return self.flush_with_indexes(batch).await.map(response_of),
             Cover::Search => return Box::pin(self.search(batch, reads)).await,
         };
         match outcome {
@@ -89,8 +86,7 @@ impl Regions {
         }
     }
 
-    async fn flush(&self, batch: &CommandBatch) -> Bytes {
-        let mut flush = Flush::new(batch, self);
+    pub(super) async fn flush(&self, mut flush: Flush<'_>) -> Bytes {
         loop {
             match flush.next(self) {
                 flush::FlushAction::ShardCommand(region, action) => {

@@ -74,16 +74,22 @@ impl Regions {
 
     /// Sends these Regions this node's version of the catalog, or a newer one.
     pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
-        let whole = &self.root.memory().whole_catalog();
+        let versions = regions
+            .iter()
+            .filter_map(|it| Some(it.replica()?.shard().catalog()));
+        let oldest = versions.min().unwrap_or(u64::MAX);
+        let whole = &self.root.memory().catalog_after(oldest);
         let name = name_of(whole);
         // This command syncs the Root's log, so a power cut cannot undo this version.
         self.propose_idempotent(FIRST_REGION, Action::GetState(Empty {}))
             .await?;
         let send = |target| async move {
             match &target {
-                Target::Replica(region) => self.send_catalog_to(region, whole).await,
-                // Only a replica can tell what it lacks.
-                Target::Remote(_) => self.ask_leader_of(&target, sync_catalog, name).await,
+                Target::Replica(region) if region.shard().catalog() >= oldest => {
+                    self.send_catalog_to(region, whole).await
+                }
+                // Only a replica can tell what it lacks. One that has arrived just now may lack more words.
+                _ => self.ask_leader_of(&target, sync_catalog, name).await,
             }
         };
         let sent = join_all(regions.iter().map(|it| self.with_target(it.id(), send))).await;
@@ -97,10 +103,11 @@ impl Regions {
         region: Arc<Region>,
         synced: SyncedCatalog,
     ) -> Result<(), Failure> {
-        let mut whole = self.root.memory().whole_catalog();
+        let version = region.shard().catalog();
+        let mut whole = self.root.memory().catalog_after(version);
         if name_of(&whole) != synced {
             self.catch_up_in(&self.root).await?;
-            whole = self.root.memory().whole_catalog();
+            whole = self.root.memory().catalog_after(version);
         }
         if !self.lacks_catalog(&region) {
             Ok(())

@@ -2,6 +2,8 @@
 //!
 //! A Region can only flush all its slots. So the flush stops all moves first, and a Region flushes only if it has exactly the slots that
 //! are left for it.
+//!
+//! The Root's entry also drops the search indexes. If there are any, it comes last: a flush that ends early leaves no keys without their index.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,10 +16,10 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{ShardCommandResult, SlotRange};
 use storage::shard::Slots;
 
-use super::RouteResult;
 use super::broadcast::{by_region, whole};
 use super::sender::{NodeView, SlotRetry};
 use super::split::write_joined;
+use super::{RouteResult, replies};
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
 
@@ -43,6 +45,8 @@ enum Phase {
     Abort(VecDeque<(RegionId, u64)>),
     /// The Regions have answered their parts.
     Flushed,
+    /// One of them has other slots than expected.
+    Refused,
     Failed(Failure),
 }
 
@@ -54,6 +58,8 @@ pub struct Flush<'s> {
     left: Slots,
     retry: SlotRetry,
     replies: Vec<Bytes>,
+    /// The Root is still to be flushed, after all others and even if it has no slots.
+    ends_in_root: bool,
 }
 
 impl<'s> Flush<'s> {
@@ -65,7 +71,13 @@ impl<'s> Flush<'s> {
             left: Slots::of(&[SlotRange::ALL]),
             retry: SlotRetry::new(node),
             replies: Vec::new(),
+            ends_in_root: false,
         }
+    }
+
+    /// Flushes the Root last, and only if all other Regions have succeeded.
+    pub(super) fn end_in_root(&mut self) {
+        self.ends_in_root = true;
     }
 
     /// What is to be done next. Everything that the last call asked for must be answered.
@@ -80,8 +92,14 @@ impl<'s> Flush<'s> {
                 Some((source, id)) => Ok(FlushAction::ShardCommand(source, Action::Abort(id))),
                 None => self.parts(node),
             },
-            Phase::Flushed if self.left.is_empty() => Ok(self.done()),
-            Phase::Flushed => {
+            Phase::Flushed
+                if self.ends_in_root && self.replies.iter().any(|it| replies::is_error(it)) =>
+            {
+                Ok(self.done())
+            }
+            Phase::Flushed if !self.ends_in_root && self.left.is_empty() => Ok(self.done()),
+            Phase::Flushed => self.parts(node),
+            Phase::Refused => {
                 self.phase = Phase::Rest;
                 self.retry.refused(node).map(FlushAction::WaitForOwners)
             }
@@ -109,10 +127,14 @@ impl<'s> Flush<'s> {
     /// Takes a Region's answer. The slots of a part that was refused are flushed later.
     pub fn answer_part(&mut self, part: &CommandBatch, answer: RouteResult) {
         self.replies.push(match answer {
-            Err(Failure::Elsewhere) => return,
+            Err(Failure::Elsewhere) => {
+                self.phase = Phase::Refused;
+                return;
+            }
             Err(failure) => error_of(&failure),
             Ok(response) => response.replies,
         });
+        self.ends_in_root &= part.request.region != FIRST_REGION.get();
         for range in &part.request.slots {
             self.left.remove(*range);
         }
@@ -126,7 +148,14 @@ impl<'s> Flush<'s> {
             // A move has given this Region slots that are flushed already.
             false => Err(Failure::Elsewhere),
         };
-        let parts = by_region(owners, &self.left).into_iter().map(part);
+        let mut regions = by_region(owners, &self.left);
+        if self.ends_in_root {
+            let of_root = regions.remove(&FIRST_REGION).unwrap_or_default();
+            if regions.is_empty() {
+                regions.insert(FIRST_REGION, of_root);
+            }
+        }
+        let parts = regions.into_iter().map(part);
         parts.collect::<Result<_, _>>().map(FlushAction::Parts)
     }
 

@@ -1,11 +1,12 @@
-//! The catalog, which entries of every Region need: users, functions, loaded scripts, the definitions of search indexes, settings, the
-//! pause, and any Redis Cluster copy.
+//! The catalog, which entries of every Region need: users, functions, loaded scripts, the definitions of search indexes, synonyms and
+//! dictionaries, settings, the pause, and any Redis Cluster copy.
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
 
 pub(super) mod primary;
 pub(super) mod programs;
 pub(super) mod users;
+pub(super) mod vocabulary;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub const CACHE_SETTING: &str = "cache";
 #[derive(Default)]
 pub struct StoredCatalog {
     pub(super) programs: Programs,
+    pub(super) vocabulary: vocabulary::Vocabulary,
     pub(super) pause: Pause,
     users: StoredUsers,
     has_new_users: bool,
@@ -88,8 +90,14 @@ impl Dataset {
         self.catalog.settings = settings;
     }
 
-    /// The whole catalog. It costs one pointer copy for each script or library.
+    /// The whole catalog. It costs one pointer copy for each script, library and word.
     pub fn whole_catalog(&self) -> Catalog {
+        self.catalog_after(0)
+    }
+
+    /// The same for Regions that have at least this version. It may leave out the words that they have.
+    pub fn catalog_after(&self, version: u64) -> Catalog {
+        let (words, replaces_words) = self.words_after(version);
         Catalog {
             base: 0,
             version: self.shard.catalog(),
@@ -101,6 +109,8 @@ impl Dataset {
             script_flushes: self.shard.script_flushes(),
             copy: self.shard.map().copy(),
             indexes: self.databases.definitions(),
+            words,
+            replaces_words,
         }
     }
 
@@ -136,6 +146,7 @@ impl Dataset {
         self.set_settings(catalog.settings.clone().unwrap_or_default());
         self.catalog.pause = catalog.pause.unwrap_or_default();
         self.databases.adopt_definitions(&catalog.indexes);
+        self.adopt_words(catalog);
         if catalog.script_flushes != self.shard.script_flushes() {
             self.catalog.programs.forget_cached();
         }

@@ -11,6 +11,7 @@
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `i` | IndexDefinitions; absent without any |
+//! | `v` WordChange | nothing; the name has one word of a dictionary or of a group of synonyms |
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `t` | CommitRecord; absent until the first cross-Region transaction |
@@ -24,6 +25,7 @@ use prost::Message;
 use super::record::PhysicalDb;
 use crate::dataset::Dataset;
 use crate::dataset::catalog::programs::{LIBRARY, SCRIPT};
+use crate::dataset::catalog::vocabulary::WORD;
 use crate::dataset::checkpoint::cleanup;
 use crate::dataset::checkpoint::uploads;
 use crate::dataset::watch::RecentChanges;
@@ -94,6 +96,9 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     }
     for (name, value) in dataset.catalog.programs.take_changed() {
         put(&name, value);
+    }
+    for (name, exists) in dataset.catalog.vocabulary.take_changed() {
+        put(&name, exists.then(Bytes::new));
     }
     for (number, database) in (0..).zip(dataset.databases.iter_mut()) {
         let dead = std::mem::take(&mut database.dead);
@@ -178,6 +183,7 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                         format!("database {db}, chunk {chunk}: {value:02x?}"),
                     )
                 })?,
+            Some([WORD, name @ ..]) if dataset.catalog.vocabulary.load(name).is_some() => {}
             Some(note) if dataset.cleaning.load(note).is_some() => {}
             _ => {
                 return Err(Error::corrupt(
@@ -187,5 +193,9 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
             }
         }
     }
+    dataset
+        .catalog
+        .vocabulary
+        .forget_recent(dataset.shard.catalog());
     Ok(())
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Txn;
 use crate::dataset::checkpoint::write_set::{Indexes, SearchIndex};
+use crate::proto::shard::WordChange;
 
 impl Txn<'_> {
     /// Adds an index to the selected database, replacing any of its name.
@@ -17,8 +18,9 @@ impl Txn<'_> {
         });
     }
 
-    /// Removes an index of the selected database, with its aliases.
+    /// Removes an index of the selected database, with its aliases and synonyms.
     pub fn remove_index(&mut self, name: &[u8]) {
+        self.dataset.remove_words(self.physical, Some(name));
         self.change_indexes(|indexes| {
             indexes.all.retain(|it| it.name != name);
             indexes.aliases.retain(|_, of| of != name);
@@ -31,6 +33,13 @@ impl Txn<'_> {
             Some(name) => drop(indexes.aliases.insert(Bytes::copy_from_slice(alias), name)),
             None => drop(indexes.aliases.remove(alias)),
         });
+    }
+
+    /// Changes a dictionary or a group of synonyms in the selected database. Returns how many words were added or removed.
+    pub fn change_words(&mut self, change: WordChange) -> usize {
+        let count = self.dataset.change_words(self.db, change);
+        self.dataset.counters.changes += count as u64;
+        count
     }
 
     /// Tells the indexes of all changes of this entry so far. All replicas must do so at the same point, because it writes records.

@@ -9,7 +9,7 @@ use crate::dataset::object::is_expired;
 use crate::dataset::watch::Happened;
 use crate::dataset::watch::observers::Changed;
 use crate::ids::{DB_COUNT, DbIndex};
-use crate::level::VOLATILE_VICTIMS;
+use crate::level::{SEARCH_PAGES, VOLATILE_VICTIMS};
 use crate::proto::command::EvictedKey;
 
 impl Txn<'_> {
@@ -175,7 +175,15 @@ impl Txn<'_> {
         self.dataset
             .uploads
             .retain(|_, upload| upload.place.db != db);
-        let kept = Some(self.take_indexes(db)).filter(|_| self.dataset.shard.is_sharded());
+        // Only the Root changes the catalog, and never for the master of a Redis Cluster.
+        let shard = &self.dataset.shard;
+        let drops_definitions = !shard.is_sharded()
+            || (shard.is_root() && self.level() >= SEARCH_PAGES && !self.suspends_expiry);
+        if drops_definitions && self.dataset.has_definitions(logical) {
+            self.dataset.count_catalog_change(false);
+            self.dataset.remove_words(db, None);
+        }
+        let kept = Some(self.take_indexes(db)).filter(|_| !drops_definitions);
         let databases = &mut self.dataset.databases;
         databases.flush(db, index);
         databases.change_indexes(db, |it| *it = kept.unwrap_or_default());
@@ -203,6 +211,12 @@ impl Txn<'_> {
             .then(|| [a, b].map(|db| (db, self.take_indexes(self.dataset.physical(db)))));
         let databases = &mut self.dataset.databases;
         databases.swap(a, b);
+        if kept.is_some() {
+            self.dataset
+                .catalog
+                .vocabulary
+                .swap(databases.physical(a), databases.physical(b));
+        }
         for (db, indexes) in kept.into_iter().flatten() {
             databases.change_indexes(databases.physical(db), |it| *it = indexes);
         }

@@ -57,7 +57,7 @@ impl Txn<'_> {
     /// Deletes all keys of the staging databases. O(1).
     pub fn clear_staging(&mut self) {
         for db in (0..DB_COUNT).map(|db| DbIndex(db).staging()) {
-            if !self.view_of(db).is_empty() || !self.dataset.indexes(db).all().is_empty() {
+            if !self.view_of(db).is_empty() || self.dataset.has_definitions(db) {
                 self.flush(self.dataset.physical(db), db);
             }
         }

@@ -18,11 +18,13 @@ use futures_util::future::join_all;
 use machine::Caller;
 use resp::Writer;
 use search::{Part, Source, Stage, Statistics, Verb};
-use storage::ids::DbIndex;
+use storage::ids::{DB_COUNT, DbIndex};
+use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
 pub(super) use self::cursors::Cursors;
 use super::broadcast::whole;
+use super::flush::Flush;
 use super::sender::SlotRetry;
 use super::share::regions_with_slots;
 use super::{Regions, RouteResult, replies};
@@ -96,6 +98,10 @@ impl Regions {
     pub(super) async fn search(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let args = first_command(&batch.request.commands);
         let outcome = match Command::verb_of(args[0]) {
+            // Synonyms and dictionaries are in the catalog.
+            None if !is_one_of(args[0], &["FT.CURSOR"]) => {
+                return self.run_part(&self.for_root(batch.clone()), reads).await;
+            }
             None => self
                 .check_user(&batch.request, &args)
                 .and_then(|()| self.cursors.run(&batch.request, &args)),
@@ -108,6 +114,11 @@ impl Regions {
                 .error(&error.to_string());
             reply.freeze()
         })))
+    }
+
+    fn for_root(&self, mut batch: CommandBatch) -> CommandBatch {
+        (batch.request.region, batch.request.slots) = (self.root.id().get(), Vec::new());
+        batch
     }
 
     async fn search_all(
@@ -223,15 +234,18 @@ impl Regions {
         caller.check_index(&self.root.memory(), DbIndex(request.db as u8), args)
     }
 
-    /// FT.DROPINDEX DD. If it fails halfway, the index is still there, so the command can be sent again.
+    /// FT.DROPINDEX DD and FT.DROP. If it fails halfway, the index is still there, so the command can be sent again.
     async fn drop_with_keys(&self, batch: &CommandBatch, args: &[&[u8]]) -> CommandResult<Bytes> {
         self.catch_up_in(&self.root).await?;
         self.check_user(&batch.request, args)?;
-        loop {
+        let db = DbIndex(batch.request.db as u8);
+        // For a missing index, the drop itself has the reply.
+        let mut has_keys = self.root.memory().indexes(db).get(args[1]).is_some();
+        while has_keys {
             let (parts, _) = self
                 .parts(batch, &args[..2], Stage::Part(None), Reads::Leader)
                 .await?;
-            let is_last = parts.iter().all(|it| it.keys().count() < Verb::MOST_KEYS);
+            has_keys = parts.iter().any(|it| it.keys().count() >= Verb::MOST_KEYS);
             for part in parts.iter().filter(|it| it.keys().next().is_some()) {
                 let unlink = Vec::from_iter(std::iter::once(&b"UNLINK"[..]).chain(part.keys()));
                 check(
@@ -240,45 +254,47 @@ impl Regions {
                         .replies,
                 )?;
             }
-            if is_last {
-                return Ok(Box::pin(self.run(&batch.only(&args[..2]), Reads::Leader))
-                    .await?
-                    .replies);
-            }
         }
+        let drop = batch.only(&[args[0], args[1], b"_FORCEKEEPDOCS"]);
+        Ok(Box::pin(self.run(&drop, Reads::Leader)).await?.replies)
     }
 
-    /// Drops the indexes of the databases that a flush names. In a sharded cluster only the Root can, and it may have no slots to flush.
-    pub(super) async fn drop_flushed_indexes(&self, flush: &CommandBatch) -> Result<(), Failure> {
-        let args = first_command(&flush.request.commands);
-        if args.len() > 2
-            || args
-                .get(1)
-                .is_some_and(|it| !is_one_of(it, &["SYNC", "ASYNC"]))
-        {
-            return Ok(());
-        }
+    /// FLUSHALL or FLUSHDB in a sharded cluster. The indexes and dictionaries go with the last keys, or not at all.
+    pub(super) async fn flush_with_indexes(&self, batch: &CommandBatch) -> Result<Bytes, Failure> {
+        let is_of_all = is_one_of(first_command(&batch.request.commands)[0], &["FLUSHALL"]);
+        let is_flushed = |db: &DbIndex| is_of_all || u32::from(db.get()) == batch.request.db;
         self.catch_up_in(&self.root).await?;
-        let is_flushed = |db: DbIndex| {
-            is_one_of(args[0], &["FLUSHALL"]) || u32::from(db.get()) == flush.request.db
-        };
-        let names: Vec<_> = self
-            .root
-            .memory()
-            .all_indexes()
-            .filter(|(db, _)| is_flushed(*db))
-            .map(|(db, it)| (db, it.name.clone()))
-            .collect();
-        for (db, name) in &names {
-            let mut drop = flush.only(&[b"FT._DROPINDEXIFX", name, b"_FORCEKEEPDOCS"]);
-            (drop.request.db, drop.request.region, drop.request.slots) =
-                (db.get().into(), self.root.id().get(), Vec::new());
-            self.run_part(&drop, Reads::Leader).await?;
+        let (mut flush, level) = (Flush::new(batch, self), self.root.level());
+        if !(0..DB_COUNT)
+            .map(DbIndex)
+            .filter(is_flushed)
+            .any(|db| self.root.memory().has_definitions(db))
+        {
+            return Ok(self.flush(flush).await);
         }
-        match names.is_empty() {
-            true => Ok(()),
-            false => self.pass_change_on().await,
+        flush.end_in_root();
+        let reply = self.flush(flush).await;
+        if replies::is_error(&reply) {
+            return Ok(reply);
         }
+        // Below that level, the Root's entry has kept them.
+        if level < SEARCH_PAGES {
+            let names = Vec::from_iter(
+                self.root
+                    .memory()
+                    .all_indexes()
+                    .map(|(db, it)| (db, it.name.clone())),
+            );
+            for (db, name) in names.iter().filter(|it| is_flushed(&it.0)) {
+                let mut drop =
+                    self.for_root(batch.only(&[b"FT._DROPINDEXIFX", name, b"_FORCEKEEPDOCS"]));
+                drop.request.db = db.get().into();
+                self.run_part(&drop, Reads::Leader)
+                    .await
+                    .map_err(|_| Failure::Unknown)?;
+            }
+        }
+        self.pass_change_on().await.map(|()| reply)
     }
 }
 

@@ -7,7 +7,7 @@
 //! for an index.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -17,9 +17,11 @@ use parking_lot::Mutex;
 /// Beyond this many bytes of dirty keys, an index stops following changes, and is built anew. Writers are slowed long before.
 const MOST_DIRTY_BYTES: usize = 32 << 20;
 /// The memory of a dirty key besides its bytes.
-const KEY_BYTES: usize = 40;
+const KEY_BYTES: usize = 60;
+/// A key counts once more for each this many indexes that cover it. So its copies are bounded, however many indexes there are.
+const COPIES: usize = 4;
 
-/// A search index. A flush, a snapshot and a change of its definition replace it by a new one, which has no contents.
+/// A search index. A flush and a snapshot replace it by a new one, which has no contents.
 pub struct SearchIndex {
     /// Its name.
     pub name: Bytes,
@@ -27,16 +29,37 @@ pub struct SearchIndex {
     pub arguments: Vec<Bytes>,
     /// Its keys begin with one of these.
     pub prefixes: Vec<Bytes>,
+    derived: AnyOnce,
+    lasting: Arc<Lasting>,
+}
+
+/// What an index keeps when it is altered.
+#[derive(Default)]
+struct Lasting {
     /// `None` while it does not follow changes.
     dirty: Mutex<Option<Dirty>>,
-    contents: OnceLock<Box<dyn Any + Send + Sync>>,
+    contents: AnyOnce,
     bytes: AtomicU64,
 }
 
 #[derive(Default)]
 struct Dirty {
-    keys: BTreeSet<Box<[u8]>>,
+    /// Each with the number of its last change, and the bytes for which it counts.
+    keys: BTreeMap<Box<[u8]>, (u64, usize)>,
     bytes: usize,
+    last_change: u64,
+}
+
+/// A value of a type that this crate does not know.
+#[derive(Default)]
+struct AnyOnce(OnceLock<Box<dyn Any + Send + Sync>>);
+
+impl AnyOnce {
+    #[expect(clippy::expect_used, reason = "a mistake of the programmer")]
+    fn get<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> &T {
+        let value = self.0.get_or_init(|| Box::new(make()));
+        value.downcast_ref().expect("all callers use one type")
+    }
 }
 
 impl SearchIndex {
@@ -46,10 +69,25 @@ impl SearchIndex {
             name,
             arguments,
             prefixes,
-            dirty: Mutex::default(),
-            contents: OnceLock::new(),
-            bytes: AtomicU64::new(0),
+            derived: AnyOnce::default(),
+            lasting: Arc::default(),
         })
+    }
+
+    /// The index with more arguments. It has the same contents and dirty keys.
+    pub fn altered(&self, arguments: Vec<Bytes>) -> Arc<Self> {
+        Arc::new(Self {
+            name: self.name.clone(),
+            arguments,
+            prefixes: self.prefixes.clone(),
+            derived: AnyOnce::default(),
+            lasting: Arc::clone(&self.lasting),
+        })
+    }
+
+    /// Whether both are one index, which may have been altered.
+    pub fn shares_contents(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.lasting, &other.lasting)
     }
 
     pub(crate) fn emptied(&self) -> Arc<Self> {
@@ -66,62 +104,92 @@ impl SearchIndex {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Its contents. The first caller builds them with `make`.
-    ///
-    /// # Panics
-    /// If an earlier caller used another type.
-    #[expect(clippy::expect_used, reason = "a mistake of the programmer")]
+    /// What is derived from its definition. The first caller builds it with `make`, and all must use one type.
+    pub fn derived<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> &T {
+        self.derived.get(make)
+    }
+
+    /// The same for its contents, which last when it is [altered](Self::altered).
     pub fn contents<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> &T {
-        let contents = self.contents.get_or_init(|| Box::new(make()));
-        contents
-            .downcast_ref()
-            .expect("all indexes have one type of contents")
+        self.lasting.contents.get(make)
     }
 
     /// Sets the memory of its contents. It counts as data.
     pub fn set_bytes(&self, bytes: u64) {
-        self.bytes.store(bytes, Ordering::Relaxed);
+        self.lasting.bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The memory of its contents.
     pub fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.lasting.bytes.load(Ordering::Relaxed)
     }
 
     /// Notes all changes from now on. Call it under the data set's lock, before reading any key.
     pub fn follow(&self) {
-        *self.dirty.lock() = Some(Dirty::default());
+        *self.lasting.dirty.lock() = Some(Dirty::default());
     }
 
     /// The number of dirty keys. `None` if changes were missed, so that the contents must be built anew.
     pub fn dirty_keys(&self) -> Option<usize> {
-        self.dirty.lock().as_ref().map(|it| it.keys.len())
+        self.lasting.dirty.lock().as_ref().map(|it| it.keys.len())
     }
 
     /// Whether a key may have changed since it was last taken.
     pub fn is_dirty(&self, key: &[u8]) -> bool {
-        self.dirty
+        self.is_dirty_after(key, 0)
+    }
+
+    /// Whether it may also have changed after the change with this number.
+    pub fn is_dirty_after(&self, key: &[u8], change: u64) -> bool {
+        let dirty = self.lasting.dirty.lock();
+        dirty
+            .as_ref()
+            .is_none_or(|it| it.keys.get(key).is_some_and(|(last, _)| *last > change))
+    }
+
+    /// The number of the last change of a key. Changes count from 1, anew at [`Self::follow`].
+    pub fn last_change(&self) -> u64 {
+        self.lasting
+            .dirty
             .lock()
             .as_ref()
-            .is_none_or(|it| it.keys.contains(key))
+            .map_or(0, |it| it.last_change)
+    }
+
+    /// The dirty keys that have changed after the change with this number. They stay dirty.
+    pub fn dirty_after(&self, change: u64) -> Vec<Box<[u8]>> {
+        let dirty = self.lasting.dirty.lock();
+        let keys = dirty
+            .iter()
+            .filter(|it| it.last_change > change)
+            .flat_map(|it| &it.keys);
+        keys.filter(|(_, (last, _))| *last > change)
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     /// Takes a dirty key. The caller reads it before it releases the data set's lock.
     pub fn take_dirty(&self) -> Option<Box<[u8]>> {
-        let mut dirty = self.dirty.lock();
+        let mut dirty = self.lasting.dirty.lock();
         let dirty = dirty.as_mut()?;
-        dirty
-            .keys
-            .pop_first()
-            .inspect(|key| dirty.bytes -= KEY_BYTES + key.len())
+        let (key, (_, bytes)) = dirty.keys.pop_first()?;
+        dirty.bytes -= bytes;
+        Some(key)
     }
 
-    fn note(&self, key: &[u8]) {
-        let mut noted = self.dirty.lock();
-        if let Some(dirty) = noted.as_mut().filter(|it| !it.keys.contains(key)) {
-            dirty.keys.insert(key.into());
-            dirty.bytes += KEY_BYTES + key.len();
-            noted.take_if(|it| it.bytes > MOST_DIRTY_BYTES);
+    fn note(&self, key: &[u8], bytes: usize) {
+        let mut noted = self.lasting.dirty.lock();
+        let Some(dirty) = noted.as_mut() else {
+            return;
+        };
+        dirty.last_change += 1;
+        if let Some((last, _)) = dirty.keys.get_mut(key) {
+            *last = dirty.last_change;
+        } else if dirty.bytes + bytes > MOST_DIRTY_BYTES {
+            *noted = None;
+        } else {
+            dirty.keys.insert(key.into(), (dirty.last_change, bytes));
+            dirty.bytes += bytes;
         }
     }
 }
@@ -176,9 +244,10 @@ impl Indexes {
     /// Notes that a key has changed.
     #[inline(never)]
     pub(super) fn note(&self, key: &[u8]) {
-        self.all
-            .iter()
-            .filter(|it| it.covers(key))
-            .for_each(|it| it.note(key));
+        let covering = smallvec::SmallVec::<[_; COPIES]>::from_iter(
+            self.all.iter().filter(|it| it.covers(key)),
+        );
+        let bytes = (KEY_BYTES + key.len()) * covering.len().div_ceil(COPIES);
+        covering.iter().for_each(|it| it.note(key, bytes));
     }
 }

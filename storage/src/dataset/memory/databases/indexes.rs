@@ -1,7 +1,7 @@
 //! The definitions of search indexes. See [`SearchIndex`].
 //!
 //! A definition belongs to its physical database, so SWAPDB takes it along, and a flush drops it. In a sharded cluster it is part of the
-//! catalog instead: a Region's flush only empties the index.
+//! catalog instead: the Root's flush drops it, and that of another Region only empties the index.
 
 use std::sync::Arc;
 
@@ -31,7 +31,12 @@ impl Dataset {
     /// Whether any database has a search index.
     #[inline]
     pub fn has_indexes(&self) -> bool {
-        self.databases.has_indexes
+        self.databases.most_fields > 0
+    }
+
+    /// Whether a database has a search index or a dictionary.
+    pub fn has_definitions(&self, db: DbIndex) -> bool {
+        !self.indexes(db).all().is_empty() || self.word_bytes(db) > 0
     }
 }
 
@@ -41,9 +46,15 @@ impl Databases {
         self.physical(db).0
     }
 
+    /// At least the number of fields in all indexes. 0 without an index.
+    #[inline]
+    pub fn most_fields(&self) -> usize {
+        self.most_fields
+    }
+
     /// The memory of the search indexes.
     pub fn index_bytes(&self) -> u64 {
-        match self.has_indexes {
+        match self.most_fields > 0 {
             true => self.write_sets().map(|it| it.indexes.bytes()).sum(),
             false => 0,
         }
@@ -58,8 +69,10 @@ impl Databases {
             return;
         }
         self.garbage.push(Garbage::of_indexes(before));
-        let has_indexes = self.write_sets().any(|it| !it.indexes.all.is_empty());
-        (self.has_indexes, self.has_new_indexes) = (has_indexes, true);
+        // A field takes two arguments or more.
+        let all = self.write_sets().flat_map(|it| &it.indexes.all);
+        let most_fields = all.map(|it| (it.arguments.len() / 2).max(1)).sum();
+        (self.most_fields, self.has_new_indexes) = (most_fields, true);
     }
 
     /// The definitions of a database, which have the number `number`.
@@ -107,17 +120,19 @@ impl Databases {
         });
     }
 
-    /// Gives a database the definitions that have this number. An index that stays the same keeps its contents.
+    /// Gives a database the definitions that have this number. An index that stays the same, or gets more arguments, keeps its contents.
     fn set_definitions(&mut self, db: PhysicalDb, number: u8, definitions: &[IndexDefinition]) {
         let own = || definitions.iter().filter(|it| it.db == u32::from(number));
         self.change_indexes(db, |indexes| {
-            let index = |it: &IndexDefinition| {
-                let same = indexes
-                    .named(&it.name)
-                    .filter(|known| known.arguments == it.arguments);
-                same.cloned().unwrap_or_else(|| {
-                    SearchIndex::new(it.name.clone(), it.arguments.clone(), it.prefixes.clone())
-                })
+            let index = |it: &IndexDefinition| match indexes
+                .named(&it.name)
+                .filter(|known| known.prefixes == it.prefixes)
+            {
+                Some(known) if it.arguments == known.arguments => Arc::clone(known),
+                Some(known) if it.arguments.starts_with(&known.arguments) => {
+                    known.altered(it.arguments.clone())
+                }
+                _ => SearchIndex::new(it.name.clone(), it.arguments.clone(), it.prefixes.clone()),
             };
             let aliases = |it: &IndexDefinition| -> Vec<(Bytes, Bytes)> {
                 it.aliases

@@ -22,7 +22,7 @@ pub struct Databases {
     /// By physical number.
     all: [Database; ALL_DB_COUNT as usize],
     garbage: Vec<Garbage>,
-    has_indexes: bool,
+    most_fields: usize,
     /// The definitions of indexes have changed since the last freeze.
     has_new_indexes: bool,
 }
@@ -33,7 +33,7 @@ impl Databases {
             mapping: std::array::from_fn(|number| PhysicalDb(number as u8)),
             all: Default::default(),
             garbage: Vec::new(),
-            has_indexes: false,
+            most_fields: 0,
             has_new_indexes: false,
         }
     }
