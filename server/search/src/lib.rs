@@ -43,6 +43,6 @@ pub use part::{Found, Part, Row, Statistics, Summary};
 pub use request::{Cursor, Request, Stage, Verb};
 pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};
 pub use settings::Settings;
-pub use source::{Content, Document, MAX_VALUES, Source, SynonymGroup, Words};
+pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Words, Work};
 pub use text::lower_case;
 pub use value::{Value, number_text};

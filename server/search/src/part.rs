@@ -26,16 +26,25 @@ pub struct Row {
     pub payload: Option<Bytes>,
     /// How its score came about, for EXPLAINSCORE.
     pub explanation: Value,
+    /// It is one index's share of a group. Its fields are the group's keys, and the states of the reducers.
+    pub(crate) is_share: bool,
     /// Its fields, by name.
     pub fields: Vec<(Bytes, Value)>,
 }
 
 impl Row {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Value> {
+        let field = self.fields.iter().find(|(it, _)| it == name);
+        field.map(|(_, value)| value)
+    }
+
     pub(crate) fn get(&self, name: &[u8]) -> &Value {
-        self.fields
-            .iter()
-            .find(|(it, _)| it == name)
-            .map_or(&Value::Null, |(_, value)| value)
+        self.find(name).unwrap_or(&Value::Null)
+    }
+
+    /// The work of finding a field.
+    pub(crate) fn lookup_ns(&self, name: &[u8]) -> u64 {
+        (self.fields.len() * (3 + name.len() / 16)) as u64
     }
 
     pub(crate) fn set(&mut self, name: &Bytes, value: Value) {
@@ -141,6 +150,8 @@ pub struct Part {
     pub statistics: Statistics,
     /// Its state, for FT.INFO.
     pub summary: Summary,
+    /// What FT.PROFILE tells about it. Its owner sets them.
+    pub profiles: Vec<Bytes>,
     pub(crate) total: u64,
     pub(crate) rows: Vec<Row>,
 }
@@ -166,6 +177,8 @@ struct PartMessage {
     total: u64,
     #[prost(message, repeated, tag = "5")]
     rows: Vec<RowMessage>,
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    profiles: Vec<Bytes>,
 }
 
 #[derive(Message)]
@@ -184,6 +197,8 @@ struct RowMessage {
     payload: Option<Bytes>,
     #[prost(message, optional, tag = "7")]
     explanation: Option<FieldMessage>,
+    #[prost(bool, tag = "8")]
+    is_share: bool,
 }
 
 #[derive(Message)]
@@ -198,6 +213,12 @@ struct FieldMessage {
     is_list: bool,
     #[prost(message, repeated, tag = "5")]
     list: Vec<FieldMessage>,
+    /// `list` has the fields of a map.
+    #[prost(bool, tag = "6")]
+    is_map: bool,
+    /// The other fields are only what replies show.
+    #[prost(message, optional, boxed, tag = "7")]
+    operand: Option<Box<FieldMessage>>,
 }
 
 impl FieldMessage {
@@ -208,6 +229,14 @@ impl FieldMessage {
         };
         match value {
             Value::Null => {}
+            Value::Map(map) => {
+                (field.is_map, field.list) = (true, map.into_iter().map(Self::of).collect())
+            }
+            Value::Pair(pair) => {
+                let (operand, shown) = std::sync::Arc::unwrap_or_clone(pair);
+                field = Self::of((field.name, shown));
+                field.operand = Some(Self::unnamed(operand).into());
+            }
             Value::Number(number) => field.number = Some(number),
             Value::Text(text) => field.text = Some(text),
             Value::List(list) => {
@@ -221,11 +250,19 @@ impl FieldMessage {
         Self::of((Bytes::new(), value))
     }
 
-    fn into_value(self) -> Value {
+    fn into_field(self) -> (Bytes, Value) {
+        (self.name.clone(), self.into_value())
+    }
+
+    fn into_value(mut self) -> Value {
+        if let Some(operand) = self.operand.take() {
+            return Value::pair(&operand.into_value(), self.into_value());
+        }
         match (self.number, self.text, self.is_list) {
             (Some(number), ..) => Value::Number(number),
             (_, Some(text), _) => Value::Text(text),
             (.., true) => Value::List(self.list.into_iter().map(Self::into_value).collect()),
+            _ if self.is_map => Value::Map(self.list.into_iter().map(Self::into_field).collect()),
             _ => Value::Null,
         }
     }
@@ -244,6 +281,7 @@ impl Part {
             score: row.score,
             distance: row.distance,
             sort: FieldMessage::unnamed(row.sort),
+            is_share: row.is_share,
             payload: row.payload,
             explanation: Some(row.explanation)
                 .filter(|it| *it != Value::Null)
@@ -255,6 +293,7 @@ impl Part {
             statistics: self.statistics,
             summary: self.summary,
             total: self.total,
+            profiles: self.profiles,
             rows: self.rows.into_iter().map(row).collect(),
         }
         .encode_to_vec()
@@ -267,6 +306,7 @@ impl Part {
             score: row.score,
             distance: row.distance,
             sort: row.sort.into_value(),
+            is_share: row.is_share,
             payload: row.payload,
             explanation: row
                 .explanation
@@ -274,7 +314,7 @@ impl Part {
             fields: row
                 .fields
                 .into_iter()
-                .map(|it| (it.name.clone(), it.into_value()))
+                .map(FieldMessage::into_field)
                 .collect(),
         };
         let part = PartMessage::decode(bytes).ok()?;
@@ -283,6 +323,7 @@ impl Part {
             statistics: part.statistics,
             summary: part.summary,
             total: part.total,
+            profiles: part.profiles,
             rows: part.rows.into_iter().map(row).collect(),
         })
     }

@@ -1,12 +1,14 @@
 //! What an index needs of its owner: documents, and limits.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::error::{Error, Result};
+use crate::value::Value;
 
 /// The most values of one field of a JSON document, elements of arrays included. A document with more is not indexed.
 pub const MAX_VALUES: usize = 1 << 20;
@@ -15,6 +17,8 @@ pub const MAX_VALUES: usize = 1 << 20;
 const REPORTED_NS: u64 = 50_000;
 /// The most work between two reports that a query and one value may cause.
 const LONGEST_STEP_NS: u64 = 300_000_000;
+/// The work that the first read of a search may take.
+const FIRST_READ_NS: u64 = 500_000;
 
 /// A value in a document.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,15 +44,56 @@ pub trait Document {
     /// The value of a hash's field, or the matches of a JSON path.
     fn contents(&self, path: &[u8]) -> Result<Vec<Content<'_>>>;
 
-    /// The same for a reply: the first match, or with `all_matches` a JSON array of all.
-    fn text(&self, path: &[u8], all_matches: bool) -> Result<Option<Bytes>>;
+    /// The same for a row. `None` if nothing matches.
+    fn value(&self, path: &[u8], form: Form) -> Result<Option<Value>>;
 
     /// Calls `visit` with the name and value of each field. A JSON document has one, named `$`.
-    fn for_each_field(
-        &self,
-        all_matches: bool,
-        visit: &mut dyn FnMut(&[u8], Bytes) -> Result,
-    ) -> Result;
+    fn for_each_field(&self, form: Form, visit: &mut dyn FnMut(&[u8], Value) -> Result) -> Result;
+
+    /// The work of the other methods, if it counts that.
+    fn work(&self) -> Option<&Work> {
+        None
+    }
+}
+
+/// How the matches of a JSON path become one value. The field of a hash is always a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// The first match. An array or an object becomes its JSON text.
+    First,
+    /// The same, but an array gives its first element.
+    Element,
+    /// A [`Value::Pair`] of that element, and the JSON text of an array of all matches.
+    All,
+    /// A pair of that element, and a list of all matches as lists and maps.
+    Expanded,
+}
+
+/// Counts the work of reading one document. The default has no limit.
+#[derive(Debug, Default)]
+pub struct Work {
+    spent_ns: Cell<u64>,
+    max_ns: Cell<Option<u64>>,
+}
+
+impl Work {
+    /// Counts work. Beyond the limit, the read is interrupted.
+    pub fn spend(&self, ns: u64) -> Result {
+        let is_allowed = ns <= self.left_ns();
+        self.spent_ns.set(self.spent_ns().saturating_add(ns));
+        is_allowed.then_some(()).ok_or(Error::Interrupted)
+    }
+
+    /// The work so far.
+    pub fn spent_ns(&self) -> u64 {
+        self.spent_ns.get()
+    }
+
+    /// The work that is still allowed.
+    pub fn left_ns(&self) -> u64 {
+        let max_ns = self.max_ns.get().unwrap_or(u64::MAX);
+        max_ns.saturating_sub(self.spent_ns())
+    }
 }
 
 /// The words of a dictionary, or of a group of synonyms.
@@ -80,6 +125,11 @@ pub trait Source {
         None
     }
 
+    /// Whether the cluster may have nodes of level 15. They merge only whole rows, and load values by their own rules.
+    fn has_old_nodes(&self) -> bool {
+        false
+    }
+
     /// Allows work that takes about `ns` nanoseconds, or ends the search.
     fn spend(&mut self, ns: u64) -> Result;
 
@@ -91,6 +141,8 @@ pub trait Source {
 pub(crate) struct Meter<'s> {
     pub(crate) source: &'s mut dyn Source,
     unreported_ns: u64,
+    /// The work of all reads so far.
+    read_ns: u64,
     held_bytes: usize,
 }
 
@@ -99,6 +151,7 @@ impl<'s> Meter<'s> {
         Self {
             source,
             unreported_ns: 0,
+            read_ns: 0,
             held_bytes: 0,
         }
     }
@@ -132,22 +185,43 @@ impl<'s> Meter<'s> {
         self.spend(bytes / 4, 1)
     }
 
+    /// The memory that may still be held.
+    pub(crate) fn room_bytes(&self) -> usize {
+        self.source.max_bytes().saturating_sub(self.held_bytes)
+    }
+
     pub(crate) fn release(&mut self, bytes: usize) {
         self.held_bytes = self.held_bytes.saturating_sub(bytes);
     }
 
     /// Reads a document, and returns what `read` makes of it.
+    ///
+    /// The source cannot end a search within a read. So a read may take only twice the work of all earlier ones. If it needs more, its
+    /// work is reported, and `read` is called again.
     pub(crate) fn read<T: Default>(
         &mut self,
         key: &[u8],
         is_use: bool,
         mut read: impl FnMut(&dyn Document) -> Result<T>,
     ) -> Result<T> {
-        self.spend(1, 1500)?;
-        let mut result = T::default();
-        self.source.read(key, is_use, &mut |document| {
-            read(document).map(|it| result = it)
-        })?;
-        Ok(result)
+        loop {
+            self.spend(1, 1500)?;
+            let max_ns = FIRST_READ_NS.max(2 * self.read_ns);
+            let (mut result, mut spent_ns) = (Ok(T::default()), 0);
+            self.source.read(key, is_use, &mut |document| {
+                if let Some(work) = document.work() {
+                    work.spent_ns.set(0);
+                    work.max_ns.set(Some(max_ns));
+                }
+                result = read(document);
+                spent_ns = document.work().map_or(0, Work::spent_ns);
+                Ok(())
+            })?;
+            self.read_ns += spent_ns.min(max_ns);
+            self.spend(1, spent_ns.min(max_ns))?;
+            if spent_ns <= max_ns {
+                return result;
+            }
+        }
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use search::{
-    Content, Document, Error, Found, Index, Part, Request, Result, Schema, Source, Value, Verb,
-    number_text,
+    Content, Document, Error, Form, Found, Index, Part, Request, Result, Schema, Source, Value,
+    Verb, number_text,
 };
 
 /// The value of a hash's field, or a JSON value.
@@ -34,12 +34,17 @@ impl Item {
         }
     }
 
-    fn text(&self) -> Bytes {
-        match self {
-            Self::Bytes(bytes) => bytes.clone().into(),
-            Self::String(text) => text.clone().into(),
-            Self::Number(number) => number.to_string().into(),
-            other => format!("{other:?}").into(),
+    fn value(&self, form: Form) -> Value {
+        let text = || Value::Text(format!("{self:?}").into());
+        match (self, form) {
+            (Self::Bytes(bytes), _) => Value::Text(bytes.clone().into()),
+            (_, Form::All | Form::Expanded) => Value::pair(&self.value(Form::Element), text()),
+            (Self::Array(items), Form::Element) => items
+                .first()
+                .map_or(Value::Null, |it| it.value(Form::First)),
+            (Self::String(text), _) => Value::Text(text.clone().into()),
+            (Self::Number(number), _) => Value::Number(*number),
+            _ => text(),
         }
     }
 }
@@ -75,18 +80,14 @@ impl Document for Doc {
         Ok(self.matches(path).map(Item::content).collect())
     }
 
-    fn text(&self, path: &[u8], _all_matches: bool) -> Result<Option<Bytes>> {
-        Ok(self.matches(path).next().map(Item::text))
+    fn value(&self, path: &[u8], form: Form) -> Result<Option<Value>> {
+        Ok(self.matches(path).next().map(|it| it.value(form)))
     }
 
-    fn for_each_field(
-        &self,
-        _all_matches: bool,
-        visit: &mut dyn FnMut(&[u8], Bytes) -> Result,
-    ) -> Result {
+    fn for_each_field(&self, form: Form, visit: &mut dyn FnMut(&[u8], Value) -> Result) -> Result {
         self.0
             .iter()
-            .try_for_each(|(name, item)| visit(name.as_bytes(), item.text()))
+            .try_for_each(|(name, item)| visit(name.as_bytes(), item.value(form)))
     }
 }
 
@@ -265,17 +266,19 @@ pub(crate) fn numbers(found: &Found, name: &str) -> Vec<f64> {
 pub(crate) fn table(found: &Found) -> String {
     fn spell(value: &Value) -> String {
         match value {
+            Value::Pair(_) => spell(value.shown()),
+            Value::Map(map) => format!("{{{}}}", fields(map)),
             Value::Null => "null".to_owned(),
             Value::Number(number) => number_text(*number),
             Value::Text(text) => format!("'{}'", String::from_utf8_lossy(text)),
             Value::List(list) => format!("[{}]", Vec::from_iter(list.iter().map(spell)).join(",")),
         }
     }
-    let field =
-        |(name, value): &(Bytes, Value)| format!("{}={}", name.escape_ascii(), spell(value));
-    let rows = found
-        .rows
-        .iter()
-        .map(|it| Vec::from_iter(it.fields.iter().map(field)).join(" "));
+    fn fields(fields: &[(Bytes, Value)]) -> String {
+        let field =
+            |(name, value): &(Bytes, Value)| format!("{}={}", name.escape_ascii(), spell(value));
+        Vec::from_iter(fields.iter().map(field)).join(" ")
+    }
+    let rows = found.rows.iter().map(|it| fields(&it.fields));
     Vec::from_iter(rows).join("; ")
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use search::{Content, Document, Error, Index, Request, Result, Schema, Source, Verb};
+use search::{Content, Document, Error, Form, Index, Request, Result, Schema, Source, Value, Verb};
 
 const SCHEMA: &str = "SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC p GEO v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC COSINE";
 const MAX_NS: u64 = 20_000_000;
@@ -49,18 +49,14 @@ impl Document for Hash {
         ))
     }
 
-    fn text(&self, path: &[u8], _all_matches: bool) -> Result<Option<Bytes>> {
-        Ok(self.get(path).map(Bytes::from_static))
+    fn value(&self, path: &[u8], _: Form) -> Result<Option<Value>> {
+        Ok(self.get(path).map(|it| Value::Text(it.into())))
     }
 
-    fn for_each_field(
-        &self,
-        _all_matches: bool,
-        visit: &mut dyn FnMut(&[u8], Bytes) -> Result,
-    ) -> Result {
+    fn for_each_field(&self, _: Form, visit: &mut dyn FnMut(&[u8], Value) -> Result) -> Result {
         self.0
             .iter()
-            .try_for_each(|(name, value)| visit(name.as_bytes(), Bytes::from(*value)))
+            .try_for_each(|(name, value)| visit(name.as_bytes(), Value::Text(Bytes::from(*value))))
     }
 }
 

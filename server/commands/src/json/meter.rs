@@ -14,7 +14,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::sample::MAX_REPLY_BYTES;
 
 /// The fuel for all searches of one command: this base, plus more for each document and each of its bytes.
-const FREE_SEARCH_STEPS: usize = 24 << 20;
+pub(super) const FREE_SEARCH_STEPS: usize = 24 << 20;
 const SEARCH_STEPS_OF_DOCUMENT: usize = 4096;
 
 /// The fuel for changing one value, besides its bytes; and the fuel for each level of its way.
@@ -33,6 +33,8 @@ pub(super) struct Meter {
     budget: Budget,
     /// False below [`storage::level::BOUNDED_COMMANDS`].
     pub(super) is_on: bool,
+    /// A further limit on all work, which only search indexes set.
+    pub(super) max_steps: usize,
     steps: Cell<usize>,
     search_steps: Cell<usize>,
     held_bytes: Cell<usize>,
@@ -54,6 +56,7 @@ impl Meter {
         Self {
             budget,
             is_on,
+            max_steps: usize::MAX,
             steps: Cell::default(),
             search_steps: Cell::default(),
             held_bytes: Cell::default(),
@@ -80,7 +83,15 @@ impl Meter {
 
     /// Counts work.
     pub(super) fn work(&self, steps: usize) -> CommandResult {
-        self.budget.check_work(1, add(&self.steps, steps))
+        match add(&self.steps, steps) {
+            sum if sum > self.max_steps => Err(too_much_work()),
+            sum => self.budget.check_work(1, sum),
+        }
+    }
+
+    /// The fuel that [`Self::work`] has counted.
+    pub(super) fn steps(&self) -> usize {
+        self.steps.get()
     }
 
     /// Counts the work of a path that may have several matches.

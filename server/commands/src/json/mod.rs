@@ -273,15 +273,25 @@ pub(crate) fn check_path(path: &[u8]) -> CommandResult {
     path::Path::parse(path, &Rules::default()).map(drop)
 }
 
-/// Calls `visit` with each match of a path, for a search index.
+/// Calls `visit` with each match of a path, for a search index. Returns the fuel used, or `None` if `max_steps` were too few.
 pub(crate) fn for_each_match<'d>(
     root: Json<'d>,
     path: &[u8],
+    max_steps: usize,
     mut visit: impl FnMut(Json<'d>) -> CommandResult,
-) -> CommandResult {
-    let rules = Rules::default();
+) -> CommandResult<Option<usize>> {
+    let mut rules = Rules::default();
+    // Otherwise the limits of all paths come first, and more fuel would not help.
+    let is_limited = max_steps < meter::FREE_SEARCH_STEPS + path::budget(root);
+    if is_limited {
+        rules.meter.max_steps = max_steps;
+    }
     rules.meter.allow_for(root);
-    path::Path::parse(path, &rules)?
-        .select(root, &rules, &mut |found, _| visit(found))
-        .map(drop)
+    match path::Path::parse(path, &rules)?.select(root, &rules, &mut |found, _| visit(found)) {
+        Ok(steps) => Ok(Some(rules.meter.steps().max(steps as usize))),
+        Err(error) if is_limited && error.to_string() == path::too_much_work().to_string() => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
 }

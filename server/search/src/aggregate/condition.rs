@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::expression::Expression;
+use super::expression::{Expression, Missing};
 use crate::error::{Error, Result};
 use crate::part::Row;
 use crate::query::Parameters;
@@ -33,14 +33,39 @@ impl Condition {
         names
     }
 
+    /// The names of the functions that it calls, and `^` if it has a power.
+    pub fn functions(&self) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        self.0.walk(&mut |it| match it {
+            Expression::Call(function, _) => names.push(function.name),
+            Expression::Chain(_, rest) if rest[0].0 == "^" => names.push("^"),
+            _ => {}
+        });
+        names
+    }
+
     /// Whether it is true of these properties. Leave out those that the document lacks.
+    ///
+    /// A comparison with a missing property is false. Computing with one is the error `SEARCH_VALUE_NOT_FOUND`.
     pub fn holds(&self, fields: Vec<(Bytes, Value)>) -> Result<bool> {
+        self.evaluate(fields, Missing::False)
+    }
+
+    /// Like [`Self::holds`], but each use of a missing property outside `exists()` is that error.
+    pub fn holds_strictly(&self, fields: Vec<(Bytes, Value)>) -> Result<bool> {
+        self.evaluate(fields, Missing::Error)
+    }
+
+    fn evaluate(&self, fields: Vec<(Bytes, Value)>, missing: Missing) -> Result<bool> {
         let row = Row {
             fields,
             ..Row::default()
         };
         let limits = &mut Limits { left_ns: MAX_NS };
-        Ok(self.0.evaluate(&row, &mut Meter::new(limits))?.is_true())
+        Ok(self
+            .0
+            .evaluate(&row, missing, &mut Meter::new(limits))?
+            .is_true())
     }
 }
 

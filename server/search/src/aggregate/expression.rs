@@ -1,12 +1,14 @@
 //! The expressions of APPLY and FILTER.
 //!
 //! A missing property is null. Arithmetic and functions on null give null, and null is neither less nor greater than any value.
+//!
+//! FT.ADD evaluates expressions in the log, so a change of their results needs a level.
 
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use super::functions::{self, Function};
+use super::functions::{self, Body, Function};
 use crate::error::{Error, Result, shown};
 use crate::part::Row;
 use crate::query::{Parameters, Scanner};
@@ -22,6 +24,18 @@ const OPERATORS: &[&[&str]] = &[
     &["+", "-"],
     &["*", "/", "%"],
 ];
+
+/// The position of comparisons in [`OPERATORS`]. As in Redis, `!` negates a whole comparison.
+const COMPARISONS: usize = 2;
+
+/// What it means that a row lacks a property, outside `exists()`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Missing {
+    Null,
+    /// It is false, and so is a comparison with it. Any other use is an error.
+    False,
+    Error,
+}
 
 #[derive(Debug)]
 pub(super) enum Expression {
@@ -68,8 +82,10 @@ impl Expression {
     fn unary(scanner: &mut Scanner<'_, '_>) -> Result<Self> {
         scanner.enter()?;
         let expression = if scanner.eat("!") {
-            Self::Not(Self::unary(scanner)?.into())
-        } else if let Some(sign) = ["-", "+"].into_iter().find(|it| scanner.eat(it)) {
+            Self::Not(Self::chain(scanner, COMPARISONS)?.into())
+        } else if !matches!(scanner.rest, [b'-', b'0'..=b'9', ..])
+            && let Some(sign) = ["-", "+"].into_iter().find(|it| scanner.eat(it))
+        {
             Self::Chain(
                 Self::Constant(Value::Number(0.0)).into(),
                 vec![(sign, Self::unary(scanner)?)],
@@ -101,6 +117,7 @@ impl Expression {
             scanner.count_bytes(value.len())?;
             return Ok(Self::Constant(Value::text_of(value)));
         }
+        let sign = if scanner.eat_here("-") { -1.0 } else { 1.0 };
         let (offset, start) = (scanner.offset(), scanner.rest);
         let mut word = scanner.take_while(|it| text::is_of_word(it) || it == b'.');
         let has_exponent = matches!(word, [b'0'..=b'9' | b'.', .., b'e' | b'E']);
@@ -108,90 +125,170 @@ impl Expression {
             word = &start[..word.len() + 1 + scanner.take_while(|it| it.is_ascii_digit()).len()];
         }
         if let Some(number) = parse_number(word) {
-            return Ok(Self::Constant(Value::Number(number)));
+            return Ok(Self::Constant(Value::Number(sign * number)));
         }
         match functions::find(word) {
-            Some(function) => Self::call(scanner, function, offset),
+            Some(function) => Self::call(scanner, function),
             None if word.eq_ignore_ascii_case(b"NULL") => Ok(Self::Constant(Value::Null)),
+            None if word.is_empty() => Err(scanner.error_at(offset, "expected a value")),
             None if scanner.peek() == Some(b'(') => {
-                Err(scanner.error_at(offset, format!("Unknown function name '{}'", shown(word))))
+                Err(mistake(format!("Unknown function name '{}'", shown(word))))
             }
-            None => Err(scanner.error_at(offset, "expected a value. Put @ before a property")),
+            None => Err(mistake(format!(
+                "Unknown symbol '{}'. Put @ before a property",
+                shown(word)
+            ))),
         }
     }
 
-    fn call(
-        scanner: &mut Scanner<'_, '_>,
-        function: &'static Function,
-        offset: usize,
-    ) -> Result<Self> {
+    fn call(scanner: &mut Scanner<'_, '_>, function: &'static Function) -> Result<Self> {
         scanner.expect("(")?;
-        let mut arguments = vec![Self::chain(scanner, 0)?];
-        while scanner.eat(",") {
+        let mut arguments = Vec::new();
+        while !scanner.eat(")") {
+            if !arguments.is_empty() && !scanner.eat(",") {
+                return Err(scanner.error("expected `,` or `)`"));
+            }
             arguments.push(Self::chain(scanner, 0)?);
         }
-        scanner.expect(")")?;
-        match function.arity.contains(&arguments.len()) {
-            true => Ok(Self::Call(function, arguments)),
-            false => Err(scanner.error_at(
-                offset,
-                format!("wrong number of arguments for {}()", function.name),
-            )),
+        let (Function { name, arity, .. }, count) = (function, arguments.len());
+        let expected = match (arity.start(), arity.end()) {
+            _ if arity.contains(&count) => return Ok(Self::Call(function, arguments)),
+            (least, most) if least == most => least.to_string(),
+            (least, most) => format!("between {least} and {most}"),
+        };
+        Err(mistake(format!(
+            "Function '{name}' expects {expected} arguments, but got {count}"
+        )))
+    }
+
+    /// Calls `visit` with itself and all expressions within it.
+    pub(super) fn walk(&self, visit: &mut dyn FnMut(&Self)) {
+        visit(self);
+        match self {
+            Self::Constant(_) | Self::Property(_) => {}
+            Self::Not(inner) => inner.walk(visit),
+            Self::Chain(first, rest) => {
+                first.walk(visit);
+                rest.iter().for_each(|(_, it)| it.walk(visit));
+            }
+            Self::Call(_, arguments) => arguments.iter().for_each(|it| it.walk(visit)),
         }
     }
 
     /// The properties that it reads.
     pub(super) fn properties(&self) -> Vec<Bytes> {
-        match self {
-            Self::Constant(_) => Vec::new(),
-            Self::Property(name) => vec![name.clone()],
-            Self::Not(inner) => inner.properties(),
-            Self::Chain(first, rest) => std::iter::once(&**first)
-                .chain(rest.iter().map(|(_, it)| it))
-                .flat_map(Self::properties)
-                .collect(),
-            Self::Call(_, arguments) => arguments.iter().flat_map(Self::properties).collect(),
-        }
+        let mut names = Vec::new();
+        self.walk(&mut |it| {
+            if let Self::Property(name) = it {
+                names.push(name.clone());
+            }
+        });
+        names
     }
 
-    pub(super) fn evaluate(&self, row: &Row, meter: &mut Meter<'_>) -> Result<Value> {
-        meter.spend(8 + row.fields.len(), 3)?;
-        match self {
-            Self::Constant(value) => Ok(value.clone()),
-            Self::Property(name) => Ok(row.get(name).clone()),
-            Self::Not(inner) => Ok((!inner.evaluate(row, meter)?.is_true()).into()),
-            Self::Chain(first, rest) => {
-                rest.iter()
-                    .try_fold(
-                        first.evaluate(row, meter)?,
-                        |left, (operator, right)| match *operator {
-                            "&&" => Ok(
-                                (left.is_true() && right.evaluate(row, meter)?.is_true()).into()
-                            ),
-                            "||" => Ok(
-                                (left.is_true() || right.evaluate(row, meter)?.is_true()).into()
-                            ),
-                            operator => {
-                                meter.spend(left.bytes() / 8, 1)?;
-                                operate(&left, operator, &right.evaluate(row, meter)?)
-                            }
-                        },
-                    )
-            }
-            Self::Call(function, arguments) => {
-                let (mut values, mut bytes) = (Vec::with_capacity(arguments.len()), 0);
-                for argument in arguments {
-                    let value = argument.evaluate(row, meter)?;
-                    bytes += functions::GROWTH * value.bytes();
-                    meter.hold(functions::GROWTH * value.bytes())?;
-                    values.push(value);
-                }
-                let result = function.call(&values);
-                meter.release(bytes);
-                result
-            }
+    pub(super) fn evaluate(
+        &self,
+        row: &Row,
+        missing: Missing,
+        meter: &mut Meter<'_>,
+    ) -> Result<Value> {
+        Evaluation {
+            row,
+            missing,
+            meter,
         }
+        .value(self)
     }
+}
+
+fn mistake(reason: String) -> Error {
+    Error::Reply(format!("SEARCH_EXPR {reason}"))
+}
+
+/// The evaluation of an expression for one row.
+struct Evaluation<'e, 's> {
+    row: &'e Row,
+    missing: Missing,
+    meter: &'e mut Meter<'s>,
+}
+
+impl Evaluation<'_, '_> {
+    fn value(&mut self, expression: &Expression) -> Result<Value> {
+        Ok(self.operand(expression, false)?.unwrap_or_default())
+    }
+
+    /// `None` for a missing property that `may_lack`.
+    fn operand(&mut self, expression: &Expression, may_lack: bool) -> Result<Option<Value>> {
+        let value = match expression {
+            Expression::Constant(value) => value.clone(),
+            Expression::Property(name) => {
+                self.meter.spend(1, self.row.lookup_ns(name))?;
+                match self.row.find(name) {
+                    Some(value) => value.clone(),
+                    None if may_lack => return Ok(None),
+                    None if self.missing == Missing::Null => Value::Null,
+                    None => return Err(no_value(name)),
+                }
+            }
+            Expression::Not(inner) => (!self.value(inner)?.is_true()).into(),
+            Expression::Chain(first, rest) => self.chain(first, rest)?,
+            Expression::Call(function, arguments) => self.call(function, arguments)?,
+        };
+        self.meter.spend(value.bytes(), 1)?;
+        Ok(Some(value))
+    }
+
+    fn chain(&mut self, first: &Expression, rest: &[(&str, Expression)]) -> Result<Value> {
+        let may_lack = self.missing == Missing::False
+            && OPERATORS[..=COMPARISONS]
+                .iter()
+                .any(|it| it.contains(&rest[0].0));
+        let is_true = |value: Option<Value>| value.is_some_and(|it| it.is_true());
+        let mut left = self.operand(first, may_lack)?;
+        for (operator, right) in rest {
+            left = Some(match *operator {
+                "&&" => (is_true(left) && is_true(self.operand(right, may_lack)?)).into(),
+                "||" => (is_true(left) || is_true(self.operand(right, may_lack)?)).into(),
+                _ => {
+                    let bytes = left.as_ref().map_or(0, Value::bytes);
+                    self.meter.hold(bytes)?;
+                    let right = self.operand(right, may_lack)?;
+                    self.meter.release(bytes);
+                    match left.zip(right) {
+                        Some((left, right)) => operate(left.operand(), operator, right.operand())?,
+                        None => false.into(),
+                    }
+                }
+            });
+        }
+        Ok(left.unwrap_or_default())
+    }
+
+    fn call(&mut self, function: &Function, arguments: &[Expression]) -> Result<Value> {
+        if let (Body::Case, [condition, then, otherwise]) = (&function.body, arguments) {
+            let is_true = self.value(condition)?.is_true();
+            return self.value(if is_true { then } else { otherwise });
+        }
+        let (mut values, mut bytes) = (Vec::with_capacity(arguments.len()), 0);
+        for argument in arguments {
+            let value = self.operand(argument, matches!(function.body, Body::Exists))?;
+            let value = value.unwrap_or_default();
+            bytes += functions::GROWTH * value.operand().bytes();
+            self.meter
+                .hold(functions::GROWTH * value.operand().bytes())?;
+            values.push(value);
+        }
+        let result = function.call(&values);
+        self.meter.release(bytes);
+        result
+    }
+}
+
+fn no_value(name: &[u8]) -> Error {
+    Error::Reply(format!(
+        "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
+        shown(name)
+    ))
 }
 
 /// The number of a value that is not null.
@@ -214,6 +311,16 @@ fn operate(left: &Value, operator: &str, right: &Value) -> Result<Value> {
         }
         _ => Some(left.order(right)),
     };
+    if let (Value::Number(_), Value::Text(text)) | (Value::Text(text), Value::Number(_)) =
+        (left, right)
+        && operator.starts_with(['<', '>'])
+        && parse_number(text).is_none()
+    {
+        return Err(Error::Reply(format!(
+            "SEARCH_NUMERIC_VALUE_INVALID Error converting string `{}` to a number",
+            shown(text)
+        )));
+    }
     let compute: fn(f64, f64) -> f64 = match operator {
         "==" => return Ok(order().is_some_and(Ordering::is_eq).into()),
         "!=" => return Ok(order().is_none_or(Ordering::is_ne).into()),
@@ -225,7 +332,7 @@ fn operate(left: &Value, operator: &str, right: &Value) -> Result<Value> {
         "+" => |a, b| a + b,
         "-" => |a, b| a - b,
         "*" => |a, b| a * b,
-        "/" => |a, b| if b == 0.0 { f64::NAN } else { a / b },
+        "/" => |a, b| a / b,
         "%" => |a, b| a % b,
         _ => f64::powf,
     };

@@ -4,10 +4,11 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Utc};
+use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
+use chrono::{DateTime, Datelike, Utc};
 
 use super::expression::number;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::geo::Point;
 use crate::text;
 use crate::value::Value;
@@ -20,17 +21,21 @@ pub(super) const GROWTH: usize = 24;
 pub(super) struct Function {
     pub(super) name: &'static str,
     pub(super) arity: RangeInclusive<usize>,
-    body: Body,
+    pub(super) body: Body,
 }
 
 #[derive(Debug)]
-enum Body {
+pub(super) enum Body {
     Math(fn(f64) -> f64),
     Date(fn(DateTime<Utc>) -> i64),
     /// All arguments are texts.
     Text(fn(&[Bytes]) -> Result<Value>),
     /// It is called with nulls too.
     Any(fn(&[Value]) -> Result<Value>),
+    /// Its argument may be a missing property.
+    Exists,
+    /// Only the chosen argument is evaluated.
+    Case,
 }
 
 const fn function(name: &'static str, arity: RangeInclusive<usize>, body: Body) -> Function {
@@ -45,7 +50,7 @@ static FUNCTIONS: &[Function] = &[
     function("log", 1..=1, Body::Math(f64::ln)),
     function("log2", 1..=1, Body::Math(f64::log2)),
     function("sqrt", 1..=1, Body::Math(f64::sqrt)),
-    function("to_number", 1..=1, Body::Math(|it| it)),
+    function("to_number", 1..=1, Body::Any(to_number)),
     function(
         "minute",
         1..=1,
@@ -105,17 +110,9 @@ static FUNCTIONS: &[Function] = &[
     function("contains", 2..=2, Body::Text(contains)),
     function("substr", 3..=3, Body::Text(substring)),
     function("split", 1..=3, Body::Text(split)),
-    function("format", 1..=usize::MAX, Body::Any(format)),
-    function(
-        "exists",
-        1..=1,
-        Body::Any(|it| Ok((it[0] != Value::Null).into())),
-    ),
-    function(
-        "case",
-        3..=3,
-        Body::Any(|it| Ok(it[if it[0].is_true() { 1 } else { 2 }].clone())),
-    ),
+    function("format", 1..=65_535, Body::Any(format)),
+    function("exists", 1..=1, Body::Exists),
+    function("case", 3..=3, Body::Case),
     function("geodistance", 2..=4, Body::Text(distance)),
 ];
 
@@ -129,7 +126,9 @@ impl Function {
     pub(super) fn call(&self, arguments: &[Value]) -> Result<Value> {
         match self.body {
             Body::Any(body) => body(arguments),
-            _ if arguments.contains(&Value::Null) => Ok(Value::Null),
+            Body::Exists => Ok((!arguments[0].is_null()).into()),
+            Body::Case => unreachable!("the caller chooses"),
+            _ if arguments.iter().any(Value::is_null) => Ok(Value::Null),
             Body::Math(body) => Ok(Value::Number(body(
                 arguments[0].number().unwrap_or(f64::NAN),
             ))),
@@ -140,8 +139,26 @@ impl Function {
                 .iter()
                 .map(Value::text)
                 .collect::<Option<Vec<_>>>()
-                .map_or(Ok(Value::Null), |it| body(&it)),
+                .map_or_else(
+                    || {
+                        Err(Error::argument(format!(
+                            "Invalid type for {}. Expected string",
+                            self.name
+                        )))
+                    },
+                    |it| body(&it),
+                ),
         }
+    }
+}
+
+fn to_number(arguments: &[Value]) -> Result<Value> {
+    match &arguments[0] {
+        value if value.is_null() => Ok(Value::Null),
+        value => value.number().map(Value::Number).ok_or_else(|| {
+            let text = shown(&value.text().unwrap_or_default());
+            Error::argument(format!("to_number: cannot convert string '{text}'"))
+        }),
     }
 }
 
@@ -169,26 +186,57 @@ fn format_time(arguments: &[Value]) -> Result<Value> {
     Ok(Value::Text(text.into()))
 }
 
+/// As C's `strptime`, it ignores the rest of the text, and begins with 1900.
 fn parse_time(texts: &[Bytes]) -> Result<Value> {
     let (text, format) = (
         String::from_utf8_lossy(&texts[0]),
         String::from_utf8_lossy(&texts[1]),
     );
-    let of_date =
-        |_| NaiveDate::parse_from_str(&text, &format).map(|it| it.and_time(NaiveTime::MIN));
-    let time = NaiveDateTime::parse_from_str(&text, &format).or_else(of_date);
+    let mut parts = Parsed::new();
+    if parse_and_remainder(&mut parts, &text, StrftimeItems::new(&format)).is_err() {
+        return Ok(Value::Null);
+    }
+    if let Some(seconds) = parts.timestamp() {
+        return Ok(Value::Number(seconds as f64));
+    }
+    // Setting fails for the parts that the text has, and these stay.
+    let _ = (
+        parts.set_ampm(false),
+        parts.set_hour12(12),
+        parts.set_minute(0),
+    );
+    if parts.to_naive_date().is_err() {
+        let _ = (parts.set_month(1), parts.set_day(1));
+        let _ = parts.year_mod_100().is_none().then(|| parts.set_year(1900));
+    }
+    let time = parts.to_naive_datetime_with_offset(0);
     Ok(time.map_or(Value::Null, |it| {
         Value::Number(it.and_utc().timestamp() as f64)
     }))
 }
 
-/// How often the first text has the second.
+/// How often the first text has the second, overlaps included. The method of Knuth, Morris and Pratt takes linear time.
 fn contains(texts: &[Bytes]) -> Result<Value> {
-    Ok(Value::Number(
-        String::from_utf8_lossy(&texts[0])
-            .matches(&*String::from_utf8_lossy(&texts[1]))
-            .count() as f64,
-    ))
+    let (text, part) = (&texts[0], &texts[1]);
+    if part.is_empty() {
+        return Ok(Value::Number((text.len() + 1) as f64));
+    }
+    let advance = |borders: &[usize], mut length: usize, byte: &u8| {
+        while length > 0 && part.get(length) != Some(byte) {
+            length = borders[length - 1];
+        }
+        length + usize::from(part[length] == *byte)
+    };
+    let mut borders = vec![0];
+    for (nth, byte) in part[1..].iter().enumerate() {
+        borders.push(advance(&borders, borders[nth], byte));
+    }
+    let (mut length, mut count) = (0, 0.0);
+    for byte in text {
+        length = advance(&borders, length, byte);
+        count += f64::from(length == part.len());
+    }
+    Ok(Value::Number(count))
 }
 
 /// A negative offset or length counts from the end.
@@ -201,7 +249,7 @@ fn substring(texts: &[Bytes]) -> Result<Value> {
         offset => text.len().min(offset as usize),
     };
     let end = match integer(2)? {
-        length @ ..0 => text.len().saturating_add_signed(length + 1).max(start),
+        length @ ..0 => text.len().saturating_add_signed(length).max(start),
         length => text.len().min(start.saturating_add(length as usize)),
     };
     Ok(Value::Text(text.slice(start..end)))
@@ -248,7 +296,12 @@ fn format(arguments: &[Value]) -> Result<Value> {
                     .ok_or_else(|| Error::argument("Not enough arguments for format()"))?;
                 text.extend_from_slice(value.text().as_deref().unwrap_or(b"(null)"));
             }
-            Some(_) => return Err(Error::argument("format() knows only %s and %%")),
+            Some(None) => return Err(Error::argument("Bad format string!")),
+            Some(_) => {
+                return Err(Error::argument(
+                    "Unknown format specifier passed. Use %s or %%",
+                ));
+            }
         }
     }
     Ok(Value::Text(text.into()))

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::condition::Condition;
-use self::expression::Expression;
+use self::expression::{Expression, Missing};
 use self::reducers::Grouping;
 use crate::args::Args;
 use crate::error::{Error, Result};
@@ -342,7 +342,7 @@ impl Step {
         else {
             unreachable!("the caller has checked")
         };
-        let value = expression.evaluate(row, meter)?;
+        let value = expression.evaluate(row, Missing::Null, meter)?;
         let Some(name) = name else {
             return Ok(value.is_true());
         };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::load::Loading;
+use super::load::{Loading, Sortable};
 use super::matching::Matcher;
 use super::run::{Hit, Run};
 use crate::aggregate::{self, Pipeline};
@@ -15,7 +15,11 @@ impl<'m> Run<'_, 'm, '_> {
     /// The fields that an aggregation names, and those of the schema that its steps use.
     fn loading_for(&self, aggregation: &Aggregation, given: &[Bytes]) -> Result<Loading> {
         let mut loading = self.loading(aggregation.loads_all, true);
-        self.matcher.plan(&aggregation.loads, &mut loading);
+        self.plan_distances(&mut loading);
+        loading.names.extend(given.iter().cloned());
+        for load in &aggregation.loads {
+            self.matcher.plan(load, Sortable::Value, &mut loading);
+        }
         let is_known = |name: &Bytes| {
             given.contains(name) || aggregation.loads.iter().any(|it| it.name == name)
         };
@@ -26,7 +30,7 @@ impl<'m> Run<'_, 'm, '_> {
             .filter(|it| !is_known(it))
         {
             match self.matcher.property(&name) {
-                Ok(origin) => loading.fields.push((name, origin)),
+                Ok(origin) => loading.add(&name, origin, Sortable::Key),
                 Err(_) if aggregation.loads_all => {}
                 Err(error) => return Err(error),
             }

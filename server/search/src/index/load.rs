@@ -1,16 +1,23 @@
 //! Reads the fields of rows from their documents.
 
 use bytes::Bytes;
+use hashbrown::HashSet;
 
 use super::matching::Matcher;
 use super::run::Run;
 use super::{DocId, FieldId};
 use crate::error::{Error, Result};
 use crate::part::Row;
-use crate::request::{KEY, Load, Search};
-use crate::schema::{FieldKind, KeyType};
+use crate::request::{KEY, Load, Search, Stage};
+use crate::schema::{Field, FieldKind, KeyType};
+use crate::source::{Document, Form};
 use crate::text;
-use crate::value::{Value, parse_number};
+use crate::value::Value;
+
+/// After this much work on the fields of one document, the search reports it, and so lets writers in.
+const SLICE_NS: u64 = 2_000_000;
+/// The memory of a row's field, besides its name and value.
+const FIELD_BYTES: usize = 64;
 
 /// Where the value of a row's field comes from.
 pub(super) enum Origin {
@@ -23,15 +30,101 @@ pub(super) enum Origin {
     Path(Bytes),
 }
 
+/// Whether a SORTABLE field gives its value, or its sort key: the first element in JSON, and a text without case in a hash.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sortable {
+    Value,
+    Key,
+    /// Steps see the sort key, and the reply has the value.
+    Both,
+}
+
 /// The fields to read for each row.
 pub(super) struct Loading {
-    pub(super) fields: Vec<(Bytes, Origin)>,
-    /// All fields of the document follow.
-    pub(super) has_all: bool,
-    /// Numeric fields become numbers, instead of keeping their text.
-    pub(super) converts_numbers: bool,
-    /// A JSON path gives an array of all its matches.
-    pub(super) all_matches: bool,
+    fields: Vec<(Bytes, Origin, Sortable)>,
+    /// The names that are taken.
+    pub(super) names: HashSet<Bytes>,
+    /// All other fields of the document follow.
+    has_all: bool,
+    /// The paths whose texts become numbers.
+    numeric: HashSet<Bytes>,
+    form: Form,
+    /// The rows may be merged with those of an [old node](crate::Source::has_old_nodes), so their values must be alike.
+    pub(super) is_for_old_node: bool,
+}
+
+impl Loading {
+    /// Adds a field, unless its name is taken.
+    pub(super) fn add(&mut self, name: &Bytes, origin: Origin, sortable: Sortable) {
+        let sortable = if self.is_for_old_node {
+            Sortable::Value
+        } else {
+            sortable
+        };
+        if self.names.insert(name.clone()) {
+            self.fields.push((name.clone(), origin, sortable));
+        }
+    }
+
+    fn convert(&self, path: &[u8], mut value: Value) -> Value {
+        if self.is_for_old_node {
+            value = value.shown().text().map_or(value, Value::Text);
+        }
+        let number = self.numeric.contains(path).then(|| value.shown().number());
+        number.flatten().map_or(value, Value::Number)
+    }
+
+    fn read_path(&self, document: &dyn Document, path: &[u8], form: Form) -> Result<Option<Value>> {
+        Ok(document.value(path, form)?.map(|it| self.convert(path, it)))
+    }
+
+    fn read_field(
+        &self,
+        document: &dyn Document,
+        field: &Field,
+        key_type: KeyType,
+        sortable: Sortable,
+    ) -> Result<Option<Value>> {
+        let value = || self.read_path(document, &field.path, self.form);
+        let key = match key_type {
+            _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
+            KeyType::Hash if ignores_case(field) => value()?.map(without_case),
+            KeyType::Json if self.form == Form::First => {
+                self.read_path(document, &field.path, Form::Element)?
+            }
+            KeyType::Hash | KeyType::Json => return value(),
+        };
+        Ok(match sortable {
+            Sortable::Both => {
+                value()?.map(|it| Value::pair(&key.unwrap_or_default(), it.shown().clone()))
+            }
+            Sortable::Value | Sortable::Key => key,
+        })
+    }
+}
+
+/// Whether a hash's field is sorted without regard to case.
+fn ignores_case(field: &Field) -> bool {
+    field.has("SORTABLE") && !field.has("UNF") && !field.has("CASESENSITIVE")
+}
+
+/// Folds the case of a text. The way through upper case makes `ß` equal to `ss`, and `ς` to `σ`.
+fn without_case(value: Value) -> Value {
+    let Value::Text(bytes) = value else {
+        return value;
+    };
+    let Some(text) = str::from_utf8(&bytes).ok().filter(|it| !it.is_ascii()) else {
+        return Value::Text(bytes.to_ascii_lowercase().into());
+    };
+    let mut folded = String::with_capacity(text.len());
+    for letter in text.chars().flat_map(char::to_lowercase) {
+        match letter {
+            // It shares its upper case with `i`, but is another letter.
+            'ı' => folded.push(letter),
+            _ => folded.extend(letter.to_uppercase().flat_map(char::to_lowercase)),
+        }
+    }
+    Value::Text(folded.into())
 }
 
 impl Matcher<'_, '_> {
@@ -54,16 +147,24 @@ impl Matcher<'_, '_> {
             .ok_or_else(|| Error::unknown_property(name))
     }
 
-    /// Adds the fields that RETURN or LOAD names.
-    pub(super) fn plan(&self, loads: &[Load], loading: &mut Loading) {
-        for Load { path, name } in loads {
-            let is_path = self.index.schema.key_type == KeyType::Hash || path.starts_with(b"$");
-            let origin = self
-                .property(path)
-                .ok()
-                .or_else(|| is_path.then(|| Origin::Path(path.clone())));
-            loading.fields.extend(origin.map(|it| (name.clone(), it)));
+    /// Adds a field that RETURN or LOAD names.
+    pub(super) fn plan(
+        &self,
+        Load { path, name }: &Load,
+        sortable: Sortable,
+        loading: &mut Loading,
+    ) {
+        let schema = &self.index.schema;
+        let is_path = schema.key_type == KeyType::Hash || path.starts_with(b"$");
+        match self.property(path) {
+            Ok(origin) => loading.add(name, origin, sortable),
+            Err(_) if is_path => loading.add(name, Origin::Path(path.clone()), sortable),
+            Err(_) => {}
         }
+    }
+
+    fn distance_value(&self, nth: usize, id: DocId) -> Option<Value> {
+        self.distances[nth].1.get(&id).copied().map(Value::Number)
     }
 
     /// Reads the fields of a row. Those that the document lacks are left out.
@@ -74,139 +175,179 @@ impl Matcher<'_, '_> {
         is_use: bool,
         row: &mut Row,
     ) -> Result {
-        let schema = &*self.index.schema;
-        let mut wanted = Vec::new();
-        self.meter
-            .spend(loading.fields.len(), 100 + loading.fields.len() as u64)?;
-        for (name, origin) in &loading.fields {
-            let value = match origin {
-                Origin::Key => Value::Text(row.key.clone()),
-                Origin::Distance(nth) => self.distances[*nth]
-                    .1
-                    .get(&id)
-                    .map_or(Value::Null, |it| Value::Number(*it)),
-                Origin::Field(number) => {
-                    let field = &schema.fields[usize::from(*number)];
-                    wanted.push((name, &field.path, field.kind == FieldKind::Numeric));
-                    Value::Null
+        let (schema, doc) = (&*self.index.schema, &self.index.docs[id]);
+        let field = |number: &FieldId| &schema.fields[usize::from(*number)];
+        self.meter.spend(loading.fields.len(), 100)?;
+        let (mut values, mut unread) = (Vec::with_capacity(loading.fields.len()), Vec::new());
+        for (nth, (_, origin, _)) in loading.fields.iter().enumerate() {
+            values.push(match origin {
+                Origin::Key => Some(Value::Text(row.key.clone())),
+                Origin::Distance(nth) => self.distance_value(*nth, id),
+                // The index has these numbers, so sums need not read keys.
+                Origin::Field(it)
+                    if !is_use
+                        && schema.key_type == KeyType::Hash
+                        && field(it).kind == FieldKind::Numeric =>
+                {
+                    doc.numbers(*it).next().map(Value::Number)
                 }
-                Origin::Path(path) => {
-                    wanted.push((name, path, false));
-                    Value::Null
-                }
-            };
-            row.set(name, value);
+                Origin::Field(_) | Origin::Path(_) => None,
+            });
+            if values[nth].is_none() && !matches!(origin, Origin::Distance(_)) {
+                unread.push(nth);
+            }
         }
-        let value = |text: Bytes, is_numeric: bool| match (is_numeric && loading.converts_numbers)
-            .then(|| parse_number(&text))
-        {
-            Some(Some(number)) => Value::Number(number),
-            _ => Value::Text(text),
-        };
-        if loading.has_all || !wanted.is_empty() {
-            let (mut bytes, max_bytes) = (0, self.meter.source.max_bytes());
-            let mut count = |text: &Bytes| {
-                bytes += 100 + text.len();
-                if bytes > max_bytes {
-                    Err(Error::too_much_memory())
-                } else {
-                    Ok(())
-                }
-            };
-            self.meter
-                .read(&self.index.docs[id].key, is_use, |document| {
-                    for (name, path, is_numeric) in &wanted {
-                        if let Some(text) = document.text(path, loading.all_matches)? {
-                            count(&text)?;
-                            row.set(name, value(text, *is_numeric));
-                        }
+        let (mut unread, mut others) = (&unread[..], Vec::new());
+        let mut room = self.meter.room_bytes();
+        let mut has_more = loading.has_all || !unread.is_empty();
+        while has_more {
+            has_more = self.meter.read(&doc.key, is_use, |document| {
+                while let [nth, rest @ ..] = unread {
+                    if document.work().is_some_and(|it| it.spent_ns() > SLICE_NS) {
+                        return Ok(true);
                     }
-                    let named = row.fields.len();
-                    let mut add = |name: &[u8], text: Bytes| {
-                        count(&text)?;
-                        if row.fields[..named].iter().all(|(it, _)| it != name) {
-                            let is_numeric = loading.converts_numbers
-                                && schema
-                                    .field(name)
-                                    .is_some_and(|(_, it)| it.kind == FieldKind::Numeric);
-                            row.fields
-                                .push((Bytes::copy_from_slice(name), value(text, is_numeric)));
+                    values[*nth] = match &loading.fields[*nth] {
+                        (_, Origin::Field(it), sortable) => {
+                            loading.read_field(document, field(it), schema.key_type, *sortable)?
                         }
-                        Ok(())
+                        (_, Origin::Path(path), _) => {
+                            loading.read_path(document, path, loading.form)?
+                        }
+                        _ => unreachable!("the index has the others"),
                     };
-                    if loading.has_all {
-                        document.for_each_field(loading.all_matches, &mut add)
-                    } else {
-                        Ok(())
-                    }
-                })?;
+                    take(&mut room, values[*nth].as_ref().map_or(0, Value::bytes))?;
+                    unread = rest;
+                }
+                if loading.has_all {
+                    others = other_fields(document, loading, room)?;
+                }
+                Ok(false)
+            })?;
         }
-        row.fields.retain(|(_, value)| *value != Value::Null);
+        row.fields
+            .reserve_exact(values.iter().flatten().count() + others.len());
+        let named = loading.fields.iter().zip(values);
+        let named = named.filter_map(|((name, ..), value)| Some((name.clone(), value?)));
+        row.fields.extend(named.chain(others));
         Ok(())
     }
 
     /// The value by which FT.SEARCH sorts a document.
     pub(super) fn sort_value(&mut self, id: DocId, origin: &Origin) -> Result<Value> {
-        let doc = &self.index.docs[id];
+        let (schema, doc) = (&*self.index.schema, &self.index.docs[id]);
         let number = match origin {
-            Origin::Key | Origin::Path(_) => return Ok(Value::text_of(&doc.key)),
-            Origin::Distance(nth) => {
-                return Ok(self.distances[*nth]
-                    .1
-                    .get(&id)
-                    .map_or(Value::Null, |it| Value::Number(*it)));
+            Origin::Key | Origin::Path(_) => {
+                self.meter.spend(50 + doc.key.len(), 1)?;
+                return Ok(Value::text_of(&doc.key));
             }
+            Origin::Distance(nth) => return Ok(self.distance_value(*nth, id).unwrap_or_default()),
             Origin::Field(number) => *number,
         };
-        let field = &self.index.schema.fields[usize::from(number)];
+        let field = &schema.fields[usize::from(number)];
         if field.kind == FieldKind::Numeric {
             return Ok(doc
                 .numbers(number)
                 .next()
                 .map_or(Value::Null, Value::Number));
         }
-        let ignores_case =
-            field.has("SORTABLE") && !field.has("UNF") && !field.has("CASESENSITIVE");
-        let text = self
+        let has_old_nodes = self.meter.source.has_old_nodes();
+        let form = if has_old_nodes {
+            Form::First
+        } else {
+            Form::Element
+        };
+        let value = self
             .meter
-            .read(&doc.key, false, |it| it.text(&field.path, false))?;
-        Ok(text.map_or(Value::Null, |it| {
-            Value::Text(if ignores_case {
-                text::lower_case(it.into()).into()
-            } else {
-                it
-            })
-        }))
+            .read(&doc.key, false, |it| it.value(&field.path, form))?;
+        let Some(text) = value.and_then(|it| it.text()) else {
+            return Ok(Value::Null);
+        };
+        self.meter
+            .spend(text.len(), if text.is_ascii() { 1 } else { 20 })?;
+        Ok(match ignores_case(field) {
+            true if has_old_nodes => Value::Text(text::lower_case(text.into()).into()),
+            true if schema.key_type == KeyType::Hash => without_case(Value::Text(text)),
+            _ => Value::Text(text),
+        })
     }
 }
 
+/// Takes the memory of a field from `room`.
+fn take(room: &mut usize, bytes: usize) -> Result {
+    *room = room
+        .checked_sub(FIELD_BYTES + bytes)
+        .ok_or_else(Error::too_much_memory)?;
+    Ok(())
+}
+
+/// The fields of a document that `loading` does not name.
+fn other_fields(
+    document: &dyn Document,
+    loading: &Loading,
+    mut room: usize,
+) -> Result<Vec<(Bytes, Value)>> {
+    let mut fields = Vec::new();
+    document.for_each_field(loading.form, &mut |name, value| {
+        if !loading.names.contains(name) {
+            take(&mut room, name.len() + value.bytes())?;
+            fields.push((Bytes::copy_from_slice(name), loading.convert(name, value)));
+        }
+        Ok(())
+    })?;
+    Ok(fields)
+}
+
 impl Run<'_, '_, '_> {
-    /// The fields of rows before those that the request names: the distances of its query.
+    /// A loading that names no field yet.
     pub(super) fn loading(&self, has_all: bool, converts_numbers: bool) -> Loading {
-        let distances = self.matcher.distances.iter().enumerate();
-        let fields = distances
-            .map(|(nth, (name, _))| (Bytes::copy_from_slice(name), Origin::Distance(nth)))
-            .collect();
+        let fields = self.matcher.index.schema.fields.iter();
+        let numeric = fields.filter(|it| converts_numbers && it.kind == FieldKind::Numeric);
         Loading {
-            fields,
+            fields: Vec::new(),
+            names: HashSet::new(),
             has_all,
-            converts_numbers,
-            all_matches: self.request.dialect >= 3,
+            numeric: numeric.map(|it| it.path.clone()).collect(),
+            form: match self.request.dialect {
+                ..3 => Form::First,
+                _ => Form::All,
+            },
+            is_for_old_node: self.request.stage != Stage::Whole
+                && self.matcher.meter.source.has_old_nodes(),
+        }
+    }
+
+    /// Adds the distances that the query yields.
+    pub(super) fn plan_distances(&self, loading: &mut Loading) {
+        for (nth, (name, _)) in self.matcher.distances.iter().enumerate() {
+            loading.add(
+                &Bytes::copy_from_slice(name),
+                Origin::Distance(nth),
+                Sortable::Value,
+            );
         }
     }
 
     /// The fields that FT.SEARCH returns. `sort` is the origin of its SORTBY.
     pub(super) fn loading_of(&self, search: &Search, sort: Option<Origin>) -> Loading {
         let mut loading = self.loading(search.returned.is_none(), false);
-        match (&search.returned, search.sort.as_ref().zip(sort)) {
-            (Some(returned), _) => {
-                loading.fields.clear();
-                self.matcher.plan(returned, &mut loading);
+        let Some(returned) = &search.returned else {
+            self.plan_distances(&mut loading);
+            if let Some((sort, origin)) = search.sort.as_ref().zip(sort) {
+                loading.add(&sort.name, origin, Sortable::Value);
             }
-            (None, sort) => loading
-                .fields
-                .extend(sort.map(|(sort, origin)| (sort.name.clone(), origin))),
+            return loading;
+        };
+        for load in returned {
+            self.matcher.plan(load, Sortable::Value, &mut loading);
         }
+        // As in Redis, distances come first, and then the field of SORTBY.
+        loading
+            .fields
+            .sort_by_key(|(name, origin, _)| match origin {
+                Origin::Distance(nth) if name == self.matcher.distances[*nth].0 => 0,
+                _ if search.sort.as_ref().is_some_and(|it| it.name == name) => 1,
+                _ => 2,
+            });
         loading
     }
 }

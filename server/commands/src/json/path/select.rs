@@ -104,7 +104,7 @@ impl Path<'_> {
         rules: &Rules,
         visit: &mut Visit<'_, 'd>,
     ) -> CommandResult<u64> {
-        let budget = budget(root);
+        let budget = budget(root).min(rules.meter.max_steps);
         let mut walk = Walk {
             root,
             rules,

@@ -59,7 +59,7 @@ impl Cursor {
         self.bytes -= page.iter().map(Row::bytes).sum::<usize>();
         self.last_read = Instant::now();
         out.array(2);
-        write_rows(self.total, &page, out);
+        write_rows(self.total, &page, false, out);
         out.integer(if self.rows.len() > 0 { id as i64 } else { 0 });
         self.rows.len() > 0
     }
