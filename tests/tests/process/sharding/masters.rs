@@ -248,19 +248,31 @@ fn nobody_is_sent_to_a_dead_leader_during_a_slow_election() {
 #[test]
 fn an_isolated_node_redirects_its_clients_to_the_others() {
     let cluster = three_masters(&[]);
+    hand_over(&cluster, 1);
     let (client, ports) = (&mut cluster.nodes[0].client(), cluster.ports());
     assert_eq!(say(client, "CONFIG SET election-hold-ms 100"), "OK");
-    cluster.nodes[1..].iter().for_each(Server::pause);
+    // One after the other, so that the link to the Root's leader outlasts the other one.
+    cluster.nodes[2].pause();
+    until("it misses one", || {
+        say(client, "CLUSTER NODES")
+            .contains("disconnected")
+            .then_some(())
+    });
+    cluster.nodes[1].pause();
     until("it misses both", || {
         let is_down = say(client, "CLUSTER INFO").starts_with("cluster_state:fail");
         (is_down && say(client, "CLUSTER NODES").matches("disconnected").count() == 2).then_some(())
     });
-    let slots = call(client, "CLUSTER SLOTS");
-    let named: Vec<_> = ports
-        .iter()
-        .map(|port| slots.contains(&format!("127.0.0.1 {port} ")))
-        .collect();
-    assert_eq!(named, [false, true, true], "{slots}");
+    until("both links have timed out", || {
+        let is_last = client.info("clients", "cluster_connections") == "0";
+        let slots = call(client, "CLUSTER SLOTS");
+        let named: Vec<_> = ports
+            .iter()
+            .map(|port| slots.contains(&format!("127.0.0.1 {port} ")))
+            .collect();
+        assert_eq!(named, [false, true, true], "{slots}");
+        is_last.then_some(())
+    });
     for command in ["SCAN 0", "KEYS *", "DBSIZE"] {
         assert!(
             call(client, command).starts_with("CLUSTERDOWN"),

@@ -26,7 +26,8 @@ pub(super) enum SlotMaster {
 }
 
 impl SlotMaster {
-    async fn of(shared: &Shared, region: &Target, absent: &AbsentNodes) -> Self {
+    /// `position` is that of the Region among all that serve slots.
+    async fn of(shared: &Shared, region: &Target, position: usize, absent: &AbsentNodes) -> Self {
         let (store, is_stopped) = (&shared.store, absent.stop(region));
         if !is_stopped {
             // If the leader is not confirmed in time, use what this node knows.
@@ -43,10 +44,17 @@ impl SlotMaster {
         others.retain(|it| *it != store.id);
         if is_stopped {
             others.retain(|it| absent.has(*it));
-        } else if others.iter().any(|it| store.reaches(*it)) {
-            others.retain(|it| store.reaches(*it));
+        } else {
+            // The links to silent nodes time out one by one. The last one must not get all clients, if its node counts as lost.
+            let mut alive = Topology::of(shared).all;
+            alive.retain(|it| others.contains(&it.store) && !it.is_lost && store.reaches(it.store));
+            if !alive.is_empty() {
+                others = alive.iter().map(|it| it.store).collect();
+            }
         }
-        let nth = (region.id().get() as usize).checked_rem(others.len());
+        // The Regions take turns, whatever their ids and the order of their members.
+        others.sort_unstable();
+        let nth = position.checked_rem(others.len());
         Self::Substitute(nth.map_or(store.id, |nth| others[nth]))
     }
 }
@@ -88,9 +96,13 @@ impl ClusterLayout {
 
     async fn of_all_regions(shared: &Shared) -> Self {
         let (serving, absent) = (shared.regions.serving(), &AbsentNodes::of(shared));
-        let find =
-            async |region: &Target| (region.id(), SlotMaster::of(shared, region, absent).await);
-        let masters = BTreeMap::from_iter(join_all(serving.iter().map(find)).await);
+        let find = async |(at, region): (usize, &Target)| {
+            (
+                region.id(),
+                SlotMaster::of(shared, region, at, absent).await,
+            )
+        };
+        let masters = BTreeMap::from_iter(join_all(serving.iter().enumerate().map(find)).await);
         // A Region may have got its first slots meanwhile.
         let master = |id| {
             let leader = || shared.regions.target(id)?.leader().map(SlotMaster::Leader);
