@@ -42,7 +42,7 @@ pub(super) fn run(
     server: &mut Outbound<'_>,
     entries: &mut EntryProposer<'_>,
     position: Option<StreamPosition>,
-    ask_indexes: impl FnOnce() -> anyhow::Result<BytesMut>,
+    ask_indexes: impl FnOnce() -> anyhow::Result<super::indexes::Batches>,
 ) -> anyhow::Result<StreamPosition> {
     let settings = entries.shared.store.config.snapshot();
     entries.propose(PrimaryAction::Copy, Primary::default(), 0, BytesMut::new())?;
@@ -58,10 +58,11 @@ pub(super) fn run(
         tracing::warn!(
             "REPLICAOF: search indexes are not copied: {error:#}. Create them here after the switch"
         );
-        BytesMut::new()
+        Vec::new()
     });
-    if !indexes.is_empty() {
-        entries.propose(PrimaryAction::Copy, Primary::default(), 0, indexes)?;
+    for (db, commands) in indexes {
+        entries.propose(PrimaryAction::Copy, Primary::default(), db, commands)?;
+        entries.wait(1)?;
     }
     // In a diskless sync the primary does not know the length, and ends the file with a mark.
     let (len, mark) = match header.strip_prefix("EOF:") {

@@ -46,7 +46,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use base::os::beat;
 use base::os::outbound::Outbound;
-use bytes::BytesMut;
 use node::region::Region;
 use node::route::Target;
 use node::services::{Shared, link};
@@ -259,12 +258,14 @@ fn run_link(
     let json_module = modules.iter().find_map(|it| JsonModule::of_info(it));
     let has_search = modules.iter().any(|it| it.starts_with("name=search,"));
     let level = entries.level();
-    let ask_indexes = || match has_search && !primary.is_of_cluster() {
+    let ask_indexes = || match has_search {
         true => indexes::ask(
             &mut login::connect(shared, (host, port), timeout, is_wanted)?,
             level,
+            &shared.store.config.snapshot(),
+            primary.is_of_cluster(),
         ),
-        false => Ok(BytesMut::new()),
+        false => Ok(Vec::new()),
     };
     let mut position = match ask_for_stream(&mut server, entries.connect()?)? {
         SyncStart::Resume(position) => position,

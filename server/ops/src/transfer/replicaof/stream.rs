@@ -159,7 +159,10 @@ impl Splitter {
         let mut args = self.request.args(&self.input);
         drop_propagated_limit(&mut args);
         // Redis may send its commands for search with the underscore of an internal command.
-        if let Some(name) = args.first_mut().filter(|it| it.starts_with(b"_FT.")) {
+        if let Some(name) = args.first_mut().filter(|it| {
+            it.get(..4)
+                .is_some_and(|it| it.eq_ignore_ascii_case(b"_FT."))
+        }) {
             *name = &name[1..];
         }
         let Some(name) = args.first() else {

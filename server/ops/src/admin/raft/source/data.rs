@@ -15,7 +15,7 @@ use super::connection::{Info, SourceConnection, SourceError, SourceResult, count
 use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
-use crate::transfer::replicaof::indexes;
+use crate::transfer::replicaof::indexes::{Ask, SearchCopy};
 
 /// The most keys whose type is sampled, over all databases. SCAN returns keys in hash order, so the sample is fair.
 const MAX_KEYS: u64 = 10_000;
@@ -290,38 +290,35 @@ fn bloom_defaults(check: &mut Check<'_>) {
 }
 
 pub(super) fn indexes(check: &mut Check<'_>) -> SourceResult<()> {
-    let names = match check.source.list(&["FT._LIST"]) {
-        Err(SourceError::Unknown(_)) => Vec::new(),
+    if let Err(error) = check.source.ask(&["FT._LIST"]) {
         // An ACL may refuse a command before the server looks it up.
-        Err(_)
-            if module_names(check).is_ok_and(|it| !it.iter().any(|name| name == SEARCH_MODULE)) =>
-        {
-            Vec::new()
+        let lacks_search = matches!(error, SourceError::Unknown(_))
+            || module_names(check).is_ok_and(|it| !it.iter().any(|name| name == SEARCH_MODULE));
+        if !lacks_search {
+            return Err(error);
         }
-        names => names?,
-    };
-    if names.is_empty() {
         check.report.fine("none");
         return Ok(());
     }
-    let mut refused = Vec::new();
-    for name in names.iter().filter_map(Frame::as_bytes) {
-        let info = check.source.ask_all(&[vec![b"FT.INFO", name]])?.remove(0);
-        if let Err(why) = indexes::creation(name, &info, check.level()) {
-            refused.push(format!("{} ({why})", shown(&String::from_utf8_lossy(name))));
+    let (level, settings) = (check.level(), check.shared.store.config.snapshot());
+    let ask: Ask<'_> = &mut |command| match check.source.ask_all(&[command.to_vec()]) {
+        Err(error @ SourceError::Other(_)) => Err(error.into()),
+        replies => Ok(replies.ok().and_then(|mut it| it.pop())),
+    };
+    let copy = SearchCopy::of(ask, level, &settings, check.masters > 0)
+        .map_err(|error| SourceError::Other(error.to_string()))?;
+    if copy.indexes > 0 {
+        check.report.fine(copy.summary());
+    }
+    for (gap, names) in copy.gaps {
+        let (text, advice) = gap.text_and_advice();
+        let text = format!("{text}: {}", listed(names));
+        match gap.is_obstacle() {
+            true => check.report.obstacle(text, advice),
+            false => check.report.warning(text, advice),
         }
     }
-    match (check.masters, refused.is_empty()) {
-        (0, true) => check.report.fine(format!("indexes that are copied, without their aliases: {}", names.len())),
-        (0, false) => check.report.obstacle(
-            format!("indexes that are not copied: {}", listed(refused)),
-            "Change their schemas on the source, or create similar indexes here after the switch. docs/search.md lists what is missing.",
-        ),
-        _ => check.report.warning(
-            format!("indexes of a Redis Cluster are not copied: {}", names.len()),
-            "Do not change them during the copy, and create them here after the switch.",
-        ),
-    }
+    check.report.otherwise_fine("none");
     Ok(())
 }
 
