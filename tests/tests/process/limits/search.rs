@@ -23,6 +23,16 @@ pub(super) const CASES: &[Case] = &[
         Fails("FT.SEARCH i *<100000|y>z*", LIMIT),
         Fails("FT.AGGREGATE i * APPLY <100000|(>1<100000|)> AS x", DEEP),
     ],
+    // Words times the name of their list.
+    &[
+        Works("FT.CREATE i SCHEMA t TEXT"),
+        Fails("FT.DICTADD <1000|d> <40000|w% >", LIMIT),
+        Fails("FT.SYNUPDATE i <1000|g> <40000|w% >", LIMIT),
+        Fails("FT.EXPLAIN i <100000|w%~>", "clauses"),
+        Fails("FT.EXPLAINCLI i <100000|w%~>", "clauses"),
+        Fails("FT.SPELLCHECK i <100000|w%~>", "clauses"),
+        Fails("FT.PROFILE i SEARCH QUERY <100000|w%~>", "clauses"),
+    ],
     // Fields times the tags of a key.
     &[Works(
         "FT.CREATE i SCHEMA <200|t AS t% TAG >; HSET k t <50000|%,>; FT.SEARCH i *",
@@ -50,11 +60,15 @@ pub(super) const CASES: &[Case] = &[
 pub(super) const REASONS: &[(&str, &str)] = &[
     (
         "they are FT.CREATE, FT.ALTER and FT.DROPINDEX with another reply",
-        "ft._createifnx ft._alterifnx ft._dropindexifx",
+        "ft._createifnx ft._alterifnx ft._dropindexifx ft.drop ft._dropifx",
     ),
     (
         "names are short and few",
         "ft.aliasadd ft._aliasaddifnx ft.aliasupdate ft.aliasdel ft._aliasdelifx ft._list",
+    ),
+    (
+        "they add no word, and all words together have a limit",
+        "ft.synadd ft.syndump ft.dictdel ft.dictdump ft._dictlist",
     ),
     ("it answers rows that FT.AGGREGATE has counted", "ft.cursor"),
 ];
