@@ -45,6 +45,14 @@ impl Value {
         }
     }
 
+    /// A copy that stands for all equal values, so it is never -0.
+    pub(crate) fn canonical(&self) -> Self {
+        match self {
+            Self::Number(number) => Self::Number(number + 0.0),
+            value => value.clone(),
+        }
+    }
+
     pub(crate) fn is_null(&self) -> bool {
         matches!(self.operand(), Self::Null)
     }
@@ -165,7 +173,7 @@ pub(crate) fn ordered_bits(number: f64) -> u64 {
 }
 
 /// A zero byte is followed by 1 within the text, and by 0 at its end.
-fn write_rank_of_text(text: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_rank_of_text(text: &[u8], out: &mut Vec<u8>) {
     out.reserve(text.len() + 3);
     out.push(2);
     for piece in text.split(|it| *it == 0) {

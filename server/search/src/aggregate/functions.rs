@@ -252,7 +252,8 @@ fn substring(texts: &[Bytes]) -> Result<Value> {
         length @ ..0 => text.len().saturating_add_signed(length).max(start),
         length => text.len().min(start.saturating_add(length as usize)),
     };
-    Ok(Value::Text(text.slice(start..end)))
+    // A slice would keep the whole text in memory.
+    Ok(Value::text_of(&text[start..end]))
 }
 
 /// Splits at any byte of the second text, and strips those of the third.
@@ -272,7 +273,7 @@ fn split(texts: &[Bytes]) -> Result<Value> {
             part.iter().position(|it| !is_stripped(it))?,
             part.iter().rposition(|it| !is_stripped(it))?,
         );
-        Some(Value::Text(texts[0].slice_ref(&part[first..=last])))
+        Some(Value::text_of(&part[first..=last]))
     };
     Ok(Value::List(
         texts[0].split(is_separator).filter_map(strip).collect(),

@@ -1,12 +1,18 @@
 //! The steps of an aggregation.
 //!
 //! The leading APPLY and FILTER steps need only one row, so each index runs them as it loads its rows. If SORTBY or LIMIT follows, it also
-//! drops the rows that these would drop. All further steps run once, on the merged rows.
+//! drops the rows that these would drop. If GROUPBY follows, it returns its share of each group instead of rows. All further steps run
+//! once, on the merged parts.
 
 mod condition;
 mod expression;
+mod flow;
 mod functions;
+mod groups;
+mod ranking;
 mod reducers;
+mod state;
+mod sum;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -14,11 +20,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::condition::Condition;
-use self::expression::{Expression, Missing};
-use self::reducers::Grouping;
+use self::expression::Expression;
+use self::groups::Grouping;
 use crate::args::Args;
-use crate::error::{Error, Result};
-use crate::part::{Found, Row};
+use crate::error::{Error, Result, shown};
+use crate::part::Row;
 use crate::query::Parameters;
 use crate::request::MAX_ROWS;
 use crate::source::Meter;
@@ -26,11 +32,13 @@ use crate::value::Value;
 
 /// The most steps of an aggregation, and the most properties or reducers of one step.
 const MAX_STEPS: usize = 1024;
+/// The most steps with COLLECT. Each nests values more deeply.
+const MAX_COLLECTING_STEPS: usize = 16;
 /// The rows that SORTBY keeps without MAX or LIMIT, as in Redis.
 const DEFAULT_ROWS: usize = 10;
 
 /// A property to sort by.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SortKey {
     pub(crate) name: Bytes,
     pub(crate) is_descending: bool,
@@ -44,6 +52,45 @@ impl SortKey {
             name,
             is_descending: args.any_flag(&["ASC", "DESC"]) == Some("DESC"),
         })
+    }
+}
+
+/// Bytes that compare as rows do by these keys, and then by `place`.
+fn rank(row: &Row, keys: &[SortKey], place: &[u8], meter: &mut Meter<'_>) -> Result<Vec<u8>> {
+    let mut rank = Vec::new();
+    for key in keys {
+        let value = row.get(&key.name).operand();
+        meter.spend(1, row.lookup_ns(&key.name) + value.bytes() as u64)?;
+        if rank.len() + value.bytes() > meter.room_bytes() / 2 {
+            return Err(Error::too_much_memory());
+        }
+        value.write_rank(key.is_descending, &mut rank);
+    }
+    rank.reserve_exact(place.len());
+    rank.extend_from_slice(place);
+    Ok(rank)
+}
+
+/// What a step does with a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Operand,
+    SortKey,
+    GroupKey,
+    Reduced,
+    /// APPLY makes it.
+    Output,
+}
+
+impl Role {
+    /// The error for a property that no row can have. Redis has a text for each role.
+    pub(crate) fn unknown(self, name: &[u8]) -> Error {
+        let reason = match self {
+            Self::SortKey => return Error::unknown_property(name),
+            Self::GroupKey => "No such property",
+            _ => "Property not loaded nor in pipeline:",
+        };
+        Error::Reply(format!("SEARCH_PROP_NOT_FOUND {reason} `{}`", shown(name)))
     }
 }
 
@@ -95,14 +142,6 @@ impl Arrangement {
     fn end(&self) -> usize {
         self.offset + self.count.unwrap_or(DEFAULT_ROWS)
     }
-
-    fn order(&self, a: &Row, b: &Row) -> Ordering {
-        let mut orders = self.keys.iter().map(|key| {
-            a.get(&key.name)
-                .sort_order(b.get(&key.name), key.is_descending)
-        });
-        orders.find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
-    }
 }
 
 #[derive(Debug, Default)]
@@ -112,7 +151,7 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     /// Takes the next step. False if the next argument begins none.
-    pub(crate) fn parse_step(&mut self, args: &mut Args<'_, '_>) -> Result<bool> {
+    pub(crate) fn parse_step(&mut self, args: &mut Args<'_, '_>, max_rows: usize) -> Result<bool> {
         check_count(self.steps.len())?;
         match args.any_flag(&["APPLY", "FILTER", "GROUPBY", "SORTBY", "LIMIT"]) {
             None => return Ok(false),
@@ -128,21 +167,24 @@ impl Pipeline {
                     .then(|| args.integer(0..=MAX_ROWS))
                     .transpose()?
                     .filter(|it| *it > 0);
-                let arrangement = self.arrangement(|it| it.keys.is_empty());
-                (arrangement.keys, arrangement.count) = (keys, arrangement.count.or(most));
+                if !keys.is_empty() || most.is_some() {
+                    let arrangement = self.arrangement(|it| it.keys.is_empty());
+                    (arrangement.keys, arrangement.count) = (keys, most.or(arrangement.count));
+                }
             }
             Some("LIMIT") => {
-                let (offset, count) = (
-                    args.integer(0..=MAX_ROWS)?,
-                    args.integer(0..=usize::MAX)?.min(MAX_ROWS),
-                );
+                let (offset, count) = (args.integer(0..=MAX_ROWS)?, args.integer(0..=usize::MAX)?);
+                // Clients ask for all rows by a huge count. Unless the limit was lowered, only too many actual rows are an error.
+                if count > max_rows && max_rows < MAX_ROWS {
+                    return Err(Error::limit(format!("LIMIT exceeds maximum of {max_rows}")));
+                }
                 if count == 0 && offset > 0 {
-                    return Err(Error::argument(
+                    return Err(Error::limit(
                         "The `offset` of the LIMIT must be 0 when `num` is 0",
                     ));
                 }
                 let arrangement = self.arrangement(|_| true);
-                (arrangement.offset, arrangement.count) = (offset, Some(count));
+                (arrangement.offset, arrangement.count) = (offset, Some(count.min(MAX_ROWS + 1)));
             }
             Some(word) => {
                 let text = Bytes::copy_from_slice(args.bytes()?);
@@ -181,6 +223,15 @@ impl Pipeline {
 
     /// Parses the expressions, and checks that the steps after a GROUPBY use only what it has left.
     pub(crate) fn bind(&mut self, parameters: &Parameters<'_>) -> Result {
+        let collecting = self
+            .steps
+            .iter()
+            .filter(|it| matches!(it, Step::Group(it) if it.collects()));
+        if collecting.count() > MAX_COLLECTING_STEPS {
+            return Err(Error::limit(format!(
+                "An aggregation may have COLLECT in {MAX_COLLECTING_STEPS} steps at most"
+            )));
+        }
         let mut known: Option<BTreeSet<Bytes>> = None;
         let mut clauses = 0;
         // A SORTBY that a later LIMIT cuts must not drop rows by itself.
@@ -194,198 +245,82 @@ impl Pipeline {
                     text, expression, ..
                 } => *expression = Expression::parse(text, parameters, &mut clauses)?,
                 Step::Arrange(it) if Some(nth) < last_limit => {
-                    it.count = it.count.or(Some(MAX_ROWS))
+                    it.count = it.count.or(Some(MAX_ROWS + 1))
                 }
                 Step::Arrange(_) | Step::Group(_) => {}
             }
-            if let Some(name) = step
-                .inputs()
-                .iter()
-                .find(|name| known.as_ref().is_some_and(|it| !it.contains(*name)))
-            {
-                return Err(Error::unknown_property(name));
-            }
-            match step {
-                Step::Group(grouping) => known = Some(grouping.outputs().collect()),
-                Step::Evaluate { name, .. } => {
-                    known.iter_mut().for_each(|it| it.extend(name.clone()))
+            if let Some(known) = &mut known {
+                for (name, role) in step.properties() {
+                    if known.insert(name.clone()) && role != Role::Output {
+                        return Err(role.unknown(&name));
+                    }
                 }
-                Step::Arrange(_) => {}
+            }
+            if let Step::Group(grouping) = step {
+                known = Some(grouping.outputs().collect());
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn step_count(&self) -> usize {
+        self.steps.len()
     }
 
     pub(crate) fn has_groups(&self) -> bool {
         self.steps.iter().any(|it| matches!(it, Step::Group(_)))
     }
 
-    /// The properties that the steps need from documents.
-    pub(crate) fn inputs(&self) -> Vec<Bytes> {
-        let (mut known, mut inputs) = (BTreeSet::new(), Vec::new());
-        for step in &self.steps {
-            inputs.extend(
-                step.inputs()
-                    .into_iter()
-                    .filter(|it| known.insert(it.clone())),
-            );
-            match step {
-                Step::Group(_) => break,
-                Step::Evaluate { name, .. } => known.extend(name.clone()),
-                Step::Arrange(_) => {}
-            }
-        }
-        inputs
-    }
-
-    /// The leading steps that need only one row, and the rest.
-    fn split(&self) -> (&[Step], &[Step]) {
-        self.steps.split_at(
-            self.steps
-                .iter()
-                .take_while(|it| matches!(it, Step::Evaluate { .. }))
-                .count(),
-        )
-    }
-
-    /// How many rows are needed, if these are the first in [`first_order`], whatever their fields are.
-    pub(crate) fn first_rows(&self) -> Option<usize> {
-        match self.split() {
-            (leading, [Step::Arrange(it), ..])
-                if it.keys.is_empty() && leading.iter().all(|it| !it.is_filter()) =>
-            {
-                Some(it.end())
-            }
-            _ => None,
-        }
-    }
-
-    /// How many rows [`Self::keep_first`] keeps. `None` if all are needed.
-    pub(crate) fn kept_rows(&self) -> Option<usize> {
-        match self.split().1 {
-            [Step::Arrange(arrangement), ..] => Some(arrangement.end()),
-            _ => None,
-        }
-    }
-
-    /// Drops the rows that the step after the leading ones would drop.
-    pub(crate) fn keep_first(&self, rows: &mut Vec<Row>) {
-        if let [Step::Arrange(arrangement), ..] = self.split().1
-            && rows.len() > arrangement.end()
-        {
-            rows.select_nth_unstable_by(arrangement.end(), |a, b| {
-                arrangement.order(a, b).then_with(|| first_order(a, b))
-            });
-            rows.truncate(arrangement.end());
-        }
-    }
-
-    /// Runs the leading steps. False if a filter drops the row.
-    pub(crate) fn run_on_row(&self, row: &mut Row, meter: &mut Meter<'_>) -> Result<bool> {
-        let mut made_bytes = 0;
-        let mut outcome = Ok(true);
-        for step in self.split().0 {
-            outcome = step.evaluate(row, meter, &mut made_bytes);
-            if outcome != Ok(true) {
-                break;
-            }
-        }
-        // The caller counts the whole row.
-        meter.release(made_bytes);
-        outcome
-    }
-
-    /// Runs the steps after the leading ones.
-    pub(crate) fn run_rest(&self, found: Found, meter: &mut Meter<'_>) -> Result<Found> {
-        self.split()
-            .1
+    pub(crate) fn sorts(&self) -> bool {
+        self.steps
             .iter()
-            .try_fold(found, |found, step| step.run(found, meter))
+            .any(|it| matches!(it, Step::Arrange(it) if !it.keys.is_empty()))
     }
 
-    pub(crate) fn run_all(&self, rows: Vec<Row>, meter: &mut Meter<'_>) -> Result<Found> {
-        self.steps.iter().try_fold(
-            Found {
-                total: rows.len() as u64,
-                rows,
-            },
-            |found, step| step.run(found, meter),
-        )
+    /// The properties of each step that sees documents: up to the first GROUPBY.
+    pub(crate) fn properties(&self) -> impl Iterator<Item = Vec<(Bytes, Role)>> {
+        let before = self
+            .steps
+            .iter()
+            .take_while(|it| !matches!(it, Step::Group(_)));
+        self.steps
+            .iter()
+            .take(before.count() + 1)
+            .map(Step::properties)
+    }
+
+    /// Sets [`Grouping::hidden`] of the first GROUPBY.
+    pub(crate) fn hide(&mut self, names: BTreeSet<Bytes>) {
+        if let Some(Step::Group(grouping)) = self
+            .steps
+            .iter_mut()
+            .find(|it| matches!(it, Step::Group(_)))
+        {
+            grouping.hidden = names;
+        }
     }
 }
 
 impl Step {
-    fn is_filter(&self) -> bool {
-        matches!(self, Self::Evaluate { name: None, .. })
-    }
-
-    fn inputs(&self) -> Vec<Bytes> {
+    fn properties(&self) -> Vec<(Bytes, Role)> {
         match self {
-            Self::Evaluate { expression, .. } => expression.properties(),
+            Self::Evaluate {
+                expression, name, ..
+            } => {
+                let operands = expression
+                    .properties()
+                    .into_iter()
+                    .map(|it| (it, Role::Operand));
+                operands
+                    .chain(name.clone().map(|it| (it, Role::Output)))
+                    .collect()
+            }
             Self::Group(grouping) => grouping.inputs().collect(),
-            Self::Arrange(arrangement) => {
-                arrangement.keys.iter().map(|it| it.name.clone()).collect()
-            }
+            Self::Arrange(it) => it
+                .keys
+                .iter()
+                .map(|it| (it.name.clone(), Role::SortKey))
+                .collect(),
         }
-    }
-
-    /// Runs APPLY or FILTER on a row, and returns whether it stays. The memory of a new value is held, and added to `made_bytes`.
-    fn evaluate(
-        &self,
-        row: &mut Row,
-        meter: &mut Meter<'_>,
-        made_bytes: &mut usize,
-    ) -> Result<bool> {
-        let Self::Evaluate {
-            expression, name, ..
-        } = self
-        else {
-            unreachable!("the caller has checked")
-        };
-        let value = expression.evaluate(row, Missing::Null, meter)?;
-        let Some(name) = name else {
-            return Ok(value.is_true());
-        };
-        *made_bytes += value.bytes() + size_of::<Bytes>();
-        meter.hold(value.bytes() + size_of::<Bytes>())?;
-        row.set(name, value);
-        Ok(true)
-    }
-
-    fn run(
-        &self,
-        Found {
-            mut total,
-            mut rows,
-        }: Found,
-        meter: &mut Meter<'_>,
-    ) -> Result<Found> {
-        match self {
-            Self::Evaluate { .. } => {
-                let mut kept = Vec::with_capacity(rows.len());
-                for mut row in rows {
-                    if self.evaluate(&mut row, meter, &mut 0)? {
-                        kept.push(row);
-                    }
-                }
-                rows = kept;
-                total = if self.is_filter() {
-                    rows.len() as u64
-                } else {
-                    total
-                };
-            }
-            Self::Group(grouping) => {
-                rows = grouping.run(&rows, meter)?;
-                total = rows.len() as u64;
-            }
-            Self::Arrange(arrangement) => {
-                meter.spend(rows.len() * arrangement.keys.len(), 500)?;
-                rows.sort_by(|a, b| arrangement.order(a, b));
-                rows.truncate(arrangement.end());
-                rows.drain(..arrangement.offset.min(rows.len()));
-            }
-        }
-        Ok(Found { total, rows })
     }
 }

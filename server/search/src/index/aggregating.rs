@@ -1,117 +1,104 @@
 //! One index's share of FT.AGGREGATE and FT.HYBRID.
 
 use bytes::Bytes;
+use hashbrown::{HashMap, HashSet};
 
 use super::load::{Loading, Sortable};
 use super::matching::Matcher;
 use super::run::{Hit, Run};
 use crate::aggregate::{self, Pipeline};
-use crate::error::{Error, Result};
-use crate::part::{Part, Row};
-use crate::request::{Aggregation, Hybrid, MAX_ROWS, SCORE};
+use crate::error::Result;
+use crate::part::Part;
+use crate::request::{Aggregation, Hybrid, SCORE};
+use crate::schema::KeyType;
 use crate::value::Value;
 
 impl<'m> Run<'_, 'm, '_> {
     /// The fields that an aggregation names, and those of the schema that its steps use.
-    fn loading_for(&self, aggregation: &Aggregation, given: &[Bytes]) -> Result<Loading> {
+    fn loading_for(&mut self, aggregation: &Aggregation, given: &[Bytes]) -> Result<Loading> {
         let mut loading = self.loading(aggregation.loads_all, true);
         self.plan_distances(&mut loading);
         loading.names.extend(given.iter().cloned());
         for load in &aggregation.loads {
-            self.matcher.plan(load, Sortable::Value, &mut loading);
+            let sortable = match aggregation.is_loaded_late(&load.name) {
+                true => Sortable::Both,
+                false => Sortable::Value,
+            };
+            self.matcher.plan(load, sortable, &mut loading);
         }
-        let is_known = |name: &Bytes| {
-            given.contains(name) || aggregation.loads.iter().any(|it| it.name == name)
+        let schema = &self.matcher.index.schema;
+        let sortable = match aggregation.loads_all && schema.key_type == KeyType::Hash {
+            true => Sortable::Value,
+            false => Sortable::Key,
         };
-        for name in aggregation
-            .pipeline
-            .inputs()
-            .into_iter()
-            .filter(|it| !is_known(it))
+        let loaded: HashSet<_> = aggregation
+            .loads
+            .iter()
+            .map(|it| &it.name)
+            .chain(given)
+            .collect();
+        for (name, role) in aggregation
+            .inputs
+            .iter()
+            .filter(|it| !loaded.contains(&it.0))
         {
-            match self.matcher.property(&name) {
-                Ok(origin) => loading.add(&name, origin, Sortable::Key),
-                Err(_) if aggregation.loads_all => {}
-                Err(error) => return Err(error),
+            self.matcher
+                .meter
+                .spend(100 + schema.fields.len() + self.matcher.distances.len(), 3)?;
+            match self.matcher.property(name) {
+                Ok(origin) => loading.add(name, origin, sortable),
+                Err(_)
+                    if aggregation.loads_all
+                        && (schema.key_type == KeyType::Hash || name == "$") => {}
+                Err(_) => return Err(role.unknown(name)),
             }
         }
         Ok(loading)
     }
 
     pub(super) fn aggregate(&mut self, aggregation: &Aggregation) -> Result<Part> {
-        let pipeline = &aggregation.pipeline;
-        let hits = match (&self.query.nearest, pipeline.first_rows()) {
-            (Some(_), _) => Some(self.neighbours(usize::MAX)?),
-            (None, Some(count)) => {
-                Some(self.best(count, None, |a, b| aggregate::by_score(a.score, b.score))?)
-            }
-            (None, None) => None,
+        let (no_steps, first_rows) = (Pipeline::default(), aggregation.pipeline.first_rows());
+        let (pipeline, hits) = match (&self.query.nearest, first_rows) {
+            // The other indexes may have nearer neighbours, so no step may run yet.
+            (Some(_), _) => (&no_steps, Some(self.neighbours(usize::MAX)?)),
+            (None, Some(count)) => (
+                &aggregation.pipeline,
+                Some(self.best(count, None, |a, b| aggregate::by_score(a.score, b.score))?),
+            ),
+            (None, None) => (&aggregation.pipeline, None),
         };
-        let given = Vec::from_iter(aggregation.adds_scores.then(|| Bytes::from_static(SCORE)));
-        let loading = self.loading_for(aggregation, &given)?;
-        // The other indexes may have nearer neighbours, so no step may drop any yet.
-        let pipeline = Some(pipeline).filter(|_| self.query.nearest.is_none());
-        let (mut part, mut bytes) = (Part::default(), 0);
-        let is_cut = hits.is_some() && pipeline.is_some();
-        let (mut chosen, mut all) = (hits.map(Vec::into_iter), self.matches.iter());
-        while let Some(hit) = match &mut chosen {
-            Some(hits) => hits.next(),
-            None => all
-                .next()
-                .map(|id| {
-                    self.score(id).map(|score| Hit {
-                        id,
-                        score,
-                        ..Hit::default()
-                    })
-                })
-                .transpose()?,
-        } {
-            let (id, mut row) = (hit.id, self.row(hit));
-            row.fields.extend(
-                given
-                    .iter()
-                    .map(|name| (name.clone(), Value::Number(row.score.unwrap_or(0.0)))),
-            );
-            self.matcher.load(id, &loading, false, &mut row)?;
-            if pipeline.map_or(Ok(true), |it| it.run_on_row(&mut row, self.matcher.meter))? {
-                part.total += 1;
-                bytes += row.bytes();
-                self.matcher.meter.hold(2 * row.bytes())?;
-                part.rows.push(row);
-                self.drop_surplus(pipeline, &mut part.rows, &mut bytes, 2)?;
+        let score = aggregation.adds_scores.then(|| Bytes::from_static(SCORE));
+        let loading = self.loading_for(aggregation, score.as_slice())?;
+        let mut intake = pipeline.intake(!loading.is_for_old_node);
+        let mut add = |run: &mut Self, hit: Hit| {
+            let (id, mut row) = (hit.id, run.row(hit));
+            if let Some(name) = &score {
+                row.set(name, Value::Number(row.score.unwrap_or(0.0)));
+            }
+            run.matcher.load(id, &loading, false, &mut row)?;
+            intake.add(row, run.matcher.meter)
+        };
+        match hits {
+            Some(hits) => hits.into_iter().try_for_each(|hit| add(self, hit))?,
+            None => {
+                for id in self.matches {
+                    let score = self.score(id)?;
+                    add(
+                        self,
+                        Hit {
+                            id,
+                            score,
+                            ..Hit::default()
+                        },
+                    )?;
+                }
             }
         }
-        self.drop_surplus(pipeline, &mut part.rows, &mut bytes, 1)?;
-        if is_cut {
+        let mut part = intake.finish(self.matcher.meter)?;
+        if first_rows.is_some() && self.query.nearest.is_none() {
             part.total = self.matches.len();
         }
         Ok(part)
-    }
-
-    /// Drops the rows that the next steps would drop, if there are `factor` times as many as they keep.
-    fn drop_surplus(
-        &mut self,
-        pipeline: Option<&Pipeline>,
-        rows: &mut Vec<Row>,
-        bytes: &mut usize,
-        factor: usize,
-    ) -> Result {
-        if let Some(pipeline) = pipeline.filter(|it| {
-            it.kept_rows()
-                .is_some_and(|kept| rows.len() > kept.saturating_mul(factor))
-        }) {
-            self.matcher.meter.spend(rows.len(), 200)?;
-            pipeline.keep_first(rows);
-            let left = rows.iter().map(Row::bytes).sum();
-            self.matcher
-                .meter
-                .release(2 * (std::mem::replace(bytes, left) - left));
-        }
-        match rows.len() > MAX_ROWS * factor {
-            true => Err(Error::too_many_rows()),
-            false => Ok(()),
-        }
     }
 
     /// The best documents by text, and the best by vector. [`Hybrid`] combines them.
@@ -127,24 +114,21 @@ impl<'m> Run<'_, 'm, '_> {
         );
         let matches = matcher.filter(&hybrid.vectors.filter)?;
         let nearest = hybrid.vectors.nearest.as_ref().expect("VSIM has made it");
-        let (by_text, within) = (hits.len(), hybrid.radius.unwrap_or(f64::INFINITY));
+        let within = hybrid.radius.unwrap_or(f64::INFINITY);
+        let by_text: HashMap<_, _> = hits.iter().map(|it| it.id).zip(0..).collect();
         let metric = matcher.metric(nearest)?;
         for (id, distance) in matcher
             .nearest(nearest, nearest.count.min(hybrid.window), &matches)?
             .into_iter()
             .filter(|it| it.1 <= within)
         {
-            matcher.meter.spend(by_text, 1)?;
-            let at = hits[..by_text]
-                .iter()
-                .position(|it| it.id == id)
-                .unwrap_or_else(|| {
-                    hits.push(Hit {
-                        id,
-                        ..Hit::default()
-                    });
-                    hits.len() - 1
+            let at = by_text.get(&id).copied().unwrap_or_else(|| {
+                hits.push(Hit {
+                    id,
+                    ..Hit::default()
                 });
+                hits.len() - 1
+            });
             (hits[at].distance, hits[at].sort) =
                 (Some(distance), Value::Number(metric.similarity(distance)));
         }

@@ -25,10 +25,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::region::batch::first_command;
 
-/// The most cursors of one index on a node. All cursors together may take `command-max-memory`.
-const MOST_OF_INDEX: usize = 128;
-
-/// The open cursors of a node, by id.
+/// The open cursors of a node, by id. All together may take `command-max-memory`.
 #[derive(Default)]
 pub(in crate::route) struct Cursors(Mutex<HashMap<u64, Cursor>>);
 
@@ -40,6 +37,7 @@ struct Cursor {
     bytes: usize,
     /// The rows of a page.
     count: usize,
+    expands: bool,
     max_idle: Duration,
     last_read: Instant,
     /// Ends the cursor when it is idle.
@@ -53,15 +51,16 @@ impl Drop for Cursor {
 }
 
 impl Cursor {
-    /// Writes the next page. Returns whether rows are left.
+    /// Writes the next page. Returns whether the cursor stays open: as in Redis, only a page that is not full ends it.
     fn write_page(&mut self, id: u64, out: &mut Writer<'_>) -> bool {
         let page: Vec<_> = self.rows.by_ref().take(self.count).collect();
         self.bytes -= page.iter().map(Row::bytes).sum::<usize>();
         self.last_read = Instant::now();
         out.array(2);
-        write_rows(self.total, &page, false, out);
-        out.integer(if self.rows.len() > 0 { id as i64 } else { 0 });
-        self.rows.len() > 0
+        write_rows(self.total, &page, self.expands, out);
+        let is_full = page.len() == self.count;
+        out.integer(if is_full { id as i64 } else { 0 });
+        is_full
     }
 }
 
@@ -92,6 +91,7 @@ impl Cursors {
             bytes: found.rows.iter().map(Row::bytes).sum(),
             rows: found.rows.into_iter(),
             count: options.count,
+            expands: options.expands,
             max_idle: Duration::from_millis(options.max_idle_ms),
             last_read: Instant::now(),
             timer: None,
@@ -104,11 +104,12 @@ impl Cursors {
             .values()
             .filter(|it| (it.owner.1, &it.owner.2) == (cursor.owner.1, &cursor.owner.2))
             .count();
-        if of_index >= MOST_OF_INDEX
+        let most = options.most_of_index;
+        if of_index >= most
             || all.values().map(|it| it.bytes).sum::<usize>() + cursor.bytes > max_bytes
         {
             return Err(CommandError::reply(format!(
-                "SEARCH_LIMIT_OVER Too many cursors: a node keeps {MOST_OF_INDEX} for an index, within command-max-memory. Read them to their end, or send FT.CURSOR DEL"
+                "SEARCH_LIMIT_OVER INDEX_CURSOR_LIMIT of {most} has been reached for an index, or all cursors exceed command-max-memory. Read them to their end, or send FT.CURSOR DEL"
             )));
         }
         cursor.timer = Some(
@@ -135,26 +136,39 @@ impl Cursors {
     }
 
     /// FT.CURSOR READ index id [COUNT count], or FT.CURSOR DEL index id
-    pub(super) fn run(&self, request: &Request, args: &[&[u8]]) -> CommandResult<Bytes> {
-        let (args, mut reply) = (&mut Args::new(args), BytesMut::new());
+    pub(super) fn run(&self, request: &Request, words: &[&[u8]]) -> CommandResult<Bytes> {
+        let (args, mut reply) = (&mut Args::new(words), BytesMut::new());
         let reads = args.flag("READ");
         if !reads && !args.flag("DEL") {
             return Err(CommandError::reply(
                 "SEARCH_PARSE_ARGS FT.CURSOR must be followed by READ or DEL",
             ));
         }
-        let (owner, id) = (owner(request, args.bytes()?), args.int()? as u64);
-        let count = (reads && args.flag("COUNT"))
-            .then(|| args.int())
-            .transpose()?;
+        let owner = owner(request, args.bytes()?);
+        let id = args
+            .int()
+            .map_err(|_| CommandError::reply("ERR Bad cursor ID"))? as u64;
+        // Quotes the argument at this position.
+        let bad = |reason: &str, nth: usize| {
+            let word = words
+                .get(nth)
+                .map_or(&[][..], |it| &it[..it.len().min(100)]);
+            CommandError::reply(format!("ERR {reason} `{}`", word.escape_ascii()))
+        };
+        let count = match reads && args.flag("COUNT") {
+            true => Some(args.int().map_err(|_| bad("Bad value for COUNT:", 5))?),
+            false if args.is_empty() => None,
+            false => return Err(bad("Unknown argument", 4)),
+        };
         args.finish()?;
         let (mut all, out) = (
             self.0.lock(),
             &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
         );
         let Some(cursor) = all.get_mut(&id).filter(|it| it.owner == owner) else {
+            let reason = if reads { "not found" } else { "does not exist" };
             return Err(CommandError::reply(format!(
-                "ERR Cursor not found, id: {id}. It has ended, or it belongs to another node or user"
+                "ERR Cursor {reason}, id: {id}. It has ended, or it belongs to another node or user"
             )));
         };
         cursor.count = count
