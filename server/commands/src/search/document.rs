@@ -52,6 +52,15 @@ impl<'d> KeyDocument<'d> {
         })
     }
 
+    /// A JSON document that is not stored yet.
+    pub(super) fn of_json(view: &'d View<'d>, root: Json<'d>) -> Self {
+        Self {
+            view,
+            value: Stored::Json(root),
+            work: Work::default(),
+        }
+    }
+
     /// When an expiry of fields next changes what the index has of it.
     pub(super) fn next_field_expiry_ms(&self, schema: &Schema) -> Option<u64> {
         let Stored::Hash(hash) = self.value else {
