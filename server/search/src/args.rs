@@ -5,17 +5,28 @@ use std::ops::RangeInclusive;
 use crate::error::{Error, Result, shown};
 use crate::value::parse_number;
 
+/// The reasons that Redis gives.
+const MISSING: &str = "Expected an argument, but none provided";
+const MALFORMED: &str = "Could not convert argument to expected type";
+const OUT_OF_RANGE: &str = "Value is outside acceptable bounds";
+
 /// The arguments that are left.
 #[derive(Clone, Copy)]
 pub(crate) struct Args<'r, 'a> {
     rest: &'r [&'a [u8]],
     /// The last option that was taken.
     option: &'static str,
+    /// Its errors must be those of level 15, because a script may store one.
+    pub(crate) is_below_level: bool,
 }
 
 impl<'r, 'a> Args<'r, 'a> {
     pub(crate) fn new(rest: &'r [&'a [u8]], option: &'static str) -> Self {
-        Self { rest, option }
+        Self {
+            rest,
+            option,
+            is_below_level: false,
+        }
     }
 
     pub(crate) fn peek(&self) -> Option<&'a [u8]> {
@@ -52,7 +63,7 @@ impl<'r, 'a> Args<'r, 'a> {
             return Ok(*meaning);
         }
         let names: Vec<_> = words.iter().map(|(word, _)| *word).collect();
-        Err(self.bad(&format!("one of {}", names.join(", "))))
+        Err(self.bad("Unknown argument", &format!("one of {}", names.join(", "))))
     }
 
     /// Refuses the next argument if it is one of these options of Redis.
@@ -70,34 +81,36 @@ impl<'r, 'a> Args<'r, 'a> {
     }
 
     pub(crate) fn integer(&mut self, range: RangeInclusive<usize>) -> Result<usize> {
-        let parse = |text| {
-            str::from_utf8(text)
-                .ok()?
-                .parse()
-                .ok()
-                .filter(|it| range.contains(it))
-        };
-        match *range.end() {
-            usize::MAX => self.parsed(&format!("an integer of at least {}", range.start()), parse),
-            last => self.parsed(
-                &format!("an integer from {} to {last}", range.start()),
-                parse,
-            ),
+        let text = self.peek().and_then(|it| str::from_utf8(it).ok());
+        if let Some(number) = text
+            .and_then(|it| it.parse().ok())
+            .filter(|it| range.contains(it))
+        {
+            self.rest = &self.rest[1..];
+            return Ok(number);
         }
+        let expected = match range.into_inner() {
+            (first, usize::MAX) => format!("an integer of at least {first}"),
+            (first, last) => format!("an integer from {first} to {last}"),
+        };
+        let is_integer = text.is_some_and(|it| it.parse::<i64>().is_ok());
+        Err(self.bad(if is_integer { OUT_OF_RANGE } else { MALFORMED }, &expected))
     }
 
     /// Takes a count, and that many arguments.
     pub(crate) fn list(&mut self) -> Result<Self> {
         let count = self.integer(0..=usize::MAX)?;
         let (list, rest) = self.rest.split_at_checked(count).ok_or_else(|| {
-            Error::argument(format!(
-                "Bad arguments for {}: expected {count} arguments, but got {}",
-                self.option,
-                self.rest.len()
-            ))
+            self.bad_because(
+                MISSING,
+                &format!("{count} arguments, but got {}", self.rest.len()),
+            )
         })?;
         self.rest = rest;
-        Ok(Self::new(list, self.option))
+        Ok(Self {
+            rest: list,
+            ..*self
+        })
     }
 
     /// The error for an argument that no option has taken.
@@ -116,18 +129,44 @@ impl<'r, 'a> Args<'r, 'a> {
         let value = self
             .peek()
             .and_then(parse)
-            .ok_or_else(|| self.bad(expected))?;
+            .ok_or_else(|| self.bad(MALFORMED, expected))?;
         self.rest = &self.rest[1..];
         Ok(value)
     }
 
-    fn bad(&self, expected: &str) -> Error {
-        let found = self
-            .peek()
-            .map_or("nothing".to_owned(), |it| format!("`{}`", shown(it)));
-        Error::argument(format!(
-            "Bad arguments for {}: expected {expected}, but got {found}",
-            self.option
-        ))
+    /// The same arguments, whose errors name this option.
+    pub(crate) fn of(&mut self, option: &'static str) -> &mut Self {
+        if !self.is_below_level {
+            self.option = option;
+        }
+        self
+    }
+
+    fn bad(&self, reason: &str, expected: &str) -> Error {
+        match self.peek() {
+            Some(found) => {
+                self.bad_because(reason, &format!("{expected}, but got `{}`", shown(found)))
+            }
+            None => self.bad_because(MISSING, &format!("{expected}, but got nothing")),
+        }
+    }
+
+    fn bad_because(&self, reason: &str, expected: &str) -> Error {
+        Error::argument(match self.is_below_level {
+            true => format!("Bad arguments for {}: expected {expected}", self.option),
+            false => format!(
+                "Bad arguments for {}: {reason}: expected {expected}",
+                self.option
+            ),
+        })
+    }
+
+    /// Redis's own error in place of `error`, where the level allows it.
+    pub(crate) fn reworded(&self, error: Error, code: &str, text: impl std::fmt::Display) -> Error {
+        if self.is_below_level {
+            error
+        } else {
+            Error::coded(code, text)
+        }
     }
 }

@@ -20,6 +20,11 @@ pub enum Error {
 pub type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
+    /// An error with one of Redis's codes.
+    pub(crate) fn coded(code: &str, text: impl Display) -> Self {
+        Self::Reply(format!("{code} {text}"))
+    }
+
     /// A mistake at `offset` of a query or expression.
     pub(crate) fn syntax(text: &[u8], offset: usize, reason: impl Display) -> Self {
         let rest = text.get(offset..).unwrap_or_default();
@@ -55,6 +60,13 @@ impl Error {
         Self::limit(
             "The search needs more memory than command-max-memory allows. Narrow the query, return fewer rows or fields, or raise the limit",
         )
+    }
+
+    pub(crate) fn too_many_fields() -> Self {
+        Self::limit(format!(
+            "A search may name {} fields at most",
+            crate::request::MAX_LOADS
+        ))
     }
 
     pub(crate) fn too_many_rows() -> Self {

@@ -15,18 +15,20 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `schema`, `request`, `query` | the parsers: of FT.CREATE, of the commands that search, and of their queries |
-//! | `index` | documents, words, tags and numbers; matching, scoring and loading |
+//! | `index` | documents, words, tags and numbers; plans, matching, scoring and loading |
 //! | `vector` | 8-bit codes of vectors, their scan, the graph and its saved form |
 //! | `aggregate` | the steps of FT.AGGREGATE, and their expressions |
-//! | `text`, `geo` | words and stems; points |
-//! | `source`, `value`, `part` | what goes in, and what comes out |
+//! | `text`, `excerpt`, `geo` | words and stems; highlights and summaries; points |
+//! | `source`, `settings`, `value`, `part`, `profile` | what goes in, and what comes out |
 
 mod aggregate;
 mod args;
 mod error;
+mod excerpt;
 mod geo;
 mod index;
 mod part;
+mod profile;
 mod query;
 mod request;
 mod schema;
@@ -40,7 +42,8 @@ pub use aggregate::Condition;
 pub use error::{Error, Result};
 pub use index::{Index, SavedGraphs};
 pub use part::{Found, Part, Row, Statistics, Summary};
-pub use request::{Cursor, Request, Stage, Verb};
+pub use profile::{Profile, ProfiledClause};
+pub use request::{Columns, Cursor, Request, Stage, Verb};
 pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};
 pub use settings::Settings;
 pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Words, Work};

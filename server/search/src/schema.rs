@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::aggregate::Condition;
 use crate::args::Args;
 use crate::error::{Error, Result, shown};
 use crate::text::{self, Language, STOP_WORDS};
@@ -18,8 +19,8 @@ pub(crate) const MAX_EF: usize = 4096;
 /// The limit of all arguments together. Every Region has a copy of them.
 const MAX_BYTES: usize = 128 << 10;
 
-/// Options that save memory in Redis, or lift one of its limits. They change nothing here.
-const INERT_OPTIONS: &[&str] = &[
+/// The options without a value.
+const FLAGS: &[&str] = &[
     "NOOFFSETS",
     "NOHL",
     "NOFIELDS",
@@ -50,7 +51,19 @@ pub struct Schema {
     pub score: f64,
     /// The path of a document's own factor.
     pub score_field: Option<Bytes>,
-    /// The options without effect that it was created with.
+    /// The path of a document's own language.
+    pub language_field: Option<Bytes>,
+    /// The path of a document's payload.
+    pub payload_field: Option<Bytes>,
+    /// The expression of FILTER.
+    pub filter_text: Option<Bytes>,
+    /// The same, and the properties that it reads.
+    pub(crate) filter: Option<(Condition, Vec<Bytes>)>,
+    /// Whether INDEXALL is enabled. An index always has the set of all its documents.
+    pub indexes_all: bool,
+    /// The arguments before the fields.
+    head: Vec<Vec<u8>>,
+    /// Its options without a value.
     pub options: Vec<&'static str>,
     /// The words that are not indexed.
     pub stop_words: BTreeSet<Vec<u8>>,
@@ -60,7 +73,7 @@ pub struct Schema {
 }
 
 /// A field of a schema.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Field {
     /// The field of a hash, or a JSON path.
     pub path: Bytes,
@@ -226,6 +239,11 @@ impl FieldKind {
 impl Schema {
     /// Parses the arguments of FT.CREATE after the index's name. JSON paths are not checked.
     pub fn parse(arguments: &[&[u8]]) -> Result<Self> {
+        Self::check(arguments, true)
+    }
+
+    /// The same for a new definition. Without `is_level_16`, it is refused exactly as members of level 15 refuse it.
+    pub fn check(arguments: &[&[u8]], is_level_16: bool) -> Result<Self> {
         if arguments.iter().map(|it| it.len() + 1).sum::<usize>() > MAX_BYTES {
             return Err(Error::limit(format!(
                 "The definition of an index may have {} KB at most",
@@ -233,12 +251,19 @@ impl Schema {
             )));
         }
         let args = &mut Args::new(arguments, "FT.CREATE");
+        args.is_below_level = !is_level_16;
         let mut schema = Self {
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
             fields: Vec::new(),
             score: 1.0,
             score_field: None,
+            language_field: None,
+            payload_field: None,
+            filter_text: None,
+            filter: None,
+            indexes_all: false,
+            head: Vec::new(),
             options: Vec::new(),
             stop_words: STOP_WORDS.split(' ').map(Vec::from).collect(),
             has_own_stop_words: false,
@@ -247,16 +272,18 @@ impl Schema {
         while !args.flag("SCHEMA") {
             schema.parse_option(args)?;
         }
+        schema.head = arguments[..arguments.len() - args.rest().len()]
+            .iter()
+            .map(|it| it.to_vec())
+            .collect();
         if schema.prefixes.is_empty() {
             schema.prefixes.push(Bytes::new());
         }
         while !args.is_empty() || schema.fields.is_empty() {
             let field = Field::parse(args, schema.key_type)?;
             if schema.field(&field.name).is_some() {
-                return Err(Error::argument(format!(
-                    "Duplicate field in schema - {}",
-                    shown(&field.name)
-                )));
+                let text = format!("Duplicate field in schema - {}", shown(&field.name));
+                return Err(args.reworded(Error::argument(&text), "SEARCH_QUERY_BAD", &text));
             }
             if schema.fields.len() == MAX_FIELDS {
                 return Err(Error::limit(format!(
@@ -269,15 +296,25 @@ impl Schema {
     }
 
     fn parse_option(&mut self, args: &mut Args<'_, '_>) -> Result {
-        args.refuse(&[
-            "FILTER",
-            "TEMPORARY",
-            "LANGUAGE_FIELD",
-            "PAYLOAD_FIELD",
-            "INDEXALL",
-        ])?;
+        args.refuse(&["TEMPORARY"])?;
+        if args.is_below_level {
+            args.refuse(&["FILTER", "LANGUAGE_FIELD", "PAYLOAD_FIELD", "INDEXALL"])?;
+        }
+        let invalid = |args: &Args<'_, '_>, error: Error, what: &str| {
+            let text = error.to_string();
+            args.reworded(
+                error,
+                "SEARCH_ADD_ARGS",
+                format!(
+                    "Invalid {what}. {}",
+                    text.split_once(' ').map_or("", |it| it.1)
+                ),
+            )
+        };
         if args.flag("ON") {
-            self.key_type = args.choice(&[("HASH", KeyType::Hash), ("JSON", KeyType::Json)])?;
+            self.key_type = args
+                .choice(&[("HASH", KeyType::Hash), ("JSON", KeyType::Json)])
+                .map_err(|it| invalid(args, it, "rule type"))?;
         } else if args.flag("PREFIX") {
             self.prefixes.extend(
                 args.list()?
@@ -287,11 +324,27 @@ impl Schema {
                     .map(Bytes::copy_from_slice),
             );
         } else if args.flag("LANGUAGE") {
-            self.language = Language::parse(args.bytes()?)?;
+            self.language =
+                Language::parse(args.bytes()?).map_err(|it| invalid(args, it, "language"))?;
         } else if args.flag("SCORE") {
-            self.score = factor(args)?;
+            self.score = factor(args).map_err(|it| invalid(args, it, "score"))?;
         } else if args.flag("SCORE_FIELD") {
             self.score_field = Some(Bytes::copy_from_slice(args.bytes()?));
+        } else if args.flag("LANGUAGE_FIELD") {
+            self.language_field = Some(Bytes::copy_from_slice(args.bytes()?));
+        } else if args.flag("PAYLOAD_FIELD") {
+            self.payload_field = Some(Bytes::copy_from_slice(args.bytes()?));
+        } else if args.flag("INDEXALL") {
+            self.indexes_all = args
+                .choice(&[("ENABLE", true), ("DISABLE", false)])
+                .map_err(|it| invalid(args, it, "argument for `INDEXALL`, use ENABLE/DISABLE"))?;
+        } else if args.flag("FILTER") {
+            let condition = Condition::parse(
+                self.filter_text
+                    .insert(Bytes::copy_from_slice(args.bytes()?)),
+            )?;
+            let properties = condition.properties();
+            self.filter = Some((condition, properties));
         } else if args.flag("STOPWORDS") {
             self.stop_words = args
                 .list()?
@@ -300,7 +353,7 @@ impl Schema {
                 .map(|it| text::lower_case(it.to_vec()))
                 .collect();
             self.has_own_stop_words = true;
-        } else if let Some(option) = args.any_flag(INERT_OPTIONS) {
+        } else if let Some(option) = args.any_flag(FLAGS) {
             self.options.push(option);
         } else if args.is_empty() {
             return Err(Error::argument("No schema found"));
@@ -318,6 +371,15 @@ impl Schema {
             .find(|(_, it)| it.name == name)
     }
 
+    /// Whether it has the options and fields of an `older` schema, and any further fields after them.
+    pub fn extends(&self, older: &Self) -> bool {
+        self.head == older.head && self.fields.starts_with(&older.fields)
+    }
+
+    pub(crate) fn has(&self, flag: &str) -> bool {
+        self.options.contains(&flag)
+    }
+
     /// The language of its stems.
     pub fn language(&self) -> &'static str {
         self.language.name()
@@ -326,7 +388,9 @@ impl Schema {
 
 impl Field {
     fn parse(args: &mut Args<'_, '_>, key_type: KeyType) -> Result<Self> {
-        let path = args.parsed("a field", Some)?;
+        let path = args
+            .parsed("a field", Some)
+            .map_err(|it| args.reworded(it, "SEARCH_PARSE_ARGS", "Fields arguments are missing"))?;
         let name = if args.flag("AS") { args.bytes()? } else { path };
         args.refuse(&["GEOSHAPE"])?;
         let mut kind = match args.any_flag(&["TEXT", "TAG", "NUMERIC", "GEO", "VECTOR"]) {
@@ -337,6 +401,12 @@ impl Field {
             Some("NUMERIC") => FieldKind::Numeric,
             Some("GEO") => FieldKind::Geo,
             Some(_) => FieldKind::Vector(VectorSpec::parse(args)?),
+            None if args.is_empty() && !args.is_below_level => {
+                return Err(Error::argument(format!(
+                    "Field `{}` does not have a type",
+                    shown(name)
+                )));
+            }
             None => {
                 return Err(Error::argument(format!(
                     "Invalid field type for field `{}`",
@@ -348,7 +418,9 @@ impl Field {
         loop {
             args.refuse(&["PHONETIC"])?;
             match &mut kind {
-                FieldKind::Text { weight } if args.flag("WEIGHT") => *weight = factor(args)?,
+                FieldKind::Text { weight } if args.flag("WEIGHT") => {
+                    *weight = factor(args.of("weight"))?
+                }
                 FieldKind::Tag { separator } if args.flag("SEPARATOR") => {
                     *separator =
                         Some(args.parsed("one character", |it| (it.len() == 1).then(|| it[0]))?);
@@ -380,14 +452,16 @@ impl Field {
 impl VectorSpec {
     fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
         args.refuse(&["SVS-VAMANA"])?;
-        let has_graph = args.choice(&[("FLAT", false), ("HNSW", true)])?;
+        let has_graph = args
+            .of("vector similarity algorithm")
+            .choice(&[("FLAT", false), ("HNSW", true)])?;
         let (mut element, mut dimensions, mut metric) = (None, None, None);
         let mut graph = Graph {
             links: 16,
             ef_construction: 200,
             ef_runtime: 10,
         };
-        let mut args = args.list()?;
+        let mut args = args.of("vector similarity number of parameters").list()?;
         while !args.is_empty() {
             if args.flag("TYPE") {
                 element = Some(args.choice(VECTOR_TYPES)?);

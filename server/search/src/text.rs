@@ -1,5 +1,7 @@
 //! Words: how a text is split, and the stems and patterns that find them.
 
+use std::ops::Range;
+
 use frostem::{Algorithm, Stemmer};
 
 use crate::error::{Error, Result, shown};
@@ -7,9 +9,7 @@ use crate::error::{Error, Result, shown};
 /// The words that are not indexed, unless the schema names others.
 pub(crate) const STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on or such that the their then there these they this to was will with";
 
-/// Shorter words are their own stems.
-const LEAST_STEMMED_BYTES: usize = 4;
-/// So are longer ones.
+/// Longer words are their own stems.
 const MOST_STEMMED_BYTES: usize = 128;
 
 const LANGUAGES: &[(&str, Algorithm)] = &[
@@ -44,8 +44,8 @@ const LANGUAGES: &[(&str, Algorithm)] = &[
 ];
 
 /// A language that has a stemmer. The default is English.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Language(usize);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Language(u8);
 
 impl Language {
     pub(crate) fn parse(name: &[u8]) -> Result<Self> {
@@ -53,21 +53,33 @@ impl Language {
             .iter()
             .position(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()));
         known
-            .map(Self)
+            .map(|it| Self(it as u8))
             .ok_or_else(|| Error::unsupported(format!("The language `{}`", shown(name)).as_bytes()))
     }
 
     pub(crate) fn name(self) -> &'static str {
-        LANGUAGES[self.0].0
+        LANGUAGES[usize::from(self.0)].0
+    }
+
+    /// Its bit in a set of languages.
+    pub(crate) fn bit(self) -> u32 {
+        const { assert!(LANGUAGES.len() <= 32) };
+        1 << self.0
+    }
+
+    pub(crate) fn of_bits(bits: u32) -> impl Iterator<Item = Self> {
+        (0..LANGUAGES.len() as u8)
+            .map(Self)
+            .filter(move |it| bits & it.bit() != 0)
     }
 
     /// The stem of a word in lower case. `None` if that is the word itself.
     pub(crate) fn stem(self, word: &[u8]) -> Option<Box<[u8]>> {
         let word = str::from_utf8(word)
             .ok()
-            .filter(|it| (LEAST_STEMMED_BYTES..=MOST_STEMMED_BYTES).contains(&it.len()))?;
-        let stem = Stemmer::new(LANGUAGES[self.0].1).stem(word);
-        (stem != word).then(|| stem.as_bytes().into())
+            .filter(|it| it.len() <= MOST_STEMMED_BYTES)?;
+        let stem = Stemmer::new(LANGUAGES[usize::from(self.0)].1).stem(word);
+        (stem != word && !stem.is_empty()).then(|| stem.as_bytes().into())
     }
 }
 
@@ -95,12 +107,19 @@ pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
 }
 
 /// The words of a text, in lower case.
-pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn words(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    placed_words(text).map(|(word, _)| word)
+}
+
+/// The same, each with the bytes of the text that spell it.
+pub(crate) fn placed_words(text: &[u8]) -> impl Iterator<Item = (Vec<u8>, Range<usize>)> {
+    let mut rest = text;
     std::iter::from_fn(move || {
         loop {
-            match take_word(&mut text) {
-                word if word.is_empty() => text = text.get(1..)?,
-                word => return Some(lower_case(word)),
+            let start = text.len() - rest.len();
+            match take_word(&mut rest) {
+                word if word.is_empty() => rest = rest.get(1..)?,
+                word => return Some((lower_case(word), start..text.len() - rest.len())),
             }
         }
     })

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
 
 use super::load::{Loading, Sortable};
-use super::matching::Matcher;
 use super::run::{Hit, Run};
 use crate::aggregate::{self, Pipeline};
 use crate::error::Result;
@@ -106,12 +105,7 @@ impl<'m> Run<'_, 'm, '_> {
         let mut hits = self.best(hybrid.window, None, |a, b| {
             aggregate::by_score(a.score, b.score)
         })?;
-        let mut matcher = Matcher::new(
-            self.matcher.index,
-            &self.request.matching,
-            hybrid.vectors.text,
-            &mut *self.matcher.meter,
-        );
+        let mut matcher = self.matcher.sibling();
         let matches = matcher.filter(&hybrid.vectors.filter)?;
         let nearest = hybrid.vectors.nearest.as_ref().expect("VSIM has made it");
         let within = hybrid.radius.unwrap_or(f64::INFINITY);

@@ -4,18 +4,25 @@
 //! removal, phrases and scores, so a word needs no list of positions.
 
 mod aggregating;
+mod explain;
 mod graphs;
+mod growth;
+mod highlight;
+mod layers;
 mod load;
 mod matching;
 mod neighbours;
 mod ordered;
+mod plan;
+mod rules;
 mod run;
 mod scoring;
 pub(crate) mod slab;
+mod spelling;
 mod terms;
 mod values;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -34,7 +41,7 @@ use crate::geo::Point;
 use crate::part::Summary;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::{Content, Document};
-use crate::text;
+use crate::text::{self, Language};
 use crate::vector::Vectors;
 
 /// The number of a document.
@@ -42,7 +49,7 @@ pub(crate) type DocId = u32;
 /// The position of a field in its schema.
 type FieldId = u16;
 
-/// Stands between the words of two values of one field. No phrase goes across it.
+/// Stands between the words of two values of one field.
 const GAP: TermId = TermId::MAX;
 
 /// The memory of an entry in [`Index::expiring`].
@@ -61,8 +68,8 @@ struct Doc {
     changes_at_ms: u64,
     /// The factor of its scores.
     score: f32,
-    /// The words of its text fields.
-    words: u32,
+    /// The words of its text fields, each times the weight of its field.
+    length: u32,
 }
 
 /// What the index has of one field of a document.
@@ -77,6 +84,10 @@ impl Doc {
     fn items(&self, field: FieldId) -> &[u32] {
         let at = self.fields.binary_search_by_key(&field, |it| it.field);
         at.map_or(&[], |at| &self.fields[at].items)
+    }
+
+    fn items_len(&self) -> usize {
+        self.fields.iter().map(|it| it.items.len()).sum()
     }
 
     fn numbers(&self, field: FieldId) -> impl Iterator<Item = f64> {
@@ -112,6 +123,14 @@ impl Doc {
             + self.key.len().next_multiple_of(8)
             + expiry
             + self.fields.iter().map(of_field).sum::<usize>()
+    }
+}
+
+/// What a word adds to its document's length. It is an integer, so that sums do not depend on their order, and small enough to overflow none.
+fn length_of_word(field: &Field) -> u32 {
+    match field.kind {
+        FieldKind::Text { weight } => (weight as u32).clamp(1, 500),
+        _ => 0,
     }
 }
 
@@ -151,16 +170,20 @@ pub struct Index {
     docs: Slab<Doc>,
     by_key: HashTable<DocId>,
     hasher: DefaultHashBuilder,
-    /// The documents that are indexed. The others have a malformed field.
+    /// The documents that are indexed. The others have a malformed field, or are filtered.
     live: RoaringBitmap,
+    /// The documents that do not pass FILTER, but may do so when a field expires.
+    filtered: RoaringBitmap,
+    /// The documents of each language, if they may have their own.
+    languages: BTreeMap<Language, RoaringBitmap>,
     expiring: BTreeSet<(u64, DocId)>,
     /// By field.
     columns: Vec<Column>,
     /// By field, the documents that have it.
     present: Vec<RoaringBitmap>,
     words: Terms,
-    /// The words of all documents.
-    word_count: u64,
+    /// The lengths of all documents.
+    length: u64,
     doc_bytes: usize,
     /// The last key that was left out, and why.
     failure: (Bytes, String),
@@ -169,26 +192,63 @@ pub struct Index {
 impl Index {
     /// An index without documents.
     pub fn new(schema: Arc<Schema>) -> Self {
+        let mut index = Self {
+            schema: Arc::clone(&schema),
+            docs: Slab::default(),
+            by_key: HashTable::new(),
+            hasher: DefaultHashBuilder::default(),
+            live: RoaringBitmap::new(),
+            filtered: RoaringBitmap::new(),
+            languages: BTreeMap::new(),
+            expiring: BTreeSet::new(),
+            columns: Vec::new(),
+            present: Vec::new(),
+            words: Terms::default(),
+            length: 0,
+            doc_bytes: 0,
+            failure: Default::default(),
+        };
+        index.extend(schema);
+        index
+    }
+
+    /// Takes a schema that [extends](Schema::extends) its own. A document gets the new fields when it is put again.
+    pub fn extend(&mut self, schema: Arc<Schema>) {
+        assert!(
+            schema.extends(&self.schema),
+            "the old fields stay as they are"
+        );
         let column = |field: &Field| match field.kind {
             FieldKind::Text { .. } => Column::Text,
             FieldKind::Tag { .. } => Column::Tags(Terms::default()),
             FieldKind::Numeric | FieldKind::Geo => Column::Ordered(Ordered::default()),
             FieldKind::Vector(spec) => Column::Vectors(Vectors::new(spec).into()),
         };
-        Self {
-            docs: Slab::default(),
-            by_key: HashTable::new(),
-            hasher: DefaultHashBuilder::default(),
-            live: RoaringBitmap::new(),
-            expiring: BTreeSet::new(),
-            columns: schema.fields.iter().map(column).collect(),
-            present: vec![RoaringBitmap::new(); schema.fields.len()],
-            words: Terms::of_words(schema.language),
-            word_count: 0,
-            doc_bytes: 0,
-            failure: Default::default(),
-            schema,
+        self.columns
+            .extend(schema.fields[self.columns.len()..].iter().map(column));
+        self.present
+            .resize_with(schema.fields.len(), RoaringBitmap::new);
+        self.schema = schema;
+    }
+
+    fn field(&self, number: FieldId) -> &Field {
+        &self.schema.fields[usize::from(number)]
+    }
+
+    /// The tags of a field, or else the words of all text fields.
+    fn terms(&self, column: FieldId) -> &Terms {
+        match self.columns.get(usize::from(column)) {
+            Some(Column::Tags(tags)) => tags,
+            _ => &self.words,
         }
+    }
+
+    fn language_of(&self, id: DocId) -> Language {
+        let own = self
+            .languages
+            .iter()
+            .find(|(_, documents)| documents.contains(id));
+        own.map_or(self.schema.language, |(language, _)| *language)
     }
 
     fn id(&self, key: &[u8]) -> Option<DocId> {
@@ -206,6 +266,15 @@ impl Index {
     ///
     /// A malformed field keeps the whole document out of all results.
     pub fn put(&mut self, key: &[u8], document: &dyn Document, changes_at_ms: Option<u64>) {
+        if !self.schema.admits(key, document) {
+            self.remove(key);
+            if changes_at_ms.is_some() {
+                let id = self.begin_change(key, changes_at_ms);
+                self.filtered.insert(id);
+                self.doc_bytes += self.docs[id].bytes();
+            }
+            return;
+        }
         let id = self.begin_change(key, changes_at_ms);
         let updated = self.update(id, document);
         self.end_change(id, updated);
@@ -260,6 +329,7 @@ impl Index {
     }
 
     fn end_change(&mut self, id: DocId, outcome: Parsed<()>) {
+        self.filtered.remove(id);
         match outcome {
             Ok(()) => drop(self.live.insert(id)),
             Err(reason) => {
@@ -272,7 +342,12 @@ impl Index {
 
     /// Takes a document out of all results.
     fn clear(&mut self, id: DocId) {
-        self.live.remove(id);
+        for set in [&mut self.live, &mut self.filtered]
+            .into_iter()
+            .chain(self.languages.values_mut())
+        {
+            set.remove(id);
+        }
         for stored in std::mem::take(&mut self.docs[id].fields) {
             self.unindex(id, &stored);
         }
@@ -281,11 +356,14 @@ impl Index {
     /// Indexes the fields that have changed. After an error, the caller must [clear](Self::clear) the document.
     fn update(&mut self, id: DocId, document: &dyn Document) -> Parsed<()> {
         let schema = Arc::clone(&self.schema);
-        let own_score = schema
-            .score_field
-            .as_ref()
-            .and_then(|path| values::number(document.contents(path).ok()?.first()?));
-        self.docs[id].score = own_score.unwrap_or(schema.score) as f32;
+        self.docs[id].score = schema.score_of(document) as f32;
+        if schema.language_field.is_some() {
+            let language = schema.language_of(document);
+            if language != self.language_of(id) {
+                self.clear(id);
+            }
+            self.languages.entry(language).or_default().insert(id);
+        }
         let mut before = std::mem::take(&mut self.docs[id].fields)
             .into_iter()
             .peekable();
@@ -296,10 +374,10 @@ impl Index {
             let contents = document
                 .contents(&field.path)
                 .map_err(|it| malformed(it.to_string()))?;
-            let was_safe = size <= values::SAFE_SIZE;
-            size += values::size(&contents);
-            if was_safe && size > values::SAFE_SIZE {
-                values::check_size(&schema, document)?;
+            let was_safe = size <= growth::SAFE_SIZE;
+            size += growth::size(&contents);
+            if was_safe && size > growth::SAFE_SIZE {
+                schema.measure(document)?;
             }
             let is_present = contents.iter().any(|it| *it != Content::Null);
             let digest = is_present.then(|| values::digest(&contents));
@@ -356,9 +434,14 @@ impl Index {
                         .chain(empty);
                     items.extend(words.map(|it| self.words.add(&it, number, id)));
                 }
-                let count = items.iter().filter(|it| **it != GAP).count();
-                self.docs[id].words += count as u32;
-                self.word_count += count as u64;
+                let (language, terms) =
+                    (self.language_of(id), items.iter().filter(|it| **it != GAP));
+                let length = terms.clone().count() as u32 * length_of_word(field);
+                if !field.has("NOSTEM") {
+                    terms.for_each(|it| self.words.add_stem(*it, language));
+                }
+                self.docs[id].length += length;
+                self.length += u64::from(length);
             }
             (Values::Numbers(numbers), Column::Ordered(set)) => {
                 numbers.iter().for_each(|it| set.insert((ordered(*it), id)));
@@ -396,8 +479,9 @@ impl Index {
         match &mut self.columns[usize::from(*field)] {
             Column::Text => {
                 distinct().for_each(|term| self.words.remove(term, *field, id));
-                self.docs[id].words -= terms().count() as u32;
-                self.word_count -= terms().count() as u64;
+                let length = terms().count() as u32 * length_of_word(self.field(*field));
+                self.docs[id].length -= length;
+                self.length -= u64::from(length);
             }
             Column::Tags(tags) => distinct().for_each(|term| tags.remove(term, *field, id)),
             // The longitudes of points are not in the set.
@@ -457,7 +541,7 @@ impl Index {
             bytes: self.bytes() as u64,
             vector_bytes: self.vectors().map(|(_, it)| it.bytes() as u64).sum(),
             unlinked_vectors: self.vectors().map(|(_, it)| it.unlinked()).sum(),
-            failures: self.docs.len() as u64 - self.live.len(),
+            failures: self.docs.len() as u64 - self.live.len() - self.filtered.len(),
             failed_key: self.failure.0.clone(),
             failure: self.failure.1.clone(),
             unscanned_slots: 0,

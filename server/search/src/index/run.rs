@@ -1,18 +1,17 @@
-//! Runs a request on one index: matches, ranks, and loads the rows that may be in the result.
+//! Ranks the matches of one index, and loads the rows that may be in the result.
 
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use super::load::Origin;
+use super::load::{Loading, Origin};
 use super::matching::Matcher;
-use super::scoring::Scoring;
-use super::{Column, DocId, Index};
-use crate::error::{Error, Result, shown};
+use super::scoring::{Notes, Scoring};
+use super::{DocId, highlight};
+use crate::error::Result;
 use crate::part::{Part, Row};
 use crate::query::Query;
-use crate::request::{Kind, Request, Search, Stage, Verb};
-use crate::source::{Meter, Source};
+use crate::request::{Request, Scorer, Search};
 use crate::value::Value;
 
 /// A document that was found, before its fields are read.
@@ -24,110 +23,62 @@ pub(super) struct Hit {
     pub(super) sort: Value,
 }
 
-impl Index {
-    /// Returns this index's part of the result.
-    pub fn run(&self, request: &Request<'_>, source: &mut dyn Source) -> Result<Part> {
-        let meter = &mut Meter::new(source);
-        let query = match &request.kind {
-            Kind::Search(query, _) | Kind::Aggregate(query, _) | Kind::Hybrid(query, _) => query,
-            Kind::Info => {
-                return Ok(Part {
-                    summary: self.summary(),
-                    ..Part::default()
-                });
-            }
-            Kind::TagValues(name) => return self.tag_values(name, meter),
-            Kind::Keys => return self.keys_to_delete(meter),
-        };
-        let mut matcher = Matcher::new(self, &request.matching, query.text, meter);
-        let matches = matcher.filter(&query.filter)?;
-        let words = std::mem::take(&mut matcher.words);
-        let own = self.statistics(&words);
-        let statistics = match &request.stage {
-            Stage::Count => {
-                return Ok(Part {
-                    statistics: own,
-                    ..Part::default()
-                });
-            }
-            Stage::Part(Some(statistics)) => statistics,
-            Stage::Part(None) | Stage::Whole => &own,
-        };
-        let scoring = request
-            .needs_scores()
-            .then(|| Scoring::new(self, request.matching.scorer, &words, statistics));
-        let mut run = Run {
-            matcher,
-            matches: &matches,
-            scoring,
-            request,
-            query,
-        };
-        match &request.kind {
-            Kind::Search(_, search) => run.search(search),
-            Kind::Aggregate(_, aggregation) => run.aggregate(aggregation),
-            Kind::Hybrid(_, hybrid) => run.hybrid(hybrid),
-            _ => unreachable!("they have no query"),
-        }
-    }
-
-    fn tag_values(&self, name: &[u8], meter: &mut Meter<'_>) -> Result<Part> {
-        let Some(Column::Tags(tags)) = self
-            .schema
-            .field(name)
-            .map(|(number, _)| &self.columns[number])
-        else {
-            return Err(Error::Reply(format!(
-                "SEARCH_ATTR_BAD Not a tag field: `{}`",
-                shown(name)
-            )));
-        };
-        rows_of_keys(tags.texts(), meter)
-    }
-
-    /// The keys of FT.DROPINDEX DD, as many as are deleted in one round.
-    fn keys_to_delete(&self, meter: &mut Meter<'_>) -> Result<Part> {
-        rows_of_keys(
-            self.live
-                .iter()
-                .take(Verb::MOST_KEYS)
-                .map(|id| &*self.docs[id].key),
-            meter,
-        )
-    }
-}
-
-fn rows_of_keys<'k>(keys: impl Iterator<Item = &'k [u8]>, meter: &mut Meter<'_>) -> Result<Part> {
-    let row = |key| {
-        let row = Row {
-            key: Bytes::copy_from_slice(key),
-            ..Row::default()
-        };
-        meter.hold(row.bytes()).map(|()| row)
-    };
-    Ok(Part {
-        rows: keys.map(row).collect::<Result<_>>()?,
-        ..Part::default()
-    })
-}
-
 /// A request whose query has matched.
 pub(super) struct Run<'r, 'm, 's> {
     pub(super) matcher: Matcher<'m, 's>,
     pub(super) matches: &'r roaring::RoaringBitmap,
     /// `None` if no score is needed.
     pub(super) scoring: Option<Scoring<'r>>,
+    /// How many documents got a score.
+    pub(super) scored: u64,
     pub(super) request: &'m Request<'m>,
     pub(super) query: &'m Query<'m>,
 }
 
 impl Run<'_, '_, '_> {
     pub(super) fn score(&mut self, id: DocId) -> Result<Option<f64>> {
-        let doc = &self.matcher.index.docs[id];
-        self.matcher
-            .meter
-            .spend(1, self.scoring.as_ref().map_or(30, |it| it.cost_ns(doc)))?;
-        Ok(self.scoring.as_mut().map(|it| it.score(doc)))
+        self.scored += u64::from(self.scoring.is_some());
+        self.score_noting(id, &mut Notes::default())
+    }
+
+    #[inline]
+    pub(super) fn score_noting(&mut self, id: DocId, notes: &mut Notes) -> Result<Option<f64>> {
+        let Some(scoring) = &mut self.scoring else {
+            return self.matcher.meter.spend(1, 30).map(|()| None);
+        };
+        self.matcher.meter.spend_on_one_value(scoring.cost_ns(id))?;
+        let score = scoring.score(id, notes);
+        if self.request.matching.scorer != Scorer::Hamming {
+            return Ok(Some(score));
+        }
+        let given = self.request.matching.payload;
+        let own = self
+            .payload(id)?
+            .filter(|it| !it.is_empty() && it.len() == given.len());
+        let bits = own.map(|it| {
+            it.iter()
+                .zip(given)
+                .map(|(a, b)| f64::from((a ^ b).count_ones()))
+                .sum::<f64>()
+        });
+        let score = bits.map_or(0.0, |it| 1.0 / (it + 1.0));
+        notes.replace(|| match bits {
+            Some(bits) => format!(
+                "String length is {}. Bit count is {bits}. Result is (1 / count + 1) = {score:.2}",
+                given.len()
+            ),
+            None => "Payloads provided to scorer vary in length".to_owned(),
+        });
+        Ok(Some(score))
+    }
+
+    fn payload(&mut self, id: DocId) -> Result<Option<Bytes>> {
+        let (index, meter) = (self.matcher.index, &mut *self.matcher.meter);
+        let payload = meter.read(&index.docs[id].key, false, |it| {
+            Ok(index.schema.payload_of(it))
+        })?;
+        meter.spend(payload.as_ref().map_or(0, Bytes::len), 1)?;
+        Ok(payload)
     }
 
     /// The first `count` matches in `order`, and then by key. `sort` gives their values for that.
@@ -215,7 +166,11 @@ impl Run<'_, '_, '_> {
         }
     }
 
-    fn search(&mut self, search: &Search) -> Result<Part> {
+    /// FT.SEARCH. If no other index has rows, this one `is_alone`.
+    pub(super) fn search(&mut self, search: &Search, is_alone: bool) -> Result<Part> {
+        if search.excerpts.is_some() {
+            highlight::check(&self.matcher.index.schema)?;
+        }
         let (end, is_by_distance) = (
             search.offset + search.count,
             search.is_by_distance(self.query),
@@ -249,13 +204,12 @@ impl Run<'_, '_, '_> {
             }
         };
         let loading = self.loading_of(search, sort_origin(self)?);
-        let is_final =
-            self.request.stage == Stage::Whole && (self.query.nearest.is_none() || is_by_distance);
+        let is_final = is_alone && (self.query.nearest.is_none() || is_by_distance);
         let mut rows = Vec::with_capacity(hits.len());
         for hit in hits {
             let (id, mut row) = (hit.id, self.row(hit));
-            if search.has_content() && !(is_final && rows.len() < search.offset) {
-                self.matcher.load(id, &loading, true, &mut row)?;
+            if !(is_final && rows.len() < search.offset) {
+                self.fill(id, search, &loading, &mut row)?;
             }
             self.matcher.meter.hold(2 * row.bytes())?;
             rows.push(row);
@@ -265,5 +219,28 @@ impl Run<'_, '_, '_> {
             rows,
             ..Part::default()
         })
+    }
+
+    /// Adds to a row what the reply has of it.
+    fn fill(&mut self, id: DocId, search: &Search, loading: &Loading, row: &mut Row) -> Result {
+        if search.columns.fields {
+            self.matcher.load(id, loading, true, row)?;
+        }
+        if let Some(excerpts) = &search.excerpts {
+            self.highlight(id, search, excerpts, row)?;
+        }
+        if search.columns.payload {
+            row.payload = self.payload(id)?;
+        }
+        if search.columns.explanation {
+            let mut notes = Notes {
+                lines: Some(Vec::new()),
+                words: None,
+            };
+            self.score_noting(id, &mut notes)?;
+            row.explanation = notes.lines.and_then(|mut it| it.pop()).unwrap_or_default();
+            self.matcher.meter.spend(row.explanation.bytes(), 10)?;
+        }
+        Ok(())
     }
 }

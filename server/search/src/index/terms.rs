@@ -19,9 +19,11 @@ use crate::text::{self, Language};
 pub(super) type TermId = u32;
 
 /// The memory of a term besides its text, of a stem, and of one document of a term.
-const TERM_BYTES: usize = 130;
+const TERM_BYTES: usize = 98;
 const STEM_BYTES: usize = 70;
 const POSTING_BYTES: usize = 3;
+/// The memory of a term for each field that has it.
+const FIELD_BYTES: usize = 40;
 /// The extra memory of a term that has many documents.
 const BITMAP_BYTES: usize = 100;
 
@@ -35,27 +37,23 @@ enum Postings {
 struct Term {
     text: Arc<[u8]>,
     postings: SmallVec<[(FieldId, Postings); 1]>,
+    /// A bit for each language in which its stem is listed.
+    languages: u32,
 }
 
 #[derive(Default)]
 pub(super) struct Terms {
     ids: BTreeMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
-    /// `None` for tags.
-    language: Option<Language>,
     /// The words of each stem, except for the stem itself.
-    stems: HashMap<Box<[u8]>, SmallVec<[TermId; 4]>>,
+    stems: HashMap<Box<[u8]>, Inflections>,
     bytes: usize,
 }
 
-impl Terms {
-    pub(super) fn of_words(language: Language) -> Self {
-        Self {
-            language: Some(language),
-            ..Self::default()
-        }
-    }
+/// Words, each with the language in which it has a certain stem.
+type Inflections = SmallVec<[(TermId, Language); 2]>;
 
+impl Terms {
     pub(super) fn len(&self) -> usize {
         self.terms.len()
     }
@@ -68,8 +66,24 @@ impl Terms {
         self.ids.get(text).copied()
     }
 
-    pub(super) fn texts(&self) -> impl Iterator<Item = &[u8]> {
-        self.ids.keys().map(|it| &**it)
+    pub(super) fn text(&self, id: TermId) -> &[u8] {
+        &self.terms[id].text
+    }
+
+    /// All terms, in order.
+    pub(super) fn all(&self) -> impl Iterator<Item = TermId> {
+        self.ids.values().copied()
+    }
+
+    /// Whether one of these documents has a term.
+    pub(super) fn is_in(&self, id: TermId, documents: &RoaringBitmap) -> bool {
+        self.terms[id]
+            .postings
+            .iter()
+            .any(|(_, postings)| match postings {
+                Postings::Few(few) => few.iter().any(|it| documents.contains(*it)),
+                Postings::Many(many) => !many.is_disjoint(documents),
+            })
     }
 
     /// Notes that a document has a term. It may do so several times.
@@ -80,6 +94,7 @@ impl Terms {
             .iter()
             .position(|(it, _)| *it == field)
             .unwrap_or_else(|| {
+                self.bytes += FIELD_BYTES;
                 postings.push((field, Postings::Few(SmallVec::new())));
                 postings.len() - 1
             });
@@ -104,14 +119,23 @@ impl Terms {
         let id = self.terms.insert(Term {
             text: Arc::clone(&text),
             postings: SmallVec::new(),
+            languages: 0,
         });
         self.bytes += TERM_BYTES + text.len();
-        if let Some(stem) = self.language.and_then(|it| it.stem(&text)) {
-            self.stems.entry(stem).or_default().push(id);
-            self.bytes += STEM_BYTES;
-        }
         self.ids.insert(text, id);
         id
+    }
+
+    /// Lets a word be found by its stem in a language.
+    pub(super) fn add_stem(&mut self, id: TermId, language: Language) {
+        let term = &mut self.terms[id];
+        if term.languages & language.bit() == 0
+            && let Some(stem) = language.stem(&term.text)
+        {
+            self.stems.entry(stem).or_default().push((id, language));
+            self.bytes += STEM_BYTES;
+        }
+        term.languages |= language.bit();
     }
 
     /// Undoes all additions of a term to one field of a document.
@@ -129,6 +153,7 @@ impl Terms {
             }
             Postings::Many(many) => many.remove(document) && many.is_empty(),
         };
+        self.bytes -= FIELD_BYTES * usize::from(is_empty);
         if is_empty && let (_, Postings::Many(_)) = all.swap_remove(at) {
             self.bytes -= BITMAP_BYTES;
         }
@@ -138,12 +163,16 @@ impl Terms {
     }
 
     fn destroy(&mut self, id: TermId) {
-        let text = self.terms.remove(id).text;
+        let Term {
+            text, languages, ..
+        } = self.terms.remove(id);
         self.ids.remove(&text);
         self.bytes -= TERM_BYTES + text.len();
-        if let Some(stem) = self.language.and_then(|it| it.stem(&text)) {
+        for (language, stem) in
+            Language::of_bits(languages).filter_map(|it| Some((it, it.stem(&text)?)))
+        {
             let words = self.stems.get_mut(&stem).expect("the word was listed");
-            words.retain(|it| *it != id);
+            words.retain(|it| *it != (id, language));
             if words.is_empty() {
                 self.stems.remove(&stem);
             }
@@ -184,17 +213,16 @@ impl Terms {
         Ok(())
     }
 
-    /// The words that have the same stem as `word`, which is in this language.
-    pub(super) fn with_stem_of(
+    /// The other words with this stem that have at least `least_bytes`, each with the language in which they have it.
+    pub(super) fn inflections(
         &self,
-        word: &[u8],
-        language: Language,
-    ) -> impl Iterator<Item = TermId> {
-        let stem = language.stem(word);
-        let stem = stem.as_deref().unwrap_or(word);
-        self.id(stem)
-            .into_iter()
-            .chain(self.stems.get(stem).into_iter().flatten().copied())
+        stem: &[u8],
+        least_bytes: usize,
+    ) -> impl Iterator<Item = (TermId, Option<Language>)> {
+        let words = self.stems.get(stem).into_iter().flatten();
+        words
+            .filter(move |(id, _)| self.text(*id).len() >= least_bytes)
+            .map(|(id, language)| (*id, Some(*language)))
     }
 
     /// All terms that fit a pattern.
@@ -205,7 +233,7 @@ impl Terms {
         meter: &mut Meter<'_>,
     ) -> Result<Vec<TermId>> {
         let (prefix, ns_of_byte) = match kind {
-            PatternKind::Whole => return Ok(Vec::from_iter(self.id(pattern))),
+            PatternKind::Whole | PatternKind::Exact => return Ok(Vec::from_iter(self.id(pattern))),
             PatternKind::Prefix => (pattern, 0),
             PatternKind::Suffix => (&[][..], 0),
             PatternKind::Infix => (&[][..], 1 + pattern.len() as u64 / 16),
@@ -216,11 +244,11 @@ impl Terms {
                     .unwrap_or_default(),
                 4 + pattern.len() as u64,
             ),
-            PatternKind::Fuzzy(_) => (&[][..], 20),
+            PatternKind::Fuzzy(changes) => (&[][..], 10 << changes),
         };
         let letters = text::letters(pattern);
         let fits = |term: &[u8]| match kind {
-            PatternKind::Whole | PatternKind::Prefix => true,
+            PatternKind::Whole | PatternKind::Exact | PatternKind::Prefix => true,
             PatternKind::Suffix => term.ends_with(pattern),
             PatternKind::Infix => {
                 pattern.is_empty() || term.windows(pattern.len()).any(|it| it == pattern)

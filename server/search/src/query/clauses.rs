@@ -5,8 +5,8 @@ use std::ops::Bound;
 
 use super::parse::Parser;
 use super::scanner::unescape;
-use super::{Clause, Name, Nearest, Pattern, PatternKind, Proximity};
-use crate::error::Result;
+use super::{Circle, Clause, Name, Nearest, Proximity, Vector};
+use crate::error::{Error, Result, shown};
 use crate::geo::{Point, UNITS};
 use crate::request::MAX_ROWS;
 use crate::schema::MAX_EF;
@@ -21,6 +21,32 @@ pub(crate) fn parse_bound(text: &[u8]) -> Option<Bound<f64>> {
     }
 }
 
+fn parse_integer<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+    str::from_utf8(text).ok()?.parse().ok()
+}
+
+impl Circle {
+    pub(crate) fn new(longitude: f64, latitude: f64, radius: f64, unit: &[u8]) -> Result<Self> {
+        let invalid = |what| Error::coded("SEARCH_SYNTAX", format!("Invalid GeoFilter {what}"));
+        let unit = UNITS
+            .iter()
+            .find(|(it, _)| unit.eq_ignore_ascii_case(it.as_bytes()));
+        let is_on_earth = longitude.abs() <= 180.0 && latitude.abs() <= 90.0;
+        Ok(Self {
+            unit: *unit.ok_or_else(|| invalid("unit: expected m, km, mi or ft"))?,
+            centre: is_on_earth
+                .then_some(Point {
+                    longitude,
+                    latitude,
+                })
+                .ok_or_else(|| invalid("lat/lon"))?,
+            radius: Some(radius)
+                .filter(|it| *it >= 0.0)
+                .ok_or_else(|| invalid("radius"))?,
+        })
+    }
+}
+
 impl<'a> Parser<'_, 'a> {
     /// A clause that begins with `@`.
     pub(super) fn of_field(&mut self) -> Result<Clause<'a>> {
@@ -29,8 +55,9 @@ impl<'a> Parser<'_, 'a> {
             return Ok(comparison);
         }
         let mut fields = vec![field];
-        while self.scanner.eat_here("|") {
+        while self.scanner.eat("|") {
             self.scanner.count()?;
+            self.scanner.peek();
             fields.push(self.scanner.name()?);
         }
         self.scanner.expect(":")?;
@@ -40,12 +67,12 @@ impl<'a> Parser<'_, 'a> {
                 let clause = self.in_brackets(fields.swap_remove(0))?;
                 self.scanner.expect("]").map(|()| clause)
             }
-            _ => Ok(Clause::Within(fields, self.unary()?.into())),
+            _ => Ok(Clause::Within(fields, self.within_fields()?.into())),
         }
     }
 
     fn comparison(&mut self, field: &Name) -> Result<Option<Clause<'a>>> {
-        use Bound::{Excluded, Included, Unbounded};
+        use Bound::{Excluded, Included};
         let Some(operator) = ["==", "!=", ">=", "<=", ">", "<"]
             .into_iter()
             .find(|it| self.scanner.eat(it))
@@ -54,67 +81,29 @@ impl<'a> Parser<'_, 'a> {
         };
         let number = self.number()?;
         let range = |least, most| Clause::Range(field.clone(), least, most);
+        let (least, most) = (Included(f64::NEG_INFINITY), Included(f64::INFINITY));
         Ok(Some(match operator {
             "==" => range(Included(number), Included(number)),
             "!=" => Clause::Not(range(Included(number), Included(number)).into()),
-            ">=" => range(Included(number), Unbounded),
-            "<=" => range(Unbounded, Included(number)),
-            ">" => range(Excluded(number), Unbounded),
-            _ => range(Unbounded, Excluded(number)),
+            ">=" => range(Included(number), most),
+            "<=" => range(least, Included(number)),
+            ">" => range(Excluded(number), most),
+            _ => range(least, Excluded(number)),
         }))
-    }
-
-    fn tags(&mut self) -> Result<Vec<Pattern<'a>>> {
-        let mut tags = vec![self.tag()?];
-        while self.scanner.eat("|") {
-            self.scanner.count()?;
-            tags.push(self.tag()?);
-        }
-        self.scanner.expect("}").map(|()| tags)
-    }
-
-    fn tag(&mut self) -> Result<Pattern<'a>> {
-        self.scanner.peek();
-        if let Some(pattern) = self.wildcard()? {
-            return Ok(pattern);
-        }
-        let star_before = self.scanner.eat_here("*");
-        let text = match (self.scanner.parameter()?, self.scanner.unquoted()?) {
-            (Some(value), None) => value.into(),
-            (None, Some(text)) => text,
-            (None, None) => self.plain_tag()?,
-            (Some(_), Some(_)) => return Err(self.scanner.error("expected one tag")),
-        };
-        Ok(Pattern {
-            text,
-            kind: PatternKind::of_stars(star_before, self.scanner.eat_here("*")),
-        })
-    }
-
-    /// The text up to the next `|`, `}` or `*`, without white space at its end.
-    fn plain_tag(&mut self) -> Result<Cow<'a, [u8]>> {
-        let (rest, mut at, mut length) = (self.scanner.rest, 0, 0);
-        while let Some(byte) = rest.get(at).filter(|it| !b"|{}*".contains(it)) {
-            at = rest.len().min(at + 1 + usize::from(*byte == b'\\'));
-            length = if byte.is_ascii_whitespace() {
-                length
-            } else {
-                at
-            };
-        }
-        if length == 0 {
-            return Err(self.scanner.error("expected a tag"));
-        }
-        self.scanner.rest = &rest[length..];
-        Ok(unescape(&rest[..length]))
     }
 
     /// A range of numbers or of vectors, or a circle.
     fn in_brackets(&mut self, field: Name) -> Result<Clause<'a>> {
         if self.scanner.eat("VECTOR_RANGE") {
-            let radius = self.scanner.parsed("a radius that is not negative", |it| {
-                parse_number(it).filter(|it| *it >= 0.0)
-            })?;
+            let radius = self.number()?;
+            if radius < 0.0 {
+                return Err(Error::coded(
+                    "SEARCH_QUERY_BAD",
+                    format!(
+                        "Error parsing vector similarity query: negative radius ({radius}) given in a range query"
+                    ),
+                ));
+            }
             return Ok(Clause::VectorRange {
                 field,
                 radius,
@@ -122,200 +111,309 @@ impl<'a> Parser<'_, 'a> {
                 yields: None,
             });
         }
-        let (offset, least) = (self.scanner.offset(), self.bound()?);
-        self.scanner.eat(",");
-        if self.scanner.peek() == Some(b']') {
+        let least = self.bound("lower")?;
+        if matches!(
+            (least, self.scanner.peek()),
+            (Bound::Included(_), Some(b']'))
+        ) {
             return Ok(Clause::Range(field, least, least));
         }
-        let most = self.bound()?;
-        let (
-            Bound::Included(longitude),
-            Bound::Included(latitude),
-            Some(b'0'..=b'9' | b'.' | b'$' | b'-' | b'+'),
-        ) = (least, most, self.scanner.peek())
+        let most = self.bound("upper")?;
+        let (Bound::Included(longitude), Bound::Included(latitude), false) =
+            (least, most, self.scanner.peek() == Some(b']'))
         else {
             return Ok(Clause::Range(field, least, most));
         };
-        let centre = Point::new(longitude, latitude)
-            .ok_or_else(|| self.scanner.error_at(offset, "Invalid GeoFilter lat/lon"))?;
-        let radius = self.scanner.parsed("a radius above 0", |it| {
-            parse_number(it).filter(|it| *it > 0.0)
-        })?;
-        let unit = |name: &[u8]| {
-            UNITS
-                .iter()
-                .find(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()))
-        };
-        let (_, unit_m) = self.scanner.parsed("m, km, mi or ft", unit)?;
-        Ok(Clause::Radius {
+        // Only GEOFILTER takes a radius of 0.
+        let radius = Some(self.number()?).filter(|it| *it > 0.0).unwrap_or(-1.0);
+        self.scanner.eat(",");
+        let unit = self.scanner.value("m, km, mi or ft")?;
+        Ok(Clause::Radius(
             field,
-            centre,
-            radius_m: radius * unit_m,
-        })
+            Circle::new(longitude, latitude, radius, unit)?,
+        ))
     }
 
-    fn bound(&mut self) -> Result<Bound<f64>> {
-        match self.scanner.eat("(") {
-            true => self.number().map(Bound::Excluded),
-            false => self.number().map(Bound::Included),
-        }
+    /// The lower or upper `end` of a range.
+    fn bound(&mut self, end: &str) -> Result<Bound<f64>> {
+        let is_excluded = self.scanner.eat("(");
+        let (sign, bound) = self.signed("a number", parse_bound).map_err(|error| {
+            match self.scanner.last_parameter {
+                Some((_, value)) => {
+                    Error::Reply(format!("{error}. Bad {end} range: {}", shown(value)))
+                }
+                None => error,
+            }
+        })?;
+        self.scanner.eat(",");
+        Ok(match bound.map(|it| sign * it) {
+            Bound::Included(number) if is_excluded => Bound::Excluded(number),
+            bound => bound,
+        })
     }
 
     fn number(&mut self) -> Result<f64> {
-        self.scanner.peek();
-        let sign = match *self.scanner.rest {
-            [sign @ (b'-' | b'+'), b'$', ..] => {
-                self.scanner.rest = &self.scanner.rest[1..];
-                if sign == b'-' { -1.0 } else { 1.0 }
-            }
-            _ => 1.0,
-        };
-        Ok(sign * self.scanner.parsed("a number", parse_number)?)
+        self.signed("a number", parse_number)
+            .map(|(sign, it)| sign * it)
     }
 
-    fn integer(&mut self, least: usize, most: usize) -> Result<usize> {
-        let parse = |text| {
-            str::from_utf8(text)
-                .ok()?
-                .parse()
-                .ok()
-                .filter(|it| (least..=most).contains(it))
-        };
-        self.scanner
-            .parsed(&format!("an integer from {least} to {most}"), parse)
+    /// Any signs, and a value.
+    fn signed<T>(&mut self, expected: &str, parse: fn(&[u8]) -> Option<T>) -> Result<(f64, T)> {
+        let signs = self.scanner.take_while(|it| b"+- ".contains(&it));
+        let is_negative = signs.iter().filter(|it| **it == b'-').count() % 2 == 1;
+        Ok((
+            if is_negative { -1.0 } else { 1.0 },
+            self.scanner.parsed(expected, parse)?,
+        ))
     }
 
-    fn vector(&mut self) -> Result<&'a [u8]> {
+    fn vector(&mut self) -> Result<Vector<'a>> {
+        self.has_vectors = true;
         self.scanner.peek();
-        self.scanner.parameter()?.ok_or_else(|| {
+        self.scanner.parameter()?;
+        let missing = || {
             self.scanner
                 .error("expected a vector as a parameter, such as $vector")
+        };
+        let (parameter, blob) = self.scanner.last_parameter.ok_or_else(missing)?;
+        Ok(Vector {
+            blob,
+            parameter,
+            options: String::new(),
         })
     }
 
-    /// Takes a name for a distance.
-    fn distance_name(&mut self) -> Result<Cow<'a, [u8]>> {
+    /// The value of an attribute or an option. A backslash in a parameter is no escape.
+    fn setting(&mut self) -> Result<Cow<'a, [u8]>> {
         self.scanner.peek();
-        match self.scanner.parameter()? {
-            // A backslash in a parameter is no escape.
-            Some(name) => self.scanner.count_bytes(name.len()).map(|()| name.into()),
-            None => self.scanner.value("a name").map(unescape),
+        if let Some(text) = self.scanner.unquoted()? {
+            return Ok(text);
         }
+        let value = self.scanner.value("a value")?;
+        Ok(if self.scanner.last_parameter.is_some() {
+            value.into()
+        } else {
+            unescape(value)
+        })
     }
 
-    /// Parses `=>{$name: value; ...}`, if that follows. `take` parses each value, and returns false for an unknown name.
-    fn attributes(&mut self, mut take: impl FnMut(&mut Self, &[u8]) -> Result<bool>) -> Result {
-        let before = self.scanner.rest;
-        if !(self.scanner.eat("=>") && self.scanner.eat("{")) {
-            self.scanner.rest = before;
-            return Ok(());
-        }
-        while !self.scanner.eat("}") {
-            self.scanner.count()?;
-            self.scanner.expect("$")?;
-            let (offset, name) = (
-                self.scanner.offset(),
-                self.scanner
-                    .take_while(text::is_of_word)
-                    .to_ascii_lowercase(),
-            );
-            self.scanner.expect(":")?;
-            if !take(self, &name)? {
-                return Err(self
-                    .scanner
-                    .error_at(offset, "this attribute is not supported here"));
+    /// Parses each `=>{$name: value; ...}` that follows.
+    fn attributes(&mut self) -> Result<Vec<Attribute<'a>>> {
+        let mut attributes = Vec::new();
+        loop {
+            let before = self.scanner.rest;
+            if !(self.scanner.eat("=>") && self.scanner.eat("{")) {
+                self.scanner.rest = before;
+                return Ok(attributes);
             }
-            self.scanner.eat(";");
+            while !self.scanner.eat("}") {
+                self.scanner.count()?;
+                self.scanner.expect("$")?;
+                let name = self.scanner.take_while(text::is_of_word);
+                self.scanner.expect(":")?;
+                attributes.push(Attribute {
+                    name,
+                    value: self.setting()?,
+                });
+                while self.scanner.eat(";") {}
+            }
         }
-        Ok(())
     }
 
     pub(super) fn with_attributes(&mut self, mut clause: Clause<'a>) -> Result<Clause<'a>> {
         let (mut weight, mut proximity) = (None, Proximity::default());
-        self.attributes(|parser, name| {
-            match (name, &mut clause) {
-                (b"weight", _) => {
-                    weight = Some(parser.scanner.parsed("a weight", |it| {
-                        parse_number(it).filter(|it| (0.0..f64::MAX).contains(it))
-                    })?)
-                }
+        for attribute in self.attributes()? {
+            match (&attribute.name.to_ascii_lowercase()[..], &mut clause) {
+                (b"weight", _) => weight = Some(attribute.weight()?),
                 (b"slop", _) => {
-                    proximity.slop = Some(parser.number()?)
-                        .filter(|it| *it >= 0.0)
-                        .map(|it| it as usize)
+                    let slop = attribute.parsed(|it| parse_number(it).filter(|it| *it >= -1.0))?;
+                    proximity.slop = (slop >= 0.0).then_some(slop as usize);
                 }
-                (b"inorder", _) => {
-                    proximity.is_ordered = parser.scanner.parsed("true or false", |it| {
-                        str::from_utf8(it).ok()?.to_lowercase().parse().ok()
-                    })?
+                (b"inorder", _) => proximity.is_ordered = attribute.boolean()?,
+                (b"phonetic", _) => {
+                    attribute.boolean()?;
+                    return Err(Error::coded(
+                        "SEARCH_QUERY_BAD",
+                        "field does not support phonetics",
+                    ));
                 }
                 (b"yield_distance_as", Clause::VectorRange { yields, .. }) => {
-                    let name = parser.distance_name()?;
-                    parser.distances.push(yields.insert(name).clone());
+                    *yields = Some(self.new_distance(attribute.distance_name()?)?);
                 }
                 // Ranges are exact.
-                (b"epsilon", Clause::VectorRange { .. }) => drop(parser.number()?),
-                _ => return Ok(false),
+                (b"epsilon", Clause::VectorRange { vector, .. }) => {
+                    attribute.of_vectors(|it| parse_number(it).filter(|it| *it >= 0.0))?;
+                    attribute.list(vector);
+                }
+                _ => return Err(attribute.unknown()),
             }
-            Ok(true)
-        })?;
+        }
         if proximity != Proximity::default() {
             clause = Clause::Near(proximity, clause.into());
         }
+        self.has_weights |= weight.is_some();
         Ok(match weight {
             Some(weight) => Clause::Weighted(weight, clause.into()),
             None => clause,
         })
     }
 
+    /// Two distances of one name would hide each other.
+    fn new_distance(&mut self, name: Cow<'a, [u8]>) -> Result<Cow<'a, [u8]>> {
+        self.scanner.count_bytes(self.distances.len())?;
+        if self.distances.contains(&name) {
+            return Err(Error::coded(
+                "SEARCH_FIELD_DUP",
+                format!("Property `{}` specified more than once", shown(&name)),
+            ));
+        }
+        self.distances.push(name.clone());
+        Ok(name)
+    }
+
     /// `[KNN count @field $vector ...]`
-    pub(super) fn nearest(&mut self) -> Result<Nearest<'a>> {
+    pub(super) fn nearest(&mut self) -> Result<(Nearest<'a>, Vector<'a>)> {
         self.scanner.expect("[")?;
         self.scanner.expect("KNN")?;
-        let (count, field) = (self.integer(0, MAX_ROWS)?, self.scanner.field()?);
+        let count = self
+            .scanner
+            .parsed("an integer that is not negative", parse_integer)?;
+        if count > MAX_ROWS {
+            return Err(Error::limit(format!(
+                "KNN K parameter is too large, must not exceed {MAX_ROWS}"
+            )));
+        }
+        let field = self.scanner.field()?;
         let yields = [b"__", &field.text[..], b"_score"].concat().into();
+        let mut vector = self.vector()?;
         let mut nearest = Nearest {
             count,
             field,
-            vector: self.vector()?,
+            vector: vector.blob,
             ef_runtime: None,
             is_exact: false,
             yields,
         };
         while !self.scanner.eat("]") {
-            let (offset, name) = (
-                self.scanner.offset(),
-                self.scanner
-                    .take_while(text::is_of_word)
-                    .to_ascii_lowercase(),
-            );
-            if !self.option_of_nearest(&name, &mut nearest)? {
-                return Err(self
-                    .scanner
-                    .error_at(offset, "expected `]` or an option of KNN"));
+            self.scanner.count()?;
+            let name = self.scanner.take_while(text::is_of_word);
+            if name.is_empty() {
+                return Err(self.scanner.error("expected `]` or an option of KNN"));
+            }
+            let option = Attribute {
+                name,
+                value: self.setting()?,
+            };
+            if !option.apply(&mut nearest, &mut vector)? {
+                return Err(Error::coded(
+                    "SEARCH_OPTION_INVALID",
+                    format!(
+                        "Invalid option (Error parsing vector similarity parameters): {}",
+                        shown(name)
+                    ),
+                ));
             }
         }
-        self.attributes(|parser, name| parser.option_of_nearest(name, &mut nearest))?;
-        self.distances.push(nearest.yields.clone());
-        Ok(nearest)
+        for attribute in self.attributes()? {
+            if !attribute.apply(&mut nearest, &mut vector)? {
+                return Err(attribute.unknown());
+            }
+        }
+        self.new_distance(nearest.yields.clone())?;
+        Ok((nearest, vector))
+    }
+}
+
+/// An attribute of a clause, or an option of KNN.
+struct Attribute<'a> {
+    name: &'a [u8],
+    value: Cow<'a, [u8]>,
+}
+
+impl<'a> Attribute<'a> {
+    fn parsed<T>(&self, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<T> {
+        parse(&self.value).ok_or_else(|| {
+            Error::coded(
+                "SEARCH_SYNTAX",
+                format!(
+                    "Invalid value ({}) for `{}`",
+                    shown(&self.value),
+                    shown(self.name)
+                ),
+            )
+        })
     }
 
-    fn option_of_nearest(&mut self, name: &[u8], nearest: &mut Nearest<'a>) -> Result<bool> {
-        match name {
-            b"as" | b"yield_distance_as" => nearest.yields = self.distance_name()?,
-            b"ef_runtime" => nearest.ef_runtime = Some(self.integer(1, MAX_EF)?),
+    fn of_vectors<T>(&self, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<T> {
+        parse(&self.value).ok_or_else(|| {
+            let (name, value) = (shown(self.name), shown(&self.value));
+            Error::coded("SEARCH_VALUE_BAD", format!("Invalid value was given (Error parsing vector similarity parameters): {name} {value}"))
+        })
+    }
+
+    fn unknown(&self) -> Error {
+        Error::coded(
+            "SEARCH_OPTION_INVALID",
+            format!("Invalid attribute {}", shown(self.name)),
+        )
+    }
+
+    fn weight(&self) -> Result<f64> {
+        self.parsed(|it| parse_number(it).filter(|it| (0.0..f64::MAX).contains(it)))
+    }
+
+    fn boolean(&self) -> Result<bool> {
+        self.parsed(|it| match &it.to_ascii_lowercase()[..] {
+            b"true" | b"1" => Some(true),
+            b"false" | b"0" => Some(false),
+            _ => None,
+        })
+    }
+
+    fn distance_name(&self) -> Result<Cow<'a, [u8]>> {
+        self.parsed(|it| (!it.is_empty()).then(|| self.value.clone()))
+    }
+
+    /// False if KNN has no such option.
+    fn apply(&self, nearest: &mut Nearest<'a>, vector: &mut Vector<'a>) -> Result<bool> {
+        match &self.name.to_ascii_lowercase()[..] {
+            b"as" | b"yield_distance_as" => {
+                nearest.yields = self.distance_name()?;
+                return Ok(true);
+            }
+            b"ef_runtime" => {
+                nearest.ef_runtime =
+                    Some(self.of_vectors(|it| {
+                        parse_integer(it).filter(|it| (1..=MAX_EF).contains(it))
+                    })?)
+            }
             b"hybrid_policy" => {
-                let is_scan = |policy: &[u8]| match &policy.to_ascii_uppercase()[..] {
+                nearest.is_exact = self.of_vectors(|it| match &it.to_ascii_uppercase()[..] {
                     b"ADHOC_BF" => Some(true),
                     b"BATCHES" => Some(false),
                     _ => None,
-                };
-                nearest.is_exact = self.scanner.parsed("ADHOC_BF or BATCHES", is_scan)?;
+                })?
             }
             // These only tune Redis's own methods.
-            b"batch_size" | b"shard_k_ratio" | b"epsilon" => drop(self.number()?),
+            b"shard_k_ratio" => {
+                let is_ratio = parse_number(&self.value).is_some_and(|it| it > 0.0 && it <= 1.0);
+                if !is_ratio {
+                    return Err(Error::coded(
+                        "SEARCH_QUERY_BAD",
+                        "Invalid shard k ratio value: it must be greater than 0 and at most 1",
+                    ));
+                }
+            }
+            b"batch_size" | b"epsilon" => {
+                drop(self.of_vectors(|it| parse_number(it).filter(|it| *it >= 0.0))?)
+            }
             _ => return Ok(false),
         }
+        self.list(vector);
         Ok(true)
+    }
+
+    fn list(&self, vector: &mut Vector<'_>) {
+        vector.options += &format!(", {} = {}", shown(self.name), shown(&self.value));
     }
 }

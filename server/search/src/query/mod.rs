@@ -5,11 +5,13 @@
 mod clauses;
 mod parse;
 mod scanner;
+mod words;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Bound;
 
+use crate::error::{Error, shown};
 use crate::geo::Point;
 
 pub(crate) use clauses::parse_bound;
@@ -21,12 +23,14 @@ pub(crate) type Parameters<'a> = HashMap<&'a [u8], &'a [u8]>;
 /// A parsed query.
 #[derive(Debug)]
 pub(crate) struct Query<'a> {
-    /// Its text, for errors.
-    pub(crate) text: &'a [u8],
     pub(crate) filter: Clause<'a>,
     pub(crate) nearest: Option<Nearest<'a>>,
-    /// It has words, so documents differ in their scores.
-    pub(crate) has_words: bool,
+    /// The vector of KNN.
+    pub(crate) vector: Vector<'a>,
+    /// It has the attribute `$weight`.
+    pub(crate) has_weights: bool,
+    /// It has KNN or a range of vectors.
+    pub(crate) has_vectors: bool,
     /// The names that it gives to distances.
     pub(crate) distances: Vec<Cow<'a, [u8]>>,
 }
@@ -36,6 +40,19 @@ pub(crate) struct Query<'a> {
 pub(crate) struct Name {
     pub(crate) text: Vec<u8>,
     pub(crate) offset: usize,
+}
+
+impl Name {
+    pub(crate) fn error(&self, reason: &str) -> Error {
+        Error::coded(
+            "SEARCH_SYNTAX",
+            format!(
+                "{reason} at offset {} near {}",
+                self.offset,
+                shown(&self.text)
+            ),
+        )
+    }
 }
 
 /// A condition on documents.
@@ -54,21 +71,50 @@ pub(crate) enum Clause<'a> {
     Near(Proximity, Box<Clause<'a>>),
     Word(Pattern<'a>),
     /// The text between quotes.
-    Phrase(Cow<'a, [u8]>),
+    Phrase(&'a [u8]),
     Tags(Name, Vec<Pattern<'a>>),
     Range(Name, Bound<f64>, Bound<f64>),
-    Radius {
-        field: Name,
-        centre: Point,
-        radius_m: f64,
-    },
+    Radius(Name, Circle),
     VectorRange {
         field: Name,
         radius: f64,
-        vector: &'a [u8],
+        vector: Vector<'a>,
         yields: Option<Cow<'a, [u8]>>,
     },
     Missing(Name),
+}
+
+impl Clause<'_> {
+    /// Whether it or a clause inside it passes a test. The test also learns whether `@field:` covers the clause.
+    pub(crate) fn any(&self, is_within: bool, test: &impl Fn(&Self, bool) -> bool) -> bool {
+        test(self, is_within)
+            || match self {
+                Self::And(all) | Self::Or(all) => all.iter().any(|it| it.any(is_within, test)),
+                Self::Not(it) | Self::Optional(it) | Self::Weighted(_, it) | Self::Near(_, it) => {
+                    it.any(is_within, test)
+                }
+                Self::Within(_, it) => it.any(true, test),
+                _ => false,
+            }
+    }
+}
+
+/// A vector, and how the query has it.
+#[derive(Debug, Default)]
+pub(crate) struct Vector<'a> {
+    pub(crate) blob: &'a [u8],
+    pub(crate) parameter: &'a [u8],
+    /// Its options, as FT.EXPLAIN lists them.
+    pub(crate) options: String,
+}
+
+/// The points around a centre.
+#[derive(Debug)]
+pub(crate) struct Circle {
+    pub(crate) centre: Point,
+    pub(crate) radius: f64,
+    /// The name of the radius's unit, and its metres.
+    pub(crate) unit: (&'static str, f64),
 }
 
 /// How close words must be.
@@ -89,6 +135,8 @@ pub(crate) struct Pattern<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PatternKind {
     Whole,
+    /// The whole word, without stems and synonyms.
+    Exact,
     Prefix,
     Suffix,
     Infix,
@@ -99,6 +147,10 @@ pub(crate) enum PatternKind {
 }
 
 impl PatternKind {
+    pub(crate) fn is_whole(self) -> bool {
+        matches!(self, Self::Whole | Self::Exact)
+    }
+
     fn of_stars(before: bool, after: bool) -> Self {
         match (before, after) {
             (false, false) => Self::Whole,

@@ -1,22 +1,29 @@
-//! The structure of a query: operators, brackets and words. [`super::clauses`] has what follows the name of a field.
+//! The structure of a query: operators and brackets. [`super::words`] has words and tags, and [`super::clauses`] what follows a field's name.
 //!
-//! From dialect 2 on, a space binds more tightly than `|`, and `-` or `@field:` applies to one word. In dialect 1, `|` binds more tightly,
-//! and consecutive words count as one clause.
+//! | | dialect 1 | from dialect 2 on |
+//! |---|---|---|
+//! | consecutive words | are one clause | are several |
+//! | `\|` | binds more tightly than a space between clauses | less tightly |
+//! | `@field:` covers | the next clause and its alternatives | the next clause |
+//! | `-` covers | all up to the next `-`, `~` or `"` | the next clause |
+//! | `~` covers | all up to the next `~` | the next clause |
+//! | `'` | separates words | quotes a phrase |
+//!
+//! Dialect 1 also takes what Redis has only in later ones, such as parameters and KNN.
 
 use std::borrow::Cow;
 
-use super::{Clause, Parameters, Pattern, PatternKind, Query, Scanner};
+use super::words::number_length;
+use super::{Clause, Parameters, Query, Scanner};
 use crate::error::Result;
 use crate::text;
 
-/// The most changes of a fuzzy word.
-const MAX_FUZZINESS: usize = 3;
-
 pub(super) struct Parser<'p, 'a> {
     pub(super) scanner: Scanner<'p, 'a>,
-    is_dialect_1: bool,
-    has_words: bool,
+    pub(super) is_dialect_1: bool,
     pub(super) distances: Vec<Cow<'a, [u8]>>,
+    pub(super) has_weights: bool,
+    pub(super) has_vectors: bool,
 }
 
 impl<'a> Query<'a> {
@@ -28,33 +35,37 @@ impl<'a> Query<'a> {
         let mut parser = Parser {
             scanner: Scanner::new(text, parameters)?,
             is_dialect_1: dialect == 1,
-            has_words: false,
             distances: Vec::new(),
+            has_weights: false,
+            has_vectors: false,
         };
         // An empty query finds nothing.
         let filter = match parser.is_at_end() {
             true => Clause::Or(Vec::new()),
             false => parser.clauses()?,
         };
-        let nearest = match parser.scanner.eat("=>") {
-            true => Some(parser.nearest()?),
-            false => None,
-        };
-        if parser.scanner.peek().is_some() {
+        let (nearest, vector) = parser
+            .scanner
+            .eat("=>")
+            .then(|| parser.nearest())
+            .transpose()?
+            .unzip();
+        if parser.next_byte().is_some() {
             return Err(parser.scanner.error("expected the end of the query"));
         }
         Ok(Self {
-            text,
             filter,
             nearest,
-            has_words: parser.has_words,
+            vector: vector.unwrap_or_default(),
+            has_weights: parser.has_weights,
+            has_vectors: parser.has_vectors,
             distances: parser.distances,
         })
     }
 }
 
 /// One clause, or `combine` of several.
-fn joined<'a>(
+pub(super) fn joined<'a>(
     mut clauses: Vec<Clause<'a>>,
     combine: fn(Vec<Clause<'a>>) -> Clause<'a>,
 ) -> Clause<'a> {
@@ -67,39 +78,73 @@ fn joined<'a>(
 impl<'a> Parser<'_, 'a> {
     fn clauses(&mut self) -> Result<Clause<'a>> {
         match self.is_dialect_1 {
-            true => self.all_of(|it| it.any_of(Self::unary)),
-            false => self.any_of(|it| it.all_of(Self::unary)),
+            true => self.all_of(b""),
+            false => self.any_of(b""),
         }
     }
 
-    fn any_of(&mut self, next: fn(&mut Self) -> Result<Clause<'a>>) -> Result<Clause<'a>> {
-        let mut clauses = vec![next(self)?];
-        while self.next_byte() == Some(b'|') && self.scanner.eat("|") {
-            clauses.push(next(self)?);
+    /// Alternatives, up to one that begins with a byte of `ends`.
+    fn any_of(&mut self, ends: &[u8]) -> Result<Clause<'a>> {
+        let mut clauses = Vec::new();
+        loop {
+            let next = if self.is_dialect_1 {
+                self.unary()?
+            } else {
+                self.all_of(b"")?
+            };
+            match next {
+                Clause::Or(inner) => clauses.extend(inner),
+                clause => clauses.push(clause),
+            }
+            let before = self.scanner.rest;
+            let goes_on = self.next_byte() == Some(b'|') && self.scanner.eat_here("|");
+            let mut ahead = self.scanner.rest.iter().filter(|it| !b" (-~".contains(it));
+            if !goes_on || ahead.next().is_some_and(|it| ends.contains(it)) {
+                self.scanner.rest = before;
+                return Ok(joined(clauses, Clause::Or));
+            }
         }
-        Ok(joined(clauses, Clause::Or))
     }
 
-    fn all_of(&mut self, next: fn(&mut Self) -> Result<Clause<'a>>) -> Result<Clause<'a>> {
-        let mut clauses = vec![next(self)?];
-        while !self.is_at_end() {
-            clauses.push(next(self)?);
+    /// Consecutive clauses, up to one that begins with a byte of `ends`.
+    fn all_of(&mut self, ends: &[u8]) -> Result<Clause<'a>> {
+        let mut clauses = Vec::new();
+        loop {
+            let next = if self.is_dialect_1 {
+                self.any_of(b"")?
+            } else {
+                self.unary()?
+            };
+            // As in Redis, only a group at the start joins the others. That matters for SLOP.
+            match next {
+                Clause::And(inner) if clauses.len() <= usize::from(!self.is_dialect_1) => {
+                    clauses.extend(inner)
+                }
+                clause => clauses.push(clause),
+            }
+            if self.is_at_end() || ends.contains(&self.scanner.rest[0]) {
+                return Ok(joined(clauses, Clause::And));
+            }
         }
-        Ok(joined(clauses, Clause::And))
     }
 
     /// The next byte that has a meaning. Other punctuation only separates words.
-    fn next_byte(&mut self) -> Option<u8> {
+    pub(super) fn next_byte(&mut self) -> Option<u8> {
         loop {
             match *self.scanner.rest {
                 [] => return None,
                 [b'=', b'>', ..] => return Some(b'='),
-                [byte @ (b'$' | b'\\'), next, ..] if byte == b'\\' || text::is_of_word(next) => {
+                [byte @ (b'$' | b'@' | b'\\'), next, ..]
+                    if byte == b'\\' || next == b'\\' || text::is_of_word(next) =>
+                {
                     return Some(byte);
                 }
                 // An apostrophe without a partner is no quote.
-                [b'\'', ref rest @ ..] if rest.contains(&b'\'') => return Some(b'\''),
-                [byte, ..] if text::is_of_word(byte) || b"()[]{}|-~@\"*%:;".contains(&byte) => {
+                [b'\'', ref rest @ ..] if !self.is_dialect_1 && rest.contains(&b'\'') => {
+                    return Some(b'\'');
+                }
+                [byte @ (b'+' | b'.'), ..] if self.is_at_number() => return Some(byte),
+                [byte, ..] if text::is_of_word(byte) || b"()[]{}|-~\"*%:;".contains(&byte) => {
                     return Some(byte);
                 }
                 [_, ref rest @ ..] => self.scanner.rest = rest,
@@ -107,18 +152,43 @@ impl<'a> Parser<'_, 'a> {
         }
     }
 
+    pub(super) fn is_at_number(&self) -> bool {
+        number_length(self.scanner.rest, self.is_dialect_1) > 0
+    }
+
     /// Whether no further clause follows within the present brackets.
     fn is_at_end(&mut self) -> bool {
         matches!(self.next_byte(), None | Some(b')' | b'|' | b'='))
     }
 
-    pub(super) fn unary(&mut self) -> Result<Clause<'a>> {
+    /// What `@field:` covers. Another field's clause would find nothing there, so it stays outside.
+    pub(super) fn within_fields(&mut self) -> Result<Clause<'a>> {
+        if self.is_dialect_1 {
+            self.any_of(b"@")
+        } else {
+            self.unary()
+        }
+    }
+
+    /// What `-` or `~` covers. In dialect 1 that goes up to a byte of `ends`.
+    fn operand(&mut self, ends: &[u8]) -> Result<Clause<'a>> {
+        if self.is_dialect_1 {
+            self.all_of(ends)
+        } else {
+            self.unary()
+        }
+    }
+
+    fn unary(&mut self) -> Result<Clause<'a>> {
         self.scanner.enter()?;
         self.next_byte();
-        let clause = if self.scanner.eat_here("-") {
-            Clause::Not(self.unary()?.into())
+        let clause = if !self.is_at_number() && self.scanner.eat_here("-") {
+            match self.operand(b"-~\"")? {
+                Clause::Not(twice) => *twice,
+                clause => Clause::Not(clause.into()),
+            }
         } else if self.scanner.eat_here("~") {
-            Clause::Optional(self.unary()?.into())
+            Clause::Optional(self.operand(b"~")?.into())
         } else {
             let clause = self.primary()?;
             self.with_attributes(clause)?
@@ -130,79 +200,36 @@ impl<'a> Parser<'_, 'a> {
     fn primary(&mut self) -> Result<Clause<'a>> {
         if self.scanner.eat_here("(") {
             let clause = self.clauses()?;
+            self.next_byte();
             self.scanner.expect(")")?;
             return Ok(clause);
         }
-        if self.scanner.eat_here("ismissing(") {
+        if self.eat_ismissing() {
             let field = self.scanner.field()?;
             self.scanner.expect(")")?;
             return Ok(Clause::Missing(field));
         }
         match *self.scanner.rest {
             [b'@', ..] => self.of_field(),
-            [b'*', next, ..] if text::is_of_word(next) || b"\\$".contains(&next) => self.words(),
-            [b'*', ref rest @ ..] => {
-                self.scanner.rest = rest;
+            [b'*']
+            | [
+                b'*',
+                b' ' | b'\t' | b'\n' | b'\r' | b')' | b'(' | b'=' | b'|' | b'@',
+                ..,
+            ] => {
+                self.scanner.eat_here("*");
                 Ok(Clause::All)
             }
             _ => self.words(),
         }
     }
 
-    /// A phrase or a word. In dialect 1, also the words that follow.
-    fn words(&mut self) -> Result<Clause<'a>> {
-        self.has_words = true;
-        if let Some(phrase) = self.scanner.quoted()? {
-            return Ok(Clause::Phrase(phrase.into()));
+    pub(super) fn eat_ismissing(&mut self) -> bool {
+        let before = self.scanner.rest;
+        let follows = self.scanner.eat_here("ismissing") && self.scanner.eat("(");
+        if !follows {
+            self.scanner.rest = before;
         }
-        let mut words = vec![Clause::Word(self.word()?)];
-        while self.is_dialect_1
-            && self.next_byte().is_some_and(text::is_of_word)
-            && !self.scanner.rest.starts_with(b"ismissing(")
-        {
-            self.scanner.count()?;
-            words.push(Clause::Word(self.word()?));
-        }
-        Ok(joined(words, Clause::And))
-    }
-
-    fn word(&mut self) -> Result<Pattern<'a>> {
-        if let Some(pattern) = self.wildcard()? {
-            return Ok(pattern);
-        }
-        let scanner = &mut self.scanner;
-        let changes = (0..MAX_FUZZINESS)
-            .take_while(|_| scanner.eat_here("%"))
-            .count();
-        let star_before = changes == 0 && scanner.eat_here("*");
-        let text: Cow<'_, _> = match scanner.parameter()? {
-            Some(value) => value.into(),
-            None => match text::take_word(&mut scanner.rest) {
-                word if word.is_empty() => return Err(scanner.error("expected a word or a clause")),
-                word => word.into(),
-            },
-        };
-        let kind = match changes {
-            0 => PatternKind::of_stars(star_before, scanner.eat_here("*")),
-            _ => (0..changes)
-                .try_for_each(|_| scanner.expect("%"))
-                .map(|()| PatternKind::Fuzzy(changes))?,
-        };
-        // An apostrophe within a word opens no quote.
-        scanner.eat_here("'");
-        Ok(Pattern { text, kind })
-    }
-
-    /// Takes `w'pattern'`, if that follows.
-    pub(super) fn wildcard(&mut self) -> Result<Option<Pattern<'a>>> {
-        if !self.scanner.rest.starts_with(b"w'") {
-            return Ok(None);
-        }
-        self.scanner.eat_here("w");
-        let text = self.scanner.unquoted()?;
-        Ok(text.map(|text| Pattern {
-            text,
-            kind: PatternKind::Wildcard,
-        }))
+        follows
     }
 }

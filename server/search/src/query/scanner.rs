@@ -16,7 +16,9 @@ const MAX_BYTES: usize = 4 << 20;
 pub(crate) struct Scanner<'p, 'a> {
     text: &'a [u8],
     pub(crate) rest: &'a [u8],
-    parameters: &'p Parameters<'a>,
+    pub(super) parameters: &'p Parameters<'a>,
+    /// The name and the value, if the last value was a parameter.
+    pub(super) last_parameter: Option<(&'a [u8], &'a [u8])>,
     /// The clauses that were counted.
     pub(crate) clauses: usize,
     depth: usize,
@@ -34,6 +36,7 @@ impl<'p, 'a> Scanner<'p, 'a> {
             text,
             rest: text,
             parameters,
+            last_parameter: None,
             clauses: 0,
             depth: 0,
         })
@@ -124,7 +127,10 @@ impl<'p, 'a> Scanner<'p, 'a> {
     /// Takes `@name`.
     pub(crate) fn field(&mut self) -> Result<Name> {
         self.expect("@")?;
-        self.name()
+        self.name().map(|it| Name {
+            offset: it.offset - 1,
+            ..it
+        })
     }
 
     /// Takes the name of a field.
@@ -141,21 +147,24 @@ impl<'p, 'a> Scanner<'p, 'a> {
 
     /// Takes `$name` if it follows, and returns the parameter's value.
     pub(crate) fn parameter(&mut self) -> Result<Option<&'a [u8]>> {
+        self.last_parameter = None;
         let [b'$', first, ..] = *self.rest else {
             return Ok(None);
         };
         if !text::is_of_word(first) {
             return Ok(None);
         }
-        let offset = self.offset();
         self.eat_here("$");
         let name = self.take_while(text::is_of_word);
-        let missing = || self.error_at(offset, format!("No such parameter `{}`", shown(name)));
-        self.parameters
-            .get(name)
-            .copied()
-            .map(Some)
-            .ok_or_else(missing)
+        let missing = || {
+            Error::coded(
+                "SEARCH_PARAM_NOT_FOUND",
+                format!("Parameter not found `{}`", shown(name)),
+            )
+        };
+        let value = *self.parameters.get(name).ok_or_else(missing)?;
+        self.last_parameter = Some((name, value));
+        Ok(Some(value))
     }
 
     /// Takes a parameter, or the text up to white space or the end of a clause.
@@ -170,7 +179,7 @@ impl<'p, 'a> Scanner<'p, 'a> {
         }
     }
 
-    /// Takes a [value](Self::value), and converts it.
+    /// Takes a [value](Self::value), and converts it to a number.
     pub(crate) fn parsed<T>(
         &mut self,
         expected: &str,
@@ -178,8 +187,17 @@ impl<'p, 'a> Scanner<'p, 'a> {
     ) -> Result<T> {
         self.peek();
         let offset = self.offset();
-        parse(self.value(expected)?)
-            .ok_or_else(|| self.error_at(offset, format!("expected {expected}")))
+        parse(self.value(expected)?).ok_or_else(|| match self.last_parameter {
+            Some((name, value)) => Error::coded(
+                "SEARCH_NUMERIC_VALUE_INVALID",
+                format!(
+                    "Invalid numeric value ({}) for parameter `{}`",
+                    shown(value),
+                    shown(name)
+                ),
+            ),
+            None => self.error_at(offset, format!("expected {expected}")),
+        })
     }
 
     /// Takes a text in quotes, if one follows. Its backslashes stay.

@@ -2,28 +2,36 @@
 
 mod aggregation;
 mod hybrid;
+mod options;
 mod search;
+mod spelling;
 mod stage;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 pub(crate) use self::aggregation::Aggregation;
 pub use self::aggregation::Cursor;
 pub(crate) use self::hybrid::Hybrid;
+use self::options::Options;
+pub(crate) use self::options::{Matching, Scorer};
+pub use self::search::Columns;
 pub(crate) use self::search::Search;
+pub(crate) use self::spelling::Spelling;
 pub use self::stage::Stage;
 use crate::args::Args;
 use crate::error::{Error, Result};
 use crate::part::{Found, Part, Row};
-use crate::query::{Parameters, Proximity, Query};
+use crate::query::{Clause, Name, Query};
+use crate::schema::Schema;
 use crate::settings::Settings;
 use crate::source::{Meter, Source};
-use crate::text::Language;
 
 /// The most rows of a result, and of an aggregation on its way.
 pub(crate) const MAX_ROWS: usize = 1_000_000;
 /// The most fields that a request may name.
-const MAX_LOADS: usize = 4096;
+pub(crate) const MAX_LOADS: usize = 4096;
 
 /// The names of a row's key and score.
 pub(crate) const KEY: &[u8] = b"__key";
@@ -38,6 +46,14 @@ pub enum Verb {
     Aggregate,
     /// FT.HYBRID.
     Hybrid,
+    /// FT.PROFILE, which runs one of these three.
+    Profile,
+    /// FT.EXPLAIN. Its text is the key of a row.
+    Explain,
+    /// FT.EXPLAINCLI.
+    ExplainLines,
+    /// FT.SPELLCHECK. Each unknown word is the key of a row, whose fields are the suggestions.
+    SpellCheck,
     /// FT.INFO. Its result is in [`Part::summary`].
     Info,
     /// FT.TAGVALS. Each tag is the key of a row.
@@ -46,13 +62,19 @@ pub enum Verb {
     Keys,
 }
 
-const VERBS: [(&str, Verb); 6] = [
+const VERBS: &[(&str, Verb)] = &[
     ("FT.SEARCH", Verb::Search),
     ("FT.AGGREGATE", Verb::Aggregate),
     ("FT.HYBRID", Verb::Hybrid),
     ("FT.INFO", Verb::Info),
     ("FT.TAGVALS", Verb::TagValues),
     ("FT.DROPINDEX", Verb::Keys),
+    ("FT.DROP", Verb::Keys),
+    ("FT._DROPIFX", Verb::Keys),
+    ("FT.PROFILE", Verb::Profile),
+    ("FT.EXPLAIN", Verb::Explain),
+    ("FT.EXPLAINCLI", Verb::ExplainLines),
+    ("FT.SPELLCHECK", Verb::SpellCheck),
 ];
 
 impl Verb {
@@ -66,34 +88,21 @@ impl Verb {
             .find(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()))
             .map(|(_, verb)| *verb)
     }
-}
 
-/// How scores are computed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Scorer {
-    #[default]
-    Bm25,
-    /// Frequencies are divided by that of the document's most frequent word.
-    TfIdf,
-    /// Frequencies are divided by the document's length.
-    TfIdfByLength,
-    /// The sum of the frequencies.
-    Frequency,
-    /// The document's own factor.
-    Document,
-}
-
-/// The options that decide which documents match a query, and their scores.
-#[derive(Debug, Default)]
-pub(crate) struct Matching<'a> {
-    pub(crate) is_verbatim: bool,
-    pub(crate) language: Option<Language>,
-    pub(crate) proximity: Proximity,
-    pub(crate) scorer: Scorer,
-    /// INKEYS.
-    pub(crate) keys: Option<&'a [&'a [u8]]>,
-    /// INFIELDS.
-    pub(crate) fields: Option<&'a [&'a [u8]]>,
+    /// Takes the arguments of FT.PROFILE up to QUERY.
+    fn profiled(args: &mut Args<'_, '_>) -> Result<Self> {
+        let verb = args.choice(&[
+            ("SEARCH", Self::Search),
+            ("AGGREGATE", Self::Aggregate),
+            ("HYBRID", Self::Hybrid),
+        ]);
+        let verb = verb
+            .map_err(|_| Error::coded("ERR", "No `SEARCH`, `AGGREGATE`, or `HYBRID` provided"))?;
+        // No profile lists the words of a pattern.
+        args.flag("LIMITED");
+        args.choice(&[("QUERY", verb)])
+            .map_err(|_| Error::coded("ERR", "The QUERY keyword is expected"))
+    }
 }
 
 /// A field that RETURN or LOAD names.
@@ -114,14 +123,23 @@ impl Load {
                     .unwrap_or(path),
             );
             let name = if list.flag("AS") {
-                Bytes::copy_from_slice(list.bytes()?)
+                let option = if strips_at { "LOAD" } else { "RETURN" };
+                let missing = |_| {
+                    Error::argument(format!(
+                        "{option} path AS name - must be accompanied with NAME"
+                    ))
+                };
+                if list.flag("AS") {
+                    return Err(Error::argument(format!(
+                        "Alias for {option} cannot be `AS`"
+                    )));
+                }
+                Bytes::copy_from_slice(list.bytes().map_err(missing)?)
             } else {
                 path.clone()
             };
             if loads.len() == MAX_LOADS {
-                return Err(Error::limit(format!(
-                    "A search may name {MAX_LOADS} fields at most"
-                )));
+                return Err(Error::too_many_fields());
             }
             loads.push(Self { path, name });
         }
@@ -134,6 +152,8 @@ pub(crate) enum Kind<'a> {
     Search(Query<'a>, Search),
     Aggregate(Query<'a>, Aggregation),
     Hybrid(Query<'a>, Box<Hybrid<'a>>),
+    Explain(Query<'a>),
+    Spelling(Query<'a>, Spelling<'a>),
     Info,
     TagValues(&'a [u8]),
     Keys,
@@ -142,6 +162,12 @@ pub(crate) enum Kind<'a> {
 /// A parsed command.
 #[derive(Debug)]
 pub struct Request<'a> {
+    /// The command, or the one that FT.PROFILE runs.
+    pub verb: Verb,
+    /// Whether parts have [profiles](crate::Profile).
+    pub is_profiled: bool,
+    /// FORMAT EXPAND.
+    pub expands: bool,
     /// What the index is asked for.
     pub stage: Stage,
     /// After this time it is an error.
@@ -153,108 +179,27 @@ pub struct Request<'a> {
     pub(crate) dialect: usize,
 }
 
-/// The options that all commands with a query have.
-struct Options<'a> {
-    matching: Matching<'a>,
-    parameters: Parameters<'a>,
-    settings: Settings,
-    timeout_ms: u64,
-    dialect: usize,
-}
-
-impl<'a> Options<'a> {
-    /// Takes the next option, or fails if it is none of these.
-    fn parse(&mut self, args: &mut Args<'a, 'a>) -> Result {
-        args.refuse(&[
-            "SUMMARIZE",
-            "HIGHLIGHT",
-            "EXPANDER",
-            "EXPLAINSCORE",
-            "PAYLOAD",
-            "WITHPAYLOADS",
-            "WITHSORTKEYS",
-            "WITHSCHEMA",
-            "FORMAT",
-        ])?;
-        let matching = &mut self.matching;
-        if args.flag("VERBATIM") {
-            matching.is_verbatim = true;
-        } else if args.flag("LANGUAGE") {
-            matching.language = Some(Language::parse(args.bytes()?)?);
-        } else if args.flag("SLOP") {
-            matching.proximity.slop = Some(args.number()?)
-                .filter(|it| *it >= 0.0)
-                .map(|it| it as usize);
-        } else if args.flag("INORDER") {
-            matching.proximity.is_ordered = true;
-        } else if args.flag("SCORER") {
-            matching.scorer = Scorer::parse(args)?;
-        } else if args.flag("INKEYS") {
-            matching.keys = Some(args.list()?.rest());
-        } else if args.flag("INFIELDS") {
-            matching.fields = Some(args.list()?.rest()).filter(|it| !it.is_empty());
-        } else if args.flag("TIMEOUT") {
-            self.timeout_ms = args.integer(0..=usize::MAX)? as u64;
-        } else if args.flag("DIALECT") {
-            self.dialect = args.integer(1..=4)?;
-        } else if args.flag("PARAMS") {
-            let (pairs, []) = args.list()?.rest().as_chunks() else {
-                return Err(Error::argument(
-                    "Parameters must be specified in PARAM VALUE pairs",
-                ));
-            };
-            self.parameters
-                .extend(pairs.iter().map(|[name, value]| (*name, *value)));
-        } else if args
-            .any_flag(&["WITHCOUNT", "WITHOUTCOUNT", "NOSTOPWORDS"])
-            .is_none()
-        {
-            // Totals are always exact, and stop words are never indexed.
-            return Err(args.unknown());
-        }
-        Ok(())
-    }
-
-    fn query(&self, text: &'a [u8]) -> Result<Query<'a>> {
-        Query::parse(text, &self.parameters, self.dialect)
-    }
-}
-
-impl Scorer {
-    fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
-        args.refuse(&["BM25STD.NORM", "BM25STD.TANH", "HAMMING"])?;
-        args.choice(&[
-            ("BM25STD", Self::Bm25),
-            ("BM25", Self::Bm25),
-            ("TFIDF", Self::TfIdf),
-            ("TFIDF.DOCNORM", Self::TfIdfByLength),
-            ("DISMAX", Self::Frequency),
-            ("DOCSCORE", Self::Document),
-        ])
-    }
-}
-
 impl<'a> Request<'a> {
     /// Parses the arguments of a command after the index's name.
     pub fn parse(verb: Verb, arguments: &'a [&'a [u8]], settings: &Settings) -> Result<Self> {
         let args = &mut Args::new(arguments, "the command");
-        let stage = Stage::parse(args)?;
-        let dialect = if verb == Verb::Hybrid {
-            settings.dialect.max(2)
+        let (stage, is_profiled) = (Stage::parse(args)?, verb == Verb::Profile);
+        let verb = if is_profiled {
+            Verb::profiled(args)?
         } else {
-            settings.dialect
+            verb
         };
-        let mut options = Options {
-            matching: Matching::default(),
-            parameters: Parameters::new(),
-            timeout_ms: settings.timeout_ms,
-            settings: settings.clone(),
-            dialect,
-        };
+        let mut options = Options::new(verb, settings);
         let kind = match verb {
-            Verb::Search => Search::parse(args, &mut options)?,
+            Verb::Search | Verb::Profile => {
+                Search::parse(args, &mut options).map(|(query, it)| Kind::Search(query, it))?
+            }
+            Verb::Explain | Verb::ExplainLines => {
+                Kind::Explain(Search::parse(args, &mut options)?.0)
+            }
             Verb::Aggregate => Aggregation::parse(args, &mut options)?,
             Verb::Hybrid => Hybrid::parse(args, &mut options)?,
+            Verb::SpellCheck => Spelling::parse(args, &mut options)?,
             Verb::Info => Kind::Info,
             Verb::TagValues => Kind::TagValues(args.parsed("a field", Some)?),
             Verb::Keys => Kind::Keys,
@@ -262,47 +207,125 @@ impl<'a> Request<'a> {
         if !args.is_empty() {
             return Err(args.unknown());
         }
-        Ok(Self {
+        let request = Self {
+            verb,
+            is_profiled,
             stage,
             timeout_ms: Some(options.timeout_ms)
                 .filter(|it| *it > 0)
                 .unwrap_or(u64::MAX),
+            expands: options.expands,
             settings: options.settings,
             kind,
             matching: options.matching,
             dialect: options.dialect,
-        })
+        };
+        match is_profiled && request.cursor().is_some() {
+            true => Err(Error::coded("ERR", "FT.PROFILE does not support cursor")),
+            false => Ok(request),
+        }
+    }
+
+    pub(crate) fn query(&self) -> Option<&Query<'a>> {
+        match &self.kind {
+            Kind::Search(query, _)
+            | Kind::Aggregate(query, _)
+            | Kind::Hybrid(query, _)
+            | Kind::Explain(query)
+            | Kind::Spelling(query, _) => Some(query),
+            Kind::Info | Kind::TagValues(_) | Kind::Keys => None,
+        }
     }
 
     /// Whether scores decide the result, or are part of it.
     pub(crate) fn needs_scores(&self) -> bool {
-        let differ =
-            |query: &Query<'_>| query.has_words || self.matching.scorer == Scorer::Document;
         match &self.kind {
             Kind::Search(query, search) => {
-                search.has_scores
-                    || (differ(query) && search.sort.is_none() && query.nearest.is_none())
+                let ranks = search.sort.is_none() && query.nearest.is_none() && search.count > 0;
+                search.columns.score || search.excerpts.is_some() || (ranks && self.scores_differ())
             }
             Kind::Aggregate(_, aggregation) => aggregation.adds_scores,
-            Kind::Hybrid(..) => true,
-            Kind::Info | Kind::TagValues(_) | Kind::Keys => false,
+            kind => matches!(kind, Kind::Hybrid(..)),
         }
+    }
+
+    /// BM25 gives numbers, points and vectors no score.
+    fn scores_differ(&self) -> bool {
+        let counts = |it: &Clause<'_>, _| {
+            matches!(
+                it,
+                Clause::All | Clause::Word(_) | Clause::Phrase(_) | Clause::Tags(..)
+            )
+        };
+        !self.matching.scorer.is_bm25()
+            || self.query().is_some_and(|it| it.filter.any(false, &counts))
     }
 
     /// Whether several indexes need a round of [`Stage::Count`] first.
     pub fn needs_statistics(&self) -> bool {
-        self.needs_scores()
-            && matches!(&self.kind, Kind::Search(query, _) | Kind::Aggregate(query, _) | Kind::Hybrid(query, _) if query.has_words)
+        self.needs_scores() && self.scores_differ() && self.matching.scorer != Scorer::Document
     }
 
-    /// Whether the reply has the fields of rows.
-    pub fn has_content(&self) -> bool {
-        !matches!(&self.kind, Kind::Search(_, search) if !search.has_content())
+    /// Whether it looks for documents in the fields of a schema from number `first` on, or sorts by them.
+    pub fn needs_fields_from(&self, schema: &Schema, first: usize) -> bool {
+        let fields = &schema.fields[first..];
+        let names = BTreeSet::from_iter(fields.iter().map(|it| &it.name[..]));
+        let has_text = match self.matching.fields {
+            Some(named) => named.iter().any(|it| names.contains(it)),
+            None => fields.iter().any(|it| it.kind.name() == "TEXT"),
+        };
+        let is_new = |name: &Name| names.contains(&name.text[..]);
+        let in_query = |query: &Query<'_>| {
+            query.nearest.as_ref().is_some_and(|it| is_new(&it.field))
+                || query.filter.any(false, &|clause, is_within| match clause {
+                    Clause::Word(_) | Clause::Phrase(_) => has_text && !is_within,
+                    Clause::Within(fields, _) => fields.iter().any(is_new),
+                    Clause::Tags(field, _)
+                    | Clause::Range(field, ..)
+                    | Clause::Radius(field, _)
+                    | Clause::VectorRange { field, .. }
+                    | Clause::Missing(field) => is_new(field),
+                    _ => false,
+                })
+        };
+        let in_steps = |it: &Aggregation| {
+            it.pipeline
+                .inputs()
+                .iter()
+                .chain(it.loads.iter().map(|it| &it.path))
+                .any(|it| names.contains(&it[..]))
+        };
+        // A new name changes what FILTER means.
+        schema
+            .filter
+            .iter()
+            .flat_map(|it| &it.1)
+            .any(|it| names.contains(&it[..]))
+            || match &self.kind {
+                Kind::Search(query, search) => {
+                    in_query(query)
+                        || search
+                            .sort
+                            .as_ref()
+                            .is_some_and(|it| names.contains(&it.name[..]))
+                }
+                Kind::Aggregate(query, aggregation) => in_query(query) || in_steps(aggregation),
+                Kind::Hybrid(query, hybrid) => {
+                    in_query(query) || in_query(&hybrid.vectors) || in_steps(&hybrid.aggregation)
+                }
+                Kind::Spelling(..) => has_text,
+                Kind::TagValues(name) => names.contains(name),
+                Kind::Explain(_) => false,
+                Kind::Info | Kind::Keys => true,
+            }
     }
 
-    /// Whether the reply has the scores of rows.
-    pub fn has_scores(&self) -> bool {
-        matches!(&self.kind, Kind::Search(_, search) if search.has_scores)
+    /// What the reply of FT.SEARCH has of each row.
+    pub fn columns(&self) -> Columns {
+        match &self.kind {
+            Kind::Search(_, search) => search.columns,
+            _ => Columns::default(),
+        }
     }
 
     /// The options of WITHCURSOR.
@@ -326,7 +349,8 @@ impl<'a> Request<'a> {
                 aggregation.finish(query, Found { total, rows }, meter)
             }
             Kind::Hybrid(_, hybrid) => hybrid.finish(rows, meter),
-            Kind::Info | Kind::TagValues(_) | Kind::Keys => {
+            Kind::Spelling(..) => Ok(Spelling::finish(Found { total, rows })),
+            Kind::Info | Kind::Explain(_) | Kind::TagValues(_) | Kind::Keys => {
                 rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
                 rows.dedup_by(|a, b| a.key == b.key);
                 Ok(Found {

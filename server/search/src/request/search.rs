@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-use super::{Kind, Load, MAX_ROWS, Options, keep_nearest};
+use super::{Load, MAX_ROWS, Options, keep_nearest};
 use crate::aggregate::{SortKey, by_score};
 use crate::args::Args;
-use crate::error::{Error, Result};
-use crate::geo::{Point, UNITS};
+use crate::error::{Error, Result, shown};
+use crate::excerpt::Excerpts;
 use crate::part::Found;
-use crate::query::{Clause, Name, Query, parse_bound};
+use crate::query::{Circle, Clause, Name, Query, parse_bound};
 use crate::value::Value;
 
 /// The options of FT.SEARCH that shape its result.
@@ -19,62 +19,101 @@ pub(crate) struct Search {
     pub(crate) count: usize,
     /// `None` returns all fields.
     pub(crate) returned: Option<Vec<Load>>,
-    pub(super) has_scores: bool,
-    has_no_content: bool,
+    pub(crate) columns: Columns,
+    pub(crate) excerpts: Option<Box<Excerpts>>,
 }
+
+/// What the reply has of each row, besides its key.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Columns {
+    /// WITHSCORES.
+    pub score: bool,
+    /// EXPLAINSCORE.
+    pub explanation: bool,
+    /// WITHPAYLOADS.
+    pub payload: bool,
+    /// WITHSORTKEYS.
+    pub sort_key: bool,
+    /// False after NOCONTENT or RETURN 0.
+    pub fields: bool,
+}
+
+const OPTIONS: &[&str] = &[
+    "RETURN",
+    "SORTBY",
+    "LIMIT",
+    "NOCONTENT",
+    "WITHSCORES",
+    "EXPLAINSCORE",
+    "WITHPAYLOADS",
+    "WITHSORTKEYS",
+    "FILTER",
+    "GEOFILTER",
+    "ADDSCORES",
+    "HIGHLIGHT",
+    "SUMMARIZE",
+];
 
 impl Search {
     pub(super) fn parse<'a>(
         args: &mut Args<'a, 'a>,
         options: &mut Options<'a>,
-    ) -> Result<Kind<'a>> {
-        let text = args.parsed("a query", Some)?;
+    ) -> Result<(Query<'a>, Self)> {
+        let (text, most_rows) = (
+            args.parsed("a query", Some)?,
+            options.settings.max_search_rows.min(MAX_ROWS),
+        );
         let mut search = Self {
             sort: None,
             offset: 0,
-            count: 10,
+            count: most_rows.min(10),
             returned: None,
-            has_scores: false,
-            has_no_content: false,
+            columns: Columns {
+                fields: true,
+                ..Columns::default()
+            },
+            excerpts: None,
         };
         let mut filters = Vec::new();
         while !args.is_empty() {
-            if args.flag("NOCONTENT") {
-                search.has_no_content = true;
-            } else if args.flag("WITHSCORES") {
-                search.has_scores = true;
-            } else if args.flag("RETURN") {
-                Load::parse_all(args.list()?, false, search.returned.get_or_insert_default())?;
-            } else if args.flag("SORTBY") {
-                search.sort = Some(SortKey::parse(args)?);
-            } else if args.flag("LIMIT") {
-                (search.offset, search.count) =
-                    (args.integer(0..=MAX_ROWS)?, args.integer(0..=MAX_ROWS)?);
-            } else if args.flag("FILTER") {
-                let (field, mut bound) = (name(args)?, || args.parsed("a number", parse_bound));
-                filters.push(Clause::Range(field, bound()?, bound()?));
-            } else if args.flag("GEOFILTER") {
-                let (field, centre) = (name(args)?, Point::new(args.number()?, args.number()?));
-                let centre = centre.ok_or_else(|| Error::argument("Invalid GeoFilter lat/lon"))?;
-                filters.push(Clause::Radius {
-                    field,
-                    centre,
-                    radius_m: args.number()? * args.choice(UNITS)?,
-                });
-            } else {
-                options.parse(args)?;
+            match args.any_flag(OPTIONS) {
+                Some("RETURN") => {
+                    Load::parse_all(args.list()?, false, search.returned.get_or_insert_default())?
+                }
+                Some("SORTBY") if search.sort.is_some() => {
+                    return Err(Error::argument("Multiple SORTBY steps are not allowed"));
+                }
+                Some("SORTBY") => search.sort = Some(SortKey::parse(args)?),
+                Some("LIMIT") => (search.offset, search.count) = limit(args, most_rows)?,
+                Some("NOCONTENT") => search.columns.fields = false,
+                Some("WITHSCORES") => search.columns.score = true,
+                Some("EXPLAINSCORE") => search.columns.explanation = true,
+                Some("WITHPAYLOADS") => search.columns.payload = true,
+                Some("WITHSORTKEYS") => search.columns.sort_key = true,
+                Some("FILTER") => filters.push(range(args)?),
+                Some("GEOFILTER") => filters.push(circle(args)?),
+                Some("ADDSCORES") => {
+                    return Err(Error::argument("ADDSCORES is not supported on FT.SEARCH"));
+                }
+                Some(option) => search
+                    .excerpts
+                    .get_or_insert_default()
+                    .parse(option, args)?,
+                None => options.parse(args)?,
             }
         }
+        if search.columns.explanation && !search.columns.score {
+            return Err(Error::argument(
+                "EXPLAINSCORE must be accompanied with WITHSCORES",
+            ));
+        }
+        search.columns.fields &= search.returned.as_ref().is_none_or(|it| !it.is_empty());
         let mut query = options.query(text)?;
         if !filters.is_empty() {
             filters.push(query.filter);
             query.filter = Clause::And(filters);
         }
-        Ok(Kind::Search(query, search))
-    }
-
-    pub(crate) fn has_content(&self) -> bool {
-        !self.has_no_content && self.returned.as_ref().is_none_or(|it| !it.is_empty())
+        Ok((query, search))
     }
 
     /// Whether the rows of KNN come in the order of their distances.
@@ -125,6 +164,58 @@ impl Search {
                 .collect(),
         }
     }
+}
+
+/// The offset and the count of LIMIT.
+fn limit(args: &mut Args<'_, '_>, most: usize) -> Result<(usize, usize)> {
+    if args.rest().len() < 2 {
+        return Err(Error::argument("LIMIT requires two arguments"));
+    }
+    let mut next = || {
+        args.integer(0..=usize::MAX)
+            .map_err(|_| Error::argument("LIMIT needs two numeric arguments"))
+    };
+    match (next()?, next()?) {
+        (_, count) if count > most => Err(Error::limit(format!("LIMIT exceeds maximum of {most}"))),
+        (offset, _) if offset > most => {
+            Err(Error::limit(format!("OFFSET exceeds maximum of {most}")))
+        }
+        (offset, count) if most < MAX_ROWS => Ok((offset, count.min(most - offset))),
+        page => Ok(page),
+    }
+}
+
+fn range<'a>(args: &mut Args<'_, '_>) -> Result<Clause<'a>> {
+    if args.rest().len() < 3 {
+        return Err(Error::argument("FILTER requires 3 arguments"));
+    }
+    let field = name(args)?;
+    let mut bound = |end| {
+        let text = args.bytes()?;
+        parse_bound(text)
+            .ok_or_else(|| Error::argument(format!("Bad {end} range: {}", shown(text))))
+    };
+    Ok(Clause::Range(field, bound("lower")?, bound("upper")?))
+}
+
+fn circle<'a>(args: &mut Args<'_, '_>) -> Result<Clause<'a>> {
+    if args.rest().len() < 5 {
+        return Err(Error::argument("GEOFILTER requires 5 arguments"));
+    }
+    let (field, longitude, latitude) = (
+        name(args)?,
+        args.of("<lon>").number()?,
+        args.of("<lat>").number()?,
+    );
+    Ok(Clause::Radius(
+        field,
+        Circle::new(
+            longitude,
+            latitude,
+            args.of("<radius>").number()?,
+            args.bytes()?,
+        )?,
+    ))
 }
 
 fn name(args: &mut Args<'_, '_>) -> Result<Name> {

@@ -9,7 +9,7 @@ use crate::schema::{Metric, VectorSpec, VectorType};
 pub(super) const LEAST_SQUARES: f64 = 1e-150;
 
 impl VectorType {
-    fn bytes(self) -> usize {
+    pub(crate) fn bytes(self) -> usize {
         match self {
             Self::Int8 | Self::UInt8 => 1,
             Self::Float16 | Self::BFloat16 => 2,
@@ -18,15 +18,16 @@ impl VectorType {
         }
     }
 
-    /// The nearest number that this type has.
-    pub(crate) fn round(self, number: f64) -> f64 {
+    /// The nearest number that this type has. `None` if it is a type of integers without this one.
+    pub(crate) fn round(self, number: f64) -> Option<f64> {
         match self {
-            Self::Float64 => number,
-            Self::Float32 => (number as f32).into(),
-            Self::Float16 => f16::from_f64(number).into(),
-            Self::BFloat16 => bf16::from_f64(number).into(),
-            Self::Int8 => (number as i8).into(),
-            Self::UInt8 => (number as u8).into(),
+            Self::Float64 => Some(number),
+            Self::Float32 => Some((number as f32).into()),
+            // In two steps, as Redis does. `from_f64` rounds differently on different processors.
+            Self::Float16 => Some(f16::from_f32(number as f32).into()),
+            Self::BFloat16 => Some(bf16::from_f32(number as f32).into()),
+            Self::Int8 => Some((number as i8).into()).filter(|it| *it == number),
+            Self::UInt8 => Some((number as u8).into()).filter(|it| *it == number),
         }
     }
 }
@@ -66,9 +67,9 @@ impl VectorSpec {
     pub(crate) fn check(&self, vector: Vec<f64>) -> Result<Vec<f64>, String> {
         if vector.len() != self.dimensions {
             return Err(format!(
-                "the vector has {} numbers instead of {}",
-                vector.len(),
-                self.dimensions
+                "SEARCH_VECTOR_LEN_BAD Invalid vector length. Expected {}, got {}",
+                self.dimensions,
+                vector.len()
             ));
         }
         match vectorized(|| {
