@@ -174,6 +174,8 @@ pub struct Dataset {
     commits: Arc<CommitState>,
     /// `Some` in a private data set.
     private: Option<Box<private::Notes>>,
+    /// In a read snapshot or a private data set: the search indexes of its Region, by logical database.
+    lent_indexes: Vec<Indexes>,
     moving: sharded::Moving,
     uploads: uploads::Uploads,
     speculative_results: Arc<speculative_results::SpeculativeResults>,
@@ -265,6 +267,7 @@ impl Dataset {
             shard: Arc::new(Shard::new(region)),
             commits: Arc::default(),
             private: None,
+            lent_indexes: Vec::new(),
             moving: sharded::Moving::default(),
             uploads: uploads::Uploads::new(),
             speculative_results: Arc::default(),

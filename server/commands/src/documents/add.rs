@@ -3,10 +3,10 @@
 use resp::Writer;
 use search::Schema;
 use smallvec::smallvec;
-use storage::dataset::{KeyNeed, Txn};
+use storage::dataset::{KeyNeed, Txn, View};
 use storage::types::{Kind, Limits};
 
-use super::{LANGUAGE_FIELD, PAYLOAD_FIELD, SCORE_FIELD};
+use super::{LANGUAGE_FIELD, PAYLOAD_FIELD, SCORE_FIELD, condition, find, schema_of};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::effects::{Effects, Write};
@@ -14,7 +14,6 @@ use crate::error::{CommandError, CommandResult};
 use crate::hash::set_fields;
 use crate::needs::KeyNeeds;
 use crate::number::parse_f64;
-use crate::search::find;
 
 /// The arguments of FT.ADD after the index.
 #[derive(Default)]
@@ -101,14 +100,11 @@ pub(super) fn add(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?;
+    let index = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?.clone();
     let addition = Addition::parse(args.all())?;
     if let Some(language) = addition.language {
         Schema::parse(&[b"LANGUAGE", language, b"SCHEMA", b"any", b"TEXT"])
             .map_err(|_| invalid("Unsupported language"))?;
-    }
-    if addition.condition.is_some() {
-        return Err(invalid("IF is not supported"));
     }
     let kind = ctx.txn.lookup(addition.key)?.map(|it| it.kind());
     let refusal = match kind {
@@ -122,6 +118,12 @@ pub(super) fn add(
     if let Some(refusal) = refusal {
         return Err(CommandError::of_text(refusal));
     }
+    if let Some(text) = addition.condition.filter(|_| kind.is_some())
+        && !condition::holds(text, schema_of(&index), &ctx.txn.view(), addition.key)?
+    {
+        out.simple("NOADD");
+        return Ok(());
+    }
     if addition.deletes() {
         ctx.delete(addition.key)?;
     }
@@ -134,6 +136,12 @@ pub(super) fn add(
 
 pub(super) fn has_condition(args: &[&[u8]]) -> bool {
     Addition::parse(args).is_ok_and(|it| it.condition.is_some())
+}
+
+/// The fuel for the condition.
+pub(super) fn cost(_: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let text = Addition::parse(args)?.condition.unwrap_or_default();
+    Ok(text.len() as u64 * condition::FUEL_OF_BYTE)
 }
 
 /// The fields that it sets. Only the index knows those of a condition, so that needs all.

@@ -4,23 +4,28 @@
 //! their keys, and all replicas answer them alike.
 
 mod add;
+mod condition;
 mod docs;
+
+use std::sync::Arc;
 
 use resp::Writer;
 use search::{KeyType, Schema};
-use storage::dataset::{Object, SearchIndex, Txn};
+use storage::dataset::{Dataset, Object, SearchIndex, Txn};
+use storage::ids::DbIndex;
 use storage::level::SEARCH_PAGES;
 use storage::types::Item;
 
 use crate::args::Args;
 use crate::budget::Budget;
 use crate::context::{ReadContext, WriteContext};
+use crate::cost::Cost;
 use crate::docs::Doc;
 use crate::effects::{Effects, Write};
 use crate::error::{CommandError, CommandResult};
 use crate::key_specs::{KeySpec, MODIFY, READ, REMOVE};
 use crate::reply::write_item;
-use crate::search::find;
+use crate::search::contents;
 use crate::spec::{DataCommand, Flags, Group};
 use crate::traits::Time;
 
@@ -64,12 +69,24 @@ const fn add_row(doc: &'static Doc) -> DataCommand {
     row(DataCommand::write(doc, -4, HASH, KEYS, add::add).effects(add::effects))
         .selecting(add::needs)
         .time(Time::LongIf(add::has_condition))
+        .cost(Cost::Of(add::cost))
         .deny_oom()
 }
 
-fn schema_of(index: &SearchIndex) -> CommandResult<Schema> {
-    let arguments = Vec::from_iter(index.arguments.iter().map(|it| &it[..]));
-    Ok(Schema::parse(&arguments)?)
+/// The index with this name or alias, also in a read snapshot and across Regions.
+fn find<'d>(dataset: &'d Dataset, db: DbIndex, name: &[u8]) -> CommandResult<&'d Arc<SearchIndex>> {
+    dataset
+        .lent_index(db, name)
+        .map_or_else(|| crate::search::find(dataset, db, name), Ok)
+}
+
+fn schema_of(index: &SearchIndex) -> &Schema {
+    &contents::of(index).schema
+}
+
+/// Whether a hash at `key` belongs to the index.
+fn covers(index: &SearchIndex, key: &[u8]) -> bool {
+    schema_of(index).key_type == KeyType::Hash && index.covers(key)
 }
 
 /// FT.DEL index key [DD]: deletes a key of any type, with or without DD.
@@ -100,7 +117,7 @@ fn get<const ARE_SEVERAL: bool>(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let index = find(ctx.view.dataset(), ctx.view.db(), args.bytes()?)?;
-    let (schema, keys, start) = (schema_of(index)?, args.rest(), out.mark());
+    let (schema, keys, start) = (schema_of(index), args.rest(), out.mark());
     let hidden = [
         schema.score_field.as_deref().unwrap_or(SCORE_FIELD),
         LANGUAGE_FIELD,
@@ -110,12 +127,17 @@ fn get<const ARE_SEVERAL: bool>(
     if ARE_SEVERAL {
         out.array(keys.len());
     }
+    let mut work = 0;
     for key in keys {
         Budget::of(&ctx.view).check_reply(out, start)?;
-        let object = match schema.key_type == KeyType::Hash && index.covers(key) {
+        let object = match covers(index, key) {
             true => ctx.view.lookup(key)?,
             false => None,
         };
+        work += object.as_ref().map_or(0, Object::all_work);
+        if ctx.defers(work) {
+            break;
+        }
         let Some(hash) = object.as_ref().and_then(Object::hash) else {
             out.null();
             continue;

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use crate::Result;
 use crate::dataset::Dataset;
+use crate::dataset::checkpoint::write_set::SearchIndex;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
 use crate::engine::memory::MemoryEngine;
-use crate::ids::DbIndex;
+use crate::ids::{DB_COUNT, DbIndex};
 
 /// A read snapshot: a private data set with some keys as they were at one moment.
 pub struct ReadSnapshot {
@@ -82,7 +83,16 @@ impl Dataset {
         let mut limits = *self.limits();
         (limits.maxmemory_bytes, limits.maxdisk_bytes) = (0, 0);
         scratch.set_limits(limits);
+        if self.has_indexes() {
+            let of = |db| self.indexes(DbIndex(db)).clone();
+            scratch.lent_indexes = (0..DB_COUNT).map(of).collect();
+        }
         Ok(scratch)
+    }
+
+    /// In a read snapshot or a private data set: a search index of its Region. Read only its definition, because it follows other keys.
+    pub fn lent_index(&self, db: DbIndex, name: &[u8]) -> Option<&Arc<SearchIndex>> {
+        self.lent_indexes.get(usize::from(db.get()))?.get(name)
     }
 
     /// Whether any read snapshot of this data set is in use.
