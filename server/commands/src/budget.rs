@@ -269,7 +269,7 @@ pub fn to_store(group: Group, count: usize, bytes: usize) -> usize {
     let each = match group {
         Group::Set => 160,
         // A member comes with a score, and a field or key with a value.
-        Group::SortedSet | Group::Geo => 128,
+        Group::SortedSet | Group::Geo | Group::Suggestions => 128,
         Group::Hash | Group::String => 80,
         _ => 16,
     };

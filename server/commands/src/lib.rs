@@ -48,6 +48,7 @@ pub mod set;
 pub mod sort;
 pub mod stream;
 pub mod string;
+pub mod suggestions;
 pub mod zset;
 
 use spec::DataCommand;
@@ -67,6 +68,7 @@ pub static FAMILIES: &[&[DataCommand]] = &[
     bloom::COMMANDS,
     search::COMMANDS,
     documents::COMMANDS,
+    suggestions::COMMANDS,
     key::COMMANDS,
     sort::COMMANDS,
     script::COMMANDS,

@@ -121,6 +121,8 @@ pub enum Group {
     Bloom,
     /// Search indexes.
     Search,
+    /// Strings that complete a prefix.
+    Suggestions,
     /// Keys of any type.
     Generic,
     /// The connection.
@@ -150,7 +152,7 @@ impl Group {
             Self::Geo => "geo",
             Self::Bitmap => "bitmap",
             Self::HyperLogLog => "hyperloglog",
-            Self::Json | Self::Bloom | Self::Search => "module",
+            Self::Json | Self::Bloom | Self::Search | Self::Suggestions => "module",
             Self::Generic => "generic",
             Self::Connection => "connection",
             Self::Server => "server",
@@ -166,7 +168,7 @@ impl Group {
         match self {
             Self::Json => Some("ReJSON"),
             Self::Bloom => Some("bf"),
-            Self::Search => Some("search"),
+            Self::Search | Self::Suggestions => Some("search"),
             _ => None,
         }
     }
@@ -232,6 +234,7 @@ impl<H: Copy> Command<H> {
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: H) -> Self {
         let (flags, level) = match group.module() {
             Some(_) if matches!(group, Group::Search) => (Flags::MODULE, level::SEARCH),
+            Some(_) if matches!(group, Group::Suggestions) => (Flags::MODULE, level::SEARCH_PAGES),
             Some(_) => (Flags::MODULE, level::MODULES),
             None => (Flags::NONE, level::FIRST),
         };

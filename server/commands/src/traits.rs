@@ -365,6 +365,7 @@ impl DataCommand {
             Group::SortedSet | Group::Geo => Kind::ZSet,
             Group::Json => Kind::Json,
             Group::Bloom => Kind::Bloom,
+            Group::Suggestions => Kind::Suggestions,
             _ => return None,
         })
     }
@@ -384,7 +385,7 @@ impl DataCommand {
         let by_group = match self.spec.group {
             Group::List | Group::Hash | Group::Set | Group::SortedSet => true,
             Group::Stream | Group::Geo | Group::Generic | Group::Json => true,
-            Group::Bitmap | Group::Bloom => self.traits.selection.is_none(),
+            Group::Bitmap | Group::Bloom | Group::Suggestions => self.traits.selection.is_none(),
             // MEMORY USAGE.
             Group::Server => self.traits.is_local,
             Group::String | Group::HyperLogLog | Group::Scripting | Group::Search => false,
@@ -428,6 +429,9 @@ impl DataCommand {
             && (form.is_used)(args)
         {
             return form.level;
+        }
+        if let Some(payload) = self.traits.payload.and_then(|at| args.get(at)) {
+            return self.spec.level.max(storage::rdb::level_of(payload));
         }
         if self.traits.waits.is_some() && self.timeout_ms(args).is_some() {
             return self.spec.level.max(WAITS);

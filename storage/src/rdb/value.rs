@@ -7,6 +7,7 @@ use crate::types::bloom::WholeBloom;
 use crate::types::codec::ExpiringField;
 use crate::types::json::JsonValue;
 use crate::types::stream::StreamLog;
+use crate::types::suggestions::DecodedSuggestion;
 use crate::types::{self, Collection, End, collected};
 
 /// A value out of a payload. Elements of collections in the order of the payload; sets, sorted sets and hashes have no member
@@ -29,6 +30,8 @@ pub enum Value {
     Json(JsonValue),
     /// A Bloom filter; it may be without items.
     Bloom(WholeBloom),
+    /// Suggestions; there may be none.
+    Suggestions(Vec<DecodedSuggestion>),
 }
 
 macro_rules! decoders {
@@ -47,7 +50,11 @@ impl Value {
     /// Whether it is a collection without elements, which no key can hold. A stream may be empty.
     pub fn is_vacant(&self) -> bool {
         match self {
-            Self::String(_) | Self::Stream(_) | Self::Json(_) | Self::Bloom(_) => false,
+            Self::String(_)
+            | Self::Stream(_)
+            | Self::Json(_)
+            | Self::Bloom(_)
+            | Self::Suggestions(_) => false,
             Self::List(elements) | Self::Set(elements) => elements.is_empty(),
             Self::ZSet(members) => members.is_empty(),
             Self::Hash(fields) => fields.is_empty(),
@@ -98,6 +105,12 @@ impl Value {
             Self::Json(root) => {
                 txn.edit_json(key, |document, edit| document.set(&[], root.json(), edit))?
             }
+            Self::Suggestions(decoded) => txn.edit_suggestions(key, |all, edit| {
+                all.create(edit);
+                for (text, score, payload) in decoded {
+                    all.set(text, *score, payload, edit);
+                }
+            })?,
             Self::Bloom(whole) => txn.edit_bloom(key, |filter, edit| {
                 filter.replace(whole.header(), whole.bitmaps(), edit);
             })?,

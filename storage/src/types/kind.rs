@@ -1,5 +1,6 @@
 //! The list of all types, and how their values are represented.
 
+use crate::level::{self, Level};
 use crate::types::{self, Collection, Large, Layout, ModuleType};
 
 /// Gives the list of all types to the macro `$make`.
@@ -17,6 +18,7 @@ macro_rules! collected {
             Stream = 5, "stream", types::stream::Stream, types::stream::StreamRef<'_>, stream, edit_stream;
             Json = 6, "ReJSON-RL", types::json::Document, types::json::Json<'_>, json, edit_json;
             Bloom = 7, "MBbloom--", types::bloom::Bloom, types::bloom::BloomRef<'_>, bloom, edit_bloom;
+            Suggestions = 8, "trietype0", types::suggestions::Suggestions, &types::suggestions::Suggestions, suggestions, edit_suggestions;
         }
     };
 }
@@ -33,6 +35,7 @@ macro_rules! kinds {
         // Otherwise the type would be written, and could not be read back.
         const _: () = {$(
             assert!(Kind::$name.code() <= Kind::MAX_CODE);
+            assert!(Kind::$name.code() <= Kind::MAX_FLAT_CODE || Kind::$name.is_always_large());
             assert!(Encoding::from_code(Kind::$name, <$type as Collection>::Large::ENCODING.code()).is_some());
         )*};
 
@@ -60,8 +63,21 @@ macro_rules! kinds {
 collected!(kinds);
 
 impl Kind {
-    /// An entry in memory has three bits for the code. A record has four.
-    pub(crate) const MAX_CODE: u8 = 0b111;
+    /// A record has four bits for the code.
+    const MAX_CODE: u8 = 0b1111;
+    /// A flat value in memory has three.
+    pub(crate) const MAX_FLAT_CODE: u8 = 0b111;
+
+    /// The level from which keys may have this type.
+    pub fn level(self) -> Level {
+        match self {
+            Self::String | Self::List | Self::Set | Self::ZSet | Self::Hash | Self::Stream => {
+                level::FIRST
+            }
+            Self::Json | Self::Bloom => level::MODULES,
+            Self::Suggestions => level::SEARCH_PAGES,
+        }
+    }
 
     pub(crate) const fn code(self) -> u8 {
         self as u8
@@ -73,7 +89,7 @@ impl Kind {
 
     /// True for a type that has no flat encoding. The first flat one has the code 0.
     #[inline]
-    pub(crate) fn is_always_large(self) -> bool {
+    pub(crate) const fn is_always_large(self) -> bool {
         Encoding::from_code(self, 0).is_none()
     }
 }
@@ -104,7 +120,7 @@ pub enum Encoding {
     Quicklist,
     /// A stream.
     Stream,
-    /// A large JSON document or Bloom filter. Redis calls every value of a module raw.
+    /// A large JSON document or Bloom filter, or suggestions. Redis calls every value of a module raw.
     Blocks,
 }
 
@@ -188,9 +204,9 @@ impl Encoding {
             (Kind::List, 2) => Self::Quicklist,
             (Kind::Stream, 2) => Self::Stream,
             (Kind::Json | Kind::Bloom, 0) => Self::Raw,
-            (Kind::Json | Kind::Bloom, 3) => Self::Blocks,
+            (Kind::Json | Kind::Bloom | Kind::Suggestions, 3) => Self::Blocks,
             (Kind::String | Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, _) => return None,
-            (Kind::Stream | Kind::Json | Kind::Bloom, _) => return None,
+            (Kind::Stream | Kind::Json | Kind::Bloom | Kind::Suggestions, _) => return None,
         })
     }
 }
@@ -286,7 +302,7 @@ mod tests {
                 encodings += 1;
             }
         }
-        assert_eq!(encodings, 19);
+        assert_eq!(encodings, 20);
     }
 
     #[test]

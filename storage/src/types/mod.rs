@@ -21,7 +21,7 @@
 //! | `drawn` | the data that a command reads to draw elements at random |
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `murmur` | Redis's hash for sketches |
-//! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`] | the types; each implements `Collection` |
+//! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`], [`suggestions`] | the types; each implements `Collection` |
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in chunks |
 
@@ -50,6 +50,7 @@ mod set;
 mod size;
 pub mod stream;
 mod string;
+pub mod suggestions;
 pub mod table;
 mod zset;
 

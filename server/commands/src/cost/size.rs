@@ -27,6 +27,7 @@ pub(super) fn fuel_to_store(kind: Kind) -> u64 {
         // Many elements share a record.
         Kind::List => 20,
         Kind::Json => 100,
+        Kind::Suggestions => 200,
         Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 100,
     }
 }
@@ -38,6 +39,8 @@ pub(super) fn fuel_to_copy(kind: Kind) -> u64 {
         Kind::String => 1,
         // Its elements are stretches of bytes too, but DUMP prints them.
         Kind::Json => 60,
+        // DUMP sorts them.
+        Kind::Suggestions => 80,
         Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 40,
     }
 }
@@ -52,6 +55,6 @@ pub(super) fn flat_search(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
         Kind::Hash | Kind::Set => flat.element_count() / 2,
         // Most commands work at an end.
         Kind::List => flat.element_count() / 16,
-        Kind::String | Kind::Stream | Kind::Json | Kind::Bloom => 0,
+        Kind::String | Kind::Stream | Kind::Json | Kind::Bloom | Kind::Suggestions => 0,
     }))
 }

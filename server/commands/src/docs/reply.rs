@@ -68,7 +68,7 @@ fn of_group(group: Group) -> &'static [&'static str] {
         Group::HyperLogLog => &["@hyperloglog"],
         Group::Json => &["@json"],
         Group::Bloom => &["@bloom"],
-        Group::Search => &["@search"],
+        Group::Search | Group::Suggestions => &["@search"],
         Group::Generic => &["@keyspace"],
         Group::Scripting => &["@scripting"],
         Group::Connection | Group::Server | Group::Cluster => &[],

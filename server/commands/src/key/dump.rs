@@ -2,8 +2,8 @@
 
 use resp::Writer;
 use storage::dataset::{SpeculativeEffect, Txn};
+use storage::rdb;
 use storage::types::Kind;
-use storage::{level, rdb};
 
 use crate::args::Args;
 use crate::budget::{self, Budget};
@@ -11,15 +11,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
 use crate::spec::Group;
-use crate::traits::NewerForm;
 use crate::work;
-
-/// RESTORE of a JSON document or a Bloom filter.
-pub(super) const OF_MODULE: NewerForm = NewerForm {
-    level: level::MODULES,
-    least_args: 4,
-    is_used: |args| rdb::is_of_module(args[3]),
-};
 
 /// DUMP key
 pub(super) fn dump(
@@ -105,6 +97,14 @@ fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
     if let rdb::Value::Json(root) = &value {
         let more = root.memory_bytes().saturating_sub(size.bytes);
         budget::reserve(txn, budget::to_build(Group::Json, 0, more))?;
+    }
+    if let rdb::Value::Suggestions(all) = &value {
+        // Each has a string, a score and a payload, and the string is folded too.
+        let folded = all.iter().map(|(text, ..)| text.len()).sum();
+        budget::reserve(
+            txn,
+            budget::to_store(Group::Suggestions, 3 * all.len(), folded),
+        )?;
     }
     Ok(value)
 }

@@ -160,7 +160,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::first_key)
         .selecting(needs::key_itself)
         .payload(3)
-        .newer_form(&dump::OF_MODULE)
         .deny_oom()
         .unix_time(&UnixTime::Restore),
     DataCommand::write(
@@ -173,7 +172,6 @@ pub static COMMANDS: &[DataCommand] = &[
     .effects(rules::first_key)
     .selecting(needs::key_itself)
     .payload(3)
-    .newer_form(&dump::OF_MODULE)
     .deny_oom()
     .flags(Flags::ASKING)
     .since(REPLICATION)

@@ -118,14 +118,14 @@ fn copy_options(args: &mut Args<'_>, mut to_db: DbIndex) -> CommandResult<(DbInd
     Ok((to_db, replace))
 }
 
-/// Redis refuses to copy a Bloom filter, so its replicas get the value.
+/// Redis refuses to copy a Bloom filter or suggestions, so its replicas get the value.
 pub(super) fn copy_effects(
     write: &Write<'_>,
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> storage::Result<()> {
     let kind = txn.view().head(write.args[1])?.map(|source| source.kind());
-    if kind != Some(Kind::Bloom) {
+    if !matches!(kind, Some(Kind::Bloom | Kind::Suggestions)) {
         return rules::same(write, txn, effects);
     }
     let here = txn.db();

@@ -24,6 +24,8 @@ fn of_member(kind: Kind) -> u64 {
     match kind.layout() {
         // A sorted set's member is in a table and in a tree.
         Layout::Members if kind == Kind::ZSet => 76,
+        // A suggestion also has its folded form.
+        Layout::Members if kind == Kind::Suggestions => 176,
         Layout::Members => 36,
         Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
     }

@@ -345,8 +345,12 @@ fn sorted(mut value: Value) -> Value {
         Value::Set(members) => members.sort(),
         Value::ZSet(members) => members.sort_by(|a, b| a.partial_cmp(b).unwrap()),
         Value::Hash(fields) => fields.sort(),
-        Value::String(_) | Value::List(_) | Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => {
-        }
+        Value::String(_)
+        | Value::List(_)
+        | Value::Stream(_)
+        | Value::Json(_)
+        | Value::Bloom(_)
+        | Value::Suggestions(_) => {}
     }
     value
 }

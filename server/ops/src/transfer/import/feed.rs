@@ -17,6 +17,7 @@ use storage::types::Kind;
 use storage::types::bloom::WholeBloom;
 use storage::types::json::ALTERED;
 use storage::types::stream::{StreamId, StreamRef};
+use storage::types::suggestions::DecodedSuggestion;
 use tokio::sync::mpsc;
 
 use super::unreadable::Unreadable;
@@ -353,6 +354,9 @@ impl ImportReader {
                 self.hand_over_if_full(true)?;
             }
             Value::Bloom(filter) => self.bloom(&key.key, filter)?,
+            Value::Suggestions(all) => all
+                .iter()
+                .try_for_each(|it| self.suggestion(&key.key, it))?,
             Value::List(elements) => {
                 self.elements(&key.key, b"RPUSH", elements, |args, element| {
                     args.push(element.clone());
@@ -418,6 +422,17 @@ impl ImportReader {
             }
         }
         Some(())
+    }
+
+    fn suggestion(&mut self, key: &[u8], (text, score, payload): &DecodedSuggestion) -> Option<()> {
+        const ADD: &[u8] = b"FT.SUGADD";
+        if *score == 0.0 {
+            // Only INCR leads to this score.
+            self.grow(key, ADD, &[text, b"1", b"PAYLOAD", payload])?;
+            return self.grow(key, ADD, &[text, b"-1", b"INCR"]);
+        }
+        let score = f64::from(*score).to_string();
+        self.grow(key, ADD, &[text, score.as_bytes(), b"PAYLOAD", payload])
     }
 
     /// A large stream. Everything but the entries goes first, as a payload, because no command sets when consumers were seen or which

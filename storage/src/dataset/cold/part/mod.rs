@@ -240,6 +240,7 @@ impl Dataset {
             // No JSON command names a part, so this one needs only the key.
             Kind::Json => Some(PartElements::default()),
             Kind::Bloom => Some(reader.of_bloom(meta, focus)?),
+            Kind::Suggestions => Some(reader.named(&focus.selection)?),
             kind @ (Kind::Set | Kind::Hash | Kind::ZSet) => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {
                     Ok(_)

@@ -17,7 +17,7 @@ const SIZE_UNIT: usize = 16;
 
 const ENCODING: u8 = 0x03;
 const KIND_SHIFT: u8 = 2;
-const KIND: u8 = Kind::MAX_CODE << KIND_SHIFT;
+const KIND: u8 = Kind::MAX_FLAT_CODE << KIND_SHIFT;
 const EXPIRES: u8 = 0x20;
 /// Type and encoding of a flat hash whose fields may expire.
 const EXPIRING_HASH: u8 = Kind::Hash.code() << KIND_SHIFT | Encoding::ListpackEx.code();

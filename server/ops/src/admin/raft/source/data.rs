@@ -129,8 +129,8 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
         }))
     };
     let mut too_new = known.clone();
-    too_new.retain(|it| kind_of(it.0).is_some_and(|kind| !kind.module_types().is_empty()));
-    if !too_new.is_empty() && check.level() < level::MODULES {
+    too_new.retain(|it| kind_of(it.0).is_some_and(|kind| check.level() < kind.level()));
+    if !too_new.is_empty() {
         check.report.obstacle(
             format!(
                 "some nodes here are too old for these types, found in {of}: {}",
