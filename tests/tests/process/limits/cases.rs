@@ -14,6 +14,7 @@ pub(super) const ALL: &[&[Case]] = &[
     REMOVALS,
     STREAMS,
     BLOOM_FILTERS,
+    SUGGESTIONS_AND_DOCUMENTS,
     SCRIPTS,
     PIPELINES,
     TRANSACTIONS,
@@ -189,6 +190,17 @@ const BLOOM_FILTERS: &[Case] = &[
 #[test]
 fn bloom_filters() {
     run(BLOOM_FILTERS);
+}
+
+const SUGGESTIONS_AND_DOCUMENTS: &[Case] = &[&[
+    Works("<1000|FT.SUGADD s a% 1;> FT.SUGGET s a FUZZY MAX 4000000000"),
+    Works("FT.CREATE i SCHEMA n NUMERIC; HSET h big <1000000|x>"),
+    Refused("FT.MGET i <1000|h >"),
+]];
+
+#[test]
+fn suggestions_and_documents() {
+    run(SUGGESTIONS_AND_DOCUMENTS);
 }
 
 const SCRIPTS: &[Case] = &[

@@ -5,7 +5,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
     (
         "it stores its arguments, as SADD, HSET and MSET do",
         "append msetex msetnx psetex setex setnx hmset hsetex hsetnx lpush lpushx rpushx lset zincrby bf.loadchunk xgroup|createconsumer
-         xidmprecord",
+         xidmprecord ft.add ft.safeadd",
     ),
     (
         "each argument causes a small change, or a short reply",
@@ -14,11 +14,11 @@ pub(super) const REASONS: &[(&str, &str)] = &[
          zlexcount zmscore zrank zrem zrevrank zscore xack xackdel xcfgset xdel xdelex xgroup|setid xlen xnack xsetid geodist geohash geopos
          bf.card bf.debug bf.exists bf.info bf.scandump dbsize exists expire expireat expiretime memory|usage object|encoding object|freq
          object|idletime object|refcount persist pexpire pexpireat pexpiretime pttl touch ttl type function|delete script|debug
-         script|exists",
+         script|exists ft.sugdel ft.suglen",
     ),
     (
         "it leaves the elements where they are, or to the checkpoint",
-        "del unlink flushall flushdb swapdb rename renamenx move function|flush script|flush",
+        "del ft.del unlink flushall flushdb swapdb rename renamenx move function|flush script|flush",
     ),
     (
         "it goes through a value once, and copies nothing",
@@ -28,7 +28,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
         "it answers stored data, each element once at most",
         "hget hgetall hkeys hvals lindex lpos lrange smembers zrange zrangebylex zrangebyscore zrevrange zrevrangebylex zrevrangebyscore
          xinfo|consumers xinfo|groups xrange xrevrange georadius_ro georadiusbymember_ro geosearch randomkey function|dump function|list
-         script|show",
+         script|show ft.get",
     ),
     (
         "it removes or moves stored elements, each once at most",
