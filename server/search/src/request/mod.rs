@@ -289,9 +289,9 @@ impl<'a> Request<'a> {
                 })
         };
         let in_steps = |it: &Aggregation| {
-            it.pipeline
-                .inputs()
+            it.inputs
                 .iter()
+                .map(|(name, _)| name)
                 .chain(it.loads.iter().map(|it| &it.path))
                 .any(|it| names.contains(&it[..]))
         };
