@@ -1,12 +1,15 @@
 //! FT.ADD.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use resp::Writer;
 use search::Schema;
 use smallvec::smallvec;
-use storage::dataset::{KeyNeed, Txn, View};
+use storage::dataset::{KeyNeed, SearchIndex, Txn, View};
 use storage::types::{Kind, Limits};
 
-use super::{LANGUAGE_FIELD, PAYLOAD_FIELD, SCORE_FIELD, condition, find, schema_of};
+use super::{condition, covers, find, schema_of};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::effects::{Effects, Write};
@@ -14,6 +17,11 @@ use crate::error::{CommandError, CommandResult};
 use crate::hash::set_fields;
 use crate::needs::KeyNeeds;
 use crate::number::parse_f64;
+
+/// The fields in which FT.ADD stores its options.
+const SCORE_FIELD: &[u8] = b"__score";
+const LANGUAGE_FIELD: &[u8] = b"__language";
+const PAYLOAD_FIELD: &[u8] = b"__payload";
 
 /// The arguments of FT.ADD after the index.
 #[derive(Default)]
@@ -24,6 +32,8 @@ struct Addition<'a> {
     must_exist: bool,
     condition: Option<&'a [u8]>,
     language: Option<&'a [u8]>,
+    has_score: bool,
+    has_payload: bool,
     /// The fields with their values, and then those that hold the options.
     pairs: Vec<[&'a [u8]; 2]>,
 }
@@ -83,6 +93,7 @@ impl<'a> Addition<'a> {
         let score = (score < 1.0 || this.is_partial).then_some([SCORE_FIELD, score_text]);
         let language = this.language.map(|it| [LANGUAGE_FIELD, it]);
         let payload = payload.map(|it| [PAYLOAD_FIELD, it]);
+        (this.has_score, this.has_payload) = (score.is_some(), payload.is_some());
         this.pairs = pairs.to_vec();
         this.pairs
             .extend([score, language, payload].iter().flatten());
@@ -91,6 +102,59 @@ impl<'a> Addition<'a> {
 
     fn deletes(&self) -> bool {
         self.replaces && !self.is_partial
+    }
+
+    /// The index with the definition that it needs to read the score, language and payload. `None` if it has that.
+    fn redefine(
+        &self,
+        index: &SearchIndex,
+        txn: &Txn<'_>,
+    ) -> CommandResult<Option<Arc<SearchIndex>>> {
+        let schema = schema_of(index);
+        let options = [
+            (
+                self.has_score,
+                &schema.score_field,
+                "SCORE_FIELD",
+                SCORE_FIELD,
+            ),
+            (
+                self.language.is_some(),
+                &schema.language_field,
+                "LANGUAGE_FIELD",
+                LANGUAGE_FIELD,
+            ),
+            (
+                self.has_payload,
+                &schema.payload_field,
+                "PAYLOAD_FIELD",
+                PAYLOAD_FIELD,
+            ),
+        ];
+        let lacking = options
+            .iter()
+            .filter(|(is_used, own, ..)| *is_used && own.is_none());
+        let mut arguments =
+            Vec::from_iter(lacking.flat_map(|&(.., option, field)| [option.as_bytes(), field]));
+        if arguments.is_empty() || !covers(index, self.key) {
+            return Ok(None);
+        }
+        // Only the Root may change the catalog.
+        let dataset = txn.dataset();
+        if dataset.shard().is_sharded() || dataset.lent_index(txn.db(), &index.name).is_some() {
+            return Err(CommandError::quoting([
+                b"ERR In a sharded cluster, this FT.ADD needs an index that was created with ",
+                &arguments.join(&b' '),
+            ]));
+        }
+        arguments.extend(index.arguments.iter().map(|it| &it[..]));
+        let prefixes = Schema::parse(&arguments)?.prefixes;
+        let arguments = arguments.into_iter().map(Bytes::copy_from_slice).collect();
+        Ok(Some(SearchIndex::new(
+            index.name.clone(),
+            arguments,
+            prefixes,
+        )))
     }
 }
 
@@ -123,6 +187,9 @@ pub(super) fn add(
     {
         out.simple("NOADD");
         return Ok(());
+    }
+    if let Some(index) = addition.redefine(&index, ctx.txn)? {
+        ctx.txn.set_index(index);
     }
     if addition.deletes() {
         ctx.delete(addition.key)?;

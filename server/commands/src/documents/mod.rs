@@ -1,6 +1,6 @@
 //! The deprecated commands of RediSearch 1, which call a hash a document: FT.ADD FT.SAFEADD FT.DEL FT.GET FT.MGET.
 //!
-//! They are hash commands that also read the definition of an index, and never its contents. So they are routed, limited and permitted by
+//! They are hash commands that also use the definition of an index, and never its contents. So they are routed, limited and permitted by
 //! their keys, and all replicas answer them alike.
 
 mod add;
@@ -30,11 +30,6 @@ use crate::spec::{DataCommand, Flags, Group};
 use crate::traits::Time;
 
 const HASH: Group = Group::Hash;
-
-/// The fields in which FT.ADD stores its options.
-const SCORE_FIELD: &[u8] = b"__score";
-const LANGUAGE_FIELD: &[u8] = b"__language";
-const PAYLOAD_FIELD: &[u8] = b"__payload";
 
 /// The commands for documents.
 pub static COMMANDS: &[DataCommand] = &[
@@ -118,12 +113,13 @@ fn get<const ARE_SEVERAL: bool>(
 ) -> CommandResult {
     let index = find(ctx.view.dataset(), ctx.view.db(), args.bytes()?)?;
     let (schema, keys, start) = (schema_of(index), args.rest(), out.mark());
-    let hidden = [
-        schema.score_field.as_deref().unwrap_or(SCORE_FIELD),
-        LANGUAGE_FIELD,
-        PAYLOAD_FIELD,
-    ];
-    let is_shown = |field: Item<'_>| !hidden.contains(&field.bytes(&mut itoa::Buffer::new()));
+    // A script may store the reply, and a filter need not give the same result on all platforms.
+    if schema.filter_text.is_some() {
+        return Err(CommandError::reply(
+            "ERR FT.GET and FT.MGET are not supported for an index with FILTER. Use HGETALL, or FT.SEARCH with INKEYS",
+        ));
+    }
+    let is_shown = |field: Item<'_>| !schema.hides(field.bytes(&mut itoa::Buffer::new()));
     if ARE_SEVERAL {
         out.array(keys.len());
     }

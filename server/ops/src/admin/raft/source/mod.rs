@@ -89,7 +89,7 @@ const STEPS: &[(&str, CheckFn, &str)] = &[
     (
         "types",
         data::types,
-        "Make sure that the source has no keys of modules other than JSON documents and Bloom filters.",
+        "Make sure that the source has no keys of modules other than JSON documents, suggestions and Bloom filters.",
     ),
     (
         "modules",
