@@ -243,9 +243,9 @@ impl Excerpts {
         Ok(())
     }
 
-    /// The style of a field. `None` if it stays as it is.
-    pub(crate) fn style(&self, name: &[u8]) -> Option<Style> {
-        let own = self.named.iter().filter(|(it, _)| it == name);
+    /// The style of a field, which has one name in the reply and one in the schema. `None` if it stays as it is.
+    pub(crate) fn style(&self, names: [&Bytes; 2]) -> Option<Style> {
+        let own = self.named.iter().filter(|(it, _)| names.contains(&it));
         Some(own.fold(self.of_all.clone(), |before, (_, style)| style.or(&before)))
             .filter(|it| it.tags.is_some() || it.summary.is_some())
     }

@@ -7,7 +7,7 @@ use super::matching::Matcher;
 use super::plan::{Form, Node, Operator, TEXT, Word, Words};
 use crate::error::Result;
 use crate::profile::ProfiledClause;
-use crate::query::{Circle, Clause, PatternKind, Proximity, Query, Vector};
+use crate::query::{Circle, Clause, PatternKind, Proximity, Query, Tag, Vector};
 use crate::value::number_text;
 
 fn lossy(text: &[u8]) -> Cow<'_, str> {
@@ -73,7 +73,7 @@ impl Matcher<'_, '_> {
             Operator::And => "INTERSECT {".to_owned(),
             Operator::Phrase => "EXACT {".to_owned(),
             Operator::Or => "UNION {".to_owned(),
-            Operator::Tags(field) => format!("TAG:@{} {{", name(field)),
+            Operator::Tags(field, _) => format!("TAG:@{} {{", name(field)),
             Operator::Not => "NOT{".to_owned(),
             Operator::Optional => "OPTIONAL{".to_owned(),
             Operator::Word => of_word(&self.words.all[node.words.start]),
@@ -88,11 +88,38 @@ impl Matcher<'_, '_> {
             );
         }
         self.line(depth, &(scope + &head), out)?;
-        node.children
-            .iter()
-            .try_for_each(|it| self.explain_node(it, depth + 1, out))?;
+        for (nth, child) in node.children.iter().enumerate() {
+            let written = match node.operator {
+                Operator::Tags(_, tags) => written_words(&tags[nth]),
+                _ => None,
+            };
+            match written.as_deref() {
+                None => self.explain_node(child, depth + 1, out)?,
+                Some([word]) => self.line(depth + 1, &lossy(word), out)?,
+                Some(words) => {
+                    self.line(depth + 1, "INTERSECT {", out)?;
+                    words
+                        .iter()
+                        .try_for_each(|it| self.line(depth + 2, &lossy(it), out))?;
+                    self.line(depth + 1, "}", out)?;
+                }
+            }
+        }
         self.line(depth, &format!("}}{}", attributes(node, " ")), out)
     }
+}
+
+/// The words of a tag without quotes or parameters, with their backslashes.
+fn written_words<'q>(tag: &Tag<'q>) -> Option<Vec<&'q [u8]>> {
+    let mut is_escaped = false;
+    let words = tag.written.split(|byte| {
+        let ends_word = !is_escaped && byte.is_ascii_whitespace();
+        is_escaped = !is_escaped && *byte == b'\\';
+        ends_word
+    });
+    let words = Vec::from_iter(words.filter(|it| !it.is_empty()));
+    (tag.pattern.kind.is_whole() && words.iter().all(|it| !b"\"'$".contains(&it[0])))
+        .then_some(words)
 }
 
 fn attributes(node: &Node<'_>, margin: &str) -> String {
@@ -183,12 +210,12 @@ pub(super) fn profile(node: &Node<'_>, words: &Words, out: &mut Vec<ProfiledClau
     };
     let children = Vec::from_iter(node.children.iter().filter(is_shown));
     let (kind, term) = match (node.operator, &children[..]) {
-        (Operator::Or | Operator::Tags(_) | Operator::Phrase, [only]) => {
+        (Operator::Or | Operator::Tags(..) | Operator::Phrase, [only]) => {
             return profile(only, words, out);
         }
         (Operator::All, _) => ("WILDCARD", None),
         (Operator::And | Operator::Phrase, _) => ("INTERSECT", None),
-        (Operator::Or | Operator::Tags(_), _) => ("UNION", None),
+        (Operator::Or | Operator::Tags(..), _) => ("UNION", None),
         (Operator::Not, _) => ("NOT", None),
         (Operator::Optional, _) => ("OPTIONAL", None),
         (Operator::Word, _) => (

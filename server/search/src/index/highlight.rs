@@ -1,10 +1,12 @@
 //! Finds the words of a query in the fields of a row, for HIGHLIGHT and SUMMARIZE. The index keeps no offsets, so the text is split again.
 
+use std::collections::BTreeSet;
+
 use super::DocId;
 use super::plan::TEXT;
 use super::run::Run;
 use super::scoring::Notes;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::excerpt::{Excerpts, Match};
 use crate::part::Row;
 use crate::request::Search;
@@ -13,7 +15,21 @@ use crate::text;
 use crate::value::Value;
 
 /// Refuses what Redis refuses.
-pub(super) fn check(schema: &Schema) -> Result {
+pub(super) fn check(schema: &Schema, search: &Search, excerpts: &Excerpts) -> Result {
+    let returned = search.returned.iter().flatten().map(|it| &it.name);
+    let known = BTreeSet::from_iter(
+        schema
+            .fields
+            .iter()
+            .flat_map(|it| [&it.name, &it.path])
+            .chain(returned),
+    );
+    if let Some((name, _)) = excerpts.named.iter().find(|(it, _)| !known.contains(it)) {
+        return Err(Error::coded(
+            "SEARCH_PROP_NOT_FOUND",
+            format!("No such property `{}`", shown(name)),
+        ));
+    }
     let reason = match schema.key_type {
         KeyType::Json => "HIGHLIGHT/SUMMARIZE is not supported with JSON indexes",
         _ if schema.has("NOHL") || schema.has("NOOFFSETS") => {
@@ -51,7 +67,8 @@ impl Run<'_, '_, '_> {
             .meter
             .spend(row.fields.len(), 100 + 10 * names as u64)?;
         if search.returned.is_none() {
-            row.fields.sort_by_cached_key(|(name, _)| {
+            let distances = self.matcher.distances.len().min(row.fields.len());
+            row.fields[distances..].sort_by_cached_key(|(name, _)| {
                 excerpts
                     .named
                     .iter()
@@ -60,9 +77,6 @@ impl Run<'_, '_, '_> {
             });
         }
         for (name, value) in &mut row.fields {
-            let (Some(style), Value::Text(text)) = (excerpts.style(name), &*value) else {
-                continue;
-            };
             let path = search
                 .returned
                 .iter()
@@ -72,7 +86,14 @@ impl Run<'_, '_, '_> {
             let is_it = |it: &&Field| {
                 matches!(it.kind, FieldKind::Text { .. }) && (it.name == path || it.path == path)
             };
-            let matches = match schema.fields.iter().find(is_it) {
+            let field = schema.fields.iter().find(is_it);
+            let (Some(style), Value::Text(text)) = (
+                excerpts.style([name, field.map_or(&*name, |it| &it.name)]),
+                &*value,
+            ) else {
+                continue;
+            };
+            let matches = match field {
                 Some(field) if !field.has("NOINDEX") => {
                     self.matches_in(id, field, text, &matched)?
                 }
@@ -100,7 +121,8 @@ impl Run<'_, '_, '_> {
             self.scoring.as_ref().expect("excerpts need scores"),
         );
         let (language, mut matches, mut position) = (index.language_of(id), Vec::new(), 0);
-        for (word, bytes) in text::placed_words(text) {
+        let empty = (text.is_empty() && field.has("INDEXEMPTY")).then(Default::default);
+        for (word, bytes) in text::placed_words(text).chain(empty) {
             self.matcher.meter.spend(300 + 5 * word.len(), 1)?;
             // A stop word has no term, and no position.
             let Some(term) = index.words.id(&word) else {

@@ -87,7 +87,7 @@ impl<'m, 's> Matcher<'m, 's> {
     fn clause(&mut self, node: &mut Node<'m>, candidates: &RoaringBitmap) -> Result<RoaringBitmap> {
         let is_union = matches!(
             node.operator,
-            Operator::Word | Operator::Or | Operator::Tags(_)
+            Operator::Word | Operator::Or | Operator::Tags(..)
         );
         self.meter.spend(
             300 + usize::from(!is_union) * candidates.len() as usize / 64,
@@ -96,7 +96,7 @@ impl<'m, 's> Matcher<'m, 's> {
         let found = match node.operator {
             Operator::All => candidates.clone(),
             Operator::And | Operator::Phrase => self.all_of(node, candidates)?,
-            Operator::Or | Operator::Tags(_) => self.any_of(node, candidates)?,
+            Operator::Or | Operator::Tags(..) => self.any_of(node, candidates)?,
             Operator::Not => candidates - self.any_of(node, candidates)?,
             Operator::Optional => self.any_of(node, candidates).map(|_| candidates.clone())?,
             Operator::Word => self.word(node.words.start, true)?,
@@ -114,7 +114,7 @@ impl<'m, 's> Matcher<'m, 's> {
         // Those that cost less with fewer candidates come last.
         let mut children: Vec<_> = node.children.iter_mut().collect();
         children.sort_by_key(|child| match child.operator {
-            Operator::Word | Operator::Or | Operator::Tags(_) if child.needs_word => 0,
+            Operator::Word | Operator::Or | Operator::Tags(..) if child.needs_word => 0,
             Operator::Test(_, Clause::VectorRange { .. }) | Operator::Optional => 2,
             _ => 1,
         });

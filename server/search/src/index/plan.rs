@@ -14,7 +14,7 @@ use super::matching::Matcher;
 use super::terms::TermId;
 use super::{DocId, FieldId, GAP, Index};
 use crate::error::{Error, Result, shown};
-use crate::query::{Clause, Name, Pattern, PatternKind, Proximity};
+use crate::query::{Clause, Name, Pattern, PatternKind, Proximity, Tag};
 use crate::schema::{Field, FieldKind};
 use crate::text::{self, Language};
 
@@ -48,7 +48,7 @@ pub(super) enum Operator<'q> {
     Phrase,
     Or,
     /// Like `Or`, with the tags of this field.
-    Tags(FieldId),
+    Tags(FieldId, &'q [Tag<'q>]),
     Not,
     Optional,
     Word,
@@ -253,7 +253,7 @@ impl<'m> Matcher<'m, '_> {
                 .map_or(end - usize::from(is_word), |it| it.words.start)..end,
             needs_word: match operator {
                 Operator::And | Operator::Phrase => children.iter().any(|it| it.needs_word),
-                Operator::Or | Operator::Tags(_) => children.iter().all(|it| it.needs_word),
+                Operator::Or | Operator::Tags(..) => children.iter().all(|it| it.needs_word),
                 _ => is_word,
             },
             operator,
@@ -326,10 +326,14 @@ impl<'m> Matcher<'m, '_> {
             require_empty_strings(self.index.field(*field))?;
         }
         let mut forms = vec![self.given(word.clone(), pattern.kind, TEXT, scope)?];
-        if pattern.kind != PatternKind::Whole || self.matching.is_verbatim {
+        if pattern.kind != PatternKind::Whole {
             return Ok(forms.pop());
         }
-        for (id, group) in self.meter.source.synonyms(&word) {
+        let groups = self
+            .matching
+            .finds_synonyms
+            .then(|| self.meter.source.synonyms(&word));
+        for (id, group) in groups.into_iter().flatten() {
             self.meter.spend(group.len(), 300)?;
             let found = group
                 .iter()
@@ -346,7 +350,7 @@ impl<'m> Matcher<'m, '_> {
         let with_stems = scope
             .as_ref()
             .map(|_| self.text_fields(scope, |_, it| !it.has("NOSTEM")));
-        if with_stems.as_ref().is_none_or(|it| !it.is_empty()) {
+        if self.matching.finds_stems && with_stems.as_ref().is_none_or(|it| !it.is_empty()) {
             let stem = self
                 .matching
                 .language
@@ -391,9 +395,9 @@ impl<'m> Matcher<'m, '_> {
         Ok((!words.is_empty()).then(|| self.node(Operator::Phrase, words, scope)))
     }
 
-    fn plan_tags(&mut self, name: &Name, patterns: &[Pattern<'_>]) -> Result<Node<'m>> {
+    fn plan_tags(&mut self, name: &Name, given: &'m [Tag<'m>]) -> Result<Node<'m>> {
         let ((number, field), mut tags) = (self.field(name, "TAG")?, Vec::new());
-        for Pattern { text, kind } in patterns {
+        for Pattern { text, kind } in given.iter().map(|it| &it.pattern) {
             if text.is_empty() && kind.is_whole() {
                 require_empty_strings(field)?;
             }
@@ -403,7 +407,7 @@ impl<'m> Matcher<'m, '_> {
             };
             tags.push(self.given(text, *kind, number, &None)?);
         }
-        Ok(self.node(Operator::Tags(number), tags, &None))
+        Ok(self.node(Operator::Tags(number, given), tags, &None))
     }
 
     /// A word or a tag, as the query has it.

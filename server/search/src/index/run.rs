@@ -168,8 +168,8 @@ impl Run<'_, '_, '_> {
 
     /// FT.SEARCH. If no other index has rows, this one `is_alone`.
     pub(super) fn search(&mut self, search: &Search, is_alone: bool) -> Result<Part> {
-        if search.excerpts.is_some() {
-            highlight::check(&self.matcher.index.schema)?;
+        if let Some(excerpts) = &search.excerpts {
+            highlight::check(&self.matcher.index.schema, search, excerpts)?;
         }
         let (end, is_by_distance) = (
             search.offset + search.count,

@@ -96,7 +96,7 @@ impl Notes {
 
 fn steps(node: &Node<'_>) -> u64 {
     match node.operator {
-        Operator::Or | Operator::Tags(_) if node.needs_word => {
+        Operator::Or | Operator::Tags(..) if node.needs_word => {
             1 + node.children.iter().map(steps).max().unwrap_or(0)
         }
         Operator::Not => 1,
@@ -258,7 +258,7 @@ impl<'s> Scoring<'s> {
             Operator::Optional => self
                 .of_clause(&node.children[0], weight, notes)
                 .or_else(|| Some(self.of_other(0.0, 1.0, false, notes))),
-            Operator::Or | Operator::Tags(_) => self.of_children(node, weight, notes),
+            Operator::Or | Operator::Tags(..) => self.of_children(node, weight, notes),
             _ if !node.found.contains(self.id) => None,
             Operator::And | Operator::Phrase => self.of_children(node, weight, notes),
             Operator::Test(_, Clause::Range(..) | Clause::Radius(..)) => {
@@ -269,7 +269,7 @@ impl<'s> Scoring<'s> {
     }
 
     fn of_children(&self, node: &Node<'_>, weight: f64, notes: &mut Notes) -> Option<f64> {
-        let is_union = matches!(node.operator, Operator::Or | Operator::Tags(_));
+        let is_union = matches!(node.operator, Operator::Or | Operator::Tags(..));
         if notes.lines.is_some()
             && let Some(only) = self.only_child(node)
         {
@@ -301,7 +301,7 @@ impl<'s> Scoring<'s> {
 
     /// The children that the document may match. Of thousands of alternatives, only those with one of its words need a look.
     fn children<'n>(&self, node: &'n Node<'n>) -> impl Iterator<Item = &'n Node<'n>> {
-        let skips = node.needs_word && matches!(node.operator, Operator::Or | Operator::Tags(_));
+        let skips = node.needs_word && matches!(node.operator, Operator::Or | Operator::Tags(..));
         let mut rest = &node.children[..];
         std::iter::from_fn(move || {
             if skips {

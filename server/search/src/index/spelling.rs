@@ -77,13 +77,24 @@ impl Matcher<'_, '_> {
         for term in terms.matching(&word.text, PatternKind::Fuzzy(distance), self.meter)? {
             let mut documents = RoaringBitmap::new();
             terms.gather(term, |it| word.is_sought_in(it), &mut documents, self.meter)?;
+            let sign = if documents.is_disjoint(self.live) {
+                -1.0
+            } else {
+                1.0
+            };
+            terms.gather(
+                term,
+                |it| !word.is_sought_in(it),
+                &mut documents,
+                self.meter,
+            )?;
             if let count @ 1.. = documents.intersection_len(self.live)
                 && !terms.text(term).is_empty()
             {
                 self.meter.hold(100 + terms.text(term).len())?;
                 found.push((
                     Bytes::copy_from_slice(terms.text(term)),
-                    Value::Number(count as f64),
+                    Value::Number(sign * count as f64),
                 ));
             }
         }

@@ -145,7 +145,7 @@ impl<'a> Parser<'_, 'a> {
                 None => error,
             }
         })?;
-        self.scanner.eat(",");
+        let _ = self.scanner.eat(",") || self.scanner.eat("..");
         Ok(match bound.map(|it| sign * it) {
             Bound::Included(number) if is_excluded => Bound::Excluded(number),
             bound => bound,
@@ -381,7 +381,7 @@ impl<'a> Attribute<'a> {
                 nearest.yields = self.distance_name()?;
                 return Ok(true);
             }
-            b"ef_runtime" => {
+            b"ef_runtime" | b"search_window_size" => {
                 nearest.ef_runtime =
                     Some(self.of_vectors(|it| {
                         parse_integer(it).filter(|it| (1..=MAX_EF).contains(it))
@@ -405,7 +405,7 @@ impl<'a> Attribute<'a> {
                 }
             }
             b"batch_size" | b"epsilon" => {
-                drop(self.of_vectors(|it| parse_number(it).filter(|it| *it >= 0.0))?)
+                self.of_vectors(|it| parse_number(it).filter(|it| *it >= 0.0))?;
             }
             _ => return Ok(false),
         }

@@ -72,7 +72,7 @@ pub(crate) enum Clause<'a> {
     Word(Pattern<'a>),
     /// The text between quotes.
     Phrase(&'a [u8]),
-    Tags(Name, Vec<Pattern<'a>>),
+    Tags(Name, Vec<Tag<'a>>),
     Range(Name, Bound<f64>, Bound<f64>),
     Radius(Name, Circle),
     VectorRange {
@@ -123,6 +123,14 @@ pub(crate) struct Proximity {
     /// The most other words between them. `None` allows any number.
     pub(crate) slop: Option<usize>,
     pub(crate) is_ordered: bool,
+}
+
+/// One of the tags between braces.
+#[derive(Debug)]
+pub(crate) struct Tag<'a> {
+    pub(crate) pattern: Pattern<'a>,
+    /// Its text in the query.
+    pub(crate) written: &'a [u8],
 }
 
 /// What finds a word or a tag.

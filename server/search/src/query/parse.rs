@@ -134,6 +134,9 @@ impl<'a> Parser<'_, 'a> {
             match *self.scanner.rest {
                 [] => return None,
                 [b'=', b'>', ..] => return Some(b'='),
+                [b'\\', next, ..] if next.is_ascii_alphanumeric() => {
+                    self.scanner.rest = &self.scanner.rest[1..]
+                }
                 [byte @ (b'$' | b'@' | b'\\'), next, ..]
                     if byte == b'\\' || next == b'\\' || text::is_of_word(next) =>
                 {

@@ -167,13 +167,21 @@ impl<'p, 'a> Scanner<'p, 'a> {
         Ok(Some(value))
     }
 
-    /// Takes a parameter, or the text up to white space or the end of a clause.
+    /// Takes a parameter, or the text up to white space, `..` or the end of a clause.
     pub(crate) fn value(&mut self, expected: &str) -> Result<&'a [u8]> {
         self.peek();
         if let Some(value) = self.parameter()? {
             return self.count_bytes(value.len()).map(|()| value);
         }
-        match self.take_while(|it| !it.is_ascii_whitespace() && !b"[](){};,|=".contains(&it)) {
+        let ends = |rest: &[u8]| {
+            rest[0].is_ascii_whitespace()
+                || b"[](){};,|=".contains(&rest[0])
+                || rest.starts_with(b"..")
+        };
+        let length = (0..self.rest.len())
+            .take_while(|at| !ends(&self.rest[*at..]))
+            .count();
+        match self.rest.split_off(..length).unwrap_or_default() {
             [] => Err(self.error(format!("expected {expected}"))),
             value => Ok(value),
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::parse::{Parser, joined};
 use super::scanner::unescape;
-use super::{Clause, Pattern, PatternKind};
+use super::{Clause, Pattern, PatternKind, Tag};
 use crate::error::Result;
 use crate::text;
 
@@ -125,17 +125,22 @@ impl<'a> Parser<'_, 'a> {
 
     /// A word or a number, whichever is longer.
     fn plain_word(&mut self) -> Result<Cow<'a, [u8]>> {
-        let scanner = &mut self.scanner;
-        let (number, after_number) = scanner
+        let (rest, mut length) = (self.scanner.rest, 0);
+        loop {
+            // In a query, a backslash before a letter ends the word.
+            length += match rest[length..] {
+                [b'\\', next, ..] if !next.is_ascii_alphanumeric() => 2,
+                [byte, ..] if text::is_of_word(byte) => 1,
+                _ => break,
+            };
+        }
+        match self
+            .scanner
             .rest
-            .split_at(number_length(scanner.rest, self.is_dialect_1));
-        match text::take_word(&mut scanner.rest) {
-            _ if after_number.len() < scanner.rest.len() => {
-                scanner.rest = after_number;
-                Ok(number.into())
-            }
-            word if word.is_empty() => Err(scanner.error("expected a word or a clause")),
-            word => Ok(word.into()),
+            .split_off(..length.max(number_length(rest, self.is_dialect_1)))
+        {
+            None | Some([]) => Err(self.scanner.error("expected a word or a clause")),
+            Some(word) => Ok(unescape(word)),
         }
     }
 
@@ -174,7 +179,7 @@ impl<'a> Parser<'_, 'a> {
     }
 
     /// The tags after `{`, and the closing `}`.
-    pub(super) fn tags(&mut self) -> Result<Vec<Pattern<'a>>> {
+    pub(super) fn tags(&mut self) -> Result<Vec<Tag<'a>>> {
         let mut tags = vec![self.tag()?];
         while self.scanner.eat("|") {
             self.scanner.count()?;
@@ -185,9 +190,17 @@ impl<'a> Parser<'_, 'a> {
         Ok(tags)
     }
 
-    /// A tag. One space stands for all white space between its words.
-    fn tag(&mut self) -> Result<Pattern<'a>> {
+    fn tag(&mut self) -> Result<Tag<'a>> {
         self.scanner.peek();
+        let (start, pattern) = (self.scanner.rest, self.pattern_of_tag()?);
+        Ok(Tag {
+            pattern,
+            written: &start[..start.len() - self.scanner.rest.len()],
+        })
+    }
+
+    /// One space stands for all white space between the words of a tag.
+    fn pattern_of_tag(&mut self) -> Result<Pattern<'a>> {
         if let Some(pattern) = self.wildcard()? {
             return Ok(pattern);
         }

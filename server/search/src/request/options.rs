@@ -68,7 +68,8 @@ impl Scorer {
 /// The options that decide which documents match a query, and their scores.
 #[derive(Debug)]
 pub(crate) struct Matching<'a> {
-    pub(crate) is_verbatim: bool,
+    pub(crate) finds_stems: bool,
+    pub(crate) finds_synonyms: bool,
     /// NOSTOPWORDS. They are never indexed, so they find nothing.
     pub(crate) keeps_stop_words: bool,
     pub(crate) language: Option<Language>,
@@ -100,7 +101,8 @@ impl<'a> Options<'a> {
     pub(super) fn new(verb: Verb, settings: &Settings) -> Self {
         Self {
             matching: Matching {
-                is_verbatim: false,
+                finds_stems: verb != Verb::SpellCheck,
+                finds_synonyms: verb != Verb::SpellCheck,
                 keeps_stop_words: false,
                 language: None,
                 proximity: Proximity::default(),
@@ -125,10 +127,18 @@ impl<'a> Options<'a> {
 
     /// Takes the next option, or fails if it is none of these.
     pub(super) fn parse(&mut self, args: &mut Args<'a, 'a>) -> Result {
-        args.refuse(&["EXPANDER", "WITHSCHEMA"])?;
+        args.refuse(&["WITHSCHEMA"])?;
         let matching = &mut self.matching;
         if args.flag("VERBATIM") {
-            matching.is_verbatim = true;
+            (matching.finds_stems, matching.finds_synonyms) = (false, false);
+        } else if args.flag("EXPANDER") {
+            let (stems, synonyms) = args.choice(&[
+                ("DEFAULT", (true, true)),
+                ("SBSTEM", (true, false)),
+                ("SYNONYM", (false, true)),
+            ])?;
+            matching.finds_stems &= stems;
+            matching.finds_synonyms &= synonyms;
         } else if args.flag("NOSTOPWORDS") {
             matching.keeps_stop_words = true;
         } else if args.flag("LANGUAGE") {
@@ -205,7 +215,7 @@ impl<'a> Options<'a> {
                 "DIALECT",
                 1,
                 4,
-                "requires a non negative integer >=1 and <= 4",
+                "requires a non negative integer >=1 and <=4",
             )?;
             self.has_own_dialect = true;
         } else if args.flag("PARAMS") {

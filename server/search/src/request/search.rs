@@ -41,6 +41,7 @@ pub struct Columns {
 const OPTIONS: &[&str] = &[
     "RETURN",
     "SORTBY",
+    "MAX",
     "LIMIT",
     "NOCONTENT",
     "WITHSCORES",
@@ -61,7 +62,7 @@ impl Search {
     ) -> Result<(Query<'a>, Self)> {
         let (text, most_rows) = (
             args.parsed("a query", Some)?,
-            options.settings.max_search_rows.min(MAX_ROWS),
+            options.settings.max_search_rows,
         );
         let mut search = Self {
             sort: None,
@@ -84,6 +85,9 @@ impl Search {
                     return Err(Error::argument("Multiple SORTBY steps are not allowed"));
                 }
                 Some("SORTBY") => search.sort = Some(SortKey::parse(args)?),
+                Some("MAX") => {
+                    return Err(Error::argument("SORTBY MAX is not supported by FT.SEARCH"));
+                }
                 Some("LIMIT") => (search.offset, search.count) = limit(args, most_rows)?,
                 Some("NOCONTENT") => search.columns.fields = false,
                 Some("WITHSCORES") => search.columns.score = true,

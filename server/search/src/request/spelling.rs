@@ -1,7 +1,8 @@
 //! FT.SPELLCHECK.
 //!
 //! Each index returns a row for each word of the query, with its number in [`Row::sort`]. The row has a score if the word is known.
-//! Otherwise its fields are similar words, each with the number of its documents.
+//! Otherwise its fields are similar words, each with the number of its documents. That is negative if none has it in the
+//! fields that the query names.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,6 @@ impl<'a> Spelling<'a> {
                 (None, _) => options.parse_common(args)?,
             }
         }
-        options.matching.is_verbatim = true;
         Ok(Kind::Spelling(options.query(text)?, spelling))
     }
 
@@ -81,14 +81,22 @@ impl<'a> Spelling<'a> {
         let merged = words
             .filter(|it| it.iter().all(|it| it.score.is_none()))
             .map(|parts| {
-                let mut counts = BTreeMap::<_, f64>::new();
+                let mut counts = BTreeMap::<_, (f64, bool)>::new();
                 for (word, count) in parts.iter().flat_map(|it| &it.fields) {
-                    *counts.entry(word.clone()).or_default() += count.number().unwrap_or(0.0);
+                    let ((sum, is_sought), count) = (
+                        counts.entry(word.clone()).or_default(),
+                        count.number().unwrap_or(0.0),
+                    );
+                    *sum += count.abs();
+                    *is_sought |= count >= 0.0;
                 }
                 let mut fields = Vec::from_iter(
                     counts
                         .into_iter()
-                        .map(|(word, count)| (word, Value::Number(count / total.max(1) as f64))),
+                        .filter(|(_, (_, is_sought))| *is_sought)
+                        .map(|(word, (count, _))| {
+                            (word, Value::Number(count / total.max(1) as f64))
+                        }),
                 );
                 fields.sort_by(|a, b| b.1.order(&a.1));
                 Row {

@@ -2,29 +2,29 @@
 //!
 //! Every replica parses these arguments, and stores them. So what is accepted here changes only with a level of the cluster.
 
+mod vector;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+pub(crate) use self::vector::MAX_EF;
+pub use self::vector::{Graph, Metric, VectorSpec, VectorType};
 use crate::aggregate::Condition;
 use crate::args::Args;
 use crate::error::{Error, Result, shown};
 use crate::text::{self, Language, STOP_WORDS};
 
 const MAX_FIELDS: usize = 1024;
-const MAX_DIMENSIONS: usize = 32_768;
-const MAX_LINKS: usize = 512;
-/// The limit of `EF_CONSTRUCTION` and `EF_RUNTIME`.
-pub(crate) const MAX_EF: usize = 4096;
 /// The limit of all arguments together. Every Region has a copy of them.
 const MAX_BYTES: usize = 128 << 10;
 
-/// The options without a value.
+/// The options without a value, in the order of FT.INFO.
 const FLAGS: &[&str] = &[
+    "NOFREQS",
+    "NOFIELDS",
     "NOOFFSETS",
     "NOHL",
-    "NOFIELDS",
-    "NOFREQS",
     "MAXTEXTFIELDS",
     "SKIPINITIALSCAN",
 ];
@@ -104,97 +104,6 @@ pub enum FieldKind {
     Geo,
     /// Vectors.
     Vector(VectorSpec),
-}
-
-/// The options of a vector field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VectorSpec {
-    /// The type of the numbers.
-    pub element: VectorType,
-    /// How many numbers a vector has.
-    pub dimensions: usize,
-    /// How distances are computed.
-    pub metric: Metric,
-    /// `None` for FLAT.
-    pub graph: Option<Graph>,
-}
-
-/// The options of HNSW.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Graph {
-    /// `M`: the links of a node on each upper layer. The lowest has twice as many.
-    pub links: usize,
-    /// The candidates that an insertion keeps.
-    pub ef_construction: usize,
-    /// The candidates that a search keeps, unless its query says otherwise.
-    pub ef_runtime: usize,
-}
-
-/// The type of a vector's numbers. In hashes and queries they are little endian.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
-pub enum VectorType {
-    Float32,
-    Float64,
-    Float16,
-    BFloat16,
-    Int8,
-    UInt8,
-}
-
-/// A kind of distance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Metric {
-    /// The square of the Euclidean distance.
-    L2,
-    /// One minus the inner product.
-    InnerProduct,
-    /// One minus the cosine.
-    Cosine,
-}
-
-const VECTOR_TYPES: &[(&str, VectorType)] = &[
-    ("FLOAT32", VectorType::Float32),
-    ("FLOAT64", VectorType::Float64),
-    ("FLOAT16", VectorType::Float16),
-    ("BFLOAT16", VectorType::BFloat16),
-    ("INT8", VectorType::Int8),
-    ("UINT8", VectorType::UInt8),
-];
-const METRICS: &[(&str, Metric)] = &[
-    ("L2", Metric::L2),
-    ("IP", Metric::InnerProduct),
-    ("COSINE", Metric::Cosine),
-];
-
-fn name_of<T: PartialEq>(names: &[(&'static str, T)], meaning: T) -> &'static str {
-    names
-        .iter()
-        .find(|(_, it)| *it == meaning)
-        .expect("all are listed")
-        .0
-}
-
-impl VectorType {
-    /// Its name in a schema.
-    pub fn name(self) -> &'static str {
-        name_of(VECTOR_TYPES, self)
-    }
-}
-
-impl Metric {
-    /// Its name in a schema.
-    pub fn name(self) -> &'static str {
-        name_of(METRICS, self)
-    }
-
-    /// A number from 0 to 1 that falls with the distance, for vectors of length 1.
-    pub(crate) fn similarity(self, distance: f64) -> f64 {
-        match self {
-            Self::L2 => 1.0 / (1.0 + distance),
-            Self::InnerProduct | Self::Cosine => 1.0 - distance / 2.0,
-        }
-    }
 }
 
 impl FieldKind {
@@ -292,6 +201,19 @@ impl Schema {
             }
             schema.fields.push(field);
         }
+        // Redis lists these although they are implied.
+        let texts = schema
+            .fields
+            .iter()
+            .filter(|it| it.kind.name() == "TEXT")
+            .count();
+        schema
+            .options
+            .extend(schema.has("NOOFFSETS").then_some("NOHL"));
+        schema
+            .options
+            .extend((texts > 32).then_some("MAXTEXTFIELDS"));
+        schema.options = FLAGS.iter().copied().filter(|it| schema.has(it)).collect();
         Ok(schema)
     }
 
@@ -324,8 +246,8 @@ impl Schema {
                     .map(Bytes::copy_from_slice),
             );
         } else if args.flag("LANGUAGE") {
-            self.language =
-                Language::parse(args.bytes()?).map_err(|it| invalid(args, it, "language"))?;
+            self.language = Language::parse_at_level(args.bytes()?, args.is_below_level)
+                .map_err(|it| invalid(args, it, "language"))?;
         } else if args.flag("SCORE") {
             self.score = factor(args).map_err(|it| invalid(args, it, "score"))?;
         } else if args.flag("SCORE_FIELD") {
@@ -355,6 +277,8 @@ impl Schema {
             self.has_own_stop_words = true;
         } else if let Some(option) = args.any_flag(FLAGS) {
             self.options.push(option);
+        } else if !args.is_below_level && args.flag("NOSCOREIDX") {
+            // Old clients send it. Redis ignores it too.
         } else if args.is_empty() {
             return Err(Error::argument("No schema found"));
         } else {
@@ -431,6 +355,10 @@ impl Field {
                 },
             }
         }
+        let keeps_case = kind == FieldKind::Numeric
+            || key_type == KeyType::Json
+            || given.contains(&"CASESENSITIVE");
+        given.extend((keeps_case && given.contains(&"SORTABLE")).then_some("UNF"));
         Ok(Self {
             path: Bytes::copy_from_slice(path),
             name: Bytes::copy_from_slice(name),
@@ -446,56 +374,6 @@ impl Field {
 
     pub(crate) fn has(&self, flag: &str) -> bool {
         self.flags.contains(&flag)
-    }
-}
-
-impl VectorSpec {
-    fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
-        args.refuse(&["SVS-VAMANA"])?;
-        let has_graph = args
-            .of("vector similarity algorithm")
-            .choice(&[("FLAT", false), ("HNSW", true)])?;
-        let (mut element, mut dimensions, mut metric) = (None, None, None);
-        let mut graph = Graph {
-            links: 16,
-            ef_construction: 200,
-            ef_runtime: 10,
-        };
-        let mut args = args.of("vector similarity number of parameters").list()?;
-        while !args.is_empty() {
-            if args.flag("TYPE") {
-                element = Some(args.choice(VECTOR_TYPES)?);
-            } else if args.flag("DIM") {
-                dimensions = Some(args.integer(1..=MAX_DIMENSIONS)?);
-            } else if args.flag("DISTANCE_METRIC") {
-                metric = Some(args.choice(METRICS)?);
-            } else if has_graph && args.flag("M") {
-                graph.links = args.integer(2..=MAX_LINKS)?;
-            } else if has_graph && args.flag("EF_CONSTRUCTION") {
-                graph.ef_construction = args.integer(1..=MAX_EF)?;
-            } else if has_graph && args.flag("EF_RUNTIME") {
-                graph.ef_runtime = args.integer(1..=MAX_EF)?;
-            } else if args
-                .any_flag(&["INITIAL_CAP", "BLOCK_SIZE", "EPSILON"])
-                .is_some()
-            {
-                // Memory grows as needed, and ranges are exact.
-                args.number()?;
-            } else {
-                return Err(args.unknown());
-            }
-        }
-        let missing = |name| {
-            Error::argument(format!(
-                "Missing mandatory parameter: cannot create a vector field without {name}"
-            ))
-        };
-        Ok(Self {
-            element: element.ok_or_else(|| missing("TYPE"))?,
-            dimensions: dimensions.ok_or_else(|| missing("DIM"))?,
-            metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
-            graph: has_graph.then_some(graph),
-        })
     }
 }
 
