@@ -24,7 +24,7 @@ pub struct Row {
     pub sort: Value,
     /// Its payload, for WITHPAYLOADS.
     pub payload: Option<Bytes>,
-    /// How its score came about, for EXPLAINSCORE.
+    /// How its score came about, for EXPLAINSCORE. In an aggregation, the words that it has matched.
     pub explanation: Value,
     /// It is one index's share of a group. Its fields are the group's keys, and the states of the reducers.
     pub(crate) is_share: bool,

@@ -99,6 +99,7 @@ pub(crate) struct Keys {
     /// The work that searches have reported. No clock is read.
     pub(crate) spent_ns: u64,
     pub(crate) reads: usize,
+    pub(crate) has_old_nodes: bool,
 }
 
 impl Source for Keys {
@@ -118,6 +119,10 @@ impl Source for Keys {
             true => Err(Error::Interrupted),
             false => Ok(()),
         }
+    }
+
+    fn has_old_nodes(&self) -> bool {
+        self.has_old_nodes
     }
 
     fn max_bytes(&self) -> usize {
@@ -143,6 +148,7 @@ impl Store {
                 max_ns: u64::MAX,
                 spent_ns: 0,
                 reads: 0,
+                has_old_nodes: false,
             },
         }
     }

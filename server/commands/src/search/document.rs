@@ -67,11 +67,7 @@ impl<'d> KeyDocument<'d> {
             return None;
         };
         hash.next_expiry_ms()?;
-        let paths = schema
-            .fields
-            .iter()
-            .map(|it| &it.path)
-            .chain(&schema.score_field);
+        let paths = schema.paths();
         let of_fields =
             paths.filter_map(|path| hash.get_expiring(path, |it| self.view.element_hash(it))?.1);
         of_fields.chain(hash.last_expiry_ms()).min()

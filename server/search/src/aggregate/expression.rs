@@ -134,6 +134,9 @@ impl Expression {
             None if scanner.peek() == Some(b'(') => {
                 Err(mistake(format!("Unknown function name '{}'", shown(word))))
             }
+            None if scanner.peek().is_some_and(text::is_of_word) => {
+                Err(scanner.error_at(offset, format!("Unknown symbol '{}'", shown(word))))
+            }
             None => Err(mistake(format!(
                 "Unknown symbol '{}'. Put @ before a property",
                 shown(word)
@@ -202,7 +205,7 @@ impl Expression {
 }
 
 fn mistake(reason: String) -> Error {
-    Error::Reply(format!("SEARCH_EXPR {reason}"))
+    Error::coded("SEARCH_EXPR", reason)
 }
 
 /// The evaluation of an expression for one row.
@@ -278,27 +281,30 @@ impl Evaluation<'_, '_> {
                 .hold(functions::GROWTH * value.operand().bytes())?;
             values.push(value);
         }
-        let result = function.call(&values);
+        let result = function.call(&values, self.row);
         self.meter.release(bytes);
         result
     }
 }
 
 fn no_value(name: &[u8]) -> Error {
-    Error::Reply(format!(
-        "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
-        shown(name)
-    ))
+    Error::coded(
+        "SEARCH_VALUE_NOT_FOUND",
+        format!(
+            "Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
+            shown(name)
+        ),
+    )
 }
 
 /// The number of a value that is not null.
 pub(super) fn number(value: &Value) -> Result<f64> {
     let text = || shown(&value.text().unwrap_or_default());
     value.number().ok_or_else(|| {
-        Error::Reply(format!(
-            "SEARCH_NUMERIC_VALUE_INVALID Invalid numeric value `{}`",
-            text()
-        ))
+        Error::coded(
+            "SEARCH_NUMERIC_VALUE_INVALID",
+            format!("Invalid numeric value `{}`", text()),
+        )
     })
 }
 
@@ -316,10 +322,10 @@ fn operate(left: &Value, operator: &str, right: &Value) -> Result<Value> {
         && operator.starts_with(['<', '>'])
         && parse_number(text).is_none()
     {
-        return Err(Error::Reply(format!(
-            "SEARCH_NUMERIC_VALUE_INVALID Error converting string `{}` to a number",
-            shown(text)
-        )));
+        return Err(Error::coded(
+            "SEARCH_NUMERIC_VALUE_INVALID",
+            format!("Error converting string `{}` to a number", shown(text)),
+        ));
     }
     let compute: fn(f64, f64) -> f64 = match operator {
         "==" => return Ok(order().is_some_and(Ordering::is_eq).into()),

@@ -10,11 +10,15 @@ use chrono::{DateTime, Datelike, Utc};
 use super::expression::number;
 use crate::error::{Error, Result, shown};
 use crate::geo::Point;
+use crate::part::Row;
 use crate::text;
 use crate::value::Value;
 
 /// No result takes more than this many times the memory of its arguments.
 pub(super) const GROWTH: usize = 24;
+/// The limits of Redis on the results of `matched_terms()` and `timefmt()`.
+const MAX_WORDS: f64 = 100.0;
+const MAX_TIME_BYTES: usize = 1023;
 
 /// A row of [`FUNCTIONS`].
 #[derive(Debug)]
@@ -36,6 +40,8 @@ pub(super) enum Body {
     Exists,
     /// Only the chosen argument is evaluated.
     Case,
+    /// The words of the query that the row has matched.
+    Words,
 }
 
 const fn function(name: &'static str, arity: RangeInclusive<usize>, body: Body) -> Function {
@@ -86,15 +92,15 @@ static FUNCTIONS: &[Function] = &[
     function(
         "lower",
         1..=1,
-        Body::Text(|it| Ok(Value::Text(text::lower_case(it[0].to_vec()).into()))),
+        Body::Any(|it| Ok(change_case(&it[0], |it| text::lower_case(it.to_vec())))),
     ),
     function(
         "upper",
         1..=1,
-        Body::Text(|it| {
-            Ok(Value::Text(
-                String::from_utf8_lossy(&it[0]).to_uppercase().into(),
-            ))
+        Body::Any(|it| {
+            Ok(change_case(&it[0], |it| {
+                String::from_utf8_lossy(it).to_uppercase().into()
+            }))
         }),
     ),
     function(
@@ -113,6 +119,7 @@ static FUNCTIONS: &[Function] = &[
     function("format", 1..=65_535, Body::Any(format)),
     function("exists", 1..=1, Body::Exists),
     function("case", 3..=3, Body::Case),
+    function("matched_terms", 0..=1, Body::Words),
     function("geodistance", 2..=4, Body::Text(distance)),
 ];
 
@@ -123,10 +130,11 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Function> {
 }
 
 impl Function {
-    pub(super) fn call(&self, arguments: &[Value]) -> Result<Value> {
+    pub(super) fn call(&self, arguments: &[Value], row: &Row) -> Result<Value> {
         match self.body {
             Body::Any(body) => body(arguments),
             Body::Exists => Ok((!arguments[0].is_null()).into()),
+            Body::Words => Ok(matched_words(row, arguments)),
             Body::Case => unreachable!("the caller chooses"),
             _ if arguments.iter().any(Value::is_null) => Ok(Value::Null),
             Body::Math(body) => Ok(Value::Number(body(
@@ -152,6 +160,41 @@ impl Function {
     }
 }
 
+fn matched_words(row: &Row, arguments: &[Value]) -> Value {
+    let most = arguments
+        .first()
+        .and_then(Value::number)
+        .filter(|it| (1.0..=MAX_WORDS).contains(it));
+    match &row.explanation {
+        Value::List(words) if !words.is_empty() => Value::List(
+            words
+                .iter()
+                .take(most.unwrap_or(MAX_WORDS) as usize)
+                .cloned()
+                .collect(),
+        ),
+        _ => Value::Null,
+    }
+}
+
+/// Null for anything but a text.
+fn change_case(value: &Value, change: fn(&[u8]) -> Vec<u8>) -> Value {
+    match value.operand() {
+        Value::Text(text) => Value::Text(change(text).into()),
+        _ => Value::Null,
+    }
+}
+
+/// The argument that is a format.
+fn format_of(value: &Value) -> Result<&[u8]> {
+    match value.operand() {
+        Value::Text(text) => Ok(text),
+        _ => Err(Error::argument(
+            "Invalid type for a format. Expected string",
+        )),
+    }
+}
+
 fn to_number(arguments: &[Value]) -> Result<Value> {
     match &arguments[0] {
         value if value.is_null() => Ok(Value::Null),
@@ -174,16 +217,16 @@ fn day(time: DateTime<Utc>) -> i64 {
 }
 
 fn format_time(arguments: &[Value]) -> Result<Value> {
-    let format = arguments
-        .get(1)
-        .and_then(Value::text)
-        .unwrap_or(Bytes::from_static(b"%FT%TZ"));
+    let format = arguments.get(1).map_or(Ok(&b"%FT%TZ"[..]), format_of)?;
     let (Some(time), mut text) = (date(&arguments[0]), String::new()) else {
         return Ok(Value::Null);
     };
-    write!(text, "{}", time.format(&String::from_utf8_lossy(&format)))
+    write!(text, "{}", time.format(&String::from_utf8_lossy(format)))
         .map_err(|_| Error::argument("Bad format for timefmt()"))?;
-    Ok(Value::Text(text.into()))
+    Ok(match text.len() {
+        1..=MAX_TIME_BYTES => Value::Text(text.into()),
+        _ => Value::Null,
+    })
 }
 
 /// As C's `strptime`, it ignores the rest of the text, and begins with 1900.
@@ -282,11 +325,8 @@ fn split(texts: &[Bytes]) -> Result<Value> {
 
 /// Only `%s` and `%%`.
 fn format(arguments: &[Value]) -> Result<Value> {
-    let (format, mut values, mut text) = (
-        arguments[0].text().unwrap_or_default(),
-        arguments[1..].iter(),
-        Vec::new(),
-    );
+    let (format, mut values, mut text) =
+        (format_of(&arguments[0])?, arguments[1..].iter(), Vec::new());
     let mut bytes = format.iter();
     while let Some(&byte) = bytes.next() {
         match (byte == b'%').then(|| bytes.next()) {

@@ -32,17 +32,23 @@ impl Grouping {
         check_count(keys.len())?;
         let keys: Vec<_> = keys.iter().copied().map(property).collect();
         let (mut reducers, mut names) = (Vec::new(), BTreeSet::from_iter(keys.clone()));
-        while args.flag("REDUCE") {
+        for count in 1.. {
+            if !args.flag("REDUCE") {
+                break;
+            }
+            check_count(count)?;
             let reducer = Reducer::parse(args)?;
             if names.insert(reducer.name.clone()) {
                 reducers.push(reducer);
             } else if !reducers.contains(&reducer) {
-                return Err(Error::Reply(format!(
-                    "SEARCH_FIELD_DUP Property `{}` specified more than once",
-                    shown(&reducer.name)
-                )));
+                return Err(Error::coded(
+                    "SEARCH_FIELD_DUP",
+                    format!(
+                        "Property `{}` specified more than once",
+                        shown(&reducer.name)
+                    ),
+                ));
             }
-            check_count(reducers.len())?;
         }
         Ok(Self {
             keys,

@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 pub use self::condition::Condition;
 use self::expression::Expression;
+use self::functions::Body;
 use self::groups::Grouping;
 use crate::args::Args;
 use crate::error::{Error, Result, shown};
@@ -90,7 +91,10 @@ impl Role {
             Self::GroupKey => "No such property",
             _ => "Property not loaded nor in pipeline:",
         };
-        Error::Reply(format!("SEARCH_PROP_NOT_FOUND {reason} `{}`", shown(name)))
+        Error::coded(
+            "SEARCH_PROP_NOT_FOUND",
+            format!("{reason} `{}`", shown(name)),
+        )
     }
 }
 
@@ -165,11 +169,19 @@ impl Pipeline {
                 let most = args
                     .flag("MAX")
                     .then(|| args.integer(0..=MAX_ROWS))
-                    .transpose()?
-                    .filter(|it| *it > 0);
-                if !keys.is_empty() || most.is_some() {
+                    .transpose()?;
+                // The first one would keep ten rows, which nobody has asked for.
+                if matches!(self.steps.last(), Some(Step::Arrange(it)) if it.count.is_none()) {
+                    return Err(Error::argument(
+                        "Multiple SORTBY steps are not allowed. Sort multiple fields in a single step",
+                    ));
+                }
+                if !keys.is_empty() || most > Some(0) {
                     let arrangement = self.arrangement(|it| it.keys.is_empty());
-                    (arrangement.keys, arrangement.count) = (keys, most.or(arrangement.count));
+                    (arrangement.keys, arrangement.count) = (
+                        keys,
+                        most.map_or(arrangement.count, |it| (it > 0).then_some(it)),
+                    );
                 }
             }
             Some("LIMIT") => {
@@ -269,6 +281,19 @@ impl Pipeline {
 
     pub(crate) fn has_groups(&self) -> bool {
         self.steps.iter().any(|it| matches!(it, Step::Group(_)))
+    }
+
+    pub(crate) fn needs_words(&self) -> bool {
+        let mut needs_words = false;
+        for step in &self.steps {
+            if let Step::Evaluate { expression, .. } = step {
+                expression.walk(&mut |it| {
+                    needs_words |=
+                        matches!(it, Expression::Call(it, _) if matches!(it.body, Body::Words))
+                });
+            }
+        }
+        needs_words
     }
 
     pub(crate) fn sorts(&self) -> bool {

@@ -64,10 +64,10 @@ impl Reducer {
     pub(super) fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
         args.refuse(&["HLL", "HLL_SUM"])?;
         let Some(&(word, method)) = METHODS.iter().find(|(word, _)| args.flag(word)) else {
-            return Err(Error::Reply(format!(
-                "SEARCH_REDUCER_NOT_FOUND No such reducer: {}",
-                shown(args.bytes()?)
-            )));
+            return Err(Error::coded(
+                "SEARCH_REDUCER_NOT_FOUND",
+                format!("No such reducer: {}", shown(args.bytes()?)),
+            ));
         };
         let list = &mut args.list()?;
         let name = match args.flag("AS") {
@@ -94,8 +94,9 @@ impl Reducer {
         match method {
             Method::Count if list.is_empty() => {}
             Method::Count => {
-                return Err(Error::Reply(
-                    "SEARCH_ATTR_BAD Count accepts 0 values only".into(),
+                return Err(Error::coded(
+                    "SEARCH_ATTR_BAD",
+                    "Count accepts 0 values only",
                 ));
             }
             Method::Collect => reducer.parse_collect(list)?,

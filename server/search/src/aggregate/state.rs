@@ -125,7 +125,7 @@ impl State {
 
     pub(super) fn merge(&mut self, share: Value, meter: &mut Meter<'_>) -> Result {
         let unreadable =
-            || Error::Reply("ERR a Region's groups cannot be read: update all nodes".into());
+            || Error::coded("ERR", "a Region's groups cannot be read: update all nodes");
         let before = self.bytes();
         match (&mut *self, share) {
             (Self::Folded(number, fold), Value::Number(other)) => *number = fold(*number, other),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
 
+use super::DocId;
 use super::load::{Loading, Sortable};
 use super::run::{Hit, Run};
 use crate::aggregate::{self, Pipeline};
@@ -18,6 +19,8 @@ impl<'m> Run<'_, 'm, '_> {
         let mut loading = self.loading(aggregation.loads_all, true);
         self.plan_distances(&mut loading);
         loading.names.extend(given.iter().cloned());
+        self.matcher
+            .spend_on_names(aggregation.loads.len() + aggregation.inputs.len())?;
         for load in &aggregation.loads {
             let sortable = match aggregation.is_loaded_late(&load.name) {
                 true => Sortable::Both,
@@ -41,9 +44,6 @@ impl<'m> Run<'_, 'm, '_> {
             .iter()
             .filter(|it| !loaded.contains(&it.0))
         {
-            self.matcher
-                .meter
-                .spend(100 + schema.fields.len() + self.matcher.distances.len(), 3)?;
             match self.matcher.property(name) {
                 Ok(origin) => loading.add(name, origin, sortable),
                 Err(_)
@@ -55,14 +55,32 @@ impl<'m> Run<'_, 'm, '_> {
         Ok(loading)
     }
 
+    /// The words of the query that a document has.
+    fn words_of(&mut self, id: DocId) -> Result<Value> {
+        let matched = self.matched_words(id)?;
+        let all = &self.scoring.as_ref().expect("words need scores").words.all;
+        let words = Value::List(
+            matched
+                .into_iter()
+                .map(|it| Value::text_of(&all[it].text))
+                .collect(),
+        );
+        self.matcher.meter.spend(words.bytes(), 1)?;
+        Ok(words)
+    }
+
     pub(super) fn aggregate(&mut self, aggregation: &Aggregation) -> Result<Part> {
         let (no_steps, first_rows) = (Pipeline::default(), aggregation.pipeline.first_rows());
+        // Scores that only `matched_terms()` has asked for do not rank.
+        let shown = |score: Option<f64>| score.filter(|_| aggregation.adds_scores);
         let (pipeline, hits) = match (&self.query.nearest, first_rows) {
             // The other indexes may have nearer neighbours, so no step may run yet.
             (Some(_), _) => (&no_steps, Some(self.neighbours(usize::MAX)?)),
             (None, Some(count)) => (
                 &aggregation.pipeline,
-                Some(self.best(count, None, |a, b| aggregate::by_score(a.score, b.score))?),
+                Some(self.best(count, None, |a, b| {
+                    aggregate::by_score(shown(a.score), shown(b.score))
+                })?),
             ),
             (None, None) => (&aggregation.pipeline, None),
         };
@@ -71,6 +89,10 @@ impl<'m> Run<'_, 'm, '_> {
         let mut intake = pipeline.intake(!loading.is_for_old_node);
         let mut add = |run: &mut Self, hit: Hit| {
             let (id, mut row) = (hit.id, run.row(hit));
+            row.score = shown(row.score);
+            if aggregation.needs_words {
+                row.explanation = run.words_of(id)?;
+            }
             if let Some(name) = &score {
                 row.set(name, Value::Number(row.score.unwrap_or(0.0)));
             }
@@ -130,6 +152,9 @@ impl<'m> Run<'_, 'm, '_> {
         let mut rows = Vec::new();
         for hit in hits {
             let (id, mut row) = (hit.id, self.row(hit));
+            if hybrid.aggregation.needs_words && row.score.is_some() {
+                row.explanation = self.words_of(id)?;
+            }
             self.matcher.load(id, &loading, true, &mut row)?;
             self.matcher.meter.hold(2 * row.bytes())?;
             rows.push(row);

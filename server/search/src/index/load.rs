@@ -9,7 +9,7 @@ use super::{DocId, FieldId};
 use crate::error::{Error, Result};
 use crate::part::Row;
 use crate::request::{KEY, Load, Search, Stage};
-use crate::schema::{Field, FieldKind, KeyType};
+use crate::schema::{Field, FieldKind, KeyType, Schema};
 use crate::source::{Document, Form};
 use crate::text;
 use crate::value::Value;
@@ -46,7 +46,7 @@ pub(super) struct Loading {
     pub(super) names: HashSet<Bytes>,
     /// All other fields of the document follow.
     has_all: bool,
-    /// The paths whose texts become numbers.
+    /// The fields of the schema whose texts become numbers.
     numeric: HashSet<Bytes>,
     form: Form,
     /// The rows may be merged with those of an [old node](crate::Source::has_old_nodes), so their values must be alike.
@@ -66,16 +66,12 @@ impl Loading {
         }
     }
 
-    fn convert(&self, path: &[u8], mut value: Value) -> Value {
+    fn convert(&self, is_numeric: bool, mut value: Value) -> Value {
         if self.is_for_old_node {
             value = value.shown().text().map_or(value, Value::Text);
         }
-        let number = self.numeric.contains(path).then(|| value.shown().number());
+        let number = is_numeric.then(|| value.shown().number());
         number.flatten().map_or(value, Value::Number)
-    }
-
-    fn read_path(&self, document: &dyn Document, path: &[u8], form: Form) -> Result<Option<Value>> {
-        Ok(document.value(path, form)?.map(|it| self.convert(path, it)))
     }
 
     fn read_field(
@@ -85,13 +81,17 @@ impl Loading {
         key_type: KeyType,
         sortable: Sortable,
     ) -> Result<Option<Value>> {
-        let value = || self.read_path(document, &field.path, self.form);
+        let is_numeric = self.numeric.contains(&field.name);
+        let read = |form| {
+            Ok(document
+                .value(&field.path, form)?
+                .map(|it| self.convert(is_numeric, it)))
+        };
+        let value = || read(self.form);
         let key = match key_type {
             _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
             KeyType::Hash if ignores_case(field) => value()?.map(without_case),
-            KeyType::Json if self.form == Form::First => {
-                self.read_path(document, &field.path, Form::Element)?
-            }
+            KeyType::Json if self.form == Form::First => read(Form::Element)?,
             KeyType::Hash | KeyType::Json => return value(),
         };
         Ok(match sortable {
@@ -145,6 +145,12 @@ impl Matcher<'_, '_> {
             .or_else(field)
             .or_else(|| (name == KEY).then_some(Origin::Key))
             .ok_or_else(|| Error::unknown_property(name))
+    }
+
+    /// Counts the work of looking up `count` properties.
+    pub(super) fn spend_on_names(&mut self, count: usize) -> Result {
+        let known = self.index.schema.fields.len() + self.distances.len();
+        self.meter.spend(count, 300 + 3 * known as u64)
     }
 
     /// Adds a field that RETURN or LOAD names.
@@ -210,16 +216,16 @@ impl Matcher<'_, '_> {
                         (_, Origin::Field(it), sortable) => {
                             loading.read_field(document, field(it), schema.key_type, *sortable)?
                         }
-                        (_, Origin::Path(path), _) => {
-                            loading.read_path(document, path, loading.form)?
-                        }
+                        (_, Origin::Path(path), _) => document
+                            .value(path, loading.form)?
+                            .map(|it| loading.convert(false, it)),
                         _ => unreachable!("the index has the others"),
                     };
                     take(&mut room, values[*nth].as_ref().map_or(0, Value::bytes))?;
                     unread = rest;
                 }
                 if loading.has_all {
-                    others = other_fields(document, loading, room)?;
+                    others = other_fields(document, schema, loading, room)?;
                 }
                 Ok(false)
             })?;
@@ -283,14 +289,18 @@ fn take(room: &mut usize, bytes: usize) -> Result {
 /// The fields of a document that `loading` does not name.
 fn other_fields(
     document: &dyn Document,
+    schema: &Schema,
     loading: &Loading,
     mut room: usize,
 ) -> Result<Vec<(Bytes, Value)>> {
     let mut fields = Vec::new();
     document.for_each_field(loading.form, &mut |name, value| {
-        if !loading.names.contains(name) {
+        if !loading.names.contains(name) && !schema.hides(name) {
             take(&mut room, name.len() + value.bytes())?;
-            fields.push((Bytes::copy_from_slice(name), loading.convert(name, value)));
+            fields.push((
+                Bytes::copy_from_slice(name),
+                loading.convert(loading.numeric.contains(name), value),
+            ));
         }
         Ok(())
     })?;
@@ -306,8 +316,9 @@ impl Run<'_, '_, '_> {
             fields: Vec::new(),
             names: HashSet::new(),
             has_all,
-            numeric: numeric.map(|it| it.path.clone()).collect(),
+            numeric: numeric.map(|it| it.name.clone()).collect(),
             form: match self.request.dialect {
+                _ if self.request.expands => Form::Expanded,
                 ..3 => Form::First,
                 _ => Form::All,
             },

@@ -45,6 +45,8 @@ pub(crate) struct Aggregation {
     columns: HashMap<Bytes, Column>,
     max_rows: usize,
     pub(crate) adds_scores: bool,
+    /// A step calls `matched_terms()`.
+    pub(crate) needs_words: bool,
     pub(crate) pipeline: Pipeline,
     pub(super) cursor: Option<Cursor>,
 }
@@ -74,6 +76,10 @@ impl Aggregation {
     /// Completes it, once all options are known. Rows begin with the fields `given`.
     pub(super) fn bind(&mut self, given: Vec<Bytes>, options: &Options<'_>) -> Result {
         self.pipeline.bind(&options.parameters)?;
+        self.needs_words = self.pipeline.needs_words();
+        if let Some(cursor) = &mut self.cursor {
+            cursor.expands = options.expands;
+        }
         self.max_rows = match self.cursor {
             Some(_) => MAX_ROWS,
             None => MAX_ROWS.min(options.settings.max_aggregate_rows),
@@ -128,8 +134,9 @@ impl Aggregation {
             };
         }
         if self.pipeline.has_groups() {
-            return Err(Error::Reply(
-                "SEARCH_QUERY_BAD LOAD cannot be applied after projectors or reducers".into(),
+            return Err(Error::coded(
+                "SEARCH_QUERY_BAD",
+                "LOAD cannot be applied after projectors or reducers",
             ));
         }
         if args.flag("*") {

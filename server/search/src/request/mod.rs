@@ -244,7 +244,7 @@ impl<'a> Request<'a> {
                 let ranks = search.sort.is_none() && query.nearest.is_none() && search.count > 0;
                 search.columns.score || search.excerpts.is_some() || (ranks && self.scores_differ())
             }
-            Kind::Aggregate(_, aggregation) => aggregation.adds_scores,
+            Kind::Aggregate(_, aggregation) => aggregation.adds_scores || aggregation.needs_words,
             kind => matches!(kind, Kind::Hybrid(..)),
         }
     }

@@ -57,7 +57,13 @@ impl Cursor {
         self.bytes -= page.iter().map(Row::bytes).sum::<usize>();
         self.last_read = Instant::now();
         out.array(2);
-        write_rows(self.total, &page, self.expands, out);
+        // Redis begins the empty last page with 0.
+        let total = if page.is_empty() && self.timer.is_some() {
+            0
+        } else {
+            self.total
+        };
+        write_rows(total, &page, self.expands, out);
         let is_full = page.len() == self.count;
         out.integer(if is_full { id as i64 } else { 0 });
         is_full
@@ -141,7 +147,7 @@ impl Cursors {
         let reads = args.flag("READ");
         if !reads && !args.flag("DEL") {
             return Err(CommandError::reply(
-                "SEARCH_PARSE_ARGS FT.CURSOR must be followed by READ or DEL",
+                "ERR unknown subcommand. FT.CURSOR must be followed by READ or DEL",
             ));
         }
         let owner = owner(request, args.bytes()?);

@@ -10,15 +10,16 @@ use crate::request::{Aggregation, KEY, Kind, Load, MAX_ROWS, Options, SCORE, Sco
 use crate::schema::MAX_EF;
 
 fn syntax(reason: impl std::fmt::Display) -> Error {
-    Error::Reply(format!("SEARCH_SYNTAX {reason}"))
+    Error::coded("SEARCH_SYNTAX", reason)
 }
 
 /// The error for the next argument of a clause.
 fn unknown_in(clause: &str, args: &Args<'_, '_>) -> Error {
     let word = shown(args.peek().unwrap_or_default());
-    Error::Reply(format!(
-        "SEARCH_ARG_UNRECOGNIZED Unknown argument `{word}` in {clause}"
-    ))
+    Error::coded(
+        "SEARCH_ARG_UNRECOGNIZED",
+        format!("Unknown argument `{word}` in {clause}"),
+    )
 }
 
 fn has_count(args: &Args<'_, '_>) -> bool {
@@ -39,9 +40,10 @@ fn yields(args: &mut Args<'_, '_>, name: &mut Option<Bytes>) -> Result<bool> {
 /// Checks that the option that was just taken is new, and has a value.
 fn check_option(word: &str, is_repeated: bool, args: &Args<'_, '_>) -> Result {
     match (is_repeated, args.is_empty()) {
-        (true, _) => Err(Error::Reply(format!(
-            "SEARCH_PARAM_DUP Duplicate {word} argument"
-        ))),
+        (true, _) => Err(Error::coded(
+            "SEARCH_PARAM_DUP",
+            format!("Duplicate {word} argument"),
+        )),
         (_, true) => Err(Error::argument(format!(
             "Missing argument value for {word}"
         ))),
@@ -122,7 +124,10 @@ impl<'a> Similarity<'a> {
             check_option(word, seen.contains(&word), args)?;
             seen.push(word);
             self.parse_value(word, args).ok_or_else(|| match word {
-                "SHARD_K_RATIO" => Error::Reply("SEARCH_QUERY_BAD Invalid shard k ratio value. It must be above 0, and at most 1".into()),
+                "SHARD_K_RATIO" => Error::coded(
+                    "SEARCH_QUERY_BAD",
+                    "Invalid shard k ratio value. It must be above 0, and at most 1",
+                ),
                 _ => syntax(format!("Invalid {word} value")),
             })?;
         }
@@ -155,14 +160,21 @@ impl<'a> Similarity<'a> {
                 .map_err(|_| Error::argument("Missing argument count for FILTER"))?;
             return Ok(());
         }
-        let (mut list, mut has_batch_size) = (args.list()?, false);
+        let (count, left) = ({ *args }.integer(0..=usize::MAX)?, args.rest().len() - 1);
+        let list = args.list().map_err(|_| {
+            syntax(format!(
+                "Not enough arguments in FILTER, specified {count} but provided only {left}"
+            ))
+        })?;
+        let (mut list, mut has_batch_size) = (list, false);
+        let has_options = count > 1;
         self.filter = list
             .bytes()
             .map_err(|_| Error::argument("Missing filter-expression for FILTER"))?;
         while let Some(word) = list.peek() {
             let bad = |reason| Error::argument(format!("{}: {reason}", shown(word)));
             if list.flag("POLICY") {
-                let policy = list.any_flag(&["ADHOC", "ADHOC_BF", "BATCHES"]);
+                let policy = list.any_flag(&["ADHOC", "BATCHES"]);
                 self.scans = policy.ok_or_else(|| bad("Invalid value for argument"))? != "BATCHES";
             } else if list.flag("BATCH_SIZE") {
                 list.integer(1..=usize::MAX)
@@ -172,17 +184,34 @@ impl<'a> Similarity<'a> {
                 return Err(bad("Unknown argument"));
             }
         }
-        match self.scans && has_batch_size {
-            true => Err(Error::Reply("SEARCH_ADHOC_BATCH_SIZE_IRRELEVANT 'batch size' is irrelevant for the selected policy".into())),
-            false => Ok(()),
-        }
+        let (code, reason) = match self.radius {
+            Some(_) if has_options => (
+                "SEARCH_HYBRID_ATTR_NON_HYBRID",
+                "hybrid query attributes were sent for a non-hybrid query",
+            ),
+            None if self.scans && has_batch_size => (
+                "SEARCH_ADHOC_BATCH_SIZE_IRRELEVANT",
+                "'batch size' is irrelevant for the selected policy",
+            ),
+            _ => return Ok(()),
+        };
+        Err(Error::coded(
+            code,
+            format!("{reason} (Error parsing vector similarity parameters)"),
+        ))
     }
 
     fn query(&self, window: usize, options: &Options<'a>) -> Result<Query<'a>> {
         let name = self.vector.strip_prefix(b"$");
         let parameter = name.and_then(|name| options.parameters.get(name));
         let mut query = options.query(self.filter)?;
-        if query.nearest.is_some() {
+        if query.has_weights {
+            return Err(Error::coded(
+                "SEARCH_WEIGHT_NOT_ALLOWED",
+                "Weight attributes are not allowed in FT.HYBRID VSIM FILTER",
+            ));
+        }
+        if query.has_vectors {
             return Err(no_vectors("VSIM FILTER"));
         }
         query.nearest = Some(Nearest {
@@ -201,9 +230,10 @@ impl<'a> Similarity<'a> {
 }
 
 fn no_vectors(clause: &str) -> Error {
-    Error::Reply(format!(
-        "SEARCH_VECTOR_NOT_ALLOWED Vector expressions are not allowed in FT.HYBRID {clause}"
-    ))
+    Error::coded(
+        "SEARCH_VECTOR_NOT_ALLOWED",
+        format!("Vector expressions are not allowed in FT.HYBRID {clause}"),
+    )
 }
 
 /// The arguments of COMBINE.
@@ -333,7 +363,7 @@ impl<'a> Hybrid<'a> {
             aggregation.pipeline.limit_by_default();
         }
         let query = options.query(text)?;
-        if !query.distances.is_empty() {
+        if query.has_vectors {
             return Err(no_vectors("SEARCH"));
         }
         let hybrid = Self {
