@@ -4,6 +4,7 @@ mod graphs;
 pub(super) mod memory;
 mod model;
 mod operators;
+mod settings;
 
 use resp::Frame;
 use tempfile::TempDir;
