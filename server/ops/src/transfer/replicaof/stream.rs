@@ -289,6 +289,24 @@ mod tests {
     }
 
     #[test]
+    fn changes_of_words_are_followed_in_any_spelling() {
+        let splitter = &mut Splitter::new(StreamPosition::default());
+        splitter.level = level::SEARCH_PAGES;
+        let changes = [
+            "MULTI",
+            "_ft.synupdate i g SKIPINITIALSCAN a b",
+            "_FT.DICTADD d a",
+            "ft.dictdel d a",
+            "_FT.ALIASUPDATE j i",
+            "FT.SUGADD s a 1 INCR",
+            "FT.SUGDEL s a",
+            "FT._DROPIFX i KEEPDOCS",
+            "EXEC",
+        ];
+        assert_eq!(feed(splitter, &changes).expect("followed").0, changes.len());
+    }
+
+    #[test]
     fn a_write_that_some_nodes_cannot_execute_ends_the_stream() {
         for command in ["BF.ADD f a", "RESTORE f 0 \x07"] {
             let at = |level| {

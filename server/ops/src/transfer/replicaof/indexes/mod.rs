@@ -83,7 +83,7 @@ impl SearchCopy {
             is_tinykv,
             is_of_cluster,
             db: 0,
-            scratch: Scratch::open(MemoryEngine::new(), 0, 0)?,
+            scratch: Scratch::open_at(level, MemoryEngine::new(), 0, 0)?,
             copy: Self::default(),
         };
         // Redis has indexes only in database 0. A server that refuses SELECT is there already.
