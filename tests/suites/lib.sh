@@ -166,13 +166,19 @@ need_newer_servers() {
     VALKEY9=${VALKEY9:-$CACHE/valkey9/env/bin/valkey-server}
 }
 
-# need_node_clients: installs the packages of versions/package.json, and makes node look there.
+# need_node_clients: the packages of versions/package.json.
 need_node_clients() {
-    local folder=$CACHE/node
+    need_npm ""
+}
+
+# need_npm PREFIX: installs the packages of versions/PREFIXpackage.json, and makes node look there.
+need_npm() {
+    local folder=$CACHE/${1}node
     need node nodejs
     need npm npm
-    pin "$folder" package-lock.json
-    locked cp "$PINS/package.json" "$folder"
+    pin "$folder" "${1}package-lock.json"
+    [ -z "$1" ] || locked cp "$folder/${1}package-lock.json" "$folder/package-lock.json"
+    locked cp "$PINS/${1}package.json" "$folder/package.json"
     quietly locked once "$folder" npm ci --prefix "$folder" --no-audit --no-fund
     export NODE_PATH=$folder/node_modules
 }

@@ -11,8 +11,8 @@ STORE=$CACHE/search
 # The libraries' requirements conflict, so most programs have a virtual environment of their own.
 declare -A REQUIREMENTS=([vl]=langgraph [langgraph]=langgraph [langchain]=langchain [llamaindex]=llamaindex [litellm]=litellm [om]=om)
 declare -A PACKAGES=([redis-py-search]=redis [redisvl]=redisvl [redis-om]=redis-om)
-NAMES=(vl langgraph langchain llamaindex litellm om redis-py-search redisvl redis-om)
-if short_form "LangChain, LlamaIndex, LiteLLM, Redis OM, the placed cluster, and the libraries' own tests"; then
+NAMES=(vl langgraph langchain llamaindex litellm om langchain.js langgraph.js om.js redis-py-search redisvl redis-om)
+if short_form "LangChain, LlamaIndex, LiteLLM, Redis OM, the libraries for Node, the placed cluster, and the libraries' own tests"; then
     NAMES=(vl langgraph)
 fi
 [ $# -eq 0 ] || NAMES=("$@")
@@ -42,11 +42,14 @@ need redis-cli redis-tools
 need_redis_py
 OPERATOR_PYTHON=$PYTHON
 declare -A PYTHONS SOURCES
-PROGRAMS=() TESTED=()
+FOR_PYTHON=() FOR_NODE=() TESTED=()
 for name in "${NAMES[@]}"; do
     if [ -n "${REQUIREMENTS[$name]:-}" ]; then
         need_pypi "search-${REQUIREMENTS[$name]}"
-        PROGRAMS+=("$name")
+        FOR_PYTHON+=("$name")
+    elif [[ $name = *.js && -e $HERE/use_$name ]]; then
+        need_npm search-
+        FOR_NODE+=("$name")
     elif [ -n "${PACKAGES[$name]:-}" ]; then
         prepare_tests "$name"
         TESTED+=("$name")
@@ -91,10 +94,14 @@ all_say() {
 
 # start_programs PORT...: returns when each has done its first round. See search/rounds.py.
 start_programs() {
-    local name
+    local name program
     for name in "${PROGRAMS[@]}"; do
         : >"$WORK/$name.out"
-        "${PYTHONS[$name]}" -u "$HERE/use_$name.py" "$WORK/enough" "$@" >"$WORK/$name.out" 2>&1 &
+        case $name in
+            *.js) program=(node "$HERE/use_$name") ;;
+            *) program=("${PYTHONS[$name]}" -u "$HERE/use_$name.py") ;;
+        esac
+        "${program[@]}" "$WORK/enough" "$@" >"$WORK/$name.out" 2>&1 &
         PIDS+=("$!")
     done
     await_step "the programs have begun" all_say begun
@@ -165,12 +172,19 @@ on_restless_nodes() {
     end_programs
 }
 
-if [ "${#PROGRAMS[@]}" -gt 0 ]; then
+# run_programs NAME...: side by side, on the same servers.
+run_programs() {
+    [ $# -gt 0 ] || return 0
+    PROGRAMS=("$@")
     on_one_node
     on_three_nodes
     on_restless_nodes 3
     is_short || on_restless_nodes 7
-fi
+}
+
+# The two LangGraphs give different indexes the same names.
+run_programs "${FOR_PYTHON[@]}"
+run_programs "${FOR_NODE[@]}"
 
 # ---- The libraries' own tests ----
 
