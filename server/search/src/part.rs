@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::summary::Summary;
 use crate::value::Value;
 
 /// The memory of a row, and of each of its fields besides the value.
@@ -90,54 +91,6 @@ impl Statistics {
             .iter_mut()
             .zip(&other.frequencies)
             .for_each(|(sum, it)| *sum += it);
-    }
-}
-
-/// The state of an index, for FT.INFO.
-#[derive(Clone, PartialEq, Message)]
-pub struct Summary {
-    /// The indexed documents.
-    #[prost(uint64, tag = "1")]
-    pub documents: u64,
-    /// The distinct words. A word counts once in each index that is added.
-    #[prost(uint64, tag = "2")]
-    pub words: u64,
-    /// Its memory.
-    #[prost(uint64, tag = "3")]
-    pub bytes: u64,
-    /// The part of its memory for vectors.
-    #[prost(uint64, tag = "4")]
-    pub vector_bytes: u64,
-    /// The vectors that wait for their place in a graph.
-    #[prost(uint64, tag = "5")]
-    pub unlinked_vectors: u64,
-    /// The keys that are left out, because a field is malformed.
-    #[prost(uint64, tag = "6")]
-    pub failures: u64,
-    /// The last key that was left out.
-    #[prost(bytes = "bytes", tag = "7")]
-    pub failed_key: Bytes,
-    /// Why; empty if no key was.
-    #[prost(string, tag = "8")]
-    pub failure: String,
-    /// The hash slots whose keys are still to be indexed. The index's owner sets it.
-    #[prost(uint64, tag = "9")]
-    pub unscanned_slots: u64,
-}
-
-impl Summary {
-    /// Adds that of another index.
-    pub fn add(&mut self, other: Self) {
-        self.documents += other.documents;
-        self.words += other.words;
-        self.bytes += other.bytes;
-        self.vector_bytes += other.vector_bytes;
-        self.unlinked_vectors += other.unlinked_vectors;
-        self.failures += other.failures;
-        self.unscanned_slots += other.unscanned_slots;
-        if !other.failure.is_empty() {
-            (self.failed_key, self.failure) = (other.failed_key, other.failure);
-        }
     }
 }
 

@@ -38,7 +38,11 @@ fn a_malformed_field_keeps_its_key_out_until_it_is_fixed() {
             (0, 1, &b"k"[..]),
             "{kind}"
         );
-        assert!(summary.failure.contains("`f`"), "{}", summary.failure);
+        let malformed = Vec::from_iter(summary.fields.iter().filter(|it| it.failures == 1));
+        assert!(
+            matches!(malformed[..], [it] if it.failure == summary.failure && !it.failure.is_empty()),
+            "{summary:?}"
+        );
         assert_eq!(store.search("* | @a:{x} | y", "").total, 0);
         store.put("k", good);
         assert_eq!(

@@ -121,6 +121,9 @@ fn run(layers: &[Layer<'_>], request: &Request<'_>, meter: &mut Meter<'_>) -> Re
         all.profiles.extend(part.profiles);
         all.summary.add(part.summary);
     }
+    if request.query().is_some() && !matches!(request.kind, Kind::Explain(_)) {
+        layers[0].index.figures.note_use(request.dialect);
+    }
     Ok(all)
 }
 

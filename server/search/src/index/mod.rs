@@ -5,6 +5,7 @@
 
 mod aggregating;
 mod explain;
+mod figures;
 mod graphs;
 mod growth;
 mod highlight;
@@ -26,19 +27,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
+use self::figures::Figures;
 pub use self::graphs::SavedGraphs;
 use self::ordered::Ordered;
 use self::slab::Slab;
 use self::terms::{TermId, Terms};
 use self::values::{Parsed, Values};
-use crate::error::shown;
 use crate::geo::Point;
-use crate::part::Summary;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::{Content, Document};
 use crate::text::{self, Language};
@@ -185,8 +184,7 @@ pub struct Index {
     /// The lengths of all documents.
     length: u64,
     doc_bytes: usize,
-    /// The last key that was left out, and why.
-    failure: (Bytes, String),
+    figures: Figures,
 }
 
 impl Index {
@@ -206,7 +204,7 @@ impl Index {
             words: Terms::default(),
             length: 0,
             doc_bytes: 0,
-            failure: Default::default(),
+            figures: Figures::default(),
         };
         index.extend(schema);
         index
@@ -276,14 +274,15 @@ impl Index {
             return;
         }
         let id = self.begin_change(key, changes_at_ms);
-        let updated = self.update(id, document);
-        self.end_change(id, updated);
+        let mut last_field = None;
+        let updated = self.update(id, document, &mut last_field);
+        self.end_change(id, updated, last_field);
     }
 
     /// Like [`Self::put`], for a document that cannot be read.
     pub fn put_failure(&mut self, key: &[u8], reason: String, changes_at_ms: Option<u64>) {
         let id = self.begin_change(key, changes_at_ms);
-        self.end_change(id, Err(reason));
+        self.end_change(id, Err(reason), None);
     }
 
     /// Removes a document, if it is there.
@@ -295,6 +294,7 @@ impl Index {
             return;
         };
         let (id, _) = entry.remove();
+        self.figures.forget_failure(id);
         self.doc_bytes -= self.docs[id].bytes();
         self.clear(id);
         self.expiring
@@ -328,13 +328,15 @@ impl Index {
         id
     }
 
-    fn end_change(&mut self, id: DocId, outcome: Parsed<()>) {
+    fn end_change(&mut self, id: DocId, outcome: Parsed<()>, last_field: Option<FieldId>) {
+        self.figures.forget_failure(id);
         self.filtered.remove(id);
         match outcome {
             Ok(()) => drop(self.live.insert(id)),
             Err(reason) => {
                 self.clear(id);
-                self.failure = (Bytes::copy_from_slice(&self.docs[id].key), reason);
+                self.figures
+                    .note_failure(id, &self.docs[id].key, last_field, reason);
             }
         }
         self.doc_bytes += self.docs[id].bytes();
@@ -353,8 +355,14 @@ impl Index {
         }
     }
 
-    /// Indexes the fields that have changed. After an error, the caller must [clear](Self::clear) the document.
-    fn update(&mut self, id: DocId, document: &dyn Document) -> Parsed<()> {
+    /// Indexes the fields that have changed. After an error, the caller must [clear](Self::clear) the document, and
+    /// `last_field` is the malformed one.
+    fn update(
+        &mut self,
+        id: DocId,
+        document: &dyn Document,
+        last_field: &mut Option<FieldId>,
+    ) -> Parsed<()> {
         let schema = Arc::clone(&self.schema);
         self.docs[id].score = schema.score_of(document) as f32;
         if schema.language_field.is_some() {
@@ -369,11 +377,10 @@ impl Index {
             .peekable();
         let (mut fields, mut size) = (Vec::with_capacity(before.len()), 0);
         let outcome = (0..).zip(&schema.fields).try_for_each(|(number, field)| {
-            let malformed =
-                |reason| format!("The field `{}` is malformed: {reason}", shown(&field.name));
+            *last_field = Some(number);
             let contents = document
                 .contents(&field.path)
-                .map_err(|it| malformed(it.to_string()))?;
+                .map_err(|it| it.to_string())?;
             let was_safe = size <= growth::SAFE_SIZE;
             size += growth::size(&contents);
             if was_safe && size > growth::SAFE_SIZE {
@@ -386,12 +393,7 @@ impl Index {
                 (stored, digest) => {
                     stored.iter().for_each(|it| self.unindex(id, it));
                     if let Some(digest) = digest {
-                        let items = self.index(
-                            id,
-                            number,
-                            field,
-                            Values::of(field, &contents).map_err(malformed)?,
-                        );
+                        let items = self.index(id, number, field, Values::of(field, &contents)?);
                         fields.push(Stored {
                             field: number,
                             digest,
@@ -531,20 +533,5 @@ impl Index {
             + self.words.bytes()
             + size_of_val(&*self.columns)
             + self.columns.iter().map(of_column).sum::<usize>()
-    }
-
-    /// Its state, for FT.INFO.
-    pub fn summary(&self) -> Summary {
-        Summary {
-            documents: self.live.len(),
-            words: self.words.len() as u64,
-            bytes: self.bytes() as u64,
-            vector_bytes: self.vectors().map(|(_, it)| it.bytes() as u64).sum(),
-            unlinked_vectors: self.vectors().map(|(_, it)| it.unlinked()).sum(),
-            failures: self.docs.len() as u64 - self.live.len() - self.filtered.len(),
-            failed_key: self.failure.0.clone(),
-            failure: self.failure.1.clone(),
-            unscanned_slots: 0,
-        }
     }
 }

@@ -121,6 +121,10 @@ impl Ordered {
         })
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.len * ENTRY_BYTES
     }

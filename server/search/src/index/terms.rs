@@ -48,6 +48,7 @@ pub(super) struct Terms {
     /// The words of each stem, except for the stem itself.
     stems: HashMap<Box<[u8]>, Inflections>,
     bytes: usize,
+    postings: usize,
 }
 
 /// Words, each with the language in which it has a certain stem.
@@ -56,6 +57,11 @@ type Inflections = SmallVec<[(TermId, Language); 2]>;
 impl Terms {
     pub(super) fn len(&self) -> usize {
         self.terms.len()
+    }
+
+    /// The documents of all terms in all fields.
+    pub(super) fn postings(&self) -> usize {
+        self.postings
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -99,7 +105,7 @@ impl Terms {
                 postings.len() - 1
             });
         let postings = &mut postings[at].1;
-        self.bytes += match postings {
+        let added = match postings {
             Postings::Few(few) if few.contains(&document) => 0,
             Postings::Few(few) if few.len() < few.inline_size() => {
                 few.push(document);
@@ -111,6 +117,8 @@ impl Terms {
             }
             Postings::Many(many) => POSTING_BYTES * usize::from(many.insert(document)),
         };
+        self.bytes += added;
+        self.postings += usize::from(added > 0);
         id
     }
 
@@ -146,6 +154,7 @@ impl Terms {
             .position(|(it, _)| *it == field)
             .expect("the term was added");
         self.bytes -= POSTING_BYTES;
+        self.postings -= 1;
         let is_empty = match &mut all[at].1 {
             Postings::Few(few) => {
                 few.retain(|it| *it != document);

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::error::shown;
 use crate::geo::Point;
 use crate::schema::{Field, FieldKind, VectorSpec};
 use crate::source::{Content, MAX_VALUES};
@@ -11,6 +12,9 @@ use crate::value::parse_number;
 
 /// The most bytes of text or tags in one field.
 const MAX_TEXT_BYTES: usize = 4 << 20;
+
+/// Redis reads no longer text as a point, and says so.
+const MAX_POINT_BYTES: usize = 128;
 
 /// The values of one field, or why they are malformed.
 pub(super) type Parsed<T> = Result<T, String>;
@@ -27,21 +31,24 @@ impl<'a> Values<'a> {
     pub(super) fn of(field: &Field, contents: &'a [Content<'a>]) -> Parsed<Self> {
         Ok(match field.kind {
             FieldKind::Text { .. } | FieldKind::Tag { .. } => {
-                let texts = each(contents, "a string", |content| match content {
+                let texts = each(contents, wrong_type, |content| match content {
                     Content::Bool(it) if field.kind.name() == "TAG" => {
                         Some(if *it { &b"true"[..] } else { b"false" })
                     }
                     content => string(content),
                 })?;
                 if texts.iter().map(|it| it.len()).sum::<usize>() > MAX_TEXT_BYTES {
-                    return Err(format!("it has more than {} MB", MAX_TEXT_BYTES >> 20));
+                    return Err(format!(
+                        "SEARCH_LIMIT_OVER The field has more than {} MB",
+                        MAX_TEXT_BYTES >> 20
+                    ));
                 }
                 Self::Texts(texts)
             }
-            FieldKind::Numeric => Self::Numbers(each(contents, "a number", number)?),
-            FieldKind::Geo => Self::Points(each(contents, "longitude,latitude", |it| {
-                Point::parse(string(it)?)
-            })?),
+            FieldKind::Numeric => Self::Numbers(each(contents, no_number, number)?),
+            FieldKind::Geo => {
+                Self::Points(each(contents, no_point, |it| Point::parse(string(it)?))?)
+            }
             FieldKind::Vector(spec) => Self::Vectors(vectors(&spec, contents)?),
         })
     }
@@ -66,22 +73,71 @@ pub(super) fn number(content: &Content<'_>) -> Option<f64> {
 /// Converts each value, and each element of an array. Nulls are skipped.
 fn each<'a, T>(
     contents: &'a [Content<'a>],
-    expected: &str,
+    why_not: impl Fn(&Content<'_>) -> String,
     convert: impl Fn(&'a Content<'a>) -> Option<T>,
 ) -> Parsed<Vec<T>> {
     let elements = contents.iter().flat_map(|content| match content {
         Content::Array(elements) => elements,
         content => std::slice::from_ref(content),
     });
-    let converted: Option<Vec<_>> = elements
+    elements
         .filter(|it| **it != Content::Null)
-        .map(convert)
-        .collect();
-    converted.ok_or_else(|| format!("expected {expected}"))
+        .map(|it| convert(it).ok_or_else(|| why_not(it)))
+        .collect()
+}
+
+fn wrong_type(content: &Content<'_>) -> String {
+    let why = match content {
+        Content::Bytes(_) | Content::String(_) => {
+            "String type can represent only TEXT, TAG, GEO or GEOMETRY field"
+        }
+        Content::Number(_) => "Numeric type can represent only NUMERIC field",
+        Content::Bool(_) => "Boolean type can be represent only TAG field",
+        Content::Object => "Object type can represent only GEOMETRY fields",
+        Content::Null => "Null type is not supported",
+        Content::Array(_) => "The array is nested, or too long",
+    };
+    format!("SEARCH_JSON_TYPE_INVALID Invalid JSON type: {why}")
+}
+
+fn no_number(content: &Content<'_>) -> String {
+    match content {
+        Content::Bytes(text) => format!(
+            "SEARCH_NUMERIC_VALUE_INVALID Invalid numeric value: '{}'",
+            shown(text)
+        ),
+        _ => wrong_type(content),
+    }
+}
+
+fn no_point(content: &Content<'_>) -> String {
+    let Some(text) = string(content) else {
+        return wrong_type(content);
+    };
+    if text.len() > MAX_POINT_BYTES {
+        return format!(
+            "SEARCH_PARSE_ARGS Geo string cannot be longer than {MAX_POINT_BYTES} bytes"
+        );
+    }
+    match Vec::from_iter(
+        text.split(|it| *it == b',')
+            .map(|it| parse_number(it.trim_ascii())),
+    )[..]
+    {
+        [Some(longitude), Some(latitude)] => format!(
+            "SEARCH_GEO_COORDINATES_INVALID Invalid geo coordinates: {longitude:.6}, {latitude:.6}"
+        ),
+        _ => "SEARCH_PARSE_ARGS Invalid geo string".to_owned(),
+    }
 }
 
 pub(super) fn vectors(spec: &VectorSpec, contents: &[Content<'_>]) -> Parsed<Vec<Vec<f64>>> {
+    let size = spec.dimensions * spec.element.bytes();
     let vector = |content: &Content<'_>| match content {
+        Content::Bytes(blob) if blob.len() != size => Err(format!(
+            "SEARCH_VECTOR_BLOB_SIZE_MISMATCH Could not add vector with blob size {} (expected size {size})",
+            blob.len()
+        )),
         Content::Bytes(blob) => spec.decode(blob),
         Content::Array(elements) if elements.len() <= MAX_VALUES => {
             let element = |(nth, it)| {
@@ -97,7 +153,7 @@ pub(super) fn vectors(spec: &VectorSpec, contents: &[Content<'_>]) -> Parsed<Vec
                     .collect::<Parsed<_>>()?,
             )
         }
-        _ => Err("expected an array of numbers".to_owned()),
+        _ => Err(wrong_type(content)),
     };
     contents
         .iter()

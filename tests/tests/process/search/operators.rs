@@ -4,7 +4,7 @@ use tests::process::{Server, free_port, until};
 
 use super::super::backups;
 use super::super::metrics::{ask, exchange};
-use super::{create, expect, fill, say, start};
+use super::{call, create, expect, fill, say, start};
 
 #[test]
 fn a_node_is_ready_when_its_indexes_are() {
@@ -95,12 +95,30 @@ fn a_backup_has_the_definitions() {
 #[test]
 fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
     let (_source_dir, source, mut there) = start(3, &[]);
-    let fields = "$.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 NOSTEM $.v AS v VECTOR HNSW 8 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 5";
+    let fields = "$.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 NOSTEM $.v AS v VECTOR HNSW 10 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 5 EF_RUNTIME 70";
     create(
         &mut there,
         &format!("rich ON JSON PREFIX 2 a: b: LANGUAGE german STOPWORDS 1 der SCHEMA {fields}"),
     );
+    expect(
+        &mut there,
+        &[
+            ("FT.ALIASADD other rich", "OK"),
+            ("FT.SYNUPDATE rich g auto wagen", "OK"),
+            ("FT.DICTADD names anna otto", "2"),
+            ("FT.CONFIG SET DEFAULT_DIALECT 2", "OK"),
+            ("SELECT 3", "OK"),
+            (
+                "FT.CREATE far FILTER @n>1 LANGUAGE_FIELD l SCHEMA n NUMERIC",
+                "OK",
+            ),
+            ("HSET low n 1", "1"),
+            ("HSET high n 2", "1"),
+            ("SELECT 0", "OK"),
+        ],
+    );
     let (_dir, _copy, mut here) = start(9, &[]);
+    expect(&mut here, &[("FT.DICTADD names own", "1")]);
     create(&mut here, "own SCHEMA n TAG");
     let report = say(
         &mut here,
@@ -109,10 +127,13 @@ fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
             source.port()
         ),
     );
-    assert!(
-        report.contains("indexes that are copied, without their aliases: 2"),
-        "{report}"
-    );
+    for part in [
+        "indexes that are copied: 3; their groups of synonyms: 1",
+        "search-default-dialect 2 (here 1)",
+        "sends no later changes",
+    ] {
+        assert!(report.contains(part), "{report}");
+    }
     expect(
         &mut here,
         &[(&format!("REPLICAOF 127.0.0.1 {}", source.port()), "OK")],
@@ -131,6 +152,80 @@ fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
     assert_eq!(
         say(&mut here, "FT.INFO rich"),
         say(&mut there, "FT.INFO rich")
+    );
+    expect(
+        &mut here,
+        &[
+            ("FT.SYNDUMP other", "[auto [g] wagen [g]]"),
+            ("FT.DICTDUMP names", "[anna otto]"),
+            ("SELECT 3", "OK"),
+            ("FT.SEARCH far * NOCONTENT", "[1 high]"),
+        ],
+    );
+}
+
+#[test]
+fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
+    let (_dir, _server, mut client) = start(3, &[]);
+    let client = &mut client;
+    expect(
+        client,
+        &[
+            ("HSET d:1 n many", "0"),
+            ("FT.AGGREGATE i * WITHCURSOR COUNT 1 DIALECT 3", "[["),
+        ],
+    );
+    let reply = call(client, "FT.INFO i");
+    let name = |at: usize| {
+        reply
+            .as_slice()
+            .and_then(|it| it[at].as_str())
+            .expect("a name")
+    };
+    assert_eq!(
+        [6, 8, 14, 46, 58, 66].map(name),
+        [
+            "attributes",
+            "num_docs",
+            "num_records",
+            "hash_indexing_failures",
+            "gc_stats",
+            "field statistics"
+        ]
+    );
+    let has = |client: &mut _, command, parts: &[&str]| {
+        let text = say(client, command);
+        parts
+            .iter()
+            .for_each(|it| assert!(text.contains(it), "{it}: {text}"));
+    };
+    has(
+        client,
+        "FT.INFO i",
+        &[
+            "num_records 2 ",
+            "number_of_uses 1 ",
+            "index_total 1]",
+            "dialect_2 0 dialect_3 1",
+            "attribute n Index Errors [indexing failures 1 ",
+        ],
+    );
+    has(
+        client,
+        "INFO modules",
+        &[
+            "search_total_num_docs_in_indexes:2\r",
+            "search_fields_numeric:Numeric=1,IndexErrors=1\r",
+        ],
+    );
+    expect(client, &[("HSET d:1 n 1", "0")]);
+    has(
+        client,
+        "FT.INFO i",
+        &[
+            "num_records 3 ",
+            "attribute n Index Errors [indexing failures 0 ",
+        ],
     );
 }
 

@@ -79,6 +79,15 @@ fn owner(request: &Request, index: &[u8]) -> (Bytes, u32, Bytes) {
 }
 
 impl Cursors {
+    /// How many are open: of the index with this name, and in all.
+    pub(super) fn counts(&self, db: u32, index: &[u8]) -> (u64, u64) {
+        let all = self.0.lock();
+        let of_index = all
+            .values()
+            .filter(|it| it.owner.1 == db && it.owner.2 == index);
+        (of_index.count() as u64, all.len() as u64)
+    }
+
     /// Writes the first page of the result of `request`, and keeps the rest.
     pub(super) fn open(
         self: &Arc<Self>,

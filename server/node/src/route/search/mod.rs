@@ -41,7 +41,7 @@ pub(super) fn is_for_node(batch: &CommandBatch) -> bool {
     let needs_node = |args: &[&[u8]]| {
         let may_open_cursor = is_one_of(args[0], &["FT.AGGREGATE"])
             && args.iter().any(|it| is_one_of(it, &["WITHCURSOR"]));
-        may_open_cursor || is_one_of(args[0], &["FT.CURSOR"]) || deletes_keys(args)
+        may_open_cursor || is_one_of(args[0], &["FT.CURSOR", "FT.INFO"]) || deletes_keys(args)
     };
     batch.properties.searches
         && batch.request.transaction.is_none()
@@ -142,11 +142,14 @@ impl Regions {
             });
         }
         // The Regions tell a missing index before a mistake in the arguments.
-        let (parts, bytes) = self
+        let (mut parts, bytes) = self
             .parts(batch, args, Stage::Part(statistics), reads)
             .await?;
         let (command, request, cursors) =
             (command?, batch.request.clone(), Arc::clone(&self.cursors));
+        if let (Verb::Info, Some(Part { summary, .. })) = (command.verb, parts.first_mut()) {
+            (summary.cursors, summary.cursors_of_node) = cursors.counts(request.db, args[1]);
+        }
         let limits = Merging {
             deadline: began.checked_add(Duration::from_millis(command.request.timeout_ms)),
             max_bytes: self.store.config.load().command_max_bytes(),

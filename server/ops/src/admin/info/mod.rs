@@ -5,6 +5,7 @@ pub mod gather;
 mod redisraft;
 pub mod regions;
 mod replication;
+mod search;
 pub mod sections;
 pub mod text;
 
@@ -38,17 +39,24 @@ fn info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
 
 /// The text of INFO with these arguments, as of now.
 pub fn of(shared: &Shared, wanted: &[&str]) -> String {
-    render(&gather::facts(shared), wanted)
+    let facts = gather::facts(shared);
+    let mut text = of_facts(&facts, wanted);
+    search::write(shared, &facts, wanted, &mut text);
+    text.finish()
 }
 
 /// The text of INFO with these arguments. Without any, it has the default sections. Unknown names are ignored.
 pub fn render(facts: &InfoFacts, wanted: &[&str]) -> String {
+    of_facts(facts, wanted).finish()
+}
+
+fn of_facts(facts: &InfoFacts, wanted: &[&str]) -> Text {
     let mut text = Text::default();
     for section in SECTIONS.iter().filter(|section| is_wanted(section, wanted)) {
         text.section(section.title);
         (section.write)(facts, &mut text);
     }
-    text.finish()
+    text
 }
 
 fn is_wanted(section: &InfoSection, wanted: &[&str]) -> bool {

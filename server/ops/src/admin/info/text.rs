@@ -20,6 +20,13 @@ impl Text {
         let _ = write!(self.0, "{name}:{value}\r\n");
     }
 
+    /// Adds a line, unless an earlier one has its name.
+    pub fn field_once(&mut self, name: &str, value: impl Display) {
+        if !self.0.contains(&format!("\n{name}:")) {
+            self.field(name, value);
+        }
+    }
+
     /// Adds a line with 1 or 0.
     pub fn flag(&mut self, name: &str, is_set: bool) {
         self.field(name, u8::from(is_set));

@@ -1,0 +1,176 @@
+//! The sections that the search module of Redis adds to INFO. They look into every index, so only their names, `search`, `modules` and
+//! `everything` ask for them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use commands::search::contents;
+use node::services::Shared;
+use search::{Field, FieldKind, Schema, Settings, Summary};
+
+use super::facts::InfoFacts;
+use super::text::Text;
+
+/// How long INFO waits for all locks together. After that it leaves the sections out, because their sums would be wrong.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
+
+type Index = (Arc<Schema>, Summary);
+type Lines = Vec<(String, String)>;
+
+/// Appends the sections that are wanted.
+pub(super) fn write(shared: &Shared, facts: &InfoFacts, wanted: &[&str], text: &mut Text) {
+    let is_wanted = |name: &str| wanted.iter().any(|it| it.eq_ignore_ascii_case(name));
+    let wants_all = ["search", "modules", "everything"]
+        .into_iter()
+        .any(is_wanted);
+    if !wants_all
+        && !wanted
+            .iter()
+            .any(|it| it.to_ascii_lowercase().starts_with("search_"))
+    {
+        return;
+    }
+    let mut sections = gather(shared)
+        .map(|it| of_indexes(facts, &it))
+        .unwrap_or_default();
+    sections.push((
+        "search_runtime_configurations",
+        settings(&facts.settings.search),
+    ));
+    for (title, lines) in sections
+        .into_iter()
+        .filter(|it| wants_all || is_wanted(it.0))
+    {
+        text.section(title);
+        for (name, value) in lines {
+            // The section `Search` has some of them.
+            text.field_once(&format!("search_{name}"), value);
+        }
+    }
+}
+
+/// Each index, summed over this node's Regions.
+fn gather(shared: &Shared) -> Option<Vec<Index>> {
+    let (deadline, mut all) = (Instant::now() + LOCK_TIMEOUT, BTreeMap::new());
+    for region in shared.regions.each() {
+        let dataset = region.try_memory(deadline.saturating_duration_since(Instant::now()))?;
+        let indexes = Vec::from_iter(
+            dataset
+                .all_indexes()
+                .map(|(db, it)| (db.get(), Arc::clone(it))),
+        );
+        drop(dataset);
+        for (db, stored) in indexes {
+            let derived = contents::of(&stored);
+            let summary = derived
+                .contents
+                .try_read_recursive_until(deadline)?
+                .index
+                .summary();
+            let (_, sum) = all
+                .entry((db, stored.name.clone()))
+                .or_insert_with(|| (Arc::clone(&derived.schema), Summary::default()));
+            sum.add(summary);
+        }
+    }
+    Some(all.into_values().collect())
+}
+
+fn lines<T: ToString>(pairs: impl IntoIterator<Item = (&'static str, T)>) -> Lines {
+    pairs
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_string()))
+        .collect()
+}
+
+fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)> {
+    let each = |figure: fn(&Summary) -> u64| indexes.iter().map(move |it| figure(&it.1));
+    let mut sum = Summary::default();
+    indexes.iter().for_each(|it| sum.add(it.1.clone()));
+    let counts = [
+        ("number_of_indexes", indexes.len() as u64),
+        (
+            "number_of_active_indexes_indexing",
+            facts.index_status.backfills,
+        ),
+        ("total_num_docs_in_indexes", sum.documents),
+    ];
+    let memory = [
+        ("used_memory_indexes", sum.bytes),
+        (
+            "smallest_memory_index",
+            each(|it| it.bytes).min().unwrap_or(0),
+        ),
+        (
+            "largest_memory_index",
+            each(|it| it.bytes).max().unwrap_or(0),
+        ),
+    ];
+    let errors = [
+        ("errors_indexing_failures", sum.failures),
+        (
+            "errors_for_index_with_max_failures",
+            each(|it| it.failures).max().unwrap_or(0),
+        ),
+    ];
+    let kinds = ["Text", "Numeric", "Tag", "Geo", "Vector"].into_iter();
+    vec![
+        ("search_indexes", lines(counts)),
+        (
+            "search_fields_statistics",
+            kinds.filter_map(|it| fields(it, indexes)).collect(),
+        ),
+        ("search_memory", lines(memory)),
+        (
+            "search_vector_index",
+            lines([("used_memory_vector_index", sum.vector_bytes)]),
+        ),
+        ("search_warnings_and_errors", lines(errors)),
+        ("search_dialect_statistics", lines(sum.used_dialects())),
+    ]
+}
+
+/// The line about all fields of a type, if there are any.
+fn fields(kind: &str, indexes: &[Index]) -> Option<(String, String)> {
+    let all = indexes
+        .iter()
+        .flat_map(|(schema, summary)| schema.fields.iter().zip(&summary.fields));
+    let all = Vec::from_iter(all.filter(|it| it.0.kind.name().eq_ignore_ascii_case(kind)));
+    let has = |field: &Field, option: &str| match field.kind {
+        FieldKind::Vector(spec) => option == spec.graph.map_or("Flat", |_| "HNSW"),
+        _ => field.flags.iter().any(|it| it.eq_ignore_ascii_case(option)),
+    };
+    let mut parts = vec![format!("{kind}={}", all.len())];
+    for option in ["Sortable", "NoIndex", "CaseSensitive", "Flat", "HNSW"] {
+        let count = all.iter().filter(|it| has(it.0, option)).count();
+        parts.extend((count > 0).then(|| format!("{option}={count}")));
+    }
+    parts.push(format!(
+        "IndexErrors={}",
+        all.iter().map(|it| it.1.failures).sum::<u64>()
+    ));
+    (!all.is_empty()).then(|| {
+        (
+            format!("fields_{}", kind.to_ascii_lowercase()),
+            parts.join(","),
+        )
+    })
+}
+
+fn settings(settings: &Settings) -> Lines {
+    lines([
+        ("default_scorer", &settings.scorer as &dyn std::fmt::Display),
+        ("minimal_term_prefix", &settings.min_prefix),
+        ("minimal_stem_length", &settings.min_stem_length),
+        ("maximal_prefix_expansions", &settings.max_expansions),
+        ("query_timeout_ms", &settings.timeout_ms),
+        // What happens, whatever `search-on-timeout` and `search-on-oom` say.
+        ("timeout_policy", &"fail"),
+        ("oom_policy", &"fail"),
+        ("cursor_max_idle_time", &settings.cursor_max_idle_ms),
+        ("max_search_results", &settings.max_search_rows),
+        ("max_aggregate_results", &settings.max_aggregate_rows),
+        ("bm25std_tanh_factor", &settings.tanh_factor),
+    ])
+}
