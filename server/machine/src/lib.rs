@@ -122,7 +122,7 @@ pub struct Machine {
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
     primary_changed: Arc<Notify>,
-    has_indexes: Arc<AtomicBool>,
+    indexed_fields: Arc<AtomicUsize>,
     indexes_changed: Arc<Notify>,
     backlog: Arc<Backlog>,
     memory_only: Arc<MemoryOnly>,
@@ -135,7 +135,7 @@ impl Machine {
     /// A machine over the Region's memory.
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
-        let has_indexes = dataset.read().has_indexes();
+        let indexed_fields = dataset.read().databases().most_fields();
         let large_slots = Arc::clone(dataset.read().work().large_slots());
         let events = Arc::new(EventQueue::of(&dataset.read()));
         let settings = Arc::new(dataset.read().catalog().settings().clone());
@@ -153,7 +153,7 @@ impl Machine {
             commits,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
-            has_indexes: Arc::new(has_indexes.into()),
+            indexed_fields: Arc::new(indexed_fields.into()),
             indexes_changed: Arc::default(),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
@@ -389,15 +389,21 @@ impl Machine {
     /// Whether any database has a search index. Takes no lock.
     #[inline]
     pub fn has_indexes(&self) -> bool {
-        self.has_indexes.load(Ordering::Relaxed)
+        self.most_indexed_fields() > 0
+    }
+
+    /// At least the number of fields in all search indexes. Takes no lock.
+    #[inline]
+    pub fn most_indexed_fields(&self) -> usize {
+        self.indexed_fields.load(Ordering::Relaxed)
     }
 
     #[inline]
     fn note_indexes(&self, dataset: &Dataset) {
         // Also the last index leaves something to clear away.
         if dataset.has_indexes() || self.has_indexes() {
-            self.has_indexes
-                .store(dataset.has_indexes(), Ordering::Relaxed);
+            self.indexed_fields
+                .store(dataset.databases().most_fields(), Ordering::Relaxed);
             self.indexes_changed.notify_one();
         }
     }

@@ -97,6 +97,7 @@ impl Settings {
             policy: self.maxmemory_policy,
             command_max_bytes: self.command_max_bytes(),
             replies_max_bytes: self.replies_max_bytes(),
+            machine_bytes: *MACHINE_BYTES,
         }
     }
 

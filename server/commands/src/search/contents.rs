@@ -1,6 +1,6 @@
 //! The contents of an index on one replica, and how they catch up with the keys.
 //!
-//! One function does all of it, in small steps under the Region's lock: [`Contents::advance`]. It reads each key as it is now, so it does not
+//! One function does all of it, in small steps under the Region's lock: `Contents::advance`. It reads each key as it is now, so it does not
 //! matter how or how often the key has changed. It has four kinds of work:
 //!
 //! | work | after |
@@ -8,25 +8,27 @@
 //! | the dirty keys | any write |
 //! | the keys that are due | an expiry of a key or field, before the entry that removes it |
 //! | the keys of slots that have left | a move |
-//! | a *backfill*, which scans slots | FT.CREATE, a start, a snapshot, a move, too many dirty keys, or a lack of memory |
+//! | a *backfill*, which scans slots | FT.CREATE, FT.ALTER, a start, a snapshot, a move, too many dirty keys, or a lack of memory |
 //!
-//! The contents have a lock of their own. Its holder may wait for the Region's lock only for a limited time, because an entry that searches
-//! takes the two the other way round.
+//! The contents have a [lock of their own](super::access).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
-use search::{Index, Schema};
+use parking_lot::Mutex;
+use search::{Document, Index, KeyType, Request, Schema};
 use storage::Result;
-use storage::dataset::{IndexRoom, SearchIndex, View, first_cursor, slot_of, slot_of_cursor};
+use storage::dataset::{SearchIndex, View, first_cursor, slot_of, slot_of_cursor};
 use storage::ids::SLOT_COUNT;
 use storage::proto::shard::SlotRange;
 use storage::shard::Slots;
+use storage::types::Kind;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::access::{ContentsLock, Overlays};
 use super::document::KeyDocument;
+use super::growth;
 use crate::budget::TOO_LARGE_TO_LOAD;
 
 /// The work of looking at a key's name, of indexing a key, and of reading one from the disk. A unit is about a microsecond.
@@ -50,6 +52,10 @@ pub enum Lag {
     Backfill,
     /// The same, but the indexes of the node may not grow.
     NoRoom,
+    /// It has work that no overlay can do, and a long search has its contents.
+    Blocked,
+    /// Keys have changed, and other searches have its overlay. That ends soon.
+    Busy,
 }
 
 /// What a replica derives from a definition.
@@ -58,8 +64,8 @@ pub struct Derived {
     pub schema: Arc<Schema>,
     /// A hash of the definition.
     pub(super) digest: Bytes,
-    /// The index.
-    pub contents: RwLock<Contents>,
+    /// The index. It lasts through FT.ALTER.
+    pub contents: Arc<ContentsLock>,
     /// Where the next [sample](Index::sample) for eviction begins.
     pub eviction_hand: Mutex<u32>,
     percent_indexed: AtomicU64,
@@ -76,6 +82,13 @@ impl Derived {
 pub struct Contents {
     /// The documents.
     pub index: Index,
+    /// Their schema. It follows that of the definition.
+    pub(super) schema: Arc<Schema>,
+    pub(super) overlays: Mutex<Overlays>,
+    /// If FT.ALTER is the only reason for the backfill, the fields before this one are complete.
+    first_new_field: Option<usize>,
+    /// The estimate of the document for which the backfill has found no room.
+    wanted_bytes: usize,
     /// The Region's slots when it last looked.
     owned: Slots,
     /// Those of them that the backfill has not finished.
@@ -94,7 +107,9 @@ pub fn of(stored: &SearchIndex) -> &Derived {
         let mut hasher = Xxh3Default::new();
         arguments.iter().for_each(|it| hasher.update(it));
         Derived {
-            contents: Contents::new(&schema).into(),
+            contents: Arc::clone(
+                stored.contents(|| Arc::new(ContentsLock::new(Contents::new(&schema)))),
+            ),
             schema,
             digest: hasher.digest().to_le_bytes().to_vec().into(),
             eviction_hand: Mutex::new(0),
@@ -107,6 +122,10 @@ impl Contents {
     fn new(schema: &Arc<Schema>) -> Self {
         Self {
             index: Index::new(Arc::clone(schema)),
+            schema: Arc::clone(schema),
+            overlays: Mutex::default(),
+            first_new_field: None,
+            wanted_bytes: 0,
             owned: Slots::default(),
             unscanned: Slots::default(),
             cursor: 0,
@@ -114,63 +133,115 @@ impl Contents {
         }
     }
 
-    /// What it lacks of the keys that `view` has.
-    pub fn lag(&self, stored: &SearchIndex, view: &View<'_>) -> Lag {
-        let Some(dirty) = stored
-            .dirty_keys()
-            .filter(|_| self.owned == *view.dataset().shard().slots())
-        else {
+    /// What it lacks of the keys that `view` has. With a `request`, only the fields that this needs count.
+    pub fn lag(&self, stored: &SearchIndex, view: &View<'_>, request: Option<&Request<'_>>) -> Lag {
+        let Some(dirty) = self.dirty_keys(stored, view) else {
             return Lag::Backfill;
         };
-        let changes = dirty
-            + self.leaving.len()
-            + usize::from(self.index.due(view.now_ms()).next().is_some());
-        match (self.unscanned.is_empty(), changes) {
-            (true, 0) => Lag::None,
-            (false, 0) if view.dataset().index_room() == IndexRoom::None => Lag::NoRoom,
-            (false, 0) => Lag::Backfill,
-            (_, changes) => Lag::Changes(changes),
+        let is_due = self.index.due(view.now_ms()).next().is_some();
+        match dirty + self.leaving.len() + usize::from(is_due) {
+            0 => self.lag_of_scan(stored, view, request),
+            changes => Lag::Changes(changes),
         }
+    }
+
+    /// The same, apart from changed keys.
+    pub(super) fn lag_of_scan(
+        &self,
+        stored: &SearchIndex,
+        view: &View<'_>,
+        request: Option<&Request<'_>>,
+    ) -> Lag {
+        let schema = &of(stored).schema;
+        let is_altered = !Arc::ptr_eq(schema, &self.schema);
+        let has_enough = |(request, first): (&Request<'_>, usize)| {
+            (!is_altered || schema.extends(&self.schema))
+                && !request.needs_fields_from(schema, first)
+        };
+        if (self.unscanned.is_empty() && !is_altered)
+            || request.zip(self.complete_fields()).is_some_and(has_enough)
+        {
+            Lag::None
+        } else if growth::fits(view.dataset(), self.wanted_bytes) {
+            Lag::Backfill
+        } else {
+            Lag::NoRoom
+        }
+    }
+
+    /// How many fields it has of all keys. `None` if it lacks whole keys.
+    fn complete_fields(&self) -> Option<usize> {
+        match self.unscanned.is_empty() {
+            true => Some(self.schema.fields.len()),
+            false => self.first_new_field,
+        }
+    }
+
+    fn dirty_keys(&self, stored: &SearchIndex, view: &View<'_>) -> Option<usize> {
+        stored
+            .dirty_keys()
+            .filter(|_| self.owned == *view.dataset().shard().slots())
+    }
+
+    /// Whether all its outdated keys are dirty or due.
+    pub(super) fn knows_changes(&self, stored: &SearchIndex, view: &View<'_>) -> bool {
+        self.leaving.is_empty() && self.dirty_keys(stored, view).is_some()
     }
 
     /// The slots of the Region that are not indexed yet.
-    pub fn unscanned_slots(&self, view: &View<'_>) -> usize {
-        view.dataset()
-            .shard()
-            .slots()
-            .without(&self.owned.without(&self.unscanned))
-            .len()
+    pub fn unscanned_slots(&self, stored: &SearchIndex, view: &View<'_>) -> usize {
+        let slots = view.dataset().shard().slots();
+        match Arc::ptr_eq(&of(stored).schema, &self.schema) {
+            true => slots.without(&self.owned.without(&self.unscanned)).len(),
+            false => slots.len(),
+        }
     }
 
-    /// Catches up for about `micros` microseconds, and returns what is left.
-    pub fn advance(&mut self, stored: &SearchIndex, view: &View<'_>, micros: usize) -> Result<Lag> {
-        if stored.dirty_keys().is_none() {
-            *self = Self::new(&of(stored).schema);
-            stored.follow();
-        }
+    /// Catches up for about `micros` microseconds.
+    pub(super) fn advance(
+        &mut self,
+        stored: &SearchIndex,
+        view: &View<'_>,
+        micros: usize,
+    ) -> Result<()> {
+        self.overlays = Mutex::default();
+        self.follow_definition(stored);
         self.follow_slots(view.dataset().shard().slots());
-        let (mut work, mut is_backfilled) = (0, self.unscanned.is_empty());
+        stored.set_bytes(self.index.bytes() as u64);
+        let mut work = 0;
         while work < micros {
-            let has_room = view.dataset().index_room() != IndexRoom::None;
             let due = || self.index.due(view.now_ms()).next().map(Box::from);
             work += match stored
                 .take_dirty()
                 .or_else(due)
                 .or_else(|| self.leaving.pop())
             {
-                Some(key) => self.refresh(stored, view, &key, has_room)?,
-                None if is_backfilled || !has_room => break,
+                Some(key) => self.refresh(stored, view, &key)?,
+                None if self.lag_of_scan(stored, view, None) != Lag::Backfill => break,
                 None => self.scan(stored, view)?,
             };
-            is_backfilled = self.unscanned.is_empty();
-            stored.set_bytes(self.index.bytes() as u64);
         }
         view.dataset().report_memory();
         let percent_left = (100 * self.unscanned.len()).div_ceil(self.owned.len().max(1));
         of(stored)
             .percent_indexed
             .store(100 - percent_left as u64, Ordering::Relaxed);
-        Ok(self.lag(stored, view))
+        Ok(())
+    }
+
+    fn follow_definition(&mut self, stored: &SearchIndex) {
+        let schema = &of(stored).schema;
+        let is_altered = !Arc::ptr_eq(schema, &self.schema);
+        // In the catalog, an index that was dropped and created again may look like an altered one.
+        if stored.dirty_keys().is_none() || (is_altered && !schema.extends(&self.schema)) {
+            *self = Self::new(schema);
+            stored.follow();
+        } else if is_altered {
+            self.first_new_field = self.complete_fields();
+            self.index.extend(Arc::clone(schema));
+            (self.schema, self.unscanned, self.cursor) =
+                (Arc::clone(schema), self.owned.clone(), 0);
+        }
     }
 
     fn follow_slots(&mut self, owned: &Slots) {
@@ -186,6 +257,9 @@ impl Contents {
                 .chain(self.leaving.drain(..))
                 .collect();
         }
+        self.first_new_field
+            .take_if(|_| !owned.without(&self.owned).is_empty());
+        self.wanted_bytes = 0;
         let scanned = self.owned.without(&self.unscanned);
         (self.unscanned, self.cursor) = (owned.without(&scanned), 0);
         self.owned.clone_from(owned);
@@ -202,12 +276,17 @@ impl Contents {
             } else {
                 READ_FROM_DISK
             };
-        for found in keys {
-            work += if stored.covers(&found.key) {
-                self.refresh(stored, &view, &found.key, true)?
-            } else {
-                SCANNED
-            };
+        work += SCANNED * keys.len();
+        self.wanted_bytes = 0;
+        for found in keys.iter().filter(|it| stored.covers(&it.key)) {
+            match put(&mut self.index, &self.schema, &view, &found.key)? {
+                Ok(spent) => work += spent,
+                Err(bytes) => {
+                    self.wanted_bytes = bytes;
+                    return Ok(work);
+                }
+            }
+            stored.set_bytes(self.index.bytes() as u64);
         }
         let end = slot_of_cursor(next)
             .filter(|_| next > 0)
@@ -223,60 +302,69 @@ impl Contents {
     }
 
     /// Makes the index agree with a key. Without room, a new backfill of its slot has to do that. Returns the work.
-    fn refresh(
-        &mut self,
-        stored: &SearchIndex,
-        view: &View<'_>,
-        key: &[u8],
-        has_room: bool,
-    ) -> Result<usize> {
-        let (schema, slot) = (&of(stored).schema, slot_of(key));
-        let mut view = view.dataset().view(view.db(), view.now_ms()).inspecting();
-        view.limit_loads();
-        let mut work = INDEXED + if view.is_cold(key) { READ_FROM_DISK } else { 0 };
-        let head = if self.owned.has(slot) {
-            view.head(key)?
-        } else {
-            None
-        };
-        let is_of_type = |kind| {
-            matches!(
-                (kind, schema.key_type),
-                (storage::types::Kind::Hash, search::KeyType::Hash)
-                    | (storage::types::Kind::Json, search::KeyType::Json)
-            )
-        };
-        match head.filter(|it| is_of_type(it.kind())) {
-            None => self.index.remove(key),
-            Some(_) if !has_room => {
-                self.index.remove(key);
-                self.unscanned.insert(SlotRange::of(slot));
-                self.cursor = 0;
-            }
-            Some(head) => {
-                let object = view.lookup(key)?;
-                match object
-                    .as_ref()
-                    .and_then(|it| KeyDocument::of(&view, it, schema.key_type))
-                {
-                    Some(document) => {
-                        let changes_at_ms = head
-                            .expire_at_ms()
-                            .into_iter()
-                            .chain(document.next_field_expiry_ms(schema))
-                            .min();
-                        self.index.put(key, &document, changes_at_ms);
-                    }
-                    None => self.index.put_failure(
-                        key,
-                        TOO_LARGE_TO_LOAD.to_owned(),
-                        head.expire_at_ms(),
-                    ),
-                }
-                work += object.map_or(0, |it| (it.element_bytes() / BYTES_OF_UNIT) as usize);
-            }
+    fn refresh(&mut self, stored: &SearchIndex, view: &View<'_>, key: &[u8]) -> Result<usize> {
+        let outcome = put(&mut self.index, &self.schema, view, key)?;
+        if outcome.is_err() {
+            self.index.remove(key);
+            self.unscanned.insert(SlotRange::of(slot_of(key)));
+            (self.cursor, self.first_new_field) = (0, None);
         }
-        view.forget_lookups();
-        Ok(work)
+        // This may be the key that was too large.
+        self.wanted_bytes = 0;
+        stored.set_bytes(self.index.bytes() as u64);
+        Ok(outcome.unwrap_or(INDEXED))
     }
+}
+
+/// Puts a key into an index as it is now, or removes it. Returns the work, or else the bytes for which there is no room.
+pub(super) fn put(
+    index: &mut Index,
+    schema: &Schema,
+    view: &View<'_>,
+    key: &[u8],
+) -> Result<std::result::Result<usize, usize>> {
+    let dataset = view.dataset();
+    let mut view = dataset.view(view.db(), view.now_ms()).inspecting();
+    view.limit_loads();
+    let mut work = INDEXED + if view.is_cold(key) { READ_FROM_DISK } else { 0 };
+    let kind = match schema.key_type {
+        KeyType::Hash => Kind::Hash,
+        KeyType::Json => Kind::Json,
+    };
+    let head = match dataset.shard().slots().has(slot_of(key)) {
+        true => view.head(key)?.filter(|it| it.kind() == kind),
+        false => None,
+    };
+    let object = match head {
+        Some(_) => view.lookup(key)?,
+        None => None,
+    };
+    view.forget_lookups();
+    let Some(head) = head else {
+        index.remove(key);
+        return Ok(Ok(work));
+    };
+    let document = object
+        .as_ref()
+        .and_then(|it| KeyDocument::of(&view, it, schema.key_type));
+    let bytes = key.len() + document.as_ref().map_or(0, |it| schema.growth(it));
+    if !growth::fits(dataset, bytes) {
+        return Ok(Err(bytes));
+    }
+    match document {
+        Some(document) => {
+            let expiries = head
+                .expire_at_ms()
+                .into_iter()
+                .chain(document.next_field_expiry_ms(schema));
+            index.put(key, &document, expiries.min());
+            work += document.work().map_or(0, |it| it.spent_ns() / 1000) as usize;
+        }
+        None => index.put_failure(key, TOO_LARGE_TO_LOAD.to_owned(), head.expire_at_ms()),
+    }
+    // Several fields may name one value.
+    let read = object
+        .map_or(0, |it| it.element_bytes())
+        .max((bytes / Schema::MOST_GROWTH_OF_BYTE) as u64);
+    Ok(Ok(work + (read / BYTES_OF_UNIT) as usize))
 }

@@ -94,8 +94,8 @@ fn check_new_name(name: &[u8], count: usize, what: &str) -> CommandResult {
 }
 
 /// Checks a new definition.
-fn check(arguments: &[&[u8]]) -> CommandResult<Schema> {
-    let schema = Schema::parse(arguments)?;
+fn check(ctx: &WriteContext<'_, '_>, arguments: &[&[u8]]) -> CommandResult<Schema> {
+    let schema = Schema::check(arguments, ctx.txn.level() >= SEARCH_PAGES)?;
     for field in schema
         .fields
         .iter()
@@ -132,7 +132,7 @@ pub(super) fn create<const IS_LENIENT: bool>(
     if indexes.get(name).is_none() {
         check_new_name(name, indexes.all().len(), "indexes")?;
         let arguments = args.rest();
-        let prefixes = check(arguments)?.prefixes;
+        let prefixes = check(ctx, arguments)?.prefixes;
         let arguments = match initial_scan::without_skip(arguments) {
             Some(rest) if initial_scan::check_skip(ctx, &prefixes)? => copied(&rest),
             _ => copied(arguments),
@@ -179,11 +179,14 @@ pub(super) fn alter<const IS_LENIENT: bool>(
     // The new fields must be fields by themselves, and no options of the last old one.
     let (old, new) = (
         Schema::parse(&before)?,
-        Schema::parse(&[&[&b"SCHEMA"[..]], added].concat())?,
+        Schema::check(
+            &[&[&b"SCHEMA"[..]], added].concat(),
+            ctx.txn.level() >= SEARCH_PAGES,
+        )?,
     );
     if !(IS_LENIENT && old.field(&new.fields[0].name).is_some()) {
         let arguments = [&before, added].concat();
-        if check(&arguments)?.fields.len() != old.fields.len() + new.fields.len() {
+        if check(ctx, &arguments)?.fields.len() != old.fields.len() + new.fields.len() {
             return Err(CommandError::reply(
                 "SEARCH_PARSE_ARGS The name of the new field is an option of the last one",
             ));
@@ -191,11 +194,7 @@ pub(super) fn alter<const IS_LENIENT: bool>(
         if skips_scan {
             initial_scan::check_skip(ctx, &index.prefixes)?;
         }
-        ctx.txn.set_index(SearchIndex::new(
-            index.name.clone(),
-            copied(&arguments),
-            index.prefixes.clone(),
-        ));
+        ctx.txn.set_index(index.altered(copied(&arguments)));
     }
     out.ok();
     Ok(())

@@ -20,6 +20,7 @@ const MOST_KEYS: u64 = 10_000;
 const WITH_VALUE: &[&str] = &[
     "ON",
     "FILTER",
+    "INDEXALL",
     "LANGUAGE",
     "LANGUAGE_FIELD",
     "SCORE",

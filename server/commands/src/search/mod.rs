@@ -10,13 +10,16 @@
 //! | `define`, `initial_scan` | the writes, which change only definitions; SKIPINITIALSCAN |
 //! | `words` | synonyms and dictionaries |
 //! | [`contents`], `document` | keeps an index up to date; a key as the index sees it |
+//! | [`access`], [`growth`] | its lock, and searches beside a long one; the memory that a write adds to it |
 //! | `run` | runs a command on the index of one Region, and merges the parts of several |
 //! | `reply`, `info` | the replies |
 
+pub mod access;
 pub mod contents;
 mod define;
 mod docs;
 mod document;
+pub mod growth;
 mod info;
 mod initial_scan;
 mod reply;
@@ -31,7 +34,7 @@ use storage::level::SEARCH_PAGES;
 
 pub use self::define::{deletes_keys, prefixes_of};
 pub use self::reply::write_rows;
-pub use self::run::{Command, Keys, timed_out};
+pub use self::run::{Command, Description, Keys, timed_out};
 pub use self::words::Lexicon;
 use crate::args::Args;
 use crate::context::ReadContext;

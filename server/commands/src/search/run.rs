@@ -1,18 +1,19 @@
 //! Runs the commands that read an index.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
 use resp::Writer;
 use search::{
-    Document, Error, Found, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb,
-    Words,
+    Document, Error, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb, Words,
 };
 use storage::dataset::{SearchIndex, View};
+use storage::level::SEARCH_PAGES;
 use storage::proto::shard::IndexDefinition;
 
+use super::access::{Access, Reading};
 use super::contents::{self, Contents, Lag};
 use super::document::KeyDocument;
 use super::{Lexicon, find, info, initial_scan, reply};
@@ -34,6 +35,13 @@ pub struct Command<'a> {
     pub request: Request<'a>,
     /// When its work began. FT.HYBRID tells its duration.
     pub began: Instant,
+}
+
+/// See [`Command::describe`].
+#[derive(Default)]
+pub struct Description {
+    definition: Bytes,
+    unscanned_slots: usize,
 }
 
 /// The error of a search that has used up its time.
@@ -59,6 +67,11 @@ impl<'a> Command<'a> {
         })
     }
 
+    /// The request, if it may need only some fields of the index.
+    pub fn needs(&self) -> Option<&Request<'a>> {
+        (!matches!(self.verb, Verb::Info | Verb::Keys)).then_some(&self.request)
+    }
+
     /// Whether it can be answered although the index has this lag. FT.INFO tells the progress of a backfill.
     pub fn accepts(&self, lag: Lag) -> bool {
         lag == Lag::None || (self.verb == Verb::Info && matches!(lag, Lag::Backfill | Lag::NoRoom))
@@ -74,30 +87,54 @@ impl<'a> Command<'a> {
         let slots = view.dataset().shard().slots().len().max(1);
         CommandError::reply(match lag {
             Lag::NoRoom => "OOM The index is not complete, because search indexes take too much of 'maxmemory'. Raise it, delete keys, or drop an index".to_owned(),
+            Lag::Blocked | Lag::Busy => format!("{code} The index cannot catch up until a long search ends"),
             _ => format!("{code} The index is being built: {} % are done. FT.INFO tells the progress", 100 * (slots - unscanned_slots) / slots),
         })
     }
 
-    /// The part of one Region. Its index has caught up, but for `unscanned_slots`.
-    pub fn run(
+    /// What a Region's part tells besides the results of its index. This needs the Region's lock.
+    pub fn describe(
         &self,
         stored: &SearchIndex,
         contents: &Contents,
-        unscanned_slots: usize,
+        view: &View<'_>,
+    ) -> Description {
+        if self.verb != Verb::Info {
+            // Parts follow other rules below that level, and must not be merged with later ones.
+            let digest = &contents::of(stored).digest;
+            let is_old = view.dataset().level() < SEARCH_PAGES;
+            return Description {
+                definition: digest.slice(usize::from(!is_old)..),
+                ..Description::default()
+            };
+        }
+        let aliases = view.dataset().indexes(view.db()).aliases().iter();
+        let definition = IndexDefinition {
+            name: stored.name.clone(),
+            arguments: stored.arguments.clone(),
+            // Older nodes send none, and the parts of all Regions must agree.
+            aliases: aliases
+                .filter(|(_, of)| **of == stored.name && view.dataset().level() >= SEARCH_PAGES)
+                .map(|(alias, _)| alias.clone())
+                .collect(),
+            ..IndexDefinition::default()
+        };
+        Description {
+            definition: definition.encode_to_vec().into(),
+            unscanned_slots: contents.unscanned_slots(stored, view),
+        }
+    }
+
+    /// The part of one Region, whose index has caught up.
+    pub fn run(
+        &self,
+        contents: &Reading<'_>,
+        description: Description,
         source: &mut dyn Source,
     ) -> search::Result<Part> {
-        let mut part = contents.index.run(&self.request, source)?;
-        part.summary.unscanned_slots = unscanned_slots as u64;
-        part.definition = match self.verb {
-            Verb::Info => IndexDefinition {
-                name: stored.name.clone(),
-                arguments: stored.arguments.clone(),
-                ..IndexDefinition::default()
-            }
-            .encode_to_vec()
-            .into(),
-            _ => contents::of(stored).digest.clone(),
-        };
+        let mut part = contents.run(&self.request, source)?;
+        part.summary.unscanned_slots = description.unscanned_slots as u64;
+        part.definition = description.definition;
         Ok(part)
     }
 
@@ -125,9 +162,7 @@ impl<'a> Command<'a> {
         out: &mut Writer<'_>,
     ) -> search::Result {
         if self.verb != Verb::Info {
-            let Found { total, rows } = self.request.finish(parts, source)?;
-            reply::write(self, total, &rows, out);
-            return Ok(());
+            return reply::finish(self, parts, source, out);
         }
         let (mut definition, mut summary) = (Bytes::new(), Summary::default());
         for part in parts {
@@ -220,6 +255,10 @@ impl Source for UnderLock<'_, '_> {
         self.lexicon.dictionary(name)
     }
 
+    fn has_old_nodes(&self) -> bool {
+        self.keys.view.dataset().level() < SEARCH_PAGES
+    }
+
     fn spend(&mut self, ns: u64) -> search::Result {
         self.left_ns = self.left_ns.checked_sub(ns).ok_or(Error::Interrupted)?;
         Ok(())
@@ -230,7 +269,57 @@ impl Source for UnderLock<'_, '_> {
     }
 }
 
-/// FT.SEARCH FT.AGGREGATE FT.HYBRID FT.INFO FT.TAGVALS, and the keys for FT.DROPINDEX.
+/// Brings an index up to date under the Region's lock. `None` if the search is better deferred.
+fn catch_up<'c>(
+    ctx: &ReadContext<'_>,
+    stored: &'c SearchIndex,
+    command: &Command<'_>,
+) -> CommandResult<Option<Reading<'c>>> {
+    let (lock, view, needs) = (&contents::of(stored).contents, &ctx.view, command.needs());
+    if let Some(contents) = lock
+        .try_read()
+        .filter(|it| it.lag(stored, view, needs) == Lag::None)
+    {
+        return Ok(Some(contents));
+    }
+    if ctx.may_defer {
+        // A backfill may read the disk, and a move has to look at all keys.
+        let is_quick = |it: &Access<'_>| {
+            view.is_complete()
+                && matches!(
+                    it.contents().lag(stored, view, needs),
+                    Lag::None | Lag::Changes(_)
+                )
+        };
+        let Some(mut access) = lock.try_access().filter(is_quick) else {
+            return Ok(None);
+        };
+        let lag = access.advance(stored, view, needs, QUICK_MICROS)?;
+        return Ok((lag == Lag::None).then(|| access.into_reading()));
+    }
+    let (mut access, mut backfilled) = (lock.access_under_lock(), 0);
+    loop {
+        match access.advance(stored, view, needs, QUICK_MICROS)? {
+            Lag::Changes(_) => {}
+            Lag::Busy => std::thread::sleep(Duration::from_micros(QUICK_MICROS as u64)),
+            lag if access.can_reduce(lag) && backfilled < BACKFILL_MICROS => {
+                backfilled += QUICK_MICROS
+            }
+            lag if command.accepts(lag) => return Ok(Some(access.into_reading())),
+            // No client may send the transaction again by itself.
+            lag => {
+                return Err(Command::not_ready(
+                    "ERR",
+                    lag,
+                    access.contents().unscanned_slots(stored, view),
+                    view,
+                ));
+            }
+        }
+    }
+}
+
+/// All commands that have a [`Verb`].
 pub(super) fn read(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -253,44 +342,9 @@ pub(super) fn read(
     if command.request.cursor().is_some() && command.request.stage == Stage::Whole {
         return super::cursor(ctx, args, out);
     }
-    let current = derived
-        .contents
-        .try_read()
-        .filter(|it| it.lag(stored, view) == Lag::None);
-    let contents = match (current, ctx.may_defer) {
-        (Some(contents), _) => contents,
-        (None, true) => {
-            // A backfill may read the disk, and a move has to look at all keys.
-            let is_quick = |it: &Contents| {
-                view.is_complete() && matches!(it.lag(stored, view), Lag::None | Lag::Changes(_))
-            };
-            let Some(mut contents) = derived.contents.try_write().filter(|it| is_quick(it)) else {
-                ctx.defer();
-                return Ok(());
-            };
-            if contents.advance(stored, view, QUICK_MICROS)? != Lag::None {
-                ctx.defer();
-                return Ok(());
-            }
-            parking_lot::RwLockWriteGuard::downgrade(contents)
-        }
-        (None, false) => {
-            let mut contents = derived.contents.write();
-            let mut lag = contents.advance(stored, view, BACKFILL_MICROS)?;
-            while let Lag::Changes(_) = lag {
-                lag = contents.advance(stored, view, BACKFILL_MICROS)?;
-            }
-            if !command.accepts(lag) {
-                // No client may send the transaction again by itself.
-                return Err(Command::not_ready(
-                    "ERR",
-                    lag,
-                    contents.unscanned_slots(view),
-                    view,
-                ));
-            }
-            parking_lot::RwLockWriteGuard::downgrade(contents)
-        }
+    let Some(contents) = catch_up(ctx, stored, &command)? else {
+        ctx.defer();
+        return Ok(());
     };
     let (timeout_ms, keys) = (
         command.request.timeout_ms,
@@ -311,7 +365,7 @@ pub(super) fn read(
         left_ns,
         error: None,
     };
-    let part = command.run(stored, &contents, contents.unscanned_slots(view), source);
+    let part = command.run(&contents, command.describe(stored, &contents, view), source);
     match (
         part.and_then(|part| command.answer(part, source, out)),
         source.error.take(),

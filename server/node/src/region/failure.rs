@@ -53,6 +53,9 @@ const NEED_NOT_CROSS: &str =
 
 pub(super) const INDEXES_ARE_FULL: &str = "OOM command not allowed when search indexes take half of 'maxmemory'. Raise it, delete keys, or drop an index";
 
+/// The error for a write that would add more to the search indexes than fits.
+pub(super) const TOO_LARGE_TO_INDEX: &str = "OOM command not allowed because its values may take more memory in the search indexes than 'maxmemory' or 'command-max-memory' allows. Shorten them, or index them in fewer fields or indexes";
+
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -68,6 +71,8 @@ pub enum Refusal {
     AboveMaxdisk,
     /// The search indexes take too much memory.
     IndexesAreFull,
+    /// One command would add too much to them.
+    TooLargeToIndex,
     /// This node's memory is older than the reads accept.
     TooStale(Duration),
     /// A request of this many bytes fits no log entry.
@@ -110,6 +115,7 @@ impl Refusal {
             NEED_NOT_CROSS => Self::NeedNotCross,
             HELD_TOO_LONG => Self::Held,
             INDEXES_ARE_FULL => Self::IndexesAreFull,
+            TOO_LARGE_TO_INDEX => Self::TooLargeToIndex,
             _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
             _ => Self::Remote(reason),
         }
@@ -123,6 +129,7 @@ impl Refusal {
                 | Self::AboveMaxdisk
                 | Self::DiskFull
                 | Self::IndexesAreFull
+                | Self::TooLargeToIndex
                 | Self::TooLargeToLoad
         )
     }
@@ -242,6 +249,7 @@ pub fn text(failure: &Failure) -> String {
         Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
         Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),
         Failure::Refused(Refusal::IndexesAreFull) => INDEXES_ARE_FULL.to_owned(),
+        Failure::Refused(Refusal::TooLargeToIndex) => TOO_LARGE_TO_INDEX.to_owned(),
         Failure::Refused(Refusal::TooStale(bound)) => format!(
             "MASTERDOWN This node could not confirm in time that its data is at most {} ms out of date",
             bound.as_millis()

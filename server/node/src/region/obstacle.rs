@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use commands::search::growth;
 use machine::{Call, Machine, Ran};
 use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
 use storage::dataset::{Dataset, UnreadKey};
@@ -19,6 +20,7 @@ use storage::shard::commit::step_of;
 use transport::LinkRoom;
 
 use super::batch::{self, BatchProperties};
+use super::indexing::room;
 use super::loading::{self, ReadLoads};
 use super::long_writes::{self, Preparations};
 use super::replica::Replica;
@@ -56,7 +58,7 @@ pub enum Obstacle {
     Throttle,
     /// The request, or a value that it makes, may be too long for an entry.
     Length,
-    /// A search index lags, or is out of memory.
+    /// A search index lags, or may lack the memory for the write.
     Indexes,
     /// A transaction has scripts, and one of them may never end.
     UntriedScripts,
@@ -123,7 +125,13 @@ impl Obstacle {
             }
             Self::Throttle => replica.throttle_delay(request).is_some(),
             Self::Length => batch::may_be_too_long(request),
-            Self::Indexes => replica.indexes_may_delay(),
+            Self::Indexes => {
+                replica.indexes_may_delay()
+                    || growth::may_be_too_large(
+                        request.commands.len(),
+                        machine.most_indexed_fields(),
+                    )
+            }
             // Below that level, an entry cannot leave out a script that was killed.
             Self::UntriedScripts => {
                 properties.runs_script
@@ -286,7 +294,12 @@ impl<'b, R: Replica> BatchRun<'b, R> {
                     .await
             }
             Obstacle::Length => batch::check_length(request).await?,
-            Obstacle::Indexes => replica.admit_to_indexes(self.request.to_mut()).await?,
+            Obstacle::Indexes => {
+                room::check_growth(replica, request).await?;
+                if replica.indexes_may_delay() {
+                    replica.admit_to_indexes(self.request.to_mut()).await?;
+                }
+            }
             Obstacle::Eviction => until_room(replica, request).await,
             Obstacle::LongWrite => self.preparations = long_writes::prepare(replica, request).await,
         }

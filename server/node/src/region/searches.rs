@@ -3,19 +3,24 @@
 //! The search first brings its index up to date, in slices. At the moment when nothing is left, it keeps the index's lock and releases the
 //! Region's. So writers go on, and the keys that they change become dirty. The search takes the Region's lock again only to read some keys.
 //! If one of these is dirty, it begins anew, and this time keeps the Region's lock. Either way its result is that of one moment.
+//!
+//! Other searches run [beside a long one](commands::search::access). If long ones overlapped for ever, the index would never catch up. So
+//! one that finds the index held and far behind is a *guest*: it takes no hold, and begins anew if it outlasts the holders.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use commands::error::{CommandError, CommandResult};
-use commands::search::contents::{self, Contents, Lag};
+use commands::search::access::{Hold, LONG_SEARCH, Reading};
+use commands::search::contents::{self, Lag};
 use commands::search::{Command, Keys, Lexicon, find, timed_out};
 use machine::{Call, framing};
-use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLockReadGuard;
 use resp::Writer;
 use search::{Document, Error, Source, SynonymGroup, Words};
 use storage::dataset::{Dataset, Resource, SearchIndex};
+use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
 use super::batch::first_command;
@@ -28,6 +33,11 @@ pub(super) const AT_ONCE: usize = 8;
 
 /// With at most this many changed keys, a search indexes them under one hold of the lock. Otherwise steady writers would starve it.
 const LAST_CHANGES: usize = 2048;
+
+/// An index with more dirty keys than this is far behind.
+const FEW_CHANGES: usize = 1024;
+/// After a long search, the background task gets this time for a backfill or a graph. The client's next search would come first.
+const BACKGROUND_TURN: Duration = Duration::from_millis(20);
 
 /// FT.INFO goes on with a backfill for this long, so that it shows a small index as complete.
 const INFO_BACKFILL_TIME: Duration = Duration::from_millis(50);
@@ -56,12 +66,16 @@ pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Option<
         return None;
     }
     let start = out.mark();
-    for keeps_lock in [false, true].into_iter().chain(std::iter::repeat(true)) {
+    let mut keeps_lock = false;
+    loop {
         let ran = Search::of(region, request, &reader, &args, began)
             .and_then(|it| it.run(keeps_lock, out));
         match ran {
             Ok(()) => break,
-            Err(Stop::Changed) => out.truncate(start),
+            Err(stop @ (Stop::Changed | Stop::Again)) => {
+                keeps_lock |= matches!(stop, Stop::Changed);
+                out.truncate(start);
+            }
             Err(Stop::Elsewhere) => return None,
             Err(Stop::Error(CommandError::Storage(error))) => unreadable(error),
             Err(Stop::Error(CommandError::Reply(text))) => {
@@ -76,8 +90,10 @@ pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Option<
 
 /// Why an attempt has no reply.
 enum Stop {
-    /// A key that it needs has changed, or the index is another one now.
+    /// A key that it needs has changed.
     Changed,
+    /// The index is another one now, or must catch up first.
+    Again,
     /// The Region does not serve the request's slots.
     Elsewhere,
     Error(CommandError),
@@ -101,7 +117,7 @@ struct Search<'s> {
 
 /// An index that has caught up, under both locks.
 struct Current<'c> {
-    contents: RwLockReadGuard<'c, Contents>,
+    contents: Reading<'c>,
     dataset: RwLockReadGuard<'c, Dataset>,
     now_ms: u64,
 }
@@ -148,9 +164,7 @@ impl<'s> Search<'s> {
             return Err(Stop::Elsewhere);
         }
         if !is_in(&dataset, self.reader.db, &self.index) {
-            return Err(self
-                .check_time()
-                .map_or_else(Stop::Error, |()| Stop::Changed));
+            return Err(self.check_time().map_or_else(Stop::Error, |()| Stop::Again));
         }
         let now_ms = self.region.store.time.now_ms().max(dataset.now_ms());
         Ok(Some((dataset, now_ms)))
@@ -158,9 +172,9 @@ impl<'s> Search<'s> {
 
     fn catch_up(&self) -> Result<Current<'_>, Stop> {
         let (lock, db) = (&contents::of(&self.index).contents, self.reader.db);
-        let contents = lock.read();
+        let (contents, needs) = (lock.read(), self.command.needs());
         if let Some((dataset, now_ms)) = self.lock_region()?
-            && contents.lag(&self.index, &dataset.view(db, now_ms)) == Lag::None
+            && contents.lag(&self.index, &dataset.view(db, now_ms), needs) == Lag::None
         {
             return Ok(Current {
                 contents,
@@ -170,17 +184,18 @@ impl<'s> Search<'s> {
         }
         drop(contents);
         loop {
-            let mut contents = lock.write();
+            let mut access = lock.access();
             let Some((dataset, now_ms)) = self.lock_region()? else {
+                access.release();
                 continue;
             };
             let view = dataset.view(db, now_ms);
-            let mut lag = contents.advance(&self.index, &view, SLICE.as_micros() as usize)?;
+            let mut lag = access.advance(&self.index, &view, needs, SLICE.as_micros() as usize)?;
             for _ in 0..LAST_CHANGES {
                 let Lag::Changes(..=LAST_CHANGES) = lag else {
                     break;
                 };
-                lag = contents.advance(&self.index, &view, SLICE.as_micros() as usize)?;
+                lag = access.advance(&self.index, &view, needs, SLICE.as_micros() as usize)?;
             }
             let may_answer = lag == Lag::None
                 || (self.command.accepts(lag)
@@ -190,7 +205,7 @@ impl<'s> Search<'s> {
                 return Err(Command::not_ready(
                     "TRYAGAIN",
                     lag,
-                    contents.unscanned_slots(&view),
+                    access.contents().unscanned_slots(&self.index, &view),
                     &view,
                 )
                 .into());
@@ -198,14 +213,15 @@ impl<'s> Search<'s> {
             drop(view);
             if may_answer {
                 return Ok(Current {
-                    contents: RwLockWriteGuard::downgrade(contents),
+                    contents: access.into_reading(),
                     dataset,
                     now_ms,
                 });
             }
             RwLockReadGuard::unlock_fair(dataset);
-            RwLockWriteGuard::unlock_fair(contents);
-            if lag == Lag::NoRoom {
+            let must_wait = !access.can_reduce(lag);
+            access.release();
+            if must_wait {
                 std::thread::sleep(SLICE);
             }
         }
@@ -217,26 +233,38 @@ impl<'s> Search<'s> {
             dataset,
             now_ms,
         } = self.catch_up()?;
-        let (unscanned_slots, max_bytes) = (
-            contents.unscanned_slots(&dataset.view(self.reader.db, now_ms)),
-            dataset.limits().command_max_bytes,
+        let (index, view) = (&self.index, dataset.view(self.reader.db, now_ms));
+        let (description, lexicon) = (
+            self.command.describe(index, &contents, &view),
+            Lexicon::of(&view, index),
         );
-        let lexicon = Lexicon::of(&dataset.view(self.reader.db, now_ms), &self.index);
-        let dataset = keeps_lock.then_some(dataset);
+        let has_work = contents.index.needs_upkeep() || contents.unscanned_slots(index, &view) > 0;
+        let is_behind = has_work || index.dirty_keys().is_none_or(|it| it > FEW_CHANGES);
+        drop(view);
         let source = &mut Unlocked {
             search: self,
+            has_old_nodes: dataset.level() < SEARCH_PAGES,
             lexicon,
-            dataset,
+            change: index.last_change(),
+            max_bytes: dataset.limits().command_max_bytes,
+            dataset: keeps_lock.then_some(dataset),
             keeps_lock,
             now_ms,
-            max_bytes,
             stop: None,
+            long_from: Some(Instant::now() + LONG_SEARCH),
+            is_guest: is_behind && !keeps_lock && contents::of(index).contents.is_held(),
+            hold: None,
         };
-        let part = self
-            .command
-            .run(&self.index, &contents, unscanned_slots, source);
-        source.dataset = None;
+        let part = self.command.run(&contents, description, source);
+        (source.dataset, source.hold) = (None, None);
         drop(contents);
+        if source
+            .long_from
+            .take()
+            .is_some_and(|it| has_work && it <= Instant::now())
+        {
+            std::thread::sleep(BACKGROUND_TURN);
+        }
         let answered = part.and_then(|part| self.command.answer(part, source, out));
         source.stop.take().map_or(answered.map_err(Stop::from), Err)
     }
@@ -249,6 +277,13 @@ struct Unlocked<'u> {
     /// The Region's lock, while it is held.
     dataset: Option<RwLockReadGuard<'u, Dataset>>,
     keeps_lock: bool,
+    /// The number of the last change that the search sees.
+    change: u64,
+    /// When the search becomes a long one. `None` once it has released the index's lock.
+    long_from: Option<Instant>,
+    is_guest: bool,
+    has_old_nodes: bool,
+    hold: Option<Hold<'u>>,
     now_ms: u64,
     max_bytes: usize,
     /// Why the search was interrupted.
@@ -256,6 +291,20 @@ struct Unlocked<'u> {
 }
 
 impl Unlocked<'_> {
+    /// Ends a search that must not keep the index's lock any longer.
+    fn check_turn(&mut self) -> Result<(), Stop> {
+        self.search.check_time()?;
+        if self.hold.is_none() && self.long_from.is_some_and(|it| it <= Instant::now()) {
+            let lock = &contents::of(&self.search.index).contents;
+            match self.is_guest {
+                true if lock.is_held() => {}
+                true => return Err(Stop::Again),
+                false => self.hold = Some(lock.hold()),
+            }
+        }
+        Ok(())
+    }
+
     fn try_read(
         &mut self,
         key: &[u8],
@@ -269,16 +318,28 @@ impl Unlocked<'_> {
             index,
             ..
         } = self.search;
-        if self.dataset.is_none() {
-            self.dataset = region
-                .try_memory(LOCK_TIMEOUT)
-                .filter(|it| is_in(it, reader.db, index));
+        while self.dataset.is_none() {
+            self.dataset = region.try_memory(LOCK_TIMEOUT);
+            if self.dataset.is_none() {
+                // An entry may be waiting for the index.
+                self.long_from = self.long_from.map(|_| Instant::now());
+                self.check_turn()?;
+            }
         }
+        let has_index = |dataset: &Dataset| {
+            dataset
+                .indexes(reader.db)
+                .named(&index.name)
+                .is_some_and(|it| it.shares_contents(index))
+        };
         let dataset = self
             .dataset
             .as_ref()
-            .filter(|_| self.keeps_lock || !index.is_dirty(key))
-            .ok_or(Stop::Changed)?;
+            .filter(|it| has_index(it))
+            .ok_or(Stop::Again)?;
+        if !self.keeps_lock && index.is_dirty_after(key, self.change) {
+            return Err(Stop::Changed);
+        }
         let view = dataset.view(reader.db, self.now_ms);
         let view = if request.no_touch {
             view.without_touching()
@@ -317,13 +378,15 @@ impl Source for Unlocked<'_> {
         self.lexicon.dictionary(name)
     }
 
+    fn has_old_nodes(&self) -> bool {
+        self.has_old_nodes
+    }
+
     fn spend(&mut self, _: u64) -> search::Result {
         if !self.keeps_lock {
             self.dataset = None;
         }
-        self.search
-            .check_time()
-            .or_else(|error| self.interrupt(error.into()))
+        self.check_turn().or_else(|stop| self.interrupt(stop))
     }
 
     fn max_bytes(&self) -> usize {

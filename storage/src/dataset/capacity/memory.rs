@@ -176,12 +176,27 @@ impl Dataset {
         self.capacity.wants_all_keys() && self.has_cold_keys() && self.has_room_to_load()
     }
 
+    /// The memory of the node's indexes, and the memory of which they may take a part: `maxmemory`, or else what the keys leave of the machine's.
+    pub fn index_memory(&self) -> (u64, u64) {
+        let bytes = self.limit(Resource::Indexes).node_bytes();
+        let limit = match (self.limits().maxmemory_bytes, self.limits().machine_bytes) {
+            (0, 0) => u64::MAX,
+            (0, machine) => {
+                let of_keys = self
+                    .limit(Resource::Memory)
+                    .node_bytes()
+                    .saturating_sub(bytes);
+                machine.saturating_sub(of_keys).max(machine / 8)
+            }
+            (maxmemory, _) => maxmemory,
+        };
+        (bytes, limit)
+    }
+
     /// Indexes cannot be dropped from memory as keys can. In a cache, eviction keeps them small.
     pub fn index_room(&self) -> IndexRoom {
-        let bytes = self.limit(Resource::Indexes).node_bytes();
-        let limit = self.limits().maxmemory_bytes;
+        let (bytes, limit) = self.index_memory();
         match self.capacity.is_memory_cache() {
-            _ if limit == 0 => IndexRoom::Free,
             true if bytes > limit => IndexRoom::None,
             false if bytes > limit / 8 * 5 => IndexRoom::None,
             false if bytes > limit / 2 => IndexRoom::Scarce,

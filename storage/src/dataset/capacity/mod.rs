@@ -42,6 +42,8 @@ pub struct NodeLimits {
     pub command_max_bytes: usize,
     /// The limit for the replies to all reads of a transaction or pipeline.
     pub replies_max_bytes: usize,
+    /// The memory of the machine or container. 0 if it is unknown.
+    pub machine_bytes: u64,
 }
 
 impl Default for NodeLimits {
@@ -52,6 +54,7 @@ impl Default for NodeLimits {
             policy: EvictionPolicy::NoEviction,
             command_max_bytes: usize::MAX,
             replies_max_bytes: usize::MAX,
+            machine_bytes: 0,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use tests::process::{Client, until};
 
-use super::{create, expect, say, start};
+use super::{create, expect, restart, say, start};
 
 pub(crate) const WORDS: &str = "words PREFIX 1 w: SCHEMA text TEXT";
 
@@ -163,4 +163,88 @@ fn a_cache_on_disk_keeps_keys_without_an_expiry_and_then_refuses_writes() {
         (say(&mut client, "DBSIZE") == kept.to_string()).then_some(())
     });
     assert_eq!(client.info("stats", "evicted_keys"), "40");
+}
+
+#[test]
+fn a_value_that_many_indexes_name_is_refused_or_leaves_them_incomplete() {
+    let (_dir, mut server, mut client) = start(0, &["--maxmemory", "8mb"]);
+    for index in 0..40 {
+        for (kind, path) in [("HASH", "t"), ("JSON", "$.t")] {
+            let fields =
+                Vec::from_iter((0..10).map(|it| format!("{path} AS t{it} TAG SEPARATOR ,")));
+            create(
+                &mut client,
+                &format!(
+                    "{kind}{index} ON {kind} PREFIX 1 w: SCHEMA {}",
+                    fields.join(" ")
+                ),
+            );
+        }
+    }
+    let tags = Vec::from_iter((0..1000).map(|it| it.to_string())).join(",");
+    expect(
+        &mut client,
+        &[
+            (&format!("HSET w:1 t {tags}"), "OOM"),
+            (&format!(r#"JSON.SET w:1 $ {{"t":"{tags}"}}"#), "OOM"),
+            ("EXISTS w:1", "0"),
+            (&format!("HSET w:2 t 7 unindexed {tags}"), "2"),
+            (&format!("HSET outside t {tags}"), "1"),
+            ("RENAME outside w:1", "OK"),
+        ],
+    );
+    let search = |client: &mut Client| {
+        Vec::from_iter(
+            (0..40).map(|it| say(client, &format!("FT.SEARCH HASH{it} @t9:{{7}} LIMIT 0 0"))),
+        )
+    };
+    let check = |client: &mut Client| {
+        let replies = search(client);
+        assert!(
+            replies
+                .iter()
+                .all(|it| it == "[2]" || it.starts_with("OOM")),
+            "{replies:?}"
+        );
+        assert!(index_bytes(client) < 12 << 20);
+    };
+    check(&mut client);
+    server.kill();
+    let client = &mut restart(&mut server);
+    check(client);
+    expect(client, &[("DEL w:1", "1")]);
+    until("complete indexes", || {
+        search(client).iter().all(|it| it == "[1]").then_some(())
+    });
+}
+
+#[test]
+fn old_fields_are_searched_while_a_new_one_is_incomplete() {
+    let (_dir, _server, mut client) = start(0, &["--maxmemory", "4mb"]);
+    for key in 0..100 {
+        let tags = Vec::from_iter((0..500).map(|it| format!("{key}x{it}"))).join(",");
+        expect(
+            &mut client,
+            &[(&format!("HSET d:{key} n {key} t {tags}"), "2")],
+        );
+    }
+    let (old, new) = (
+        "FT.SEARCH i @n:[0~99] LIMIT 0 0",
+        "FT.SEARCH i @t:{7x7|99x1} NOCONTENT",
+    );
+    expect(
+        &mut client,
+        &[
+            (old, "[100]"),
+            ("FT.ALTER i SCHEMA ADD t TAG", "OK"),
+            (new, "OOM"),
+            (old, "[100]"),
+            ("DEL d:0", "1"),
+            (old, "[99]"),
+            ("CONFIG SET maxmemory 100mb", "OK"),
+        ],
+    );
+    until("the new field", || {
+        (say(&mut client, new) == "[2 d:7 d:99]").then_some(())
+    });
 }

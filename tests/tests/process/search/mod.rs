@@ -1,6 +1,8 @@
 //! Search in servers. The crate `search` has the tests of queries.
 
+mod definitions;
 mod graphs;
+mod long;
 pub(super) mod memory;
 mod model;
 mod operators;
@@ -53,6 +55,13 @@ fn start(keys: usize, options: &[&str]) -> (TempDir, Server, Client) {
     create(&mut client, "i PREFIX 1 d: SCHEMA n NUMERIC");
     fill(&mut client, keys);
     (dir, server, client)
+}
+
+/// Starts a node that has ended.
+fn restart(server: &mut Server) -> Client {
+    server.start_again();
+    server.wait_until_it_answers();
+    server.client()
 }
 
 fn fill(client: &mut Client, keys: usize) {

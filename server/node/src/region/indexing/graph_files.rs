@@ -160,8 +160,8 @@ fn save(region: &Region, name: &str, index: &SearchIndex, stops: bool) -> io::Re
     folders::write_durably(&folder, name, &bytes)
 }
 
-/// Links the vectors of an index as its file says, if it has one. Call it without any lock.
-pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) {
+/// Links the vectors of an index as its file says, if it has one. Call it without any lock. False if a long search is in the way.
+pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) -> bool {
     let (path, mut headroom) = {
         let dataset = region.memory();
         (
@@ -175,11 +175,10 @@ pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) {
         .and_then(|it| SavedGraphs::from_bytes(&it).ok_or(io::Error::other("it is damaged")))
     {
         Ok(graphs) => {
-            let adopted = contents::of(index)
-                .contents
-                .write()
-                .index
-                .adopt_graphs(&graphs);
+            let Some(mut contents) = contents::of(index).contents.write() else {
+                return false;
+            };
+            let adopted = contents.index.adopt_graphs(&graphs);
             tracing::info!(
                 "the search index {name} has loaded its saved graph of {adopted} vectors"
             );
@@ -190,4 +189,5 @@ pub(super) fn adopt(region: &Region, db: DbIndex, index: &SearchIndex) {
             path.display()
         ),
     }
+    true
 }

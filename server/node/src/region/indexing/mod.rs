@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use commands::search::access::Access;
 use commands::search::contents::{self, Lag};
 use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
 use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex};
@@ -28,6 +29,8 @@ pub(super) const SLICE: Duration = Duration::from_millis(1);
 const ROUND: Duration = Duration::from_millis(50);
 /// The pause after a round that has left nothing, so that a round serves many entries.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Writers are also slowed if a long search has kept this many keys dirty. Each search beside it has to hide them all.
+const MOST_STALE: usize = 50_000;
 /// How often indexes that lack room look for it.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the holder of an index's lock waits for the Region's. An entry that has the Region's lock may be waiting for the index.
@@ -38,6 +41,8 @@ pub(super) const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 pub(super) struct Indexing {
     lags: AtomicBool,
     lacks_room: AtomicBool,
+    /// An index is incomplete for lack of room, if only for one large document.
+    waits_for_room: AtomicBool,
     /// A write has waited in vain for evictions. No other waits until there is room again.
     has_timed_out: AtomicBool,
     /// Stands in while the Region's lock is busy.
@@ -112,7 +117,10 @@ pub(super) async fn serve(region: Arc<Region>) {
             sleep(PAUSE).await;
             let lag = region.machine.until_indexes_lag();
             // Room also comes without an entry here: from a higher `maxmemory`, or from another Region.
-            match region.indexing.lacks_room.load(Ordering::Relaxed) {
+            let state = &region.indexing;
+            match state.lacks_room.load(Ordering::Relaxed)
+                || state.waits_for_room.load(Ordering::Relaxed)
+            {
                 true => drop(timeout(ROOM_INTERVAL, lag).await),
                 false => lag.await,
             }
@@ -145,10 +153,16 @@ fn round(region: &Region) -> bool {
             break;
         }
     }
-    state.lags.store(
-        open.iter().any(|it| matches!(it.2, Lag::Changes(_))),
-        Ordering::Relaxed,
-    );
+    let lags = |index: &SearchIndex, lag| match lag {
+        Lag::Blocked => index.dirty_keys().is_some_and(|it| it > MOST_STALE),
+        lag => matches!(lag, Lag::Changes(_)),
+    };
+    state
+        .lags
+        .store(open.iter().any(|it| lags(&it.1, it.2)), Ordering::Relaxed);
+    state
+        .waits_for_room
+        .store(open.iter().any(|it| it.2 == Lag::NoRoom), Ordering::Relaxed);
     let (status, bytes_to_evict) = {
         let dataset = region.memory();
         let limit = dataset.limit(Resource::Indexes);
@@ -162,9 +176,21 @@ fn round(region: &Region) -> bool {
         region.wake_eviction();
     }
     state.files.note_change();
-    // `count` gives each graph its turn.
-    open.iter().any(|it| has_work(&it.2))
-        || (may_link && open.iter().filter(|it| link(region, it.0, &it.1)).count() > 0)
+    if open.iter().any(|it| has_work(&it.2)) {
+        return true;
+    }
+    for (db, index, lag) in open
+        .iter_mut()
+        .filter(|it| may_link && it.2 != Lag::Blocked)
+    {
+        *lag = link(region, *db, index);
+    }
+    let goes_on = open.iter().any(|it| has_work(&it.2));
+    let is_blocked = open.iter().any(|it| it.2 == Lag::Blocked);
+    if is_blocked && !goes_on {
+        std::thread::sleep(PAUSE);
+    }
+    goes_on || is_blocked
 }
 
 /// Does a slice of an index's work. Returns what is left. `None` if the Region's lock was busy.
@@ -172,39 +198,49 @@ fn advance(region: &Region, db: DbIndex, index: &Arc<SearchIndex>) -> Option<Lag
     let lock = &contents::of(index).contents;
     // Searches need not make way if there is nothing to do. The log's time is never ahead of a search's.
     if let Some((contents, dataset)) = lock.try_read().zip(region.try_memory(Duration::ZERO))
-        && contents.lag(index, &dataset.view(db, dataset.now_ms())) == Lag::None
+        && contents.lag(index, &dataset.view(db, dataset.now_ms()), None) == Lag::None
     {
         return Some(Lag::None);
     }
-    let mut contents = lock.write();
-    let dataset = region.try_memory(LOCK_TIMEOUT)?;
+    let mut access = lock.access();
+    let Some(dataset) = region.try_memory(LOCK_TIMEOUT) else {
+        access.release();
+        return None;
+    };
     if !is_in(&dataset, db, index) {
         return Some(Lag::None);
     }
     let view = dataset.view(db, dataset.now_ms());
-    let lag = contents
-        .advance(index, &view, SLICE.as_micros() as usize)
+    let lag = access
+        .advance(index, &view, None, SLICE.as_micros() as usize)
         .unwrap_or_else(unreadable);
     drop(view);
     RwLockReadGuard::unlock_fair(dataset);
-    RwLockWriteGuard::unlock_fair(contents);
-    Some(lag)
+    // The contents have yet to get what the overlay has.
+    let is_blocked = matches!(access, Access::Beside(_)) && !access.can_reduce(lag);
+    access.release();
+    Some(if is_blocked { Lag::Blocked } else { lag })
 }
 
-/// Works on the graphs of an index for a few slices. Returns whether work is left.
-fn link(region: &Region, db: DbIndex, index: &SearchIndex) -> bool {
+/// Works on the graphs of an index for a few slices. Returns what is left.
+fn link(region: &Region, db: DbIndex, index: &SearchIndex) -> Lag {
     let lock = &contents::of(index).contents;
     if !lock.read().index.needs_upkeep() {
-        return false;
+        return Lag::None;
     }
-    if lock.read().index.lacks_graphs() {
-        graph_files::adopt(region, db, index);
+    let lacks_graphs = lock.read().index.lacks_graphs();
+    if lock.is_held() || (lacks_graphs && !graph_files::adopt(region, db, index)) {
+        return Lag::Blocked;
     }
-    let (mut contents, began) = (lock.write(), Instant::now());
-    while contents.index.upkeep() && began.elapsed() < PAUSE {
-        RwLockWriteGuard::bump(&mut contents);
+    let began = Instant::now();
+    while let Some(mut contents) = lock.write() {
+        let goes_on = contents.index.upkeep();
+        RwLockWriteGuard::unlock_fair(contents);
+        if !goes_on || began.elapsed() > PAUSE {
+            break;
+        }
     }
-    true
+    Lag::Backfill
 }
 
 /// Whether a database still has this index. A flush, SWAPDB or a snapshot may have taken it away.
@@ -231,7 +267,8 @@ impl Region {
     /// Whether a backfill may be under way. One that lacks room does not count, because no waiting ends it.
     pub(crate) fn may_backfill(&self) -> bool {
         let goes_on = |it: &Dataset| {
-            self.indexing.status(it).backfills > 0 && it.index_room() != IndexRoom::None
+            self.indexing.status(it).backfills > 0
+                && !self.indexing.waits_for_room.load(Ordering::Relaxed)
         };
         self.machine.has_indexes() && self.try_memory(LOCK_TIMEOUT).is_none_or(|it| goes_on(&it))
     }

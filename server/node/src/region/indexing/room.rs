@@ -7,16 +7,19 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use commands::args::is_one_of;
+use commands::search::{contents, growth};
 use commands::spec::Flags;
 use machine::{Call, transaction};
 use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
+use storage::ids::DbIndex;
 use storage::proto::command::{Lack, Request};
 use tokio::time::sleep;
 
 use super::{LOCK_TIMEOUT, PAUSE, ROUND};
 use crate::region::Region;
-use crate::region::failure::INDEXES_ARE_FULL;
+use crate::region::failure::{INDEXES_ARE_FULL, TOO_LARGE_TO_INDEX};
+use crate::region::replica::Replica;
 
 /// The longest that a write waits for evictions, and that the next eviction waits for the effect of the last one.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,6 +68,53 @@ impl Growth {
             true => Self::ByCommand,
             false => Self::None,
         }
+    }
+}
+
+/// Whether a command of a request is large enough for an estimate, and passes `test` with its database.
+fn any_large(request: &Request, fields: usize, test: impl Fn(DbIndex, &[&[u8]]) -> bool) -> bool {
+    let none = Box::default();
+    let mut commands =
+        transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
+    commands.any(|(db, args)| {
+        growth::may_be_too_large(args.iter().map(|it| it.len()).sum(), fields)
+            && machine::database(db).is_ok_and(|db| test(db, &args))
+    })
+}
+
+/// Refuses a write with a command that alone would add too much to the indexes.
+pub(in crate::region) async fn check_growth(
+    replica: &impl Replica,
+    request: &Request,
+) -> Result<()> {
+    let fields = replica.machine().most_indexed_fields();
+    let is_indexed = |db, args: &[&[u8]]| {
+        let dataset = replica.machine().dataset().read();
+        let covers = |index: &&Arc<SearchIndex>| {
+            Call::find(args).is_some_and(|call| call.keys().any(|key| index.covers(key)))
+        };
+        let fields = dataset
+            .indexes(db)
+            .all()
+            .iter()
+            .filter(covers)
+            .map(|it| contents::of(it).schema.fields.len());
+        growth::may_be_too_large(args.iter().map(|it| it.len()).sum(), fields.sum())
+    };
+    if !any_large(request, fields, is_indexed) {
+        return Ok(());
+    }
+    let request = request.clone();
+    let is_too_large = replica.on_thread(move |replica| {
+        any_large(&request, fields, |db, args| {
+            growth::is_too_large(replica.machine().dataset(), db, args)
+        })
+    });
+    match is_too_large.await.ok_or(Error::Stopped)? {
+        true => Err(Error::Refused {
+            reason: TOO_LARGE_TO_INDEX.to_owned(),
+        }),
+        false => Ok(()),
     }
 }
 
