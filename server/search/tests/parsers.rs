@@ -98,8 +98,14 @@ fn is_accepted(store: &mut Store, verb: Verb, command: Vec<Vec<u8>>) -> bool {
 }
 
 fn as_query(store: &mut Store, text: &[u8]) -> bool {
-    is_accepted(store, Verb::Search, command(text, "DIALECT 1"));
-    is_accepted(store, Verb::Search, command(text, "WITHSCORES"))
+    is_accepted(store, Verb::Search, command(text, "DIALECT 1 SCORER TFIDF"));
+    is_accepted(store, Verb::Explain, command(text, ""));
+    is_accepted(store, Verb::SpellCheck, command(text, ""));
+    is_accepted(
+        store,
+        Verb::Search,
+        command(text, "WITHSCORES EXPLAINSCORE HIGHLIGHT SUMMARIZE LEN 3"),
+    )
 }
 
 fn as_expression(store: &mut Store, text: &[u8]) -> bool {
@@ -205,7 +211,17 @@ fn a_parameter_never_becomes_syntax() {
         );
         store.put("other", Doc::hash(&[("t", "x"), ("w", "x")]));
         let mut run = |verb, query: &str, options: &str| {
-            let command = with_parameter(command(query, options), "p", &value);
+            // In a word or a tag, two backslashes stand for one.
+            let doubled = Vec::from_iter(value.split(|it| *it == b'\\')).join(&br"\\"[..]);
+            let command = with_parameter(
+                command(query, options),
+                "p",
+                if query.starts_with('*') {
+                    &value
+                } else {
+                    &doubled
+                },
+            );
             store
                 .run(verb, &with_parameter(command, "v", &blob(&[0.0])))
                 .unwrap()
@@ -234,17 +250,14 @@ fn a_mistake_is_answered_with_its_offset() {
         ("red \"car", "offset 4 near \"car: the quote is not closed"),
         ("red | ", "offset 6 near the end: expected a word"),
         ("@n:[1 x]", "offset 6 near x]: expected a number"),
-        ("@n:[1 $p]", "offset 6 near $p]: expected a number"),
-        (
-            "@n:[$none 1]",
-            "offset 4 near $none: No such parameter `none`",
-        ),
+        ("@n:[1 $p]", "Invalid numeric value (1 2) for parameter `p`"),
+        ("@n:[$none 1]", "Parameter not found `none`"),
         ("@tag:{a|}", "offset 8 near }: expected a tag"),
-        ("@place:[1 2 3 au]", "offset 14 near au]: expected m, km"),
-        ("@place:[1 99 3 km]", "offset 8 near 1: Invalid GeoFilter"),
-        ("red @nope:x", "Unknown field at offset 5 near nope"),
-        ("red @n:{x}", "offset 5 near n:{x}: this needs a TAG field"),
-        ("red=>{$nope: 1}", "offset 7 near nope:: this attribute"),
+        ("@place:[1 2 3 au]", "unit: expected m, km"),
+        ("@place:[1 99 3 km]", "Invalid GeoFilter lat/lon"),
+        ("red @nope:x", "Unknown field at offset 4 near nope"),
+        ("red @n:{x}", "Expected a TAG field at offset 4 near n"),
+        ("red=>{$nope: 1}", "Invalid attribute nope"),
         ("*=>[KNN -1 @v $p]", "offset 8 near -1: expected an integer"),
         (
             "*=>[KNN 1 @v abc]",
@@ -254,7 +267,7 @@ fn a_mistake_is_answered_with_its_offset() {
             "*=>[KNN 1 @v $p]",
             "blob size (3) does not match index's expected size (16)",
         ),
-        ("ismissing(@place)", "Use `INDEXMISSING`"),
+        ("ismissing(@place)", "with 'INDEXMISSING'"),
         ("@tag:{\"\"}", "Use `INDEXEMPTY`"),
     ] {
         let error = store
@@ -284,7 +297,7 @@ fn a_wrong_schema_is_refused_with_its_reason() {
     };
     for (definition, reason) in [
         ("ON HASH", "No schema found"),
-        ("SCHEMA", "expected a field"),
+        ("SCHEMA", "Fields arguments are missing"),
         ("SCHEMA a TEXT b AS a TAG", "Duplicate field in schema - a"),
         ("SCHEMA a WORDS", "Invalid field type for field `a`"),
         ("SCHEMA a TAG SEPARATOR ab", "one character"),

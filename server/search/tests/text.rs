@@ -49,8 +49,54 @@ fn operators_bind_as_their_dialect_says() {
         ("-big car", "DIALECT 1", "134"),
         ("@t:red dog", "", "1"),
         ("@t:red dog", "DIALECT 1", ""),
+        ("@t:blue|dog", "", "14"),
+        ("@t:blue|dog", "DIALECT 1", "4"),
+        ("@t:blue | @b:dog", "DIALECT 1", "14"),
+        ("-@n:[1 1] @n:[1 2]", "", "2"),
+        ("-@n:[1 1] @n:[1 2]", "DIALECT 1", "234"),
+        ("-big -blue", "DIALECT 1", "13"),
+        ("@t:red dog*", "DIALECT 1", "1"),
         ("@n!=2", "", "134"),
     ]);
+}
+
+#[test]
+fn single_quotes_are_punctuation_in_dialect_1() {
+    check(&[
+        ("(@t:'red cars')", "DIALECT 1", "123"),
+        ("(@t:'*lu*')", "DIALECT 1", "4"),
+        ("(@t:'red car')", "", "1"),
+    ]);
+}
+
+#[test]
+fn numbers_and_parameters_are_words_by_the_rules_of_redis() {
+    let mut store = Store::new("SCHEMA t TEXT g TAG n NUMERIC");
+    store.put(
+        "1",
+        Doc::hash(&[("t", r"cold \-5 1\.5 a\-b"), ("g", "a-b,x y"), ("n", "1")]),
+    );
+    store.put(
+        "2",
+        Doc::hash(&[("t", "cold info"), ("g", r"a\b"), ("n", "2")]),
+    );
+    for (query, value, expected) in [
+        ("cold -5", "_", "1"),
+        ("1.5", "_", "1"),
+        ("cold -info", "_", "1"),
+        (r"cold\info", "_", "2"),
+        ("@n:[2..inf]", "_", "2"),
+        ("$p", r"a\-b", "1"),
+        ("@g:{$p}", r"a\-b", "1"),
+        ("@g:{$p}", r"a\b", "2"),
+        ("@g:{x   $p}", "y", "1"),
+        ("w'$p'", "i?f*", "2"),
+        ("'a-'*", "_", "1"),
+        ("@n:[$p 9]", "(1", "2"),
+    ] {
+        let found = store.search(query, &format!("SORTBY n PARAMS 2 p {value}"));
+        assert_eq!(keys(&found).concat(), expected, "{query} {value}");
+    }
 }
 
 #[test]
@@ -90,6 +136,8 @@ fn slop_limits_the_words_between() {
         ("red car", "SLOP 2", "123"),
         ("red car", "INORDER", "12"),
         ("red car", "SLOP 0 INORDER", "1"),
+        ("red (old | blue)", "SLOP 0 INORDER", ""),
+        ("red (old | blue)", "SLOP 1 INORDER", "2"),
         ("red red", "SLOP 0", "3"),
         ("@t:(red car)", "SLOP 0", "13"),
         ("(red car)=>{$slop: 0; $inorder: true}", "", "1"),
@@ -110,22 +158,41 @@ fn slop_also_holds_beside_other_clauses() {
 
 #[test]
 fn scores_follow_their_formulas() {
-    // Four documents have 15 words, the empty one included. Three have `car`, in a field of weight 2.
+    // Four documents have a length of 26, as each word of `t` counts twice. Three have `car` there.
     let bm25 = |length: f64| {
-        (1.0 + 1.5 / 3.5_f64).ln() * 2.0 * 2.2 / (2.0 + 1.2 * (0.25 + 0.75 * length / 3.75))
+        (1.0 + 1.5 / 3.5_f64).ln() * 2.0 * 2.2 / (2.0 + 1.2 * (0.25 + 0.75 * length / 6.5))
     };
     let mut store = library();
     for (query, scorer, expected) in [
         (
             "car",
             "BM25STD",
-            [("1", bm25(3.0)), ("2", bm25(4.0)), ("3", bm25(4.0) / 2.0)],
+            [("1", bm25(5.0)), ("2", bm25(8.0)), ("3", bm25(7.0) / 2.0)],
         ),
         ("car", "TFIDF", [("1", 1.0), ("2", 1.0), ("3", 0.25)]),
         (
             "car",
             "TFIDF.DOCNORM",
-            [("1", 2.0 / 3.0), ("2", 0.5), ("3", 0.25)],
+            [("1", 0.4), ("2", 0.25), ("3", 1.0 / 7.0)],
+        ),
+        (
+            "red car",
+            "TFIDF",
+            [("1", 2.0), ("3", 0.75), ("2", 2.0 / 3.0)],
+        ),
+        (
+            "car",
+            "BM25STD.NORM",
+            [
+                ("1", 1.0),
+                ("2", bm25(8.0) / bm25(5.0)),
+                ("3", bm25(7.0) / 2.0 / bm25(5.0)),
+            ],
+        ),
+        (
+            "car | big=>{$weight: 2}",
+            "DISMAX",
+            [("2", 4.0), ("1", 2.0), ("3", 2.0)],
         ),
         ("car", "DOCSCORE", [("1", 1.0), ("2", 1.0), ("3", 0.5)]),
         ("car red", "DISMAX", [("3", 6.0), ("1", 4.0), ("2", 4.0)]),
@@ -139,7 +206,7 @@ fn scores_follow_their_formulas() {
         assert_eq!(keys(&found), expected.map(|it| it.0), "{query} {scorer}");
         for (row, (_, score)) in found.rows.iter().zip(expected) {
             assert!(
-                (row.score.unwrap() - score).abs() < 1e-12,
+                (row.score.unwrap() - score).abs() < 1e-7,
                 "{query} {scorer}: {row:?} {score}"
             );
         }

@@ -1,0 +1,218 @@
+//! The options of a schema, its growth by FT.ALTER, and what a document may add to an index.
+
+use std::sync::Arc;
+
+use search::{Request, Schema, Settings, Verb};
+
+use crate::random::{Random, definition};
+use crate::store::{Doc, Store, arguments, blob, command, keys, slices, with_parameter};
+
+fn schema(definition: &str) -> Schema {
+    Schema::parse(&slices(&arguments(definition))).unwrap()
+}
+
+#[test]
+fn a_filter_follows_the_changes_of_a_document() {
+    let mut store =
+        Store::new("FILTER `@n > 9 && @state == 'open' && @__key != 'x'` SCHEMA n NUMERIC");
+    for (key, number, state, expected) in [
+        ("a", "10", "open", "a"),
+        ("b", "9", "open", "a"),
+        ("x", "10", "open", "a"),
+        ("b", "100", "open", "ab"),
+        ("a", "10", "done", "b"),
+    ] {
+        store.put(key, Doc::hash(&[("n", number), ("state", state)]));
+        assert_eq!(keys(&store.search("*", "")).concat(), expected);
+    }
+    // Its state may expire, so it has to come due.
+    store
+        .index
+        .put(b"c", &Doc::hash(&[("state", "done")]), Some(5));
+    assert_eq!(Vec::from_iter(store.index.due(6)), [b"c"]);
+    let summary = store.index.summary();
+    assert_eq!((summary.documents, summary.failures), (1, 0));
+}
+
+#[test]
+fn each_document_is_stemmed_in_its_own_language() {
+    let mut store = Store::new("LANGUAGE_FIELD l SCHEMA t TEXT");
+    let empty = store.index.bytes();
+    store.put("de", Doc::hash(&[("t", "katzen"), ("l", "german")]));
+    for (language, expected) in [
+        ("unknown", &["de"][..]),
+        ("GERMAN", &["de", "x"]),
+        ("english", &["de"]),
+    ] {
+        store.put("x", Doc::hash(&[("t", "katzen"), ("l", language)]));
+        assert_eq!(keys(&store.search("katze", "LANGUAGE german")), expected);
+    }
+    ["de", "x"].into_iter().for_each(|it| store.remove(it));
+    assert_eq!(store.index.bytes(), empty);
+}
+
+#[test]
+fn payloads_are_returned_and_compared() {
+    let mut store = Store::new("PAYLOAD_FIELD p SCHEMA t TEXT");
+    [("1", "b"), ("2", "a"), ("3", "aa")]
+        .into_iter()
+        .for_each(|(key, it)| store.put(key, Doc::hash(&[("p", it)])));
+    let rows = store
+        .search("*", "WITHPAYLOADS SCORER HAMMING PAYLOAD a")
+        .rows;
+    let found = Vec::from_iter(
+        rows.into_iter()
+            .map(|it| (it.payload.unwrap(), it.score.unwrap())),
+    );
+    assert_eq!(
+        found,
+        [
+            ("a".into(), 1.0),
+            ("b".into(), 1.0 / 3.0),
+            ("aa".into(), 0.0)
+        ]
+    );
+}
+
+/// A script may store the error, so members of both levels must agree on its text.
+#[test]
+fn below_level_16_definitions_are_refused_as_at_level_15() {
+    for (definition, error, is_new) in [
+        (
+            "FILTER 1 SCHEMA t TEXT",
+            "ERR FILTER is not supported by TinyKV's search",
+            true,
+        ),
+        (
+            "LANGUAGE tagalog SCHEMA t TEXT",
+            "ERR The language `tagalog` is not supported by TinyKV's search",
+            true,
+        ),
+        (
+            "NOSCOREIDX SCHEMA t TEXT",
+            "SEARCH_ARG_UNRECOGNIZED Unknown argument `NOSCOREIDX`",
+            true,
+        ),
+        (
+            "SCHEMA v VECTOR SVS-VAMANA 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
+            "ERR SVS-VAMANA is not supported by TinyKV's search",
+            true,
+        ),
+        (
+            "SCHEMA t",
+            "SEARCH_PARSE_ARGS Invalid field type for field `t`",
+            false,
+        ),
+        (
+            "SCHEMA t TAG t TAG",
+            "SEARCH_PARSE_ARGS Duplicate field in schema - t",
+            false,
+        ),
+        (
+            "SCHEMA v VECTOR FLAT 2 DIM 0",
+            "SEARCH_PARSE_ARGS Bad arguments for DIM: expected an integer from 1 to 32768, but got `0`",
+            false,
+        ),
+    ] {
+        let check = |is_level_16| Schema::check(&slices(&arguments(definition)), is_level_16);
+        assert_eq!(check(false).unwrap_err().to_string(), error);
+        assert_eq!(check(true).is_ok(), is_new, "{definition}");
+    }
+}
+
+#[test]
+fn new_fields_join_an_index_in_place() {
+    let (mut store, doc) = (Store::new("SCHEMA t TEXT"), || {
+        Doc::hash(&[("t", "red"), ("u", "blue"), ("n", "1")])
+    });
+    let wider = Arc::new(schema("SCHEMA t TEXT u TEXT n NUMERIC"));
+    assert!(
+        !wider.extends(&schema("SCHEMA t TEXT NOSTEM"))
+            && !wider.extends(&schema("SCORE 0 SCHEMA t TEXT"))
+    );
+    store.put("k", doc());
+    store.index.extend(Arc::clone(&wider));
+    assert_eq!(store.search("@t:red", "").total, 1);
+    store.put("k", doc());
+    assert_eq!(store.search("red blue @n==1", "").total, 1);
+    for (line, needs_new) in [
+        ("@t:red", false),
+        ("red INFIELDS 1 t", false),
+        ("red", true),
+        ("-@n==1", true),
+        ("* SORTBY n", true),
+    ] {
+        let command = arguments(line);
+        let arguments = slices(&command);
+        let request = Request::parse(Verb::Search, &arguments, &Settings::DEFAULT).unwrap();
+        assert_eq!(request.needs_fields_from(&wider, 1), needs_new, "{line}");
+    }
+}
+
+#[test]
+fn growth_bounds_what_a_document_adds() {
+    let definition = "SCHEMA t TEXT t AS u TEXT t AS g TAG SEPARATOR ` ` t AS whole TAG";
+    for count in [1, 100, 10_000] {
+        let doc = Doc::hash(&[(
+            "t",
+            &String::from_iter((0..count).map(|it| format!("a{it}ing "))),
+        )]);
+        let (mut store, bound) = (Store::new(definition), schema(definition).growth(&doc));
+        let before = store.index.bytes();
+        store.put("k", doc);
+        let added = store.index.bytes() - before;
+        assert!(
+            added <= bound && (count < 10_000 || bound < 3 * added),
+            "{added} {bound}"
+        );
+    }
+}
+
+#[test]
+fn a_value_counts_once_for_each_field_that_names_it() {
+    let mut store = Store::new(&format!(
+        "SCHEMA {}",
+        String::from_iter((0..1000).map(|it| format!("t AS f{it} TAG ")))
+    ));
+    store.put("k", Doc::hash(&[("t", &"x".repeat(1 << 20))]));
+    assert_eq!(store.index.summary().failures, 1);
+    assert!(store.index.bytes() < 1 << 20);
+}
+
+#[test]
+fn an_index_that_lags_and_its_newer_keys_answer_as_one_that_is_current() {
+    let (random, [mut lagging, mut newer, mut current]) = (
+        &mut Random::new(1),
+        [(); 3].map(|()| Store::new(&definition(false))),
+    );
+    let names = Vec::from_iter((0..60).map(|it| format!("{it:02}")));
+    for (range, store) in [(0..50, &mut lagging), (40..60, &mut newer)] {
+        for key in &names[range] {
+            let record = random.record(false);
+            store.put(key, record.doc(false));
+            current.put(key, record.doc(false));
+        }
+    }
+    names[30..40].iter().for_each(|it| current.remove(it));
+    let stale = Vec::from_iter(names[30..].iter().map(String::as_bytes));
+    for _ in 0..300 {
+        let vector = random.vector();
+        let query = random.query(2, &vector).text + random.pick(&["", "", "=>[KNN 5 @v $v]"]);
+        let options = format!(
+            "WITHSCORES LIMIT 2 9 SCORER {}",
+            random.pick(&Settings::SCORERS)
+        );
+        let command = with_parameter(command(&query, &options), "v", &blob(&vector));
+        let arguments = slices(&command);
+        let request = Request::parse(Verb::Search, &arguments, &Settings::DEFAULT).unwrap();
+        let part = lagging
+            .index
+            .run_with(&newer.index, &stale, &request, &mut current.keys)
+            .unwrap();
+        assert_eq!(
+            request.finish(vec![part], &mut current.keys),
+            current.run(Verb::Search, &command),
+            "{query} {options}"
+        );
+    }
+}
