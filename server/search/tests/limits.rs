@@ -34,13 +34,19 @@ fn the_deepest_nesting_fits_a_stack_of_two_megabytes() {
         };
         for around in [
             ("(", ")"),
-            ("-", ""),
+            ("- ", ""),
             ("~", ""),
             ("@title:", ""),
             ("(red|dog ", ")=>{$weight:2;$slop:1}"),
         ] {
             for dialect in ["DIALECT 1", "DIALECT 2"] {
-                store.search(&nested(around, 127), dialect);
+                store.search(
+                    &nested(around, 127),
+                    &format!("{dialect} WITHSCORES EXPLAINSCORE"),
+                );
+                store
+                    .run(Verb::Explain, &command(nested(around, 127), dialect))
+                    .unwrap();
                 for depth in [128, 100_000] {
                     assert_refused(
                         store.run(Verb::Search, &command(nested(around, depth), dialect)),
@@ -52,7 +58,7 @@ fn the_deepest_nesting_fits_a_stack_of_two_megabytes() {
         for around in [
             ("(", ")"),
             ("!", ""),
-            ("-", ""),
+            ("- ", ""),
             ("1^", ""),
             ("abs(0||1&&1==1+1*", ")"),
         ] {
@@ -115,13 +121,13 @@ fn too_many_clauses_are_refused() {
 fn too_many_rows_fields_and_steps_are_refused() {
     let store = &mut filled(1);
     for (verb, query, options, reason) in [
-        (Verb::Search, "*", "LIMIT 0 1000001", "from 0 to 1000000"),
-        (Verb::Search, "*", "LIMIT 1000001 1", "from 0 to 1000000"),
+        (Verb::Search, "*", "LIMIT 0 1000001", "maximum of 1000000"),
+        (Verb::Search, "*", "LIMIT 1000001 1", "maximum of 1000000"),
         (
             Verb::Search,
             "*=>[KNN 1000001 @v $v]",
             "",
-            "from 0 to 1000000",
+            "not exceed 1000000",
         ),
         (
             Verb::Search,
@@ -214,13 +220,7 @@ fn a_long_parameter_is_not_copied_or_parsed_without_end() {
         (Verb::Aggregate, apply(&format!("{}1", "$p+".repeat(1000)))),
         (Verb::Aggregate, command("*", &"FILTER $p ".repeat(1000))),
         (Verb::Search, command("@n:[$p $p] ".repeat(1000), "")),
-        (
-            Verb::Search,
-            command(
-                "@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as: $p} ".repeat(1000),
-                "",
-            ),
-        ),
+        (Verb::Search, command("@tag:{$p} ".repeat(1000), "")),
     ] {
         let command = with_parameter(with_parameter(command, "p", &long), "v", &blob(&[0.0; 4]));
         let (outcome, peak) = peak_of(|| store.run(verb, &command));

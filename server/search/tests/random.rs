@@ -283,6 +283,14 @@ impl Random {
         let ((word, stem), (next, _)) = (self.pick(WORDS), self.pick(WORDS));
         let start: String = word.chars().take(2).collect();
         let end: String = word.chars().skip(1).collect();
+        let (scope, fields) = self.pick(&[
+            ("", &[0, 1][..]),
+            ("@title:", &[0]),
+            ("@body:", &[1]),
+            ("@title|body:", &[0, 1]),
+        ]);
+        // Unless a query names fields, the stem itself is also found in those without stems.
+        let forms = [word, if scope.is_empty() { stem } else { word }];
         let (text, test): (_, OfValue) = match self.below(8) {
             0 => (
                 format!("{start}*"),
@@ -308,16 +316,10 @@ impl Random {
                 word.to_owned(),
                 Box::new(move |all, has_stems| {
                     all.iter()
-                        .any(|it| *it == word || (has_stems && WORDS.contains(&(it, stem))))
+                        .any(|it| forms.contains(it) || (has_stems && WORDS.contains(&(it, stem))))
                 }),
             ),
         };
-        let (scope, fields) = self.pick(&[
-            ("", &[0, 1][..]),
-            ("@title:", &[0]),
-            ("@body:", &[1]),
-            ("@title|body:", &[0, 1]),
-        ]);
         query(format!("{scope}{text}"), move |record| {
             fields
                 .iter()

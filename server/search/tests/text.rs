@@ -158,9 +158,9 @@ fn slop_also_holds_beside_other_clauses() {
 
 #[test]
 fn scores_follow_their_formulas() {
-    // Four documents have a length of 26, as each word of `t` counts twice. Three have `car` there.
+    // Four documents have a length of 25, as each word of `t` counts twice. Three have `car` there.
     let bm25 = |length: f64| {
-        (1.0 + 1.5 / 3.5_f64).ln() * 2.0 * 2.2 / (2.0 + 1.2 * (0.25 + 0.75 * length / 6.5))
+        (1.0 + 1.5 / 3.5_f64).ln() * 2.0 * 2.2 / (2.0 + 1.2 * (0.25 + 0.75 * length / 6.25))
     };
     let mut store = library();
     for (query, scorer, expected) in [

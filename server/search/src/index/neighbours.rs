@@ -149,7 +149,7 @@ impl<'m> Matcher<'m, '_> {
             .map(|(_, _, id, distance)| (id, f64::from_bits(distance)))
             .collect();
         self.distances
-            .push((&nearest.yields, found.iter().copied().collect()));
+            .insert(0, (&nearest.yields, found.iter().copied().collect()));
         Ok(found)
     }
 

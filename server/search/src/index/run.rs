@@ -203,6 +203,8 @@ impl Run<'_, '_, '_> {
                 )
             }
         };
+        self.matcher
+            .spend_on_names(search.returned.as_ref().map_or(0, Vec::len))?;
         let loading = self.loading_of(search, sort_origin(self)?);
         let is_final = is_alone && (self.query.nearest.is_none() || is_by_distance);
         let mut rows = Vec::with_capacity(hits.len());

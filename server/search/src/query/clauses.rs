@@ -382,10 +382,11 @@ impl<'a> Attribute<'a> {
                 return Ok(true);
             }
             b"ef_runtime" | b"search_window_size" => {
-                nearest.ef_runtime =
-                    Some(self.of_vectors(|it| {
-                        parse_integer(it).filter(|it| (1..=MAX_EF).contains(it))
-                    })?)
+                let parsed =
+                    self.of_vectors(|it| parse_integer(it).filter(|it| (1..=MAX_EF).contains(it)));
+                nearest.ef_runtime = Some(parsed.map_err(|it| {
+                    Error::Reply(format!("{it}. Use an integer from 1 to {MAX_EF}"))
+                })?);
             }
             b"hybrid_policy" => {
                 nearest.is_exact = self.of_vectors(|it| match &it.to_ascii_uppercase()[..] {
