@@ -128,7 +128,7 @@ pub(super) static DOCS: &[Doc] = &[
         "Reads one option of search, or all.",
     )
     .complexity("O(1)")
-    .categories(&["@admin"])
+    .categories(&["@admin", "@search"])
     .arguments(&[Argument::string("option")]),
     Doc::new(
         "ft.config|help",
@@ -136,7 +136,7 @@ pub(super) static DOCS: &[Doc] = &[
         "Explains one option of search, or all.",
     )
     .complexity("O(1)")
-    .categories(&["@admin"])
+    .categories(&["@admin", "@search"])
     .arguments(&[Argument::string("option")]),
     Doc::new("ft.config|set", "1.0.0", "Changes an option of search.")
         .complexity("O(1)")
