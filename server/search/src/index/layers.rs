@@ -228,7 +228,7 @@ impl Layer<'_> {
                     matches: run
                         .matcher
                         .distances
-                        .last()
+                        .first()
                         .map_or(0, |(_, it)| it.len() as u64),
                     children: root.is_some().into(),
                 }
