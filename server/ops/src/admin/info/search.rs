@@ -63,11 +63,13 @@ fn gather(shared: &Shared) -> Option<Vec<Index>> {
         drop(dataset);
         for (db, stored) in indexes {
             let derived = contents::of(&stored);
-            let summary = derived
-                .contents
-                .try_read_recursive_until(deadline)?
-                .index
-                .summary();
+            let summary = loop {
+                match derived.contents.try_read() {
+                    Some(contents) => break contents.index.summary(),
+                    None if Instant::now() > deadline => return None,
+                    None => std::thread::sleep(LOCK_TIMEOUT / 100),
+                }
+            };
             let (_, sum) = all
                 .entry((db, stored.name.clone()))
                 .or_insert_with(|| (Arc::clone(&derived.schema), Summary::default()));
