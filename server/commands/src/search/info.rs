@@ -5,26 +5,6 @@ use search::{Field, FieldKind, FieldSummary, KeyType, Schema, Settings, Summary}
 use storage::ids::SLOT_COUNT;
 use storage::proto::shard::IndexDefinition;
 
-/// The options of an index and the flags of a field, in the order of Redis.
-const OPTIONS: [&str; 6] = [
-    "NOFREQS",
-    "NOFIELDS",
-    "NOOFFSETS",
-    "NOHL",
-    "MAXTEXTFIELDS",
-    "SKIPINITIALSCAN",
-];
-const FLAGS: [&str; 8] = [
-    "CASESENSITIVE",
-    "SORTABLE",
-    "UNF",
-    "NOSTEM",
-    "NOINDEX",
-    "WITHSUFFIXTRIE",
-    "INDEXEMPTY",
-    "INDEXMISSING",
-];
-
 /// The figures of Redis's garbage collector. There is none here.
 const OF_COLLECTOR: [&str; 7] = [
     "bytes_collected",
@@ -46,7 +26,7 @@ enum Item<'a> {
     List(Vec<Item<'a>>),
     Map(Pairs<'a>),
     /// The pairs of a field, and its flags.
-    Field(Pairs<'a>, Vec<&'static str>),
+    Field(Pairs<'a>, &'a [&'static str]),
 }
 
 fn word(text: &str) -> Item<'_> {
@@ -99,7 +79,7 @@ impl Item<'_> {
     }
 }
 
-fn attribute(field: &Field, key_type: KeyType) -> Item<'_> {
+fn attribute(field: &Field) -> Item<'_> {
     let mut pairs = vec![
         ("identifier", Item::Text(&field.path)),
         ("attribute", Item::Text(&field.name)),
@@ -129,16 +109,7 @@ fn attribute(field: &Field, key_type: KeyType) -> Item<'_> {
             pairs.extend(of_graph.map(|(name, number)| (name, Item::Integer(number as u64))));
         }
     }
-    let has = |flag: &str| field.flags.contains(&flag);
-    let keeps_values =
-        key_type == KeyType::Json || field.kind == FieldKind::Numeric || has("CASESENSITIVE");
-    Item::Field(
-        pairs,
-        FLAGS
-            .into_iter()
-            .filter(|it| has(it) || (*it == "UNF" && has("SORTABLE") && keeps_values))
-            .collect(),
-    )
+    Item::Field(pairs, &field.flags)
 }
 
 fn definition_of_keys(schema: &Schema) -> Item<'_> {
@@ -175,13 +146,6 @@ fn definition_of_keys(schema: &Schema) -> Item<'_> {
             .filter_map(|(name, it)| Some((name, it?)))
             .collect(),
     )
-}
-
-fn options(schema: &Schema) -> Item<'_> {
-    let has = |it: &&str| {
-        schema.options.contains(it) || (*it == "NOHL" && schema.options.contains(&"NOOFFSETS"))
-    };
-    Item::List(OPTIONS.into_iter().filter(has).map(word).collect())
 }
 
 fn errors<'a>(count: u64, reason: &'a str, key: &'a [u8]) -> Pairs<'a> {
@@ -290,17 +254,11 @@ pub(super) fn write(
     ))?;
     let mut pairs = vec![
         ("index_name", Item::Text(&definition.name)),
-        ("index_options", options(&schema)),
+        ("index_options", texts(&schema.options)),
         ("index_definition", definition_of_keys(&schema)),
         (
             "attributes",
-            Item::List(
-                schema
-                    .fields
-                    .iter()
-                    .map(|it| attribute(it, schema.key_type))
-                    .collect(),
-            ),
+            Item::List(schema.fields.iter().map(attribute).collect()),
         ),
     ];
     pairs.extend(figures(summary));

@@ -12,9 +12,10 @@
 //! | its node is the only member, or a member runs an older version | is logged once that changes |
 
 use base::config::directives::{self, Directive};
+use base::config::search;
 use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
-use storage::level::OVERRIDES;
+use storage::level::{OVERRIDES, SEARCH_PAGES};
 use storage::overrides::Override;
 use storage::proto::command::SettingChange;
 
@@ -31,6 +32,14 @@ pub async fn config_set<T>(
     set: impl AsyncFnOnce() -> CommandResult<T>,
 ) -> CommandResult<T> {
     let of_leader = Vec::from_iter(rows.iter().filter(|it| it.is_of_leader()));
+    // Any node runs searches, so one node's own value would make results depend on the node.
+    if are_needed(shared)
+        && let Some(row) = rows
+            .iter()
+            .find(|row| search::ROWS.iter().any(|it| it.name == row.name))
+    {
+        shared.regions.require(SEARCH_PAGES, row.name).await?;
+    }
     let mut turn = None;
     if !of_leader.is_empty() && are_needed(shared) && are_possible(shared).await? {
         turn = Some(shared.settings.overriding.lock().await);

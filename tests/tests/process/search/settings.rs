@@ -4,8 +4,7 @@ use tests::process::{Cluster, Server};
 
 use super::{create, expect, fill, say, start};
 
-/// Only dialects from 2 on have parameters.
-const WITH_PARAMETER: &str = "FT.SEARCH i @n:[$n~$n] NOCONTENT PARAMS 2 n 1";
+const TWO_ROWS: &str = "FT.SEARCH i * NOCONTENT LIMIT 0 2";
 
 #[test]
 fn a_setting_holds_on_all_nodes_and_after_a_failover() {
@@ -17,26 +16,26 @@ fn a_setting_holds_on_all_nodes_and_after_a_failover() {
     expect(
         follower,
         &[
-            (WITH_PARAMETER, "SEARCH_"),
-            ("FT.CONFIG SET DEFAULT_DIALECT 2", "OK"),
+            (TWO_ROWS, "[2 d:0 d:1]"),
+            ("FT.CONFIG SET MAXSEARCHRESULTS 1", "OK"),
         ],
     );
     for mut client in cluster.nodes.iter().map(Server::client) {
-        expect(&mut client, &[(WITH_PARAMETER, "[1 d:1]")]);
+        expect(&mut client, &[(TWO_ROWS, "SEARCH_LIMIT_OVER")]);
     }
     cluster.nodes[leader].kill();
     cluster.leader(Some(leader));
     expect(
         &mut cluster.nodes[(leader + 2) % 3].client(),
-        &[(WITH_PARAMETER, "[1 d:1]")],
+        &[(TWO_ROWS, "SEARCH_LIMIT_OVER")],
     );
 }
 
 #[test]
 fn both_commands_and_the_command_line_have_one_table() {
     let options = [
-        "--search-default-dialect",
-        "2",
+        "--search-max-search-results",
+        "1",
         "--search-no-gc",
         "yes",
         "--search-on-timeout",
@@ -46,7 +45,7 @@ fn both_commands_and_the_command_line_have_one_table() {
     expect(
         &mut client,
         &[
-            (WITH_PARAMETER, "[1 d:1]"),
+            (TWO_ROWS, "SEARCH_LIMIT_OVER"),
             ("FT.CONFIG GET nogc", "[[NOGC true]]"),
             ("FT.CONFIG SET NOGC false", "SEARCH_OPTION_BAD"),
             ("FT.CONFIG SET NOTHING 1", "SEARCH_OPTION_INVALID"),
@@ -60,6 +59,7 @@ fn both_commands_and_the_command_line_have_one_table() {
                 "SEARCH_VALUE_BAD Invalid default scorer",
             ),
             ("FT.CONFIG SET MAXSEARCHRESULTS -1", "OK"),
+            (TWO_ROWS, "[2 d:0 d:1]"),
             (
                 "FT.CONFIG GET MAXSEARCHRESULTS",
                 "[[MAXSEARCHRESULTS unlimited]]",

@@ -93,7 +93,8 @@ fn field(attribute: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
                     value.clone(),
                 ]
             };
-            args.extend(counted(algorithm, pairs.iter().flat_map(renamed).collect()));
+            let given = pairs.iter().filter(|[_, value]| value != b"NO_COMPRESSION");
+            args.extend(counted(algorithm, given.flat_map(renamed).collect()));
             args.extend_from_slice(flags);
         }
         // A tag of a JSON document needs no separator.
@@ -127,9 +128,9 @@ pub(super) fn hides_vectors(info: &Frame) -> bool {
     vector_options(info).any(|it| !has(it, "algorithm"))
 }
 
-/// Before 8.10, it does not tell EF_RUNTIME.
+/// Before 8.10, it does not tell EF_RUNTIME. Nor does it tell the same of SVS-VAMANA, its SEARCH_WINDOW_SIZE.
 pub(super) fn hides_ef_runtime(info: &Frame) -> bool {
-    vector_options(info).any(|it| has(it, "HNSW") && !has(it, "ef_runtime"))
+    vector_options(info).any(|it| !has(it, "FLAT") && !has(it, "ef_runtime"))
 }
 
 /// The words of each group. FT.SYNDUMP tells the groups of each word.

@@ -79,7 +79,7 @@ impl Gap {
             ),
             Self::Untold => (
                 "the source does not tell these of its search, so the copy lacks any that it has",
-                "Add words here after the switch. Each index has all keys with its prefixes, matches no sounds, and never expires.",
+                "Add aliases and words here after the switch. Each index has all keys with its prefixes, matches no sounds, and never expires.",
             ),
             Self::LaterChanges => (
                 "a TinyKV sends no later changes of indexes, aliases, synonyms and dictionaries, so these stay as they are copied",

@@ -209,8 +209,10 @@ impl Survey<'_> {
             Some(list) => words(list),
             None => self.ask_words(&[b"FT.ALIASLIST", name])?,
         };
-        if aliases.is_none() {
-            self.note(Gap::Aliases, shown(name));
+        match aliases {
+            None if self.is_tinykv => self.note(Gap::Untold, "aliases"),
+            None => self.note(Gap::Aliases, shown(name)),
+            Some(_) => {}
         }
         for alias in aliases.unwrap_or_default() {
             self.add_words(&[b"FT.ALIASADD", &alias], &[name.to_vec()]);

@@ -100,6 +100,16 @@ fn what_the_source_does_not_tell_is_a_gap() {
         [Gap::EfRuntime, Gap::Aliases].map(|it| names(&new, it)),
         ["i", "i"]
     );
+    let vamana = GRAPH
+        .replace("HNSW", "SVS-VAMANA")
+        .replace("M 8", "graph_max_degree 32 compression NO_COMPRESSION");
+    assert_eq!(
+        names(
+            &copy(SEARCH_PAGES, OF_KEYS, &format!("[ {vamana} ]"), &[]),
+            Gap::EfRuntime
+        ),
+        "i"
+    );
     assert!(names(&new, Gap::Untold).contains("dictionaries, synonyms"));
     assert!(names(&new, Gap::Settings).starts_with("unknown"));
 }
