@@ -41,6 +41,7 @@ pub struct Command<'a> {
 #[derive(Default)]
 pub struct Description {
     definition: Bytes,
+    lacks_room: bool,
     unscanned_slots: usize,
 }
 
@@ -121,6 +122,7 @@ impl<'a> Command<'a> {
         };
         Description {
             definition: definition.encode_to_vec().into(),
+            lacks_room: contents.lag_of_scan(stored, view, None) == Lag::NoRoom,
             unscanned_slots: contents.unscanned_slots(stored, view),
         }
     }
@@ -134,6 +136,7 @@ impl<'a> Command<'a> {
     ) -> search::Result<Part> {
         let mut part = contents.run(&self.request, source)?;
         part.summary.unscanned_slots = description.unscanned_slots as u64;
+        part.summary.lacks_room = description.lacks_room;
         part.definition = description.definition;
         Ok(part)
     }

@@ -8,6 +8,7 @@ use commands::search;
 use storage::dataset::Dataset;
 use storage::ids::DbIndex;
 use storage::level::Level;
+use storage::level::SEARCH_PAGES;
 
 /// Checks the commands of a script. The default allows all.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +52,9 @@ impl Caller {
             .is_none_or(|it| user.allows_index(it, args, db, &prefixes))
         {
             true => Ok(()),
+            false if dataset.level() >= SEARCH_PAGES => Err(CommandError::reply(
+                "NOPERM User does not have the required permissions to query the index: to read all keys with its prefixes, and for DD to write them",
+            )),
             false => Err(CommandError::reply(format!(
                 "NOPERM User {} does not have the required permissions to query the index: to read all keys with its prefixes, and for DD to write them",
                 user.display_name()
