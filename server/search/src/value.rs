@@ -29,6 +29,13 @@ impl Value {
         Self::Pair(Arc::new((operand.operand().clone(), shown)))
     }
 
+    /// A number, unless a reply would round it.
+    pub fn unrounded(number: f64) -> Option<Self> {
+        let is_kept = number.abs() < 1e15
+            && (number.fract() == 0.0 || number_text(number).parse() == Ok(number));
+        is_kept.then_some(Self::Number(number))
+    }
+
     /// The value for expressions, groups and orders.
     pub fn operand(&self) -> &Self {
         match self {

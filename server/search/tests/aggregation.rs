@@ -448,3 +448,19 @@ fn matched_terms_lists_the_words_of_the_query_and_keeps_the_order_of_rows() {
         );
     }
 }
+
+#[test]
+fn a_search_loses_no_field_to_an_alias_and_no_digit_of_a_number() {
+    let mut store = Store::new("SCHEMA t AS name TAG SORTABLE n NUMERIC");
+    store.put("a", Doc::hash(&[("t", "Oak"), ("n", "2.50")]));
+    store.put("b", Doc::hash(&[("name", "Elm"), ("n", "0.1234567890123")]));
+    for (options, expected) in [
+        (
+            "SORTBY name",
+            "name='oak' t='Oak' n='2.50'; name='Elm' n='0.1234567890123'",
+        ),
+        ("RETURN 2 name n", "name='Oak' n=2.5; n='0.1234567890123'"),
+    ] {
+        assert_eq!(table(&store.search("*", options)), expected);
+    }
+}

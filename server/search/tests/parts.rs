@@ -127,7 +127,7 @@ fn merged_aggregations_have_the_same_rows() {
                 "GROUPBY 1 @tag REDUCE COUNT 0 AS c REDUCE AVG 1 @n REDUCE TOLIST 1 @__key SORTBY 2 @c DESC",
                 "GROUPBY 0 REDUCE STDDEV 1 @n REDUCE QUANTILE 2 @n 0.5 REDUCE COUNT_DISTINCT 1 @tag",
                 "GROUPBY 1 @n REDUCE FIRST_VALUE 1 @__key REDUCE RANDOM_SAMPLE 2 @__key 3",
-                "APPLY exp(@n*9)/7 AS x GROUPBY 0 REDUCE SUM 1 @x REDUCE STDDEV 1 @x REDUCE MIN 1 @x REDUCE MAX 1 @x",
+                "APPLY exp(abs(@n))/7 AS x GROUPBY 0 REDUCE SUM 1 @x REDUCE STDDEV 1 @x REDUCE MIN 1 @x REDUCE MAX 1 @x",
                 "GROUPBY 1 @tag REDUCE COLLECT 9 FIELDS * SORTBY 2 @n DESC LIMIT 1 3 REDUCE COLLECT 3 FIELDS 1 @__key",
                 "GROUPBY 1 @n REDUCE TOLIST 1 @tag REDUCE SUM 1 @n DIALECT 3",
             ]),

@@ -1,9 +1,7 @@
 //! A hash or a JSON document, as an index sees it.
 
 use bytes::Bytes;
-use search::{
-    Content, Document, Error, Form, KeyType, MAX_VALUES, Result, Schema, Value, Work, number_text,
-};
+use search::{Content, Document, Error, Form, KeyType, MAX_VALUES, Result, Schema, Value, Work};
 use storage::dataset::{Object, View};
 use storage::types::json::{Json, Printer, Shape, Style};
 use storage::types::{HashRef, Item};
@@ -96,7 +94,13 @@ impl<'d> KeyDocument<'d> {
         let steps = json::for_each_match(root, path, max_steps, add).map_err(of_command)?;
         self.work
             .spend(steps.map_or(u64::MAX, |it| it as u64 * STEP_NS))?;
-        Ok(found)
+        match path {
+            // Redis's search takes `$name` for `$.name`. For the JSON commands it is the member `$name`.
+            [b'$', name @ ..] if found.is_empty() && !matches!(name, [] | [b'.' | b'[', ..]) => {
+                self.matches(root, &[b"$.", name].concat())
+            }
+            _ => Ok(found),
+        }
     }
 
     fn content(&self, value: Json<'d>, left: &mut usize) -> Result<Content<'d>> {
@@ -134,12 +138,13 @@ impl<'d> KeyDocument<'d> {
             Shape::Null => Value::Null,
             Shape::Boolean(it) => it.into(),
             Shape::String(text) => Value::Text(self.copy(text)?),
-            Shape::Number(it) => match it.to_float() {
-                number if number.abs() < 1e15 && number_text(number).parse() == Ok(number) => {
-                    Value::Number(number)
-                }
-                // Replies round numbers, but a stored one keeps all its digits.
-                number => Value::pair(&Value::Number(number), self.print(|it| it.value(value))?),
+            Shape::Number(it) => match Value::unrounded(it.to_float()) {
+                Some(number) => number,
+                // A stored number keeps all its digits.
+                None => Value::pair(
+                    &Value::Number(it.to_float()),
+                    self.print(|it| it.value(value))?,
+                ),
             },
             Shape::Array | Shape::Object => self.print(|it| it.value(value))?,
         })

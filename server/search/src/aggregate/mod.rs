@@ -180,12 +180,19 @@ impl Pipeline {
                     let arrangement = self.arrangement(|it| it.keys.is_empty());
                     (arrangement.keys, arrangement.count) = (
                         keys,
-                        most.map_or(arrangement.count, |it| (it > 0).then_some(it)),
+                        most.filter(|_| arrangement.count != Some(0))
+                            .map_or(arrangement.count, |it| (it > 0).then_some(it)),
                     );
                 }
             }
             Some("LIMIT") => {
-                let (offset, count) = (args.integer(0..=MAX_ROWS)?, args.integer(0..=usize::MAX)?);
+                let (offset, count) =
+                    (args.integer(0..=usize::MAX)?, args.integer(0..=usize::MAX)?);
+                if offset > MAX_ROWS {
+                    return Err(Error::limit(format!(
+                        "OFFSET exceeds maximum of {MAX_ROWS}"
+                    )));
+                }
                 // Clients ask for all rows by a huge count. Unless the limit was lowered, only too many actual rows are an error.
                 if count > max_rows && max_rows < MAX_ROWS {
                     return Err(Error::limit(format!("LIMIT exceeds maximum of {max_rows}")));

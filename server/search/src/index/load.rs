@@ -89,6 +89,10 @@ impl Loading {
         };
         let value = || read(self.form);
         let key = match key_type {
+            // As in Redis, RETURN spells `1.0` as `1`.
+            KeyType::Hash if field.kind == FieldKind::Numeric && !is_numeric && !self.has_all => {
+                return Ok(value()?.map(|it| it.number().and_then(Value::unrounded).unwrap_or(it)));
+            }
             _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
             KeyType::Hash if ignores_case(field) => value()?.map(without_case),
             KeyType::Json if self.form == Form::First => read(Form::Element)?,
@@ -225,7 +229,7 @@ impl Matcher<'_, '_> {
                     unread = rest;
                 }
                 if loading.has_all {
-                    others = other_fields(document, schema, loading, room)?;
+                    others = other_fields(document, schema, loading, &values, room)?;
                 }
                 Ok(false)
             })?;
@@ -286,16 +290,22 @@ fn take(room: &mut usize, bytes: usize) -> Result {
     Ok(())
 }
 
-/// The fields of a document that `loading` does not name.
+/// The fields of a document whose names are free. `values` are those of the fields that `loading` names.
 fn other_fields(
     document: &dyn Document,
     schema: &Schema,
     loading: &Loading,
+    values: &[Option<Value>],
     mut room: usize,
 ) -> Result<Vec<(Bytes, Value)>> {
+    let named = loading.fields.iter().zip(values);
+    let absent: HashSet<_> = named
+        .filter(|it| it.1.is_none())
+        .map(|((name, ..), _)| &name[..])
+        .collect();
     let mut fields = Vec::new();
     document.for_each_field(loading.form, &mut |name, value| {
-        if !loading.names.contains(name) && !schema.hides(name) {
+        if (!loading.names.contains(name) || absent.contains(name)) && !schema.hides(name) {
             take(&mut room, name.len() + value.bytes())?;
             fields.push((
                 Bytes::copy_from_slice(name),
@@ -344,7 +354,15 @@ impl Run<'_, '_, '_> {
         let Some(returned) = &search.returned else {
             self.plan_distances(&mut loading);
             if let Some((sort, origin)) = search.sort.as_ref().zip(sort) {
-                loading.add(&sort.name, origin, Sortable::Value);
+                // Under another name than its own, the field of a hash shows its sort key.
+                let schema = &self.matcher.index.schema;
+                let sortable = match schema.field(&sort.name) {
+                    Some((_, it)) if schema.key_type == KeyType::Hash && it.path != it.name => {
+                        Sortable::Key
+                    }
+                    _ => Sortable::Value,
+                };
+                loading.add(&sort.name, origin, sortable);
             }
             return loading;
         };

@@ -58,6 +58,7 @@ impl Aggregation {
     ) -> Result<Kind<'a>> {
         let (text, mut aggregation) = (args.parsed("a query", Some)?, Self::default());
         while !args.is_empty() {
+            args.refuse(&["NOCONTENT", "WITHSORTKEYS"])?;
             if args.flag("ADDSCORES") {
                 aggregation.adds_scores = true;
             } else if args.flag("WITHCURSOR") {

@@ -6,6 +6,7 @@ mod long;
 pub(super) mod memory;
 mod model;
 mod operators;
+mod rows;
 mod settings;
 
 use resp::Frame;

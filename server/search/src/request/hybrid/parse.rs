@@ -211,7 +211,7 @@ impl<'a> Similarity<'a> {
                 "Weight attributes are not allowed in FT.HYBRID VSIM FILTER",
             ));
         }
-        if query.has_vectors {
+        if query.nearest.is_some() {
             return Err(no_vectors("VSIM FILTER"));
         }
         query.nearest = Some(Nearest {
@@ -363,7 +363,7 @@ impl<'a> Hybrid<'a> {
             aggregation.pipeline.limit_by_default();
         }
         let query = options.query(text)?;
-        if query.has_vectors {
+        if !query.distances.is_empty() {
             return Err(no_vectors("SEARCH"));
         }
         let hybrid = Self {
