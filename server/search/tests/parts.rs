@@ -119,7 +119,7 @@ fn merged_aggregations_have_the_same_rows() {
     compare_random(Verb::Aggregate, |random, query| {
         let steps = [
             random.pick(&["LOAD 1 @__key", "LOAD *", "ADDSCORES LOAD 2 @n @__key"]),
-            random.pick(&["", "APPLY strlen(@title) AS length", "FILTER @n>0"]),
+            random.pick(&["", "APPLY strlen(@title) AS length", "FILTER ceil(@n)>0"]),
             random.pick(&["", "", "LIMIT 2 5", "SORTBY 2 @n DESC MAX 7", "SORTBY 2 @tag @n LIMIT 3 30"]),
             random.pick(&[
                 "",

@@ -208,7 +208,7 @@ fn mistake(reason: String) -> Error {
     Error::coded("SEARCH_EXPR", reason)
 }
 
-/// The evaluation of an expression for one row.
+/// The evaluation of an expression for one row. Its methods recurse, so they keep their stack frames small.
 struct Evaluation<'e, 's> {
     row: &'e Row,
     missing: Missing,
@@ -223,22 +223,27 @@ impl Evaluation<'_, '_> {
     /// `None` for a missing property that `may_lack`.
     fn operand(&mut self, expression: &Expression, may_lack: bool) -> Result<Option<Value>> {
         let value = match expression {
-            Expression::Constant(value) => value.clone(),
-            Expression::Property(name) => {
-                self.meter.spend(1, self.row.lookup_ns(name))?;
-                match self.row.find(name) {
-                    Some(value) => value.clone(),
-                    None if may_lack => return Ok(None),
-                    None if self.missing == Missing::Null => Value::Null,
-                    None => return Err(no_value(name)),
-                }
-            }
-            Expression::Not(inner) => (!self.value(inner)?.is_true()).into(),
-            Expression::Chain(first, rest) => self.chain(first, rest)?,
-            Expression::Call(function, arguments) => self.call(function, arguments)?,
+            Expression::Constant(value) => Ok(value.clone()),
+            Expression::Property(name) => return self.property(name, may_lack),
+            Expression::Not(inner) => self.value(inner).map(|it| (!it.is_true()).into()),
+            Expression::Chain(first, rest) => self.chain(first, rest),
+            Expression::Call(function, arguments) => self.call(function, arguments),
         };
-        self.meter.spend(value.bytes(), 1)?;
-        Ok(Some(value))
+        value.and_then(|it| self.counted(it))
+    }
+
+    fn counted(&mut self, value: Value) -> Result<Option<Value>> {
+        self.meter.spend(value.bytes(), 1).map(|()| Some(value))
+    }
+
+    fn property(&mut self, name: &[u8], may_lack: bool) -> Result<Option<Value>> {
+        self.meter.spend(1, self.row.lookup_ns(name))?;
+        match self.row.find(name) {
+            Some(value) => self.counted(value.clone()),
+            None if may_lack => Ok(None),
+            None if self.missing == Missing::Null => self.counted(Value::Null),
+            None => Err(no_value(name)),
+        }
     }
 
     fn chain(&mut self, first: &Expression, rest: &[(&str, Expression)]) -> Result<Value> {
@@ -246,23 +251,18 @@ impl Evaluation<'_, '_> {
             && OPERATORS[..=COMPARISONS]
                 .iter()
                 .any(|it| it.contains(&rest[0].0));
-        let is_true = |value: Option<Value>| value.is_some_and(|it| it.is_true());
         let mut left = self.operand(first, may_lack)?;
         for (operator, right) in rest {
-            left = Some(match *operator {
-                "&&" => (is_true(left) && is_true(self.operand(right, may_lack)?)).into(),
-                "||" => (is_true(left) || is_true(self.operand(right, may_lack)?)).into(),
-                _ => {
-                    let bytes = left.as_ref().map_or(0, Value::bytes);
-                    self.meter.hold(bytes)?;
-                    let right = self.operand(right, may_lack)?;
-                    self.meter.release(bytes);
-                    match left.zip(right) {
-                        Some((left, right)) => operate(left.operand(), operator, right.operand())?,
-                        None => false.into(),
-                    }
-                }
-            });
+            if let ("&&", is_true @ false) | ("||", is_true @ true) =
+                (*operator, left.as_ref().is_some_and(Value::is_true))
+            {
+                return Ok(is_true.into());
+            }
+            let bytes = left.as_ref().map_or(0, Value::bytes);
+            self.meter.hold(bytes)?;
+            self.operand(right, may_lack)
+                .and_then(|right| combine(&mut left, operator, right))?;
+            self.meter.release(bytes);
         }
         Ok(left.unwrap_or_default())
     }
@@ -285,6 +285,16 @@ impl Evaluation<'_, '_> {
         self.meter.release(bytes);
         result
     }
+}
+
+/// Replaces `left` by the result of an operator that needs its right operand.
+fn combine(left: &mut Option<Value>, operator: &str, right: Option<Value>) -> Result {
+    *left = Some(match (&*left, operator, right) {
+        (_, "&&" | "||", Some(right)) => right.is_true().into(),
+        (Some(left), _, Some(right)) => operate(left.operand(), operator, right.operand())?,
+        _ => false.into(),
+    });
+    Ok(())
 }
 
 fn no_value(name: &[u8]) -> Error {
