@@ -345,6 +345,10 @@ pub(super) fn read(
     if command.request.cursor().is_some() && command.request.stage == Stage::Whole {
         return super::cursor(ctx, args, out);
     }
+    // The client's node adds the counts of its cursors.
+    if command.verb == Verb::Info && command.request.stage == Stage::Whole && ctx.defer() {
+        return Ok(());
+    }
     let Some(contents) = catch_up(ctx, stored, &command)? else {
         ctx.defer();
         return Ok(());
