@@ -15,7 +15,7 @@ use crate::commands::random::{self, Arguments};
 pub(super) const TAGS: [&str; 3] = ["x", "y", "z"];
 
 /// Commands by the letter that their keys begin with. [`Load::word`] explains the signs.
-const FAMILIES: [(char, &str); 9] = [
+const FAMILIES: [(char, &str); 10] = [
     (
         'h',
         "HSET @ & ? & ? & ? & ? & ? & ?|HSET @ & &|HDEL @ & & &|HPEXPIRE @ ~ FIELDS 3 & & &|HPERSIST @ FIELDS 2 & &|\
@@ -55,6 +55,10 @@ const FAMILIES: [(char, &str); 9] = [
     (
         'p',
         "SETRANGE @ 1100000 &|SETRANGE @ ~ &|APPEND @ &|SETBIT @ ~ 1|GETRANGE @ -20 -1|STRLEN @",
+    ),
+    (
+        'g',
+        "FT.SUGADD @ & ?|FT.SUGADD @ & ? INCR|FT.SUGADD @ & 1 PAYLOAD &|FT.SUGDEL @ &|FT.SUGLEN @|FT.SUGGET @ m1 FUZZY WITHPAYLOADS",
     ),
 ];
 

@@ -21,4 +21,5 @@ mod redis;
 mod replica;
 mod script_work;
 mod show;
+mod suggestions;
 mod undo;

@@ -30,7 +30,7 @@ const SEEDS: Range<u64> = 0..18;
 const BATCHES: usize = 120;
 
 /// The collections whose elements the usual seeds must change in place, or the test shows little.
-const CHANGED: &str = "Bloom Hash List Set Stream String ZSet";
+const CHANGED: &str = "Bloom Hash List Set Stream String Suggestions ZSet";
 
 /// One Region, which changes no key during a run.
 pub(super) struct OneRegion(pub(super) Arc<RwLock<Dataset>>);

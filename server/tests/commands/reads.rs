@@ -49,7 +49,9 @@ const FINISH: &str = "
     c('sadd', 'few', 'e1', 'e500', 'other') c('set', 'bits', ('x'):rep(1100000 + 100 * n))
     c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(n * 2) .. '0]')
     for i = 1, 5 do c('set', 'string' .. i, ('x'):rep(10 * n)) end
-    c('bf.reserve', 'filter', 0.01, n * 20) for i = 1, n / 10 do c('bf.add', 'filter', i) end";
+    c('bf.reserve', 'filter', 0.01, n * 20) for i = 1, n / 10 do c('bf.add', 'filter', i) end
+    for i = 1, n / 10 do c('ft.sugadd', 'hints', 'e' .. i, i) end
+    c('ft.create', 'index', 'prefix', 1, 'hash', 'score_field', '__score', 'schema', 'e1', 'tag')";
 
 /// Records and their bytes.
 #[derive(Clone, Default)]

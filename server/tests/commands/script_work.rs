@@ -88,7 +88,7 @@ impl Replica {
             .unwrap_or_else(|_| panic!("{command}: {reply}"))
     }
 
-    fn drop_all_from_memory(&self) {
+    pub(super) fn drop_all_from_memory(&self) {
         let checkpoint = self.machine.change().freeze();
         let done = checkpoint.map(|it| it.run(&*self.engine).expect("it is written"));
         let mut dataset = self.machine.change();
@@ -372,7 +372,7 @@ fn replicas_refuse_a_collection_at_the_same_limit_wherever_they_have_it() {
         for i = 1, 3000, 7 do c('xdel', 'stream', i .. '-1') c('hexpire', 'hash', 9999, 'fields', 1, ('m'):rep(i % 50) .. i) end
         for i = 1, 200 do c('sadd', 'long', ('m'):rep(5000) .. i) end
         c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(5000) .. '0]') c('setrange', 'string', 2000000, 'x')
-        c('bf.reserve', 'filter', 0.01, 100000) for i = 1, 500 do c('bf.add', 'filter', i) end
+        c('bf.reserve', 'filter', 0.01, 100000) for i = 1, 500 do c('bf.add', 'filter', i) c('ft.sugadd', 'hints', i, 1) end
         return 1";
     let [mut warm, mut cold] = [(); 2].map(|()| Replica::at(storage::level::NEWEST));
     for replica in [&warm, &cold] {
@@ -386,7 +386,7 @@ fn replicas_refuse_a_collection_at_the_same_limit_wherever_they_have_it() {
         reply == "1"
     };
     let keys = [
-        "list", "set", "long", "hash", "sorted", "stream", "json", "string", "filter",
+        "list", "set", "long", "hash", "sorted", "stream", "json", "string", "filter", "hints",
     ];
     let calls = keys.map(|key| format!("'dump', '{key}'"));
     for call in calls

@@ -69,6 +69,8 @@ const READS: &[(&str, &[&str])] = &[
         ],
     ),
     ("BF.ADD k a", &["BF.EXISTS k a", "BF.MEXISTS k a b", "BF.CARD k", "BF.INFO k", "BF.DEBUG k", "BF.SCANDUMP k 0"]),
+    ("FT.SUGADD k a 1", &["FT.SUGGET k a", "FT.SUGLEN k"]),
+    ("FT._CREATEIFNX i SCHEMA a TAG\nHSET k a 1", &["FT.GET i k", "FT.MGET i none k"]),
 ];
 
 /// Pipelines in which `{}` reads: beside the log, and in it.

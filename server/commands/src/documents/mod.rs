@@ -91,7 +91,7 @@ fn del(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>
     }
     find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?;
     let key = args.bytes()?;
-    args.flag("DD");
+    let _ = args.flag("DD") || args.flag("");
     args.finish()?;
     out.integer(ctx.delete(key)?.into());
     Ok(())

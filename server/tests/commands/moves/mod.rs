@@ -32,7 +32,7 @@ const BUSY_STEPS: usize = 120;
 
 /// What the usual seeds must bring about, or the test shows little.
 const CARRIED: &str = "deletion, Json, Bloom change, String change, Hash change, Hash expiry, Set change, ZSet change, List change, \
-                       Stream change";
+                       Stream change, Suggestions change";
 
 struct Trial {
     load: Load,

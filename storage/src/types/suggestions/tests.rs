@@ -70,7 +70,10 @@ fn the_work_follows_the_matches() {
 fn folding_never_changes() {
     assert_eq!(fold("ÄßẞİıΣςЖ".as_bytes()), "ässiıσσж");
     let letters = String::from_iter('\0'..='\u{ffff}');
-    assert_eq!(digest(fold(letters.as_bytes()).as_bytes()), 0);
+    assert_eq!(
+        digest(fold(letters.as_bytes()).as_bytes()),
+        14_446_336_755_300_623_007
+    );
 }
 
 #[test]

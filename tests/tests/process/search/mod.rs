@@ -2,6 +2,7 @@
 
 mod definitions;
 mod graphs;
+mod keys;
 mod long;
 pub(super) mod memory;
 mod model;
