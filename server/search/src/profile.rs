@@ -8,7 +8,7 @@ pub struct Profile {
     /// The clauses of the query, each before those inside it.
     #[prost(message, repeated, tag = "1")]
     pub clauses: Vec<ProfiledClause>,
-    /// The documents that match the query's filter.
+    /// The documents that match the query.
     #[prost(uint64, tag = "2")]
     pub matches: u64,
     /// The documents that got a score.

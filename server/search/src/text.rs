@@ -12,52 +12,46 @@ pub(crate) const STOP_WORDS: &str = "a an and are as at be but by for if in into
 /// Longer words are their own stems.
 const MOST_STEMMED_BYTES: usize = 128;
 
-const LANGUAGES: &[(&str, Option<Algorithm>)] = &[
-    ("english", Some(Algorithm::English)),
-    ("arabic", Some(Algorithm::Arabic)),
-    ("armenian", Some(Algorithm::Armenian)),
-    ("basque", Some(Algorithm::Basque)),
-    ("catalan", Some(Algorithm::Catalan)),
-    ("danish", Some(Algorithm::Danish)),
-    ("dutch", Some(Algorithm::Dutch)),
-    ("finnish", Some(Algorithm::Finnish)),
-    ("french", Some(Algorithm::French)),
-    ("german", Some(Algorithm::German)),
-    ("greek", Some(Algorithm::Greek)),
-    ("hindi", Some(Algorithm::Hindi)),
-    ("hungarian", Some(Algorithm::Hungarian)),
-    ("indonesian", Some(Algorithm::Indonesian)),
-    ("irish", Some(Algorithm::Irish)),
-    ("italian", Some(Algorithm::Italian)),
-    ("lithuanian", Some(Algorithm::Lithuanian)),
-    ("nepali", Some(Algorithm::Nepali)),
-    ("norwegian", Some(Algorithm::Norwegian)),
-    ("portuguese", Some(Algorithm::Portuguese)),
-    ("romanian", Some(Algorithm::Romanian)),
-    ("russian", Some(Algorithm::Russian)),
-    ("serbian", Some(Algorithm::Serbian)),
-    ("spanish", Some(Algorithm::Spanish)),
-    ("swedish", Some(Algorithm::Swedish)),
-    ("tagalog", None),
-    ("tamil", Some(Algorithm::Tamil)),
-    ("turkish", Some(Algorithm::Turkish)),
-    ("yiddish", Some(Algorithm::Yiddish)),
+const LANGUAGES: &[(&str, Algorithm)] = &[
+    ("english", Algorithm::English),
+    ("arabic", Algorithm::Arabic),
+    ("armenian", Algorithm::Armenian),
+    ("basque", Algorithm::Basque),
+    ("catalan", Algorithm::Catalan),
+    ("danish", Algorithm::Danish),
+    ("dutch", Algorithm::Dutch),
+    ("finnish", Algorithm::Finnish),
+    ("french", Algorithm::French),
+    ("german", Algorithm::German),
+    ("greek", Algorithm::Greek),
+    ("hindi", Algorithm::Hindi),
+    ("hungarian", Algorithm::Hungarian),
+    ("indonesian", Algorithm::Indonesian),
+    ("irish", Algorithm::Irish),
+    ("italian", Algorithm::Italian),
+    ("lithuanian", Algorithm::Lithuanian),
+    ("nepali", Algorithm::Nepali),
+    ("norwegian", Algorithm::Norwegian),
+    ("portuguese", Algorithm::Portuguese),
+    ("romanian", Algorithm::Romanian),
+    ("russian", Algorithm::Russian),
+    ("serbian", Algorithm::Serbian),
+    ("spanish", Algorithm::Spanish),
+    ("swedish", Algorithm::Swedish),
+    ("tamil", Algorithm::Tamil),
+    ("turkish", Algorithm::Turkish),
+    ("yiddish", Algorithm::Yiddish),
 ];
 
-/// A language, and its stemmer if it has one. The default is English.
+/// A language that has a stemmer. The default is English.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Language(u8);
 
 impl Language {
     pub(crate) fn parse(name: &[u8]) -> Result<Self> {
-        Self::parse_at_level(name, false)
-    }
-
-    /// Level 15 knows only languages with a stemmer.
-    pub(crate) fn parse_at_level(name: &[u8], is_below_level: bool) -> Result<Self> {
-        let known = LANGUAGES.iter().position(|(it, stemmer)| {
-            name.eq_ignore_ascii_case(it.as_bytes()) && (stemmer.is_some() || !is_below_level)
-        });
+        let known = LANGUAGES
+            .iter()
+            .position(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()));
         known
             .map(|it| Self(it as u8))
             .ok_or_else(|| Error::unsupported(format!("The language `{}`", shown(name)).as_bytes()))
@@ -84,7 +78,7 @@ impl Language {
         let word = str::from_utf8(word)
             .ok()
             .filter(|it| it.len() <= MOST_STEMMED_BYTES)?;
-        let stem = Stemmer::new(LANGUAGES[usize::from(self.0)].1?).stem(word);
+        let stem = Stemmer::new(LANGUAGES[usize::from(self.0)].1).stem(word);
         (stem != word && !stem.is_empty()).then(|| stem.as_bytes().into())
     }
 }

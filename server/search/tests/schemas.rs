@@ -86,7 +86,7 @@ fn below_level_16_definitions_are_refused_as_at_level_15() {
         (
             "LANGUAGE tagalog SCHEMA t TEXT",
             "ERR The language `tagalog` is not supported by TinyKV's search",
-            true,
+            false,
         ),
         (
             "NOSCOREIDX SCHEMA t TEXT",

@@ -56,6 +56,7 @@ fn operators_bind_as_their_dialect_says() {
         ("-@n:[1 1] @n:[1 2]", "DIALECT 1", "234"),
         ("-big -blue", "DIALECT 1", "13"),
         ("@t:red dog*", "DIALECT 1", "1"),
+        ("@none:red | @none:{red} | blue", "DIALECT 1", "4"),
         ("@n!=2", "", "134"),
     ]);
 }

@@ -148,10 +148,7 @@ fn rules_that_forbid_unknown_commands_are_kept() {
         "no permissions",
     );
     let log = std::fs::read_to_string(log).expect("a log");
-    for names in [
-        "vadd, @timeseries, ft.debug|set.",
-        "ft.debug|set, flushal.",
-    ] {
+    for names in ["vadd, @timeseries, ft.debug|set.", "ft.debug|set, flushal."] {
         assert!(log.contains(names), "{log}");
     }
 }

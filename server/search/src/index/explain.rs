@@ -72,6 +72,7 @@ impl Matcher<'_, '_> {
             Operator::All => "<WILDCARD>".to_owned(),
             Operator::And => "INTERSECT {".to_owned(),
             Operator::Phrase => "EXACT {".to_owned(),
+            Operator::Or if node.children.is_empty() => "<empty>".to_owned(),
             Operator::Or => "UNION {".to_owned(),
             Operator::Tags(field, _) => format!("TAG:@{} {{", name(field)),
             Operator::Not => "NOT{".to_owned(),
@@ -118,8 +119,11 @@ fn written_words<'q>(tag: &Tag<'q>) -> Option<Vec<&'q [u8]>> {
         ends_word
     });
     let words = Vec::from_iter(words.filter(|it| !it.is_empty()));
-    (tag.pattern.kind.is_whole() && words.iter().all(|it| !b"\"'$".contains(&it[0])))
-        .then_some(words)
+    (tag.pattern.kind.is_whole()
+        && words
+            .iter()
+            .all(|it| !b"\"'$".contains(&it[0]) || *it == b"\"\""))
+    .then_some(words)
 }
 
 fn attributes(node: &Node<'_>, margin: &str) -> String {

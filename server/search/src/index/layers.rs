@@ -236,8 +236,11 @@ impl Layer<'_> {
             root.iter()
                 .for_each(|it| explain::profile(it, &words, &mut clauses));
             Profile {
+                matches: clauses
+                    .first()
+                    .filter(|_| query.nearest.is_some())
+                    .map_or(matches.len(), |it| it.matches),
                 clauses,
-                matches: matches.len(),
                 scored: run.scored,
                 rows: 0,
             }

@@ -224,6 +224,11 @@ impl<'m> Matcher<'m, '_> {
 
     fn plan_leaf(&mut self, clause: &'m Clause<'m>, scope: &Scope) -> Result<Option<Node<'m>>> {
         let (number, _) = match clause {
+            Clause::Tags(name, _) | Clause::Range(name, ..) | Clause::Radius(name, _)
+                if self.skips(name) =>
+            {
+                return Ok(Some(self.node(Operator::Or, Vec::new(), &None)));
+            }
             Clause::Word(pattern) => return self.plan_word(pattern, scope),
             Clause::Phrase(text) => return self.plan_phrase(text, scope),
             Clause::Tags(name, patterns) => return self.plan_tags(name, patterns).map(Some),
@@ -266,6 +271,11 @@ impl<'m> Matcher<'m, '_> {
         }
     }
 
+    /// Whether a field is unknown, and that is no error.
+    fn skips(&self, name: &Name) -> bool {
+        self.matching.is_dialect_1 && self.index.schema.field(&name.text).is_none()
+    }
+
     fn any_field(&self, name: &Name) -> Result<(FieldId, &'m Field)> {
         let found = self.index.schema.field(&name.text);
         found
@@ -303,6 +313,7 @@ impl<'m> Matcher<'m, '_> {
             .spend(names.len(), 5 * self.index.schema.fields.len() as u64)?;
         let named: Vec<_> = names
             .iter()
+            .filter(|it| !self.skips(it))
             .map(|it| Ok(self.field(it, "TEXT")?.0))
             .collect::<Result<_>>()?;
         Ok(Some(
@@ -433,7 +444,17 @@ impl<'m> Matcher<'m, '_> {
                 shown(&text)
             )));
         }
-        let terms = terms.into_iter().map(|it| (it, None)).collect();
+        // Dialect 1 knows no empty strings, unless the query names one.
+        let counts = |it: &TermId| {
+            kind.is_whole()
+                || !self.matching.is_dialect_1
+                || !self.index.terms(column).text(*it).is_empty()
+        };
+        let terms = terms
+            .into_iter()
+            .filter(counts)
+            .map(|it| (it, None))
+            .collect();
         self.add_word(text, Form::Given(kind), column, scope, terms)
     }
 

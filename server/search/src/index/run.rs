@@ -235,6 +235,10 @@ impl Run<'_, '_, '_> {
             row.payload = self.payload(id)?;
         }
         if search.columns.explanation {
+            let words = self.scoring.iter().flat_map(|it| &it.words.all);
+            self.matcher
+                .meter
+                .spend(words.map(|it| 1 + it.terms.len()).sum(), 50)?;
             let mut notes = Notes {
                 lines: Some(Vec::new()),
                 words: None,

@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use roaring::RoaringBitmap;
+
 use super::matching::Matcher;
-use super::plan::{Form, Node, Operator, TEXT, Words};
+use super::plan::{Form, Node, Operator, TEXT, Word, Words};
 use super::{DocId, GAP, Index};
 use crate::error::Result;
 use crate::part::Statistics;
@@ -354,9 +356,31 @@ impl<'s> Scoring<'s> {
                 score
             }
             Scorer::OldBm25 => self.old_bm25(weight, Some(rarity), frequency, notes),
-            scorer if scorer.is_bm25() => self.bm25(&word.text, weight, rarity, frequency, notes),
+            scorer if scorer.is_bm25() => {
+                let spelled = notes.lines.as_ref().and_then(|_| self.spelling(word));
+                self.bm25(
+                    spelled.unwrap_or(&word.text),
+                    weight,
+                    rarity,
+                    frequency,
+                    notes,
+                )
+            }
             _ => self.of_other(weight, frequency, false, notes),
         })
+    }
+
+    /// The first word of the document that a pattern has found.
+    fn spelling(&self, word: &Word) -> Option<&[u8]> {
+        let terms = self.index.terms(word.column);
+        let only = RoaringBitmap::from_iter([self.id]);
+        let mut found = word
+            .terms
+            .iter()
+            .filter(|_| matches!(word.form, Form::Given(_)));
+        found
+            .find(|(it, _)| terms.is_in(*it, &only))
+            .map(|(it, _)| terms.text(*it))
     }
 
     /// What a clause adds that has no rarity. BM25 counts only `*`.

@@ -45,6 +45,12 @@ impl<'a> Values<'a> {
                 }
                 Self::Texts(texts)
             }
+            FieldKind::Numeric if matches!(contents, [Content::Array(_)] | [_, _, ..]) => {
+                let why_not = |_: &Content<'_>| {
+                    "SEARCH_VALUE_BAD NUMERIC fields can only contain numeric or nulls".to_owned()
+                };
+                Self::Numbers(each(contents, why_not, number)?)
+            }
             FieldKind::Numeric => Self::Numbers(each(contents, no_number, number)?),
             FieldKind::Geo => {
                 Self::Points(each(contents, no_point, |it| Point::parse(string(it)?))?)

@@ -168,7 +168,6 @@ impl<'a> Parser<'_, 'a> {
     }
 
     fn vector(&mut self) -> Result<Vector<'a>> {
-        self.has_vectors = true;
         self.scanner.peek();
         self.scanner.parameter()?;
         let missing = || {

@@ -29,8 +29,6 @@ pub(crate) struct Query<'a> {
     pub(crate) vector: Vector<'a>,
     /// It has the attribute `$weight`.
     pub(crate) has_weights: bool,
-    /// It has KNN or a range of vectors.
-    pub(crate) has_vectors: bool,
     /// The names that it gives to distances.
     pub(crate) distances: Vec<Cow<'a, [u8]>>,
 }

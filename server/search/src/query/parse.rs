@@ -23,7 +23,6 @@ pub(super) struct Parser<'p, 'a> {
     pub(super) is_dialect_1: bool,
     pub(super) distances: Vec<Cow<'a, [u8]>>,
     pub(super) has_weights: bool,
-    pub(super) has_vectors: bool,
 }
 
 impl<'a> Query<'a> {
@@ -37,7 +36,6 @@ impl<'a> Query<'a> {
             is_dialect_1: dialect == 1,
             distances: Vec::new(),
             has_weights: false,
-            has_vectors: false,
         };
         // An empty query finds nothing.
         let filter = match parser.is_at_end() {
@@ -58,7 +56,6 @@ impl<'a> Query<'a> {
             nearest,
             vector: vector.unwrap_or_default(),
             has_weights: parser.has_weights,
-            has_vectors: parser.has_vectors,
             distances: parser.distances,
         })
     }

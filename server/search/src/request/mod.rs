@@ -217,7 +217,10 @@ impl<'a> Request<'a> {
             expands: options.expands,
             settings: options.settings,
             kind,
-            matching: options.matching,
+            matching: Matching {
+                is_dialect_1: options.dialect == 1,
+                ..options.matching
+            },
             dialect: options.dialect,
         };
         match is_profiled && request.cursor().is_some() {

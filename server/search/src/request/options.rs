@@ -75,6 +75,8 @@ pub(crate) struct Matching<'a> {
     pub(crate) language: Option<Language>,
     pub(crate) proximity: Proximity,
     pub(crate) scorer: Scorer,
+    /// A field that the schema lacks finds nothing, and is no error.
+    pub(crate) is_dialect_1: bool,
     /// Tags add nothing to scores.
     pub(crate) ignores_tags: bool,
     /// PAYLOAD.
@@ -108,6 +110,7 @@ impl<'a> Options<'a> {
                 proximity: Proximity::default(),
                 scorer: Scorer::named(settings.scorer.as_bytes())
                     .expect("the directive takes no other"),
+                is_dialect_1: false,
                 ignores_tags: verb == Verb::Hybrid,
                 payload: &[],
                 keys: None,

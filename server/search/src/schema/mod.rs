@@ -246,8 +246,8 @@ impl Schema {
                     .map(Bytes::copy_from_slice),
             );
         } else if args.flag("LANGUAGE") {
-            self.language = Language::parse_at_level(args.bytes()?, args.is_below_level)
-                .map_err(|it| invalid(args, it, "language"))?;
+            self.language =
+                Language::parse(args.bytes()?).map_err(|it| invalid(args, it, "language"))?;
         } else if args.flag("SCORE") {
             self.score = factor(args).map_err(|it| invalid(args, it, "score"))?;
         } else if args.flag("SCORE_FIELD") {
@@ -277,8 +277,8 @@ impl Schema {
             self.has_own_stop_words = true;
         } else if let Some(option) = args.any_flag(FLAGS) {
             self.options.push(option);
-        } else if !args.is_below_level && args.flag("NOSCOREIDX") {
-            // Old clients send it. Redis ignores it too.
+        } else if !args.is_below_level && args.any_flag(&["NOSCOREIDX", "ASYNC"]).is_some() {
+            // Old clients send these. Redis ignores them too.
         } else if args.is_empty() {
             return Err(Error::argument("No schema found"));
         } else {

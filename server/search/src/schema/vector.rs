@@ -69,6 +69,16 @@ const METRICS: &[(&str, Metric)] = &[
     ("COSINE", Metric::Cosine),
 ];
 
+const COMPRESSIONS: [&str; 7] = [
+    "LVQ4",
+    "LVQ8",
+    "LVQ4x4",
+    "LVQ4x8",
+    "LeanVec4x8",
+    "LeanVec8x8",
+    "GlobalSQ8",
+];
+
 fn name_of<T: PartialEq>(names: &[(&'static str, T)], meaning: T) -> &'static str {
     names
         .iter()
@@ -136,11 +146,11 @@ impl VectorSpec {
                 graph.ef_construction = args.integer(1..=MAX_EF)?;
             } else if is_vamana && args.flag("SEARCH_WINDOW_SIZE") {
                 graph.ef_runtime = args.integer(1..=MAX_EF)?;
-            } else if is_vamana {
-                args.refuse(&["COMPRESSION", "TRAINING_THRESHOLD", "REDUCE"])?;
-                args.choice(&[("EPSILON", ())])
-                    .map_err(|_| args.unknown())?;
-                args.number()?;
+            } else if is_vamana && args.flag("COMPRESSION") {
+                // Redis Open Source takes each of them as 8 bits for a number, and so do all codes here.
+                args.choice(&COMPRESSIONS.map(|it| (it, ())))?;
+            } else if is_vamana && args.any_flag(&["TRAINING_THRESHOLD", "REDUCE"]).is_some() {
+                args.integer(1..=usize::MAX)?;
             } else if args
                 .any_flag(&["INITIAL_CAP", "BLOCK_SIZE", "EPSILON"])
                 .is_some()

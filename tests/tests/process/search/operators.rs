@@ -172,6 +172,7 @@ fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
         client,
         &[
             ("HSET d:1 n many", "0"),
+            ("FT.SEARCH i (", "SEARCH_SYNTAX"),
             ("FT.AGGREGATE i * WITHCURSOR COUNT 1 DIALECT 3", "[["),
         ],
     );
@@ -215,6 +216,7 @@ fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
         "INFO modules",
         &[
             "search_total_num_docs_in_indexes:2\r",
+            "search_coord_total_query_errors_syntax:1\r",
             "search_fields_numeric:Numeric=1,IndexErrors=1\r",
         ],
     );

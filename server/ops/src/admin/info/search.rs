@@ -34,6 +34,7 @@ pub(super) fn write(shared: &Shared, facts: &InfoFacts, wanted: &[&str], text: &
     let mut sections = gather(shared)
         .map(|it| of_indexes(facts, &it))
         .unwrap_or_default();
+    sections.extend(of_queries(facts));
     sections.push((
         "search_runtime_configurations",
         settings(&facts.settings.search),
@@ -130,6 +131,47 @@ fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)
         ),
         ("search_warnings_and_errors", lines(errors)),
         ("search_dialect_statistics", lines(sum.used_dialects())),
+    ]
+}
+
+/// The queries of this node's clients, from the statistics of commands and errors.
+fn of_queries(facts: &InfoFacts) -> [(&'static str, Lines); 2] {
+    let (mut queries, mut commands, mut micros) = (0, 0, 0);
+    for command in &facts.commands {
+        let is_query = ["ft.search", "ft.aggregate", "ft.hybrid"].contains(&&command.name[..]);
+        if is_query || command.name == "ft.cursor" {
+            let answered = command.calls.saturating_sub(command.failed);
+            queries += answered * u64::from(is_query);
+            commands += answered;
+            micros += command.micros;
+        }
+    }
+    let count = |codes: &[&str]| -> u64 {
+        let errors = facts
+            .errors
+            .iter()
+            .filter(|(code, _)| codes.contains(&&code[..]));
+        errors.map(|(_, count)| count).sum()
+    };
+    let totals = [
+        ("total_queries_processed", queries),
+        ("total_query_commands", commands),
+        ("total_query_execution_time_ms", micros / 1000),
+    ];
+    let errors = [
+        ("coord_total_query_errors_syntax", count(&["SEARCH_SYNTAX"])),
+        (
+            "coord_total_query_errors_arguments",
+            count(&["SEARCH_PARSE_ARGS", "SEARCH_ARG_UNRECOGNIZED"]),
+        ),
+        (
+            "coord_total_query_errors_timeout",
+            count(&["SEARCH_TIMEOUT"]),
+        ),
+    ];
+    [
+        ("search_queries", lines(totals)),
+        ("search_coordinator_warnings_and_errors", lines(errors)),
     ]
 }
 

@@ -16,6 +16,11 @@ fn syntax(reason: impl std::fmt::Display) -> Error {
 /// The error for the next argument of a clause.
 fn unknown_in(clause: &str, args: &Args<'_, '_>) -> Error {
     let word = shown(args.peek().unwrap_or_default());
+    if word.eq_ignore_ascii_case("DIALECT") {
+        return Error::argument(
+            "DIALECT is not supported in FT.HYBRID or any of its subqueries. Set search-default-dialect",
+        );
+    }
     Error::coded(
         "SEARCH_ARG_UNRECOGNIZED",
         format!("Unknown argument `{word}` in {clause}"),
