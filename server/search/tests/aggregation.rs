@@ -459,7 +459,10 @@ fn a_search_loses_no_field_to_an_alias_and_no_digit_of_a_number() {
             "SORTBY name",
             "name='oak' t='Oak' n='2.50'; name='Elm' n='0.1234567890123'",
         ),
-        ("RETURN 2 name n", "name='Oak' n=2.5; n='0.1234567890123'"),
+        (
+            "RETURN 2 name n",
+            "name='Oak' n='2.50'; n='0.1234567890123'",
+        ),
     ] {
         assert_eq!(table(&store.search("*", options)), expected);
     }

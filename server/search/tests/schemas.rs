@@ -5,7 +5,7 @@ use std::sync::Arc;
 use search::{Request, Schema, Settings, Verb};
 
 use crate::random::{Random, definition};
-use crate::store::{Doc, Store, arguments, blob, command, keys, slices, with_parameter};
+use crate::store::{Doc, Store, arguments, blob, command, keys, slices, table, with_parameter};
 
 fn schema(definition: &str) -> Schema {
     Schema::parse(&slices(&arguments(definition))).unwrap()
@@ -32,6 +32,51 @@ fn a_filter_follows_the_changes_of_a_document() {
     assert_eq!(Vec::from_iter(store.index.due(6)), [b"c"]);
     let summary = store.index.summary();
     assert_eq!((summary.documents, summary.failures), (1, 0));
+}
+
+#[test]
+fn a_key_for_which_the_filter_fails_counts_as_malformed() {
+    let mut store = Store::new(&format!(
+        "FILTER {}1 SCHEMA n NUMERIC",
+        "!contains(lower(@t),'x')&&".repeat(100)
+    ));
+    store.put("short", Doc::hash(&[("t", "a")]));
+    store.put("long", Doc::hash(&[("t", &"a".repeat(1 << 20))]));
+    let summary = store.index.summary();
+    assert_eq!((summary.documents, summary.failures), (1, 1));
+    assert!(
+        summary.failure.ends_with("(in FILTER)"),
+        "{}",
+        summary.failure
+    );
+}
+
+#[test]
+fn facets_read_only_the_keys_whose_value_is_not_their_tag() {
+    let mut store =
+        Store::new("SCHEMA g TAG g AS folded TAG SORTABLE g AS exact TAG CASESENSITIVE");
+    for value in ["oak", "Oak", " oak", "oak,ash"] {
+        store.put(value, Doc::hash(&[("g", value)]));
+    }
+    store.put("none", Doc::hash(&[]));
+    let all = "v=' oak'; v='Oak'; v='oak'; v='oak,ash'; v=null";
+    for (field, groups, reads) in [
+        ("g", all, 3),
+        ("exact", all, 2),
+        ("folded", &all.replace("v='Oak'; ", ""), 2),
+    ] {
+        store.keys.reads = 0;
+        let found = store
+            .run(
+                Verb::Aggregate,
+                &command("*", &format!("GROUPBY 1 @{field}")),
+            )
+            .unwrap();
+        assert_eq!(
+            (&*table(&found).replace(field, "v"), store.keys.reads),
+            (groups, reads)
+        );
+    }
 }
 
 #[test]

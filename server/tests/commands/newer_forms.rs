@@ -158,3 +158,19 @@ fn a_payload_without_a_checksum_waits_for_the_level() {
     );
     assert_eq!(restore(REDIS_8), "OK");
 }
+
+#[test]
+fn new_options_of_an_index_need_their_level() {
+    use storage::level::{SEARCH, SEARCH_PAGES};
+    for (command, level) in [
+        ("FT.CREATE i SCHEMA filter TEXT", SEARCH),
+        ("FT.CREATE i FILTER 1 SCHEMA t TEXT", SEARCH_PAGES),
+        ("FT.ALTER i SCHEMA ADD t TEXT", SEARCH),
+        (
+            "FT.ALTER i SCHEMA ADD v VECTOR SVS-VAMANA 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
+            SEARCH_PAGES,
+        ),
+    ] {
+        assert_eq!(level_of(command), level, "{command}");
+    }
+}

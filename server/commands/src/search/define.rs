@@ -14,6 +14,7 @@ use crate::args::{Args, is_one_of};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 use crate::json;
+use crate::traits::NewerForm;
 
 /// The most indexes of a database, and the most aliases.
 const MAX_INDEXES: usize = 1000;
@@ -92,6 +93,23 @@ fn check_new_name(name: &[u8], count: usize, what: &str) -> CommandResult {
         ))),
     }
 }
+
+/// A definition with an option that older members refuse.
+pub(super) static NEWER_OPTIONS: NewerForm = NewerForm {
+    level: SEARCH_PAGES,
+    least_args: 5,
+    is_used: |args| {
+        let mut definition = args[2..].to_vec();
+        if args[0].eq_ignore_ascii_case(b"FT.ALTER")
+            && let Some(at) = definition
+                .iter()
+                .position(|it| it.eq_ignore_ascii_case(b"ADD"))
+        {
+            definition.remove(at);
+        }
+        Schema::check(&definition, false).is_err() && Schema::parse(&definition).is_ok()
+    },
+};
 
 /// Checks a new definition.
 fn check(ctx: &WriteContext<'_, '_>, arguments: &[&[u8]]) -> CommandResult<Schema> {

@@ -5,6 +5,7 @@ use hashbrown::HashSet;
 
 use super::matching::Matcher;
 use super::run::Run;
+use super::values::OnlyTag;
 use super::{DocId, FieldId};
 use crate::error::{Error, Result};
 use crate::part::Row;
@@ -89,10 +90,6 @@ impl Loading {
         };
         let value = || read(self.form);
         let key = match key_type {
-            // As in Redis, RETURN spells `1.0` as `1`.
-            KeyType::Hash if field.kind == FieldKind::Numeric && !is_numeric && !self.has_all => {
-                return Ok(value()?.map(|it| it.number().and_then(Value::unrounded).unwrap_or(it)));
-            }
             _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
             KeyType::Hash if ignores_case(field) => value()?.map(without_case),
             KeyType::Json if self.form == Form::First => read(Form::Element)?,
@@ -177,6 +174,35 @@ impl Matcher<'_, '_> {
         self.distances[nth].1.get(&id).copied().map(Value::Number)
     }
 
+    /// The value of a field, or its absence, if the index knows it. So most facets and sums read no keys, and no write disturbs them.
+    fn indexed_value(
+        &mut self,
+        id: DocId,
+        number: FieldId,
+        sortable: Sortable,
+        form: Form,
+    ) -> Result<Option<Option<Value>>> {
+        let (index, doc) = (self.index, &self.index.docs[id]);
+        let (field, is_hash) = (index.field(number), index.schema.key_type == KeyType::Hash);
+        let Some(stored) = doc.stored(number) else {
+            // JSON may have a null there.
+            return Ok(is_hash.then_some(None));
+        };
+        let folds = is_hash && ignores_case(field) && sortable != Sortable::Value;
+        let tag = || Value::text_of(index.terms(number).text(stored.items[0]));
+        let value = match (stored.only_tag, folds) {
+            _ if is_hash && field.kind == FieldKind::Numeric => {
+                doc.numbers(number).next().map(Value::Number)
+            }
+            (Some(_), true) if sortable == Sortable::Key => Some(without_case(tag())),
+            (Some(OnlyTag::Exact), false) if is_hash || form == Form::First => Some(tag()),
+            _ => None,
+        };
+        self.meter
+            .spend(value.as_ref().map_or(0, Value::bytes), 1)?;
+        Ok(value.map(Some))
+    }
+
     /// Reads the fields of a row. Those that the document lacks are left out.
     pub(super) fn load(
         &mut self,
@@ -189,23 +215,17 @@ impl Matcher<'_, '_> {
         let field = |number: &FieldId| &schema.fields[usize::from(*number)];
         self.meter.spend(loading.fields.len(), 100)?;
         let (mut values, mut unread) = (Vec::with_capacity(loading.fields.len()), Vec::new());
-        for (nth, (_, origin, _)) in loading.fields.iter().enumerate() {
-            values.push(match origin {
-                Origin::Key => Some(Value::Text(row.key.clone())),
-                Origin::Distance(nth) => self.distance_value(*nth, id),
-                // The index has these numbers, so sums need not read keys.
-                Origin::Field(it)
-                    if !is_use
-                        && schema.key_type == KeyType::Hash
-                        && field(it).kind == FieldKind::Numeric =>
-                {
-                    doc.numbers(*it).next().map(Value::Number)
+        for (nth, (_, origin, sortable)) in loading.fields.iter().enumerate() {
+            let known = match origin {
+                Origin::Key => Some(Some(Value::Text(row.key.clone()))),
+                Origin::Distance(nth) => Some(self.distance_value(*nth, id)),
+                Origin::Field(it) if !is_use => {
+                    self.indexed_value(id, *it, *sortable, loading.form)?
                 }
                 Origin::Field(_) | Origin::Path(_) => None,
-            });
-            if values[nth].is_none() && !matches!(origin, Origin::Distance(_)) {
-                unread.push(nth);
-            }
+            };
+            unread.extend(known.is_none().then_some(nth));
+            values.push(known.flatten());
         }
         let (mut unread, mut others) = (&unread[..], Vec::new());
         let mut room = self.meter.room_bytes();

@@ -36,7 +36,7 @@ pub use self::graphs::SavedGraphs;
 use self::ordered::Ordered;
 use self::slab::Slab;
 use self::terms::{TermId, Terms};
-use self::values::{Parsed, Values};
+use self::values::{OnlyTag, Parsed, Values};
 use crate::geo::Point;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::{Content, Document};
@@ -75,14 +75,19 @@ struct Doc {
 struct Stored {
     field: FieldId,
     digest: u64,
+    only_tag: Option<OnlyTag>,
     /// The numbers of its words, tags or vectors. A float takes two of these, and a point four.
     items: SmallVec<[u32; 4]>,
 }
 
 impl Doc {
-    fn items(&self, field: FieldId) -> &[u32] {
+    fn stored(&self, field: FieldId) -> Option<&Stored> {
         let at = self.fields.binary_search_by_key(&field, |it| it.field);
-        at.map_or(&[], |at| &self.fields[at].items)
+        at.ok().map(|at| &self.fields[at])
+    }
+
+    fn items(&self, field: FieldId) -> &[u32] {
+        self.stored(field).map_or(&[], |it| &it.items)
     }
 
     fn items_len(&self) -> usize {
@@ -264,7 +269,13 @@ impl Index {
     ///
     /// A malformed field keeps the whole document out of all results.
     pub fn put(&mut self, key: &[u8], document: &dyn Document, changes_at_ms: Option<u64>) {
-        if !self.schema.admits(key, document) {
+        let is_admitted = match self.schema.admits(key, document) {
+            Ok(it) => it,
+            Err(error) => {
+                return self.put_failure(key, format!("{error} (in FILTER)"), changes_at_ms);
+            }
+        };
+        if !is_admitted {
             self.remove(key);
             if changes_at_ms.is_some() {
                 let id = self.begin_change(key, changes_at_ms);
@@ -394,7 +405,14 @@ impl Index {
                     stored.iter().for_each(|it| self.unindex(id, it));
                     if let Some(digest) = digest {
                         let items = self.index(id, number, field, Values::of(field, &contents)?);
+                        let only_tag = match (field.kind, &items[..]) {
+                            (FieldKind::Tag { .. }, [tag]) => {
+                                OnlyTag::of(self.terms(number).text(*tag), &contents)
+                            }
+                            _ => None,
+                        };
                         fields.push(Stored {
+                            only_tag,
                             field: number,
                             digest,
                             items,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::values;
+use crate::error::Result;
 use crate::request::KEY;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::{Content, Document};
@@ -10,10 +11,10 @@ use crate::text::Language;
 use crate::value::Value;
 
 impl Schema {
-    /// Whether a document passes FILTER. One for which the expression fails does not.
-    pub fn admits(&self, key: &[u8], document: &dyn Document) -> bool {
+    /// Whether a document passes FILTER.
+    pub(super) fn admits(&self, key: &[u8], document: &dyn Document) -> Result<bool> {
         let Some((condition, properties)) = &self.filter else {
-            return true;
+            return Ok(true);
         };
         let property = |name: &Bytes| {
             let value = if name == KEY {
@@ -23,7 +24,7 @@ impl Schema {
             };
             Some((name.clone(), value?))
         };
-        condition.holds(properties.iter().filter_map(property).collect()) == Ok(true)
+        condition.holds(properties.iter().filter_map(property).collect())
     }
 
     fn property(&self, name: &Bytes, document: &dyn Document) -> Option<Value> {

@@ -189,6 +189,27 @@ pub(super) fn tags<'a>(field: &Field, text: &'a [u8]) -> impl Iterator<Item = Co
         })
 }
 
+/// The value of a field is nothing but one tag.
+#[derive(Clone, Copy)]
+pub(super) enum OnlyTag {
+    Exact,
+    /// The tag is its lower case.
+    OtherCase,
+}
+
+impl OnlyTag {
+    /// The longest value that counts. Rows take it from the index before their memory is checked.
+    const MAX_BYTES: usize = 256;
+
+    pub(super) fn of(tag: &[u8], contents: &[Content<'_>]) -> Option<Self> {
+        let [content] = contents else { return None };
+        match string(content).filter(|it| it.len() <= Self::MAX_BYTES)? {
+            text if text == tag => Some(Self::Exact),
+            text => (crate::text::lower_case(text.to_vec()) == tag).then_some(Self::OtherCase),
+        }
+    }
+}
+
 /// A hash of a field's contents. Most writes of a key leave most of its fields as they are.
 pub(super) fn digest(contents: &[Content<'_>]) -> u64 {
     fn add(hasher: &mut Xxh3Default, contents: &[Content<'_>]) {
