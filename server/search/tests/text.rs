@@ -215,6 +215,26 @@ fn scores_follow_their_formulas() {
 }
 
 #[test]
+fn tags_and_the_star_rank_short_documents_first() {
+    let mut store = Store::new("SCORE_FIELD s SCHEMA t TEXT g TAG");
+    for (key, words, factor) in [
+        ("a", 129, "1"),
+        ("b", 1, "1"),
+        ("c", 1, "0.01"),
+        ("d", 2, "1"),
+        ("e", 1, "1"),
+    ] {
+        store.put(
+            key,
+            Doc::hash(&[("t", &"x ".repeat(words)), ("g", "y"), ("s", factor)]),
+        );
+    }
+    for query in ["*", "@g:{y}", "@g:{y | z}"] {
+        assert_eq!(keys(&store.search(query, "")).concat(), "bedac", "{query}");
+    }
+}
+
+#[test]
 fn a_hybrid_search_combines_both_rankings() {
     let mut store =
         Store::new("SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");

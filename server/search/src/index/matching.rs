@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use roaring::RoaringBitmap;
 
 use super::plan::{Node, Operator, Words};
-use super::{Column, DocId, FieldId, Index, ordered};
+use super::{Column, DocId, FieldId, Index, floats, ordered};
 use crate::error::Result;
 use crate::query::{Circle, Clause, Proximity};
 use crate::request::Matching;
@@ -246,17 +246,15 @@ impl<'m, 's> Matcher<'m, 's> {
         if candidates.len() > TESTED_ONE_BY_ONE || self.index.field(field).has("NOINDEX") {
             return self.in_order(field, range);
         }
-        let mut found = RoaringBitmap::new();
+        let mut found = Vec::new();
         for id in candidates {
-            let doc = &self.index.docs[id];
-            self.meter.spend(50 + doc.items(field).len(), 1)?;
-            found.extend(
-                doc.numbers(field)
-                    .any(|it| range.contains(&it))
-                    .then_some(id),
-            );
+            let items = self.index.docs[id].items(field);
+            self.meter.spend(50 + items.len(), 1)?;
+            if floats(items).any(|it| range.contains(&it)) {
+                found.push(id);
+            }
         }
-        Ok(found)
+        Ok(RoaringBitmap::from_sorted_iter(found).expect("the candidates are in order"))
     }
 
     fn radius(&mut self, field: FieldId, circle: &Circle) -> Result<RoaringBitmap> {

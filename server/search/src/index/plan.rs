@@ -102,6 +102,13 @@ pub(super) struct Occurrence {
     pub(super) position: Option<u64>,
 }
 
+const SIEVE_WORDS: usize = 32;
+
+/// The place of a term in [`Words::sieve`].
+fn sieve_bit(term: TermId) -> (usize, u64) {
+    (term as usize / 64 % SIEVE_WORDS, 1 << (term % 64))
+}
+
 type WordsOfTerm = SmallVec<[(usize, Option<Language>); 1]>;
 
 /// The words of a query.
@@ -110,6 +117,8 @@ pub(super) struct Words {
     /// In the order of the tree.
     pub(super) all: Vec<Word>,
     of_term: HashMap<(FieldId, TermId), WordsOfTerm>,
+    /// A bit for the last digits of each of those terms. It rules out most words of a document without a lookup.
+    sieve: [u64; SIEVE_WORDS],
     /// The columns that they are in.
     columns: Vec<FieldId>,
     /// The most words that stand for one term.
@@ -161,6 +170,10 @@ impl Words {
                 } else {
                     u64::from(is_text)
                 };
+                let (at, bit) = sieve_bit(term);
+                if self.sieve[at] & bit == 0 {
+                    continue;
+                }
                 for word in self.of((column, term), field, language) {
                     visit(Occurrence {
                         word,
@@ -472,6 +485,8 @@ impl<'m> Matcher<'m, '_> {
         let words = &mut self.words;
         for (term, language) in &terms {
             let of_term = words.of_term.entry((column, *term)).or_default();
+            let (at, bit) = sieve_bit(*term);
+            words.sieve[at] |= bit;
             of_term.push((words.all.len(), *language));
             words.most_of_term = words.most_of_term.max(of_term.len());
         }

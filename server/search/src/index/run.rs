@@ -38,7 +38,10 @@ pub(super) struct Run<'r, 'm, 's> {
 impl Run<'_, '_, '_> {
     pub(super) fn score(&mut self, id: DocId) -> Result<Option<f64>> {
         self.scored += u64::from(self.scoring.is_some());
-        self.score_noting(id, &mut Notes::default())
+        match self.scoring.as_ref().and_then(|it| it.known(id)) {
+            Some(score) => self.matcher.meter.spend(1, 30).map(|()| Some(score)),
+            None => self.score_noting(id, &mut Notes::default()),
+        }
     }
 
     #[inline]

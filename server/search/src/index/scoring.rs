@@ -21,6 +21,11 @@ const B: f64 = 0.75;
 /// In a field with a high weight, a word that is found by its stem counts this much less.
 const INFLECTION_DIVISOR: f64 = 5.0;
 
+/// Up to this many alternatives are all looked at.
+const FEW_CHILDREN: usize = 3;
+/// The size of [`Scoring::by_length`].
+const KEPT_LENGTHS: usize = 128;
+
 impl Matcher<'_, '_> {
     /// This index's counts for the words of the query.
     pub(super) fn statistics(&mut self) -> Result<Statistics> {
@@ -55,6 +60,8 @@ pub(super) struct Scoring<'s> {
     steps: u64,
     /// The best score of all documents, for `BM25STD.NORM`.
     pub(super) best: f64,
+    /// Recent scores, by the length and factor of their documents. Empty unless the query's scores depend on nothing else.
+    by_length: Vec<Option<((u32, f32), f64)>>,
     /// The present document.
     id: DocId,
     /// By word: how often the document has it, and whether in its scope.
@@ -96,9 +103,20 @@ impl Notes {
     }
 }
 
+/// Whether all its matches match it in the same way, as those of `*` or of one tag do.
+fn is_uniform(node: &Node<'_>) -> bool {
+    match node.operator {
+        Operator::All | Operator::Not | Operator::Test(..) | Operator::Tags(_, [_]) => true,
+        Operator::And => node.children.iter().all(is_uniform),
+        _ => false,
+    }
+}
+
 fn steps(node: &Node<'_>) -> u64 {
     match node.operator {
-        Operator::Or | Operator::Tags(..) if node.needs_word => {
+        Operator::Or | Operator::Tags(..)
+            if node.needs_word && node.children.len() > FEW_CHILDREN =>
+        {
             1 + node.children.iter().map(steps).max().unwrap_or(0)
         }
         Operator::Not => 1,
@@ -136,6 +154,11 @@ impl<'s> Scoring<'s> {
             statistics,
             steps: steps(root),
             best: 1.0,
+            by_length: vec![
+                None;
+                KEPT_LENGTHS
+                    * usize::from(matching.scorer.is_bm25() && is_uniform(root))
+            ],
             id: 0,
             frequencies: vec![(0.0, false); words.all.len()],
             present: Vec::new(),
@@ -144,6 +167,14 @@ impl<'s> Scoring<'s> {
 
     pub(super) fn rarity(&self, word: usize) -> f64 {
         self.rarities[word]
+    }
+
+    /// The score of a match, if another of its kind has had one.
+    #[inline]
+    pub(super) fn known(&self, id: DocId) -> Option<f64> {
+        let doc = &self.index.docs[id];
+        let (kind, score) = (*self.by_length.get(doc.length as usize % KEPT_LENGTHS)?)?;
+        (kind == (doc.length, doc.score)).then_some(score)
     }
 
     /// The time that [`Self::score`] takes.
@@ -226,7 +257,13 @@ impl<'s> Scoring<'s> {
                 });
                 own * sum / slop
             }
-            Scorer::Bm25 | Scorer::Bm25ByBest | Scorer::Bm25Tanh => self.of_bm25(own, sum, notes),
+            Scorer::Bm25 | Scorer::Bm25ByBest | Scorer::Bm25Tanh => {
+                let score = self.of_bm25(own, sum, notes);
+                if let Some(kept) = self.by_length.get_mut(doc.length as usize % KEPT_LENGTHS) {
+                    *kept = Some(((doc.length, doc.score), score));
+                }
+                score
+            }
         }
     }
 
@@ -303,7 +340,9 @@ impl<'s> Scoring<'s> {
 
     /// The children that the document may match. Of thousands of alternatives, only those with one of its words need a look.
     fn children<'n>(&self, node: &'n Node<'n>) -> impl Iterator<Item = &'n Node<'n>> {
-        let skips = node.needs_word && matches!(node.operator, Operator::Or | Operator::Tags(..));
+        let skips = node.children.len() > FEW_CHILDREN
+            && node.needs_word
+            && matches!(node.operator, Operator::Or | Operator::Tags(..));
         let mut rest = &node.children[..];
         std::iter::from_fn(move || {
             if skips {

@@ -75,7 +75,7 @@ fn an_option_is_copied_or_keeps_its_index_out() {
     );
     let shape = "[ identifier s attribute s type GEOSHAPE coord_system FLAT ]";
     for (copy, why) in [
-        (copy(SEARCH, of_keys, NUMBER, &[]), "FILTER"),
+        (copy(SEARCH, of_keys, NUMBER, &[]), "needs a version"),
         (copy(SEARCH_PAGES, OF_KEYS, shape, &[]), "GEOSHAPE"),
     ] {
         assert!(
