@@ -9,7 +9,7 @@ const METRICS: [&str; 3] = ["L2", "IP", "COSINE"];
 
 /// A number's bytes in a type, and the value that these have.
 fn encode(element: &str, number: f64) -> (Vec<u8>, f64) {
-    let (half, brain) = (f16::from_f64(number), bf16::from_f64(number));
+    let (half, brain) = (f16::from_f32(number as f32), bf16::from_f32(number as f32));
     match element {
         "FLOAT64" => (number.to_le_bytes().into(), number),
         "FLOAT32" => ((number as f32).to_le_bytes().into(), (number as f32).into()),
@@ -61,7 +61,12 @@ fn check_exactness(element: &str, dimensions: usize, metric: &str) {
     for nth in 0..200 {
         let vector = awkward(random, dimensions);
         let (bytes, values) = encode_all(element, &vector);
-        // JSON has the numbers before their rounding.
+        // JSON has floats before their rounding.
+        let vector = if element.ends_with("INT8") {
+            values.clone()
+        } else {
+            vector
+        };
         let array = Item::Array(vector.into_iter().map(Item::Number).collect());
         store.put(
             &nth.to_string(),
@@ -105,6 +110,28 @@ fn check_exactness(element: &str, dimensions: usize, metric: &str) {
         let mut expected = keys(&all)[..distances.partition_point(|it| *it <= radius)].to_vec();
         expected.sort_unstable();
         assert_eq!(keys(&within), expected, "{context}");
+    }
+}
+
+#[test]
+fn a_json_vector_of_integers_takes_no_other_numbers() {
+    for (element, number, failures) in [
+        ("INT8", -128.0, 0),
+        ("INT8", 0.5, 1),
+        ("INT8", 128.0, 1),
+        ("UINT8", 255.0, 0),
+        ("UINT8", -1.0, 1),
+    ] {
+        let mut store = flat(element, 1, "L2");
+        store.put(
+            "k",
+            Doc(vec![("v", Item::Array(vec![Item::Number(number)]))]),
+        );
+        assert_eq!(
+            store.index.summary().failures,
+            failures,
+            "{element} {number}"
+        );
     }
 }
 
