@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The recipes of README.md and docs, or of the pages that are named, as a new user types them. Each section runs in a folder, network and
-# file tree of its own, where ports, addresses and /etc/tinykv are as the text says. docs/testing.md explains the marks in the pages.
+# file tree of its own, where ports, addresses and /etc/tinykv are as the text says. docs/design/testing.md explains the marks in the pages.
 . "$(dirname "$0")/lib.sh"
 
 need python3 python3
