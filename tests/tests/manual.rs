@@ -19,14 +19,18 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/backups.md",
     "docs/buckets.md",
     "docs/restoring.md",
+    "docs/clients.md",
     "docs/compatibility.md",
     "docs/configuration.md",
     "docs/durability.md",
+    "docs/glossary.md",
     "docs/limits.md",
     "docs/migration.md",
     "docs/modes.md",
     "docs/operating.md",
     "docs/playground.md",
+    "docs/production.md",
+    "docs/raft-commands.md",
     "docs/security.md",
     "docs/settings.md",
     "docs/sharding.md",
@@ -105,19 +109,14 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
         .flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2))
 }
 
-/// The rows of all tables that have this heading, as cells.
-fn tables<'p>(page: &'p str, heading: &str) -> Vec<Vec<&'p str>> {
-    let mut rows = Vec::new();
-    let mut lines = page.lines();
-    while lines.any(|line| line == heading) {
-        let table = lines.by_ref().take_while(|line| line.starts_with('|'));
-        rows.extend(table.skip(1).map(|line| {
-            let cells = line.trim_matches('|').split('|');
-            cells.map(str::trim).collect::<Vec<_>>()
-        }));
-    }
-    assert!(!rows.is_empty(), "no table has the heading {heading}");
-    rows
+/// The items of the list below this heading, each as its label and the text behind the colon.
+fn list<'p>(page: &'p str, heading: &str) -> Vec<(&'p str, &'p str)> {
+    let (_, below) = page.split_once(&format!("# {heading}\n")).expect(heading);
+    let (_, items) = below.split_once("\n- ").expect("a list");
+    let items = items.split("\n\n").next().unwrap_or(items).split("\n- ");
+    items
+        .map(|item| item.split_once(':').expect("a label"))
+        .collect()
 }
 
 /// The names by which GitHub finds a page's headings.
@@ -187,12 +186,12 @@ fn registry() -> Registry {
 }
 
 #[test]
-fn the_tables_of_commands_are_complete() {
+fn the_lists_of_commands_are_complete() {
     let page = &pages()["docs/compatibility.md"];
     let registry = registry();
 
-    let rows = tables(page, "| group | commands |");
-    let reported = rows.iter().flat_map(|row| code(row[1]));
+    let groups = list(page, "Commands");
+    let reported = groups.iter().flat_map(|(_, names)| code(names));
     let known = registry
         .commands()
         .map(|entry| entry.spec.name.to_uppercase());
@@ -200,12 +199,10 @@ fn the_tables_of_commands_are_complete() {
     let sentence = format!("\n{count} commands exist.");
     assert!(page.contains(&sentence), "the page does not say:{sentence}");
 
-    let mut container = "";
     let mut reported = Vec::new();
-    for row in tables(page, "| command | subcommands |") {
-        // A row without a name goes on with the one above it.
-        container = code(row[0]).next().unwrap_or(container);
-        reported.extend(code(row[1]).map(|name| format!("{container} {name}")));
+    for (label, names) in list(page, "Subcommands") {
+        let container = code(label).next().expect("a command");
+        reported.extend(code(names).map(|name| format!("{container} {name}")));
     }
     let known = registry
         .entries()
@@ -236,9 +233,9 @@ fn same(reported: impl IntoIterator<Item = String>, known: impl Iterator<Item = 
 fn commands_in_the_manual_match_the_server() {
     let pages = pages();
     let registry = registry();
-    for row in tables(&pages["docs/compatibility.md"], "| feature | commands |") {
+    for (_, names) in list(&pages["docs/compatibility.md"], "What does not exist") {
         let is_command = |text: &&str| text.starts_with(|letter: char| letter.is_ascii_uppercase());
-        for text in code(row[1]).filter(is_command) {
+        for text in code(names).filter(is_command) {
             let words: Vec<_> = text.split(' ').map(str::as_bytes).collect();
             assert!(
                 !matches!(registry.find(&words), Lookup::Command(..)),
@@ -347,10 +344,11 @@ fn the_manual_shows_defaults_and_what_config_set_can_change() {
         let heading = format!("\n#### `{name}`\n\n");
         let (_, below) = reference.split_once(&heading).expect(name);
         let facts = below.lines().next().expect(name);
-        assert_eq!(facts.contains(LIVE), is_live, "{name}: {facts}");
+        let is_marked = facts.contains("Needs restart") || facts.contains("Fixed");
+        assert_eq!(is_marked, !is_live, "{name}: {facts}");
         let default = match row.default {
-            "\"\"" => "> Default: empty ".to_owned(),
-            default => format!("> Default: `{default}` "),
+            "\"\"" => "> Default: empty".to_owned(),
+            default => format!("> Default: `{default}`"),
         };
         assert!(facts.starts_with(&default), "{name}: {facts}");
     }

@@ -68,7 +68,7 @@ def setup(run: Run) -> list[str]:
         ("load", f"{CLIENTS} clients, {first.plan.keys:,} keys, values of {VALUE_BYTES} bytes"),
         ("day", ", ".join(sorted({part.day for part in parts}))),
     ]
-    return table(["", ""], rows, "---")
+    return table(["part", "setup"], rows, "---")
 
 
 def one_node(part: Measured) -> list[str]:
@@ -84,7 +84,7 @@ def one_node(part: Measured) -> list[str]:
         means += ["", *(f"**{mean_ratio([ratios[row] for row in rows]):.2f}**" for ratios in all_ratios)]
     head = [cell for depth in DEPTHS for cell in (f"-P {depth}, per second", f"to {product(part.rivals[0])}", "p99", "CPU")]
     body = [[command, *cells] for command, cells in lines.items()]
-    return [*table(["", *head], [*body, ["**geometric mean**", *means]]), "", f"Rounds: {part.plan.rounds}."]
+    return [*table(["command", *head], [*body, ["**geometric mean**", *means]]), "", f"Rounds: {part.plan.rounds}."]
 
 
 def rates_and_costs(part: Measured) -> list[str]:
@@ -94,7 +94,7 @@ def rates_and_costs(part: Measured) -> list[str]:
     for row, rates in part.figures("rps").items():
         ratios = [_ratio_with_spread(rates[part.tinykv], rates[rival]) for rival in part.rivals]
         rows.append([_label(row), f"{median(rates[part.tinykv]):,.0f}", *ratios, f"{p99[row]:.2f}", f"{cpu[row]:.2f}"])
-    return table(["", "per second", *(f"to {product(rival)}" for rival in part.rivals), "p99", "CPU"], rows)
+    return table(["load", "per second", *(f"to {product(rival)}" for rival in part.rivals), "p99", "CPU"], rows)
 
 
 def follower_reads(part: Measured) -> list[str]:
@@ -104,7 +104,7 @@ def follower_reads(part: Measured) -> list[str]:
     for row in cpu:
         shares = ["" if row == BESIDE_WRITERS else f"{ratio(cpu[row][way], cpu[row][AT_THE_LEADER]):.2f}" for way in ways]
         rows.append([row, *shares, *(f"{median(p50[row][way]):.2f}; {median(p99[row][way]):.2f}" for way in ways)])
-    head = ["", "CPU, forwarded", "on the follower", "p50; p99 in ms, forwarded", "on the follower"]
+    head = ["load", "CPU, forwarded", "on the follower", "p50; p99 in ms, forwarded", "on the follower"]
     return [*table(head, rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
 
 
@@ -131,7 +131,7 @@ def failover(part: Measured) -> list[str]:
         f"Trials of each fault: {part.plan.rounds}; the counts are their sums. {WRITERS} clients write. "
         f"Sentinel has `down-after-milliseconds {DOWN_AFTER_MS}`."
     )
-    return [*table(["", "cut off: writes lost", "seconds", "killed: writes lost", "seconds"], rows), "", note]
+    return [*table(["server", "cut off: writes lost", "seconds", "killed: writes lost", "seconds"], rows), "", note]
 
 
 def beyond_memory(part: Measured) -> list[str]:
@@ -169,7 +169,7 @@ def cache(part: Measured) -> list[str]:
     means = [f"**{mean_ratio(list(ratios.values())):.2f}**" for ratios in (part.ratios("cpu_us"), p99, peaks)]
     rows.append(["**geometric mean**", "", *means[:2], "", "", means[2]])
     to_rival = f"to {product(rival)}"
-    head = ["", "CPU, µs", to_rival, f"p99 {to_rival}", "bytes to each disk", "peak, MB", to_rival]
+    head = ["workload", "CPU, µs", to_rival, f"p99 {to_rival}", "bytes to each disk", "peak, MB", to_rival]
     machine = f"{part.machine.cores} cores of {part.machine.processor}"
     return [*table(head, rows), "", f"Commit {Build.of(part.version_line)} beside {rival}; {machine}. Rounds: {part.plan.rounds}."]
 

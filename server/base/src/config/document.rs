@@ -64,15 +64,7 @@ pub fn reference() -> String {
 
 /// Appends one directive of the reference.
 fn entry(text: &mut String, row: &Directive) {
-    let default = match row.default {
-        "\"\"" => "empty".to_owned(),
-        default => format!("`{default}`"),
-    };
-    let mut facts = vec![format!("Default: {default}")];
-    facts.extend(values(&row.kind).map(|values| format!("values: {values}")));
-    facts.extend(notes(row).into_iter().map(str::to_owned));
-    facts.extend(row.aliases.iter().map(|name| format!("alias: `{name}`")));
-    let _ = write!(text, "\n#### `{}`\n\n> {}\n\n", row.name, facts.join(" · "));
+    let _ = write!(text, "\n#### `{}`\n\n> {}\n\n", row.name, facts(row));
 
     let mut lines = row.doc.lines().map(with_links);
     let paragraph = lines.next().unwrap_or_default();
@@ -83,6 +75,29 @@ fn entry(text: &mut String, row: &Directive) {
         }
         wrap(text, &item, ["", "  "], PAGE_WIDTH);
     }
+}
+
+/// The line below a directive's heading. The page explains its marks once, so that no entry repeats the usual case.
+fn facts(row: &Directive) -> String {
+    let mut default = match row.default {
+        "\"\"" => "Default: empty".to_owned(),
+        default => format!("Default: `{default}`"),
+    };
+    if let Some(values) = values(&row.kind) {
+        let _ = write!(default, " ({values})");
+    }
+    let change = match row.kind {
+        DirectiveKind::Fixed { .. } => Some("Fixed"),
+        _ if row.is_of_leader() => Some("Always cluster-wide"),
+        _ if row.is_cluster_wide() => Some("Cluster-wide"),
+        _ if row.is_mutable() => None,
+        _ => Some("Needs restart"),
+    };
+    let origin = (!row.of_redis).then_some("TinyKV only");
+    let mut facts = vec![default];
+    facts.extend(change.into_iter().chain(origin).map(str::to_owned));
+    facts.extend(row.aliases.iter().map(|name| format!("Alias: `{name}`")));
+    facts.join(". ") + "."
 }
 
 /// Says how the directive can be changed, and whether Redis lacks it.
@@ -98,11 +113,12 @@ fn notes(row: &Directive) -> Vec<&'static str> {
     std::iter::once(change).chain(reach).chain(origin).collect()
 }
 
-/// The valid values, or `None` if there is no choice.
+/// The valid values, or `None` if there is no choice, or the default shows them.
 fn values(kind: &DirectiveKind) -> Option<String> {
     // An upper bound that only the integer type sets would be noise.
     Some(match kind {
-        DirectiveKind::Bool { .. } => "`yes`, `no`".to_owned(),
+        DirectiveKind::Bool { .. } => return None,
+        DirectiveKind::Int { min: 0, max, .. } if *max >= INT_MAX => return None,
         DirectiveKind::Int { min, max, .. } if *max >= INT_MAX => format!("{min} or more"),
         DirectiveKind::Int { min, max, .. } => format!("{min} to {max}"),
         DirectiveKind::Signed { .. } => "an integer".to_owned(),
