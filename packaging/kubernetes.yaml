@@ -1,30 +1,6 @@
-# Three nodes or more. They need an image, and the Secret tinykv with the keys password and cluster-secret. See docs/installing.md.
-
-# For clients. Any node that is ready serves any command.
-apiVersion: v1
-kind: Service
-metadata:
-  name: tinykv
-spec:
-  selector:
-    app.kubernetes.io/name: tinykv
-  ports:
-    - {name: client, port: 6379, targetPort: client}
----
-# Gives the nodes their names. They must find each other before they are ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: tinykv-nodes
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector:
-    app.kubernetes.io/name: tinykv
-  ports:
-    - {name: client, port: 6379, targetPort: client}
-    - {name: peer, port: 16379, targetPort: peer}
-    - {name: metrics, port: 9121, targetPort: metrics}
+# Three nodes or more, without Helm. They need an image, and the Secret tinykv with the keys password and cluster-secret.
+# Write every change into your copy of this file: kubectl apply undoes all others. Keep maxmemory at half of the memory limit.
+# See docs/kubernetes.md. packaging/chart makes this file from packaging/helm.
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -38,12 +14,12 @@ spec:
     matchLabels:
       app.kubernetes.io/name: tinykv
 ---
-# A pod that stops reads the number of replicas, to tell a scale-down from a restart. It may do nothing else.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: tinykv
 ---
+# A pod that stops reads the number of replicas, to tell a scale-down from a restart.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -59,12 +35,40 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: tinykv}
 subjects:
   - {kind: ServiceAccount, name: tinykv}
 ---
+# For clients. Any node that is ready serves any command.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tinykv
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: tinykv
+  ports:
+    - {name: client, port: 6379, targetPort: client}
+---
+# Gives the nodes their names. They must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tinykv-nodes
+  labels:
+    app.kubernetes.io/name: tinykv
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: tinykv
+  ports:
+    - {name: client, port: 6379, targetPort: client}
+    - {name: peer, port: 16379, targetPort: peer}
+    - {name: metrics, port: 9121, targetPort: metrics}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: tinykv
 spec:
-  # At least as many as TINYKV_HOSTS names. Change it with kubernetes-scale, and then write it here: kubectl apply scales too.
   replicas: 3
   serviceName: tinykv-nodes
   # No node is ready before a majority runs.
@@ -82,18 +86,18 @@ spec:
     spec:
       serviceAccountName: tinykv
       enableServiceLinks: false
-      # Keep it far below a node pool's limit for drains. Karpenter ignores the disruption budget for a pod whose period does not fit.
-      terminationGracePeriodSeconds: 300
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 999
-        runAsGroup: 999
         fsGroup: 999
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 999
+        runAsNonRoot: true
+        runAsUser: 999
         seccompProfile:
           type: RuntimeDefault
-      # Never two nodes on one machine. A pod waits until a machine is free.
+      # Keep it far below a node pool's limit for drains. Karpenter ignores the disruption budget for a pod whose period does not fit.
+      terminationGracePeriodSeconds: 300
       affinity:
+        # Never two nodes on one machine. A pod waits until a machine is free.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
@@ -103,8 +107,17 @@ spec:
       containers:
         - name: tinykv
           image: tinykv:local
-          # Keep maxmemory at half of the memory limit. The data may be larger.
-          args: [--maxmemory, 512mb, --cluster-secret-file, /etc/tinykv/cluster-secret]
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          args:
+            - --maxmemory
+            - "512mb"
+            - --cluster-secret-file
+            - /etc/tinykv/cluster-secret
           env:
             - name: NAMESPACE
               valueFrom:
@@ -112,7 +125,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: TINYKV_STATEFULSET
               value: tinykv
-            # The founders: the first pods. Never change the list after the first start. Further pods join by themselves.
+            # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-
                 tinykv-0.tinykv-nodes.$(NAMESPACE).svc
@@ -148,18 +161,11 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /etc/tinykv, readOnly: true}
       volumes:
-        - name: secrets
-          secret:
-            secretName: tinykv
+        - {name: secrets, secret: {secretName: "tinykv"}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages and the image for a tag such as v1.2.3. With v1.2.3-rc1 it is a pre-release.
+# Publishes the archives, the Debian packages, the image and the Helm chart for a tag such as v1.2.3. With v1.2.3-rc1 it is a pre-release.
 name: release
 
 on:
@@ -134,10 +134,17 @@ jobs:
       VERSION: ${{ needs.version.outputs.version }}
       IMAGE: ${{ needs.version.outputs.image }}
     steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+          path: source
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: packages-*
           merge-multiple: true
+      - name: Pack the chart
+        # The runner has Helm.
+        run: source/packaging/chart package "$VERSION" "$IMAGE"
       - name: Checksums
         # GitHub would replace the ~ in the name of a pre-release's package, and its checksum would name no file.
         run: |
@@ -153,11 +160,18 @@ jobs:
           [[ $VERSION == *-* ]] || tags+=(--tag "$IMAGE:latest")
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           docker buildx imagetools create "${tags[@]}" "$IMAGE:$VERSION-amd64" "$IMAGE:$VERSION-arm64"
+      - name: Push the chart
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm push "tinykv-$VERSION.tgz" "oci://$IMAGE/charts"
       - name: Release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
-          options=(--verify-tag --title "TinyKV $VERSION" --notes "See the [changelog]($changelog). The image is \`$IMAGE:$VERSION\`.")
+          notes="See the [changelog]($changelog). The image is \`$IMAGE:$VERSION\`, and the chart \`oci://$IMAGE/charts/tinykv\`."
+          options=(--verify-tag --title "TinyKV $VERSION" --notes "$notes")
           [[ $VERSION != *-* ]] || options+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" "${options[@]}" tinykv* SHA256SUMS

@@ -213,6 +213,34 @@ unpack_redis_source() {
 
 # ---- Our programs ----
 
+# The last release: version 0.11.0.
+RELEASE=a28f153b4d5009e3c79418dd6e1d6b7c78248a7b
+
+# build_release PROGRAM: without optimisation, which would take longer than the tests. Only the program is kept.
+build_release() {
+    local source=$WORK/release
+    echo "building the release $RELEASE"
+    need git git
+    # Root may run this in another user's clone.
+    local git=(git -c "safe.directory=$ROOT" -C "$ROOT")
+    "${git[@]}" cat-file -e "$RELEASE" 2>/dev/null || quietly "${git[@]}" fetch origin "$RELEASE"
+    mkdir -p "$source" "$(dirname "$1")"
+    "${git[@]}" archive "$RELEASE" | tar -x -C "$source"
+    sed -i '/^\[profile.dev.package\]/,/^$/d' "$source/Cargo.toml"
+    CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false quietly nice \
+        cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package tinykv-server --bin tinykv-server
+    # An interrupted copy must not count as the program.
+    cp "$source/target/debug/tinykv-server" "$1.$$"
+    mv "$1.$$" "$1"
+}
+
+# need_release: sets TINYKV_RELEASED_BIN to the server of the last release, unless it is set.
+need_release() {
+    [ -z "${TINYKV_RELEASED_BIN:-}" ] || return 0
+    TINYKV_RELEASED_BIN=$CACHE/released/$RELEASE/tinykv-server
+    [ -x "$TINYKV_RELEASED_BIN" ] || build_release "$TINYKV_RELEASED_BIN"
+}
+
 # begin_tests: ends the installing, and builds the server unless TINYKV_BIN names one.
 begin_tests() {
     [ -z "${INSTALL_ONLY:-}" ] || exit 0

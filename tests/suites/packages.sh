@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Everything in packaging/: the package and the archive on a fresh Debian under systemd, the image, compose and Kubernetes. Needs root.
+# The package and the archive on a fresh Debian under systemd, the image and compose. Needs root.
 #
 #   packages.sh [PART...]   of contents, lint, system, containers; default: all
 . "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/packages/image.sh"
 
 cd "$ROOT"
 HERE=tests/suites/packages
@@ -36,7 +37,7 @@ install_tools() {
         contents) tools=(man:man-db) ;;
         lint) tools=(lintian zsh fish) ;;
         system) tools=(mmdebstrap systemd-nspawn:systemd-container) ;;
-        containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap openssl) ;;
+        containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap) ;;
         *) fail "$1: the parts are contents, lint, system and containers" ;;
     esac
     for tool in python3 objdump:binutils "${tools[@]}"; do
@@ -51,11 +52,6 @@ make_packages() {
     [[ ${PARTS[*]} != *system* ]] || quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 1
     quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 2
     tar -xf "$WORK"/packages/*.tar.gz -C "$WORK/archive" --strip-components=1
-}
-
-make_debian() {
-    [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || install_package debian-archive-keyring
-    quietly unshare --mount mmdebstrap --variant=apt --include=passwd --dpkgopt=force-unsafe-io "$RELEASE" "$WORK/debian"
 }
 
 # lists_all WHAT: the input must name every directive that --help lists.
@@ -85,7 +81,6 @@ contents() {
 lint() {
     local share=$WORK/archive/share
     quietly "$TOOLS/check-jsonschema" --builtin-schema vendor.compose-spec packaging/compose.yaml
-    quietly "$TOOLS/kubernetes-validate" --strict packaging/kubernetes.yaml
     quietly lintian --allow-root --fail-on error,warning --suppress-tags-from-file "$HERE/lintian.left-out" "$WORK"/packages/*-2_*.deb
     HOME=$WORK fish --no-config -c "source $share/fish/vendor_completions.d/tinykv-server.fish; complete -C 'tinykv-server --'" |
         lists_all "fish's completion"
@@ -100,22 +95,18 @@ system() {
 }
 
 containers() {
-    local buildah=(buildah --root "$WORK/images" --runroot "$WORK/images-run" --storage-driver vfs) container
+    local container
     # An archive gets this file only when packaging/build compiles.
     python3 packaging/licences.py "$(rustc --print host-tuple)" >"$WORK/archive/share/doc/tinykv/third-party.txt"
-    container=$("${buildah[@]}" from scratch)
-    quietly "${buildah[@]}" add "$container" "$WORK/debian" /
-    quietly "${buildah[@]}" commit --rm "$container" localhost/base
-    quietly "${buildah[@]}" build --isolation chroot --pull-never --build-arg BASE=localhost/base \
-        --build-context "server=$WORK/archive" -f packaging/Dockerfile -t localhost/tinykv .
-    "${buildah[@]}" inspect --type image localhost/tinykv >"$WORK/image.json"
-    container=$("${buildah[@]}" from --pull-never localhost/tinykv)
-    IMAGE_FILES=$("${buildah[@]}" mount "$container") IMAGE_JSON=$WORK/image.json \
+    make_image "$WORK/archive"
+    "${BUILDAH[@]}" inspect --type image localhost/tinykv >"$WORK/image.json"
+    container=$("${BUILDAH[@]}" from --pull-never localhost/tinykv)
+    IMAGE_FILES=$("${BUILDAH[@]}" mount "$container") IMAGE_JSON=$WORK/image.json \
         isolated "$TOOLS/python" -B -m pytest -q -x --tb=short -p no:cacheprovider --basetemp "$WORK/containers" "$HERE"
 }
 
 PARTS=(contents lint system containers)
-if short_form "lintian, zsh, fish, the manifests, the installation under systemd, and the image"; then
+if short_form "lintian, zsh, fish, compose.yaml, the installation under systemd, and the image"; then
     PARTS=(contents)
 fi
 [ $# -eq 0 ] || PARTS=("$@")
@@ -127,9 +118,6 @@ begin_tests
 
 "$TINYKV_BIN" --help | sed -n 's/^  --\([^ ]*\).*/\1/p' >"$WORK/directives"
 holds '^port$' <"$WORK/directives" || fail "--help lists no directives"
-# The fresh Debian must have the glibc that the server was linked with.
-RELEASE=bookworm
-dpkg --compare-versions "$(getconf GNU_LIBC_VERSION | cut -d' ' -f2)" le 2.36 || RELEASE=trixie
 
 if [[ ${PARTS[*]} =~ system|containers ]]; then
     together make_packages make_debian
@@ -137,4 +125,4 @@ else
     together make_packages
 fi
 together "${PARTS[@]}"
-echo "not run: the compilation by packaging/build and by the Dockerfile, Docker itself, Kubernetes itself"
+echo "not run: the compilation by packaging/build and by the Dockerfile, and Docker itself"

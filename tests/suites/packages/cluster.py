@@ -1,4 +1,4 @@
-"""The nodes of a deployment, and a client that remembers its acknowledged writes."""
+"""The nodes of compose.yaml, and a client that remembers its acknowledged writes."""
 
 import re
 import shutil
@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from threading import Event
 
-from deployments import Deployment, ask
-from engine import Container
+from compose import Compose, ask
+from engine import Container, Engine
 
 
 def raft_field(node: Container, name: str) -> str | None:
@@ -22,9 +22,9 @@ def has_voters(node: Container, count: int) -> bool:
 
 
 class Cluster:
-    def __init__(self, deployment: Deployment) -> None:
-        self.deployment, self.engine = deployment, deployment.engine
-        self.nodes = deployment.containers()
+    def __init__(self, engine: Engine) -> None:
+        self.compose, self.engine = Compose(engine), engine
+        self.nodes = self.compose.containers()
         self.acknowledged: set[str] = set()
         self.start(*self.nodes)
         self.await_voters()
@@ -37,7 +37,7 @@ class Cluster:
     def await_voters(self) -> None:
         count = len(self.nodes)
         self.engine.until(
-            f"{count} are ready and vote", lambda: all(self.deployment.is_ready(it) and has_voters(it, count) for it in self.nodes)
+            f"{count} are ready and vote", lambda: all(self.compose.is_ready(it) and has_voters(it, count) for it in self.nodes)
         )
 
     def ids(self) -> list[str | None]:
@@ -47,7 +47,7 @@ class Cluster:
         self.engine.stop(node, signal.SIGKILL)
         shutil.rmtree(node.mounts["/data"])
         # Makes the missing volume.
-        self.deployment.containers()
+        self.compose.containers()
 
     def write(self, node: Container, member: str) -> bool:
         if is_acknowledged := ask(node, "SADD", "written", member) in (0, 1):

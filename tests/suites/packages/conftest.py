@@ -19,6 +19,5 @@ def engine(tmp_path: Path) -> Iterator[Engine]:
     yield engine
     for container in list(engine.running):
         engine.stop(container, signal.SIGKILL)
-    engine.cleanup.close()
     for log in sorted(tmp_path.glob("*.log")):
         print(f"== {log.name}", *log.read_text().splitlines()[-30:], sep="\n")

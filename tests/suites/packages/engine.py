@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -42,14 +42,13 @@ class Container:
     environment: dict[str, str]
     # Folders by their path in the container.
     mounts: dict[str, Path]
-    user: str = IMAGE["User"]
     restarts: bool = False
     address: str = field(init=False)
     pid: int = field(init=False)
     process: subprocess.Popen[bytes] = field(init=False)
 
     def launcher(self) -> list[str]:
-        user, group = self.user.split(":")
+        user, group = IMAGE["User"].split(":")
         return ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", "--bounding-set=-all", "--no-new-privs"]
 
     def variables(self) -> dict[str, str]:
@@ -70,8 +69,6 @@ class Engine:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.running: list[Container] = []
-        # Ends what a test has started besides containers.
-        self.cleanup = ExitStack()
 
     def volume(self, name: str) -> Path:
         """A volume of Docker: a new one is a copy of the image's folder."""

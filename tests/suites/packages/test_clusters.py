@@ -2,23 +2,20 @@
 
 from functools import partial
 
-import pytest
-
 from cluster import Cluster, has_voters, raft_field
-from deployments import Compose, Deployment, FixedKubernetes, Kubernetes, ask
+from compose import ask
 from engine import Engine
 
 
-@pytest.mark.parametrize("kind", [Compose, Kubernetes, FixedKubernetes])
-def test_a_lost_volume_and_a_rolling_restart_lose_nothing(engine: Engine, kind: type[Deployment]) -> None:
-    cluster = Cluster(kind(engine))
+def test_a_lost_volume_and_a_rolling_restart_lose_nothing(engine: Engine) -> None:
+    cluster = Cluster(engine)
     with cluster.load():
         old_id, *other_ids = cluster.ids()
         cluster.lose_volume(cluster.nodes[0])
         cluster.start(cluster.nodes[0])
         cluster.await_voters()
         for node in reversed(cluster.nodes):
-            cluster.deployment.stop(node)
+            assert engine.stop(node) == 0
             cluster.await_writes()
             cluster.start(node)
             cluster.await_voters()
@@ -27,7 +24,7 @@ def test_a_lost_volume_and_a_rolling_restart_lose_nothing(engine: Engine, kind: 
 
 
 def test_volumes_are_lost_until_no_founder_is_left(engine: Engine) -> None:
-    cluster = Cluster(Kubernetes(engine))
+    cluster = Cluster(engine)
     first, second, third = cluster.nodes
     for node in (first, first, second, third):
         cluster.lose_volume(node)
@@ -45,7 +42,7 @@ def test_volumes_are_lost_until_no_founder_is_left(engine: Engine) -> None:
 
 
 def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
-    cluster = Cluster(Compose(engine))
+    cluster = Cluster(engine)
     cluster.check_data()
     survivor, *lost = cluster.nodes
     for node in lost:
@@ -56,7 +53,7 @@ def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
         assert engine.wait(node) == 1
         assert "lost or replaced" in engine.log(node).read_text()
     ask(survivor, "RAFT.RECOVER", "LOSE-WRITES")
-    engine.until("it serves alone", lambda: cluster.deployment.is_ready(survivor))
+    engine.until("it serves alone", lambda: cluster.compose.is_ready(survivor))
     for voters, node in enumerate(lost, start=2):
         cluster.start(node)
         engine.until("it votes", partial(has_voters, survivor, voters))
@@ -65,8 +62,8 @@ def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
 
 
 def test_a_second_container_does_not_remove_a_node_that_runs(engine: Engine) -> None:
-    cluster = Cluster(Compose(engine))
-    twin = cluster.deployment.containers()[0]
+    cluster = Cluster(engine)
+    twin = cluster.compose.containers()[0]
     twin.mounts = {"/data": engine.volume("twin")}
     engine.until("another node leads", lambda: ask(cluster.nodes[1], "RAFT.TRANSFER_LEADER", 2) == "OK")
     cluster.start(twin)

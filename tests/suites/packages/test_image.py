@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from deployments import PASSWORD, ask
+from compose import PASSWORD, ask
 from engine import FILES, Container, Engine
 
 
@@ -56,6 +56,7 @@ def test_arguments_reach_the_server(engine: Engine, arguments: str, folder: str)
         ("", {"TINYKV_PASSWORD_FILE": "/missing"}, 1, "name a file"),
         ("", {"TINYKV_PASSWORD_FILE": "/dev/null"}, 1, "is empty"),
         ("", {"TINYKV_PASSWORD_FILE": "/missing", "TINYKV_PASSWORD": "x"}, 1, "remove one"),
+        ("", {"TINYKV_TLS_ONLY": "yes"}, 1, "needs the certificates"),
         ("", {"TINYKV_HOSTS": "single b c"}, 1, "needs a password"),
         ("", {"TINYKV_HOSTS": "a b c", "TINYKV_PASSWORD": "x"}, 1, "is not in TINYKV_HOSTS"),
         ("", {"TINYKV_HOSTS": "single b c", "TINYKV_PASSWORD": "x"}, 1, "cluster-secret"),

@@ -1,0 +1,47 @@
+{{/* none, also or only. */}}
+{{- define "tinykv.tls" -}}
+{{ .Values.tls.enabled | ternary (.Values.tls.only | ternary "only" "also") "none" }}
+{{- end }}
+
+{{- define "tinykv.clientPorts" -}}
+{{ if ne (include "tinykv.tls" .) "only" }}client: 6379{{ end }}
+{{ if .Values.tls.enabled }}tls: 6380{{ end }}
+{{- end }}
+
+{{- define "tinykv.memoryMi" -}}
+{{ mul (regexFind "[0-9]+" .Values.memory) (hasSuffix "Gi" .Values.memory | ternary 1024 1) }}
+{{- end }}
+
+{{/* Not empty if the nodes must know their zones. */}}
+{{- define "tinykv.needsZone" -}}
+{{ if and .Values.spread.zones (eq .Values.mode "placed") }}yes{{ end }}
+{{- end }}
+
+{{/* It is in the template of the pods, so a new password replaces them. */}}
+{{- define "tinykv.passwordHash" -}}
+{{ with .Values.auth.password }}{{ print (include "tinykv.job" $) . | sha256sum | trunc 8 }}{{ end }}
+{{- end }}
+
+{{/* The directives that name no file, as items of `args`. docs/sizing.md has the rules for maxmemory. */}}
+{{- define "tinykv.directives" -}}
+{{- $memory := include "tinykv.memoryMi" . }}
+{{- $all := dict "maxmemory" (printf "%dmb" (div $memory 2)) }}
+{{- if eq .Values.kind "cache" }}
+  {{- $all = dict "maxmemory" (printf "%dmb" (div (mul (sub $memory 200) 4) 5)) "memory-only" true "maxmemory-policy" "allkeys-lru" }}
+{{- else if eq .Values.kind "sessions" }}
+  {{- $_ := set $all "appendfsync" "everysec" }}
+{{- end }}
+{{- if ne .Values.mode "unsharded" }}{{ $_ := set $all "sharding" true }}{{ end }}
+{{- if eq .Values.mode "placed" }}{{ $_ := set $all "shard-replicas" 3 }}{{ end }}
+{{- if .Values.tls.enabled }}{{ $_ := set $all "tls-auth-clients" .Values.tls.authClients }}{{ end }}
+{{- range $name, $value := .Values.config }}
+  {{- if not (kindIs "invalid" $value) }}{{ $_ := set $all $name $value }}{{ end }}
+{{- end }}
+{{- range $name, $values := $all }}
+{{- range kindIs "slice" $values | ternary $values (list $values) }}
+- --{{ $name }}
+{{- /* YAML reads yes as true, and Helm prints a million as 1e+06. */}}
+- {{ if kindIs "bool" . }}{{ ternary "yes" "no" . | quote }}{{ else if kindIs "float64" . }}{{ int64 . | quote }}{{ else }}{{ quote . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,93 @@
+{{- /* Two Jobs around each upgrade and rollback: files/before.sh and files/after.sh. Their account is a hook too, and ends with them. */}}
+{{- if .Values.hooks }}
+{{- $name := include "tinykv.name" . }}
+{{- $events := dict "before" "pre-upgrade,pre-rollback" "after" "post-upgrade,post-rollback" }}
+{{- if .Values.auth.users }}{{ $_ := set $events "after" (print "post-install," $events.after) }}{{ end }}
+{{- $policy := "before-hook-creation,hook-succeeded" }}
+{{- $account := dict "name" (print $name "-hook") "annotations" (dict
+  "helm.sh/hook" (print $events.before "," $events.after) "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" $policy) }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ toJson $account }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ toJson $account }}
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get, patch]}
+  - {apiGroups: [policy], resources: [poddisruptionbudgets], resourceNames: [{{ $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, list]}
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+    resourceNames:
+      {{- range until (int .Values.replicas) }}
+      - {{ $name }}-{{ . }}
+      {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ toJson $account }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-hook}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-hook}
+{{- range $step, $when := $events }}
+{{- with $ }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ $step }}
+  annotations:
+    helm.sh/hook: {{ $when }}
+    helm.sh/hook-delete-policy: {{ $policy }}
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  # If its machine is drained, it goes on elsewhere.
+  podFailurePolicy:
+    rules:
+      - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      labels:
+        {{ include "tinykv.selector" . }}-hook
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      serviceAccountName: {{ $name }}-hook
+      restartPolicy: Never
+      terminationGracePeriodSeconds: 1
+      {{- include "tinykv.pod" . | nindent 6 }}
+      {{- with .Values.nodeAffinity }}
+      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- end }}
+      containers:
+        - name: {{ $step }}
+          {{- include "tinykv.script" (list . "api" "cluster" $step) | nindent 10 }}
+          args:
+            {{- if eq $step "before" }}
+            {{- include "tinykv.directives" . | trim | nindent 12 }}
+            {{- else }}
+            {{- range $user, $rules := .Values.auth.users }}{{ if $rules }}
+            - {{ printf "%s %s" $user $rules | replace "\n" " " | replace "$" "$$" | quote }}
+            {{- end }}{{ end }}
+            {{- end }}
+          env:
+            - {name: NAME, value: {{ $name }}}
+            - {name: REPLICAS, value: {{ quote .Values.replicas }}}
+            - {name: IMAGE, value: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"}
+            - {name: MODE, value: {{ .Values.mode }}}
+            - {name: TLS, value: {{ include "tinykv.tls" . }}}
+            - {name: PASSWORD_HASH, value: {{ include "tinykv.passwordHash" . | quote }}}
+            - {name: CLAIM, value: {{ include "tinykv.claim" . | fromYaml | toJson | quote }}}
+          volumeMounts:
+            - {name: secrets, mountPath: /etc/tinykv, readOnly: true}
+            - {name: tls, mountPath: /etc/tinykv-tls, readOnly: true}
+      # Before an upgrade, the Secrets that it brings do not exist yet.
+      volumes:
+        - {name: secrets, secret: {secretName: {{ include "tinykv.secret" . | quote }}, optional: {{ eq $step "before" }}}}
+        - {name: tls, secret: {secretName: {{ include "tinykv.tlsSecret" . | quote }}, optional: {{ or (eq $step "before") (not .Values.tls.enabled) }}}}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,45 @@
+{{- $name := include "tinykv.name" . }}
+{{- if .Values.metrics.serviceMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson .Values.metrics.labels }}
+spec:
+  selector:
+    matchLabels:
+      {{ include "tinykv.selector" . }}
+  endpoints:
+    - port: metrics
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ include "tinykv.job" . }}}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- if .Values.metrics.alerts }}
+{{- /* Each metric is narrowed to this release, or every release would raise the alerts of all. */}}
+{{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- $narrowed := printf "${0}{job=%q}" (include "tinykv.job" .) }}
+{{- range $alerts.groups }}{{ range .rules }}
+  {{- $_ := regexReplaceAll "tinykv_\\w+" .expr $narrowed | replace "}{" "," | set . "expr" }}
+{{- end }}{{ end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson .Values.metrics.labels }}
+spec:
+  {{- toYaml $alerts | nindent 2 }}
+{{- end }}
+{{- if .Values.metrics.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-dashboard
+  labels:
+    grafana_dashboard: "1"
+data:
+  tinykv.json: |
+    {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+{{- end }}

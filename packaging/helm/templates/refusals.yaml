@@ -1,0 +1,59 @@
+{{- /* Values that do not fit together. files/before.sh refuses those that do not fit the running cluster. */}}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,50}[a-z0-9])?$" (include "tinykv.name" .)) }}
+  {{- fail "The name must begin with a letter, and have at most 52 small letters, digits and hyphens. Set fullnameOverride." }}
+{{- end }}
+{{- if lt (int (include "tinykv.memoryMi" .)) 256 }}
+  {{- fail "Set memory to 256Mi or more." }}
+{{- end }}
+{{- with .Values }}
+{{- if eq (int .replicas) 2 }}
+  {{- fail "Two nodes stop when either one fails. Set replicas to 1, or to 3 or more." }}
+{{- end }}
+{{- if and (eq .kind "cache") (or (ne .mode "unsharded") .backup.url) }}
+  {{- fail "kind=cache has no keys on disk, which shards and backups need. Use kind=sessions with config.maxmemory-policy=allkeys-lru." }}
+{{- end }}
+{{- if and .auth.password .auth.existingSecret }}
+  {{- fail "Set only one of auth.password and auth.existingSecret." }}
+{{- end }}
+{{- if hasKey .auth.users "default" }}
+  {{- fail "The nodes need the user default with all rights. Give your programs users with other names." }}
+{{- end }}
+{{- if and .auth.users (not .hooks) }}
+  {{- fail "A hook makes the users. Set hooks=true, or use ACL SETUSER instead of auth.users." }}
+{{- end }}
+{{- if ne (list .tls.existingSecret .tls.certManager.issuerRef.name | compact | len) (ternary 1 0 .tls.enabled) }}
+  {{- fail "For TLS, set tls.enabled and one of tls.existingSecret and tls.certManager.issuerRef.name. Without TLS, set none." }}
+{{- end }}
+{{- if and (hasPrefix "s3://" .backup.url) (eq (empty .backup.credentialsSecret) (empty .backup.role)) }}
+  {{- fail "A bucket needs one of backup.credentialsSecret and backup.role." }}
+{{- end }}
+{{- if and .backup.url (not (hasPrefix "s3://" .backup.url)) (not (and (isAbs .backup.url) .extraVolumeMounts)) }}
+  {{- fail "backup.url must begin with s3://, or be a path in extraVolumeMounts that all pods share." }}
+{{- end }}
+{{- if and (values .backup | compact) (not .backup.url) (not .config.restore) }}
+  {{- fail "No backups are made without backup.url. Set it, or remove the other values of backup." }}
+{{- end }}
+{{- if and .metrics.alerts (not .metrics.serviceMonitor) }}
+  {{- fail "metrics.alerts needs metrics.serviceMonitor." }}
+{{- end }}
+{{- if hasKey .podLabels "app.kubernetes.io/name" }}
+  {{- fail "The chart finds its pods by app.kubernetes.io/name. Remove it from podLabels." }}
+{{- end }}
+{{- if and (hasKey .config "shard-replicas") (ne .mode "placed") }}
+  {{- fail "config.shard-replicas needs mode=placed." }}
+{{- end }}
+{{- $advice := dict
+  "bind|port|metrics-port|dir|node-id|join|cluster-(peers|port|announce-ip)" "Remove it"
+  "requirepass|cluster-secret(-file)?|user|aclfile" "Use the values of auth"
+  "tls-(port|cluster|cert-file|key-file|ca-cert-file)" "Use the values of tls"
+  "backup-(url|role|key-file)" "Use the values of backup"
+  "include" "Use configSecret"
+  "memory-only" "Use kind"
+  "sharding" "Use mode"
+  "zone" "Use spread.zones" }}
+{{- range $name, $_ := .config }}
+{{- range $pattern, $text := $advice }}
+  {{- if regexMatch (printf "^(%s)$" $pattern) $name }}{{ fail (printf "The chart manages config.%s. %s." $name $text) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,125 @@
+# The manual is docs/kubernetes.md.
+
+image:
+  repository: tinykv
+  tag: local
+  pullPolicy: IfNotPresent
+
+# The number of nodes: 1, or 3 and more. A single node stays single.
+replicas: 3
+
+# store     loses no acknowledged write, and may be larger than memory
+# queue     the same settings, for jobs, locks and counters
+# sessions  syncs once a second: if two machines lose power together, that second is lost
+# cache     keeps keys in memory only, and evicts them. If two nodes crash together, it may go on empty
+kind: store
+
+# unsharded, sharded, or placed with three copies of each key. Only a placed cluster holds more data with more nodes.
+mode: unsharded
+
+# The memory of a pod, in Mi or Gi. maxmemory is half of it; for a cache, four fifths of all but 200Mi.
+memory: 1Gi
+# A request. There is no limit, because a throttled leader delays all clients.
+cpu: 250m
+
+persistence:
+  size: 10Gi
+  # Empty means the default class.
+  storageClass: ""
+
+# Directives, such as `notify-keyspace-events: Ex`. They win over those of kind and memory. A list repeats its directive.
+config: {}
+# A Secret whose key tinykv.conf has further directives, such as masterauth.
+configSecret: ""
+
+auth:
+  # The password of the user default. Empty means a generated one.
+  password: ""
+  # A Secret of yours with the keys password, cluster-secret, and user-NAME for each user. Argo CD and `helm template` need it.
+  existingSecret: ""
+  # Users and their rules, such as `shop: "~shop:* +@all -@dangerous"`. The Secret has their passwords.
+  users: {}
+
+tls:
+  # Serves TLS on port 6380.
+  enabled: false
+  # Also closes port 6379, and encrypts the links between nodes.
+  only: true
+  # Whether clients need a certificate.
+  authClients: false
+  # A Secret with the keys tls.crt, tls.key and ca.crt. The certificate must be valid for servers and for clients.
+  existingSecret: ""
+  certManager:
+    # Instead of that Secret: a private authority of cert-manager, such as {name: ours, kind: ClusterIssuer}.
+    issuerRef: {}
+    # Names besides those of the Service and the pods.
+    dnsNames: []
+
+backup:
+  # Such as s3://bucket/shop. To restore into a new release, set config.restore.
+  url: ""
+  region: ""
+  # The URL of a service other than Amazon's.
+  endpoint: ""
+  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  credentialsSecret: ""
+  # Instead of that Secret: web-identity, container or instance.
+  role: ""
+  # A Secret whose key backup.key encrypts the backups.
+  keySecret: ""
+
+spread:
+  # Never two nodes on one machine. Turn it off only for a trial.
+  machines: true
+  # Spreads the pods evenly over the zones, and the copies of a placed cluster too. Machines need the label topology.kubernetes.io/zone.
+  zones: false
+
+metrics:
+  # These two need the Prometheus operator. The labels are those by which your Prometheus selects them.
+  serviceMonitor: false
+  alerts: false
+  labels: {}
+  # A ConfigMap for Grafana's sidecar. One dashboard shows all releases.
+  dashboard: false
+
+networkPolicy:
+  enabled: false
+  # Who may connect, as in `from` of a NetworkPolicy. The default is all pods of this namespace, and an empty list means nobody.
+  clients:
+    - podSelector: {}
+  # Who may read the metrics. The default is all pods.
+  scrapers:
+    - namespaceSelector: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceAccount:
+  annotations: {}
+
+# Jobs that check an upgrade, remove surplus nodes, replace pods and set users. Without them, no pod is replaced until you evict it.
+hooks: true
+
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# As in any pod.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+podAnnotations: {}
+podLabels: {}
+imagePullSecrets: []
+nodeSelector: {}
+nodeAffinity: {}
+tolerations: []
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,97 @@
+"""helm upgrade alone changes a cluster while a client writes, or refuses."""
+
+import os
+import secrets
+
+from load import checked_load
+from release import Release
+
+
+def test_no_values_then_settings_a_rollback_and_a_restart(release: Release) -> None:
+    release.install()
+    secret, ids = release.get("secret/tinykv")["data"], release.info("raft_node_id")
+    assert len({pod["spec"]["nodeName"] for pod in release.pods()}) == 3
+    assert release.kubectl("exec tinykv-0 -- tinykv-cli SET greeting hello") == "OK\n"
+    with checked_load(release):
+        release.refuses("--maxclient:", config={"maxclient": 5})
+        release.refuses("never leave", replicas=1)
+        release.refuses("evict-stored-data", kind="cache")
+        release.upgrade("--wait", memory="2Gi", kind="sessions", config={"client-output-buffer-limit": ["pubsub 1mb 1mb 7"]})
+        assert release.config("maxmemory") == [str(1 << 30)] * 3 and release.config("appendfsync") == ["everysec"] * 3
+        release.helm("rollback", "1")
+        assert release.config("maxmemory") == [str(512 << 20)] * 3
+        uids = release.uids()
+        release.kubectl("rollout restart statefulset/tinykv")
+        release.kubectl("rollout status statefulset/tinykv")
+        assert set(release.uids()).isdisjoint(uids)
+    release.helm("uninstall", "--wait", "--cascade=foreground")
+    release.install()
+    assert release.get("secret/tinykv")["data"] == secret and release.info("raft_node_id") == ids
+    assert release.ask("GET", "greeting") == "hello"
+
+
+def test_helm_3_changes_the_image_and_stops_at_a_pod_that_crashes(release: Release) -> None:
+    release.program = os.environ["HELM3"]
+    release.install(image={"tag": "released"})
+    old, uids = release.info("tinykv_version")[0], release.uids()
+    with checked_load(release):
+        assert "tinykv-2 crashes" in release.failed_upgrade(image={"tag": "local"}, config={"logfile": "/missing/log"})
+        release.helm("rollback", "1")
+        assert release.uids()[:2] == uids[:2]
+        release.upgrade(image={"tag": "local"})
+        assert [pod["spec"]["containers"][0]["image"] for pod in release.pods()] == ["tinykv:local"] * 3
+        if release.info("tinykv_version")[0].split(".")[:2] != old.split(".")[:2]:
+            assert "Keep the newer image" in release.helm("rollback", "1", fails=True)
+
+
+def test_a_drain_a_lost_volume_and_larger_volumes(release: Release) -> None:
+    release.install()
+    machines, uids = [pod["spec"]["nodeName"] for pod in release.pods()], release.uids()
+    with checked_load(release):
+        # Its volume is on that machine, so the pod stays away. Neither a drain nor an upgrade stops a second one.
+        release.kubectl(f"drain {machines[0]}")
+        assert "disruption budget" in release.kubectl(f"drain {machines[1]} --timeout 6s", fails=True)
+        assert "tinykv-2 waits for the others" in release.failed_upgrade("--timeout=30s", config={"maxclients": 77})
+        assert release.uids()[1:] == uids[1:]
+        release.kubectl("uncordon", *machines)
+        release.upgrade(config={"maxclients": 77})
+        assert release.config("maxclients") == ["77"] * 3
+        release.lose_volume(0)
+
+        release.refuses("Grow a volume", persistence={"size": "20Gi"})
+        uids = release.uids()
+        for claim in release.kubectl("get pvc -l app.kubernetes.io/name=tinykv -o name").split():
+            release.kubectl(f"patch {claim} -p", '{"spec": {"resources": {"requests": {"storage": "20Gi"}}}}')
+        release.kubectl("delete statefulset tinykv --cascade=orphan")
+        release.upgrade(persistence={"size": "20Gi"})
+        claims = release.get("pvc")["items"] + release.get("statefulset/tinykv")["spec"]["volumeClaimTemplates"]
+        assert [it["spec"]["resources"]["requests"]["storage"] for it in claims] == ["20Gi"] * 4
+        assert release.uids() == uids
+
+
+def test_it_grows_to_five_placed_nodes_in_zones_and_shrinks(release: Release) -> None:
+    release.install(spread={"zones": True}, config={"regions-per-node": 2})
+    with checked_load(release):
+        release.upgrade(mode="placed", replicas=5)
+        release.await_nodes(5)
+        ids = release.info("raft_node_id")
+        zones = dict(zip(ids, release.config("zone"), strict=True))
+        status = release.ask("RAFT.SHARD", "STATUS", "TEXT")
+        print(status, zones)
+        assert sorted(zones.values()) == list("aabbc") and release.info("raft_shard_replicas") == ["3"] * 5
+        release.refuses("set mode=placed", mode="unsharded")
+        release.lose_volume(3)
+
+        # A removal that takes longer than Helm waits stops no pod, and the next upgrade finishes it.
+        password, uids = release.secret("password"), release.uids()
+        assert all(release.ask("SET", number, secrets.token_hex(100_000), password=password) == "OK" for number in range(100))
+        release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 10_000)
+        assert "UNCERTAIN" in release.failed_upgrade("--timeout=60s", replicas=3)
+        assert release.uids() == uids
+        release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 0)
+        release.upgrade(replicas=3)
+        release.await_nodes(3)
+        # Onto the volume of a removed node.
+        release.upgrade(replicas=4)
+        release.await_nodes(4)
+    assert release.uids()[:3] == uids[:3] and release.ask("EXISTS", *range(100)) == 100
