@@ -24,10 +24,12 @@ for _ in {1..8}; do
     ports+=("$PORT")
 done
 nodes=()
+mkdir "$WORK/backups"
 for id in 1 2 3; do
     mkdir "$WORK/faults-$id"
     LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults-$id launch "${ports[id - 1]}" "node-$id" --node-id "$id" \
         --metrics-port "${ports[id + 2]}" --latency-monitor-threshold 100 --cluster-secret suites \
+        --backup-url "$WORK/backups" --backup-log-interval 1 \
         --election-timeout-min-ms 1000 --election-timeout-ms 2000 --election-hold-ms 10000 \
         --cluster-peers "1@127.0.0.1:${ports[0]},2@127.0.0.1:${ports[1]},3@127.0.0.1:${ports[2]}"
     nodes+=(--node "$id" "${ports[id - 1]}" "${ports[id + 2]}" "$PID")

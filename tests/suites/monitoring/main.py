@@ -72,6 +72,7 @@ def main() -> None:
         first.call(f"ACL SETUSER {user} on >pw ~* +@all -@dangerous")
     first.call("ACL SETUSER watcher on >pw +info +slowlog|stages +hotkeys|get")
     check_login(second)
+    first.call("FT.CREATE books PREFIX 1 book: SCHEMA title TEXT")
 
     followers = [node for node in nodes if node.connect().info("raft")["raft_role"] != "leader"]
     check_stage("replicate", followers, followers[0], given.work)
