@@ -44,6 +44,23 @@ fn number_after(text: &str, words: &str) -> u32 {
     digits.and_then(|it| it.parse().ok()).expect(text)
 }
 
+/// Those of all processes. A small Linux has no `ps`, and macOS has no /proc.
+fn command_lines() -> Vec<String> {
+    let Ok(all) = fs::read_dir("/proc") else {
+        let listed = Command::new("ps")
+            .args(["-Awwo", "command"])
+            .output()
+            .expect("ps");
+        return String::from_utf8_lossy(&listed.stdout)
+            .lines()
+            .map(str::to_owned)
+            .collect();
+    };
+    all.flatten()
+        .filter_map(|entry| fs::read_to_string(entry.path().join("cmdline")).ok())
+        .collect()
+}
+
 struct Playground {
     child: Child,
     /// The port of node 1.
@@ -130,8 +147,7 @@ impl Playground {
 
     /// The command lines of the nodes, and of all else that names the playground's folder.
     fn processes(&self) -> Vec<String> {
-        let all = fs::read_dir("/proc").expect("/proc").flatten();
-        let lines = all.filter_map(|entry| fs::read_to_string(entry.path().join("cmdline")).ok());
+        let lines = command_lines().into_iter();
         let folder = format!("{}/", self.dir.path().display());
         lines.filter(|line| line.contains(&folder)).collect()
     }
@@ -244,6 +260,31 @@ fn a_killed_leader_comes_back_and_the_link_outlives_any_node() {
     });
 
     assert!(playground.end(Signal::INT).success());
+}
+
+/// Only Linux has a second loopback address, which stands for that of a container.
+#[test]
+#[cfg(target_os = "linux")]
+fn other_addresses_need_bind_and_then_a_password() {
+    const OTHER: &str = "127.0.0.2";
+    let local = Playground::start(1, &[]);
+    TcpStream::connect((OTHER, local.port)).expect_err("it does not listen there");
+
+    let mut playground = Playground::start(1, &["--bind", "0.0.0.0"]);
+    let (password, address) = playground.link();
+    assert!(
+        playground
+            .line("Connect:")
+            .ends_with(&format!(" -a {password}"))
+    );
+    assert!(!playground.processes().concat().contains(&password));
+    TcpStream::connect((OTHER, playground.port)).expect("it listens there");
+    let mut client = Client::connect(playground.port).expect("a connection");
+    assert!(client.text(&["GET", "key"]).starts_with("NOAUTH"));
+    assert_eq!(client.text(&["AUTH", &password]), "OK");
+    until("the page", || {
+        figures(&address.replace("127.0.0.1", OTHER), &password)
+    });
 }
 
 #[test]
@@ -381,6 +422,7 @@ fn wrong_options_exit_with_a_reason() {
             &["--maxmemroy", "1gb"],
             "--maxmemroy: no directive has this name",
         ),
+        (3, &["--bind", "127.0.0.2"], "or give --bind 0.0.0.0"),
         (3, &["--port", "65000"], "ports above 65535"),
         (
             3,

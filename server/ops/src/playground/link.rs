@@ -14,7 +14,10 @@ use tokio::time::timeout;
 
 use super::load::LoadStats;
 use super::node::{ChildNode, ProbeStatus};
-use super::plan::{HOST, USER};
+use super::plan::{HOST, PlaygroundPlan, USER};
+
+/// It is fixed, so that a container can publish it.
+const PORT: u16 = 8379;
 
 /// The pause after a failed accept, as when no file descriptor is left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -41,9 +44,12 @@ struct PlaygroundLinkState {
 }
 
 impl PlaygroundLink {
-    /// Listens on a port that the system chooses, until the current runtime ends.
-    pub(super) async fn open() -> io::Result<Self> {
-        let listener = TcpListener::bind((HOST, 0)).await?;
+    /// Listens on [`PORT`], or on any free port if that one is taken, until the current runtime ends.
+    pub(super) async fn open(plan: &PlaygroundPlan) -> io::Result<Self> {
+        let listener = match TcpListener::bind((plan.bind, PORT)).await {
+            Ok(listener) if !plan.uses(PORT) => listener,
+            _ => TcpListener::bind((plan.bind, 0)).await?,
+        };
         let port = listener.local_addr()?.port();
         let (state, current) = watch::channel(PlaygroundLinkState::default());
         tokio::spawn(async move {

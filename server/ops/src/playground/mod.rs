@@ -3,13 +3,13 @@
 //! The playground starts the nodes, prints the leader, and restarts each node that exits. With `--chaos` it also writes, kills
 //! nodes, and counts the acknowledged writes that the cluster has lost.
 //!
-//! Nothing stays behind, even after SIGKILL: the kernel kills the nodes, and a shell then deletes the folder.
+//! Nothing stays behind, even after SIGKILL: one shell kills the nodes, and another then deletes the folder.
 //!
 //! | module | its job |
 //! |---|---|
 //! | `request` | takes `--playground` and `--chaos` from the command line, and refuses options that cannot go to all nodes |
 //! | `plan` | the ports and the arguments of each node |
-//! | `folder` | the temporary folder |
+//! | `folder`, `group` | the temporary folder; the process group of the nodes |
 //! | `node` | starts, probes and kills one process |
 //! | `link` | a proxy that gives the status page one address |
 //! | `chaos` | which node is killed, and when |
@@ -19,6 +19,7 @@
 mod chaos;
 mod counter;
 mod folder;
+mod group;
 mod link;
 mod load;
 mod node;
@@ -37,6 +38,7 @@ use tokio::time::sleep;
 
 use chaos::Chaos;
 use folder::Folder;
+use group::ProcessGroup;
 use link::PlaygroundLink;
 use load::Workload;
 use node::{ChildNode, DOWNTIME, ProbeStatus};
@@ -47,8 +49,6 @@ use screen::Screen;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the playground until a signal ends it. `settings` come from the options for all nodes only. Lost writes are an error.
-///
-/// Call it on the main thread: the kernel kills a node when the thread that started it exits.
 pub fn run(request: &PlaygroundArgs, settings: &Settings) -> anyhow::Result<()> {
     request.check(settings)?;
     let plan = PlaygroundPlan::new(request, settings)?;
@@ -85,6 +85,7 @@ struct Playground {
     plan: PlaygroundPlan,
     /// Declared before `folder`, so that the nodes are killed before the folder is deleted.
     nodes: Vec<ChildNode>,
+    _group: ProcessGroup,
     folder: Folder,
     link: PlaygroundLink,
     screen: Screen,
@@ -97,12 +98,14 @@ struct Playground {
 
 impl Playground {
     async fn start(plan: PlaygroundPlan) -> anyhow::Result<Self> {
-        let link = PlaygroundLink::open().await?;
+        let link = PlaygroundLink::open(&plan).await?;
+        let group = ProcessGroup::create()?;
         let folder = Folder::create()?;
         let screen = Screen::new();
         screen.starting(plan.ports.len(), folder.path());
         Ok(Self {
-            nodes: plan.start_nodes(&folder)?,
+            nodes: plan.start_nodes(&folder, &group)?,
+            _group: group,
             plan,
             folder,
             link,
@@ -123,7 +126,7 @@ impl Playground {
         };
         let link = self.link.url(&self.plan.password);
         self.screen
-            .ready(&self.nodes, leader, &self.plan.redis_cli, &link, has_chaos);
+            .ready(&self.nodes, leader, &self.plan, &link, has_chaos);
         let mut chaos = has_chaos.then(Chaos::default);
         self.load = has_chaos.then(|| Workload::start(&self.plan)).transpose()?;
         while !self.screen.is_closed() {

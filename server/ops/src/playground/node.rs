@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::folder::Folder;
+use super::group::ProcessGroup;
 use super::plan::HOST;
 
 /// How long a node stays down. The status page refreshes every two seconds, so it shows the gap.
@@ -80,6 +81,7 @@ impl ChildNode {
         (port, metrics_port): (u16, u16),
         args: Vec<OsString>,
         folder: &Folder,
+        group: &ProcessGroup,
     ) -> io::Result<Self> {
         let log = folder.path().join(format!("node-{id}.log"));
         let output = File::options().create(true).append(true).open(&log)?;
@@ -90,9 +92,7 @@ impl ChildNode {
             .stdin(folder.hold()?)
             .stdout(output.try_clone()?)
             .stderr(output)
-            // Ctrl-C must not reach the nodes: the counters are read back after it.
-            .process_group(0);
-        end_with_this_thread(&mut command);
+            .process_group(group.id());
         Ok(Self {
             id,
             port,
@@ -210,27 +210,5 @@ impl fmt::Display for ChildNode {
 impl Drop for ChildNode {
     fn drop(&mut self) {
         self.kill();
-    }
-}
-
-/// Makes the kernel kill the command's processes when the thread that started them exits.
-#[expect(
-    unsafe_code,
-    reason = "pre_exec and prctl have no safe form in the standard library"
-)]
-fn end_with_this_thread(command: &mut Command) {
-    let parent = std::process::id();
-    // SAFETY: between fork and exec, the closure makes two system calls. It takes no lock, and allocates nothing.
-    unsafe {
-        command.pre_exec(move || {
-            if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) != 0 {
-                return Err(io::Error::last_os_error());
-            }
-            // The playground may have been killed before that call.
-            match std::os::unix::process::parent_id() == parent {
-                true => Ok(()),
-                false => Err(io::Error::from_raw_os_error(libc::ESRCH)),
-            }
-        });
     }
 }

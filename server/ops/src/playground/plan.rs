@@ -12,14 +12,18 @@ use base::config::Settings;
 use base::config::peers::BUS_PORT_OFFSET;
 
 use super::folder::Folder;
+use super::group::ProcessGroup;
 use super::node::ChildNode;
 use super::request::PlaygroundArgs;
 use crate::cluster::identity::random_hex;
 
-/// Where all nodes listen.
+/// Where all nodes are reached.
 pub(super) const HOST: &str = "127.0.0.1";
 
-/// The user of the status page and of the playground's own clients. The user `default` stays as configured.
+/// A container must listen here, or its published ports lead nowhere.
+pub(super) const ALL_ADDRESSES: &str = "0.0.0.0";
+
+/// The user of the status page and of the playground's own clients.
 pub(super) const USER: &str = "playground";
 const RULES: &str = "on +info +slowlog|stages +hotkeys|get +get +set ~playground:*";
 
@@ -77,8 +81,11 @@ pub(super) struct PlaygroundPlan {
     pub(super) ports: Vec<Ports>,
     /// The password of [`USER`].
     pub(super) password: String,
-    /// The command that connects to the first node.
-    pub(super) redis_cli: String,
+    /// Where the nodes and the link listen.
+    pub(super) bind: &'static str,
+    /// The user `default` gets the password too. Without one, protected mode would refuse the clients of a published port.
+    sets_requirepass: bool,
+    cli_options: String,
     options: Vec<OsString>,
     has_secret: bool,
     has_import: bool,
@@ -95,26 +102,46 @@ impl PlaygroundPlan {
         })?;
         let mut password = random_hex()?;
         password.truncate(PASSWORD_DIGITS);
-        let mut redis_cli = format!("redis-cli -p {}", settings.port);
+        let bind = request.bind(settings)?;
+        let is_open = settings.users.is_open(settings.requirepass.expose());
+        let sets_requirepass = bind != HOST && is_open && settings.protected_mode;
+        let mut cli_options = String::new();
         if settings.cluster_enabled {
-            redis_cli.push_str(" -c");
+            cli_options += " -c";
         }
-        if !settings.users.is_open(settings.requirepass.expose()) {
-            redis_cli.push_str(" --askpass");
+        if sets_requirepass {
+            cli_options += &format!(" -a {password}");
+        } else if !is_open {
+            cli_options += " --askpass";
         }
         Ok(Self {
             ports,
             password,
-            redis_cli,
+            bind,
+            sets_requirepass,
+            cli_options,
             options: request.options.clone(),
             has_secret: settings.has_cluster_secret(),
             has_import: !settings.import.is_empty(),
         })
     }
 
+    /// The command that connects to the node at this index.
+    pub(super) fn redis_cli(&self, at: usize) -> String {
+        format!("redis-cli -p {}{}", self.ports[at].client, self.cli_options)
+    }
+
+    /// Whether a node will listen on the port.
+    pub(super) fn uses(&self, port: u16) -> bool {
+        self.ports
+            .iter()
+            .flat_map(Ports::options)
+            .any(|(_, used)| used == port)
+    }
+
     /// Fails if a node could not listen on one of its ports.
     pub(super) fn check_ports(&self) -> anyhow::Result<()> {
-        let mut seen = BTreeMap::new();
+        let (bind, mut seen) = (self.bind, BTreeMap::new());
         for (id, ports) in (1..).zip(&self.ports) {
             for (option, port) in ports.options() {
                 if let Some(other) = seen.insert(port, option) {
@@ -122,9 +149,9 @@ impl PlaygroundPlan {
                         "{other} and {option} both need port {port}, because the nodes count up from each: move them further apart"
                     );
                 }
-                if let Err(error) = TcpListener::bind((HOST, port)) {
+                if let Err(error) = TcpListener::bind((bind, port)) {
                     bail!(
-                        "node {id} cannot listen on {HOST}:{port}: {error}. Stop the program that uses the port, or give another \
+                        "node {id} cannot listen on {bind}:{port}: {error}. Stop the program that uses the port, or give another \
                          {option}, with {} free in a row",
                         self.ports.len()
                     );
@@ -134,7 +161,11 @@ impl PlaygroundPlan {
         Ok(())
     }
 
-    pub(super) fn start_nodes(&self, folder: &Folder) -> anyhow::Result<Vec<ChildNode>> {
+    pub(super) fn start_nodes(
+        &self,
+        folder: &Folder,
+        group: &ProcessGroup,
+    ) -> anyhow::Result<Vec<ChildNode>> {
         let peer =
             |(id, ports): (usize, &Ports)| format!("{id}@{HOST}:{}@{}", ports.client, ports.bus);
         let peers: Vec<_> = (1..).zip(&self.ports).map(peer).collect();
@@ -143,7 +174,7 @@ impl PlaygroundPlan {
         let mut common = self.options.clone();
         let words = [
             "--bind",
-            HOST,
+            self.bind,
             "--cluster-peers",
             &peers.join(","),
             "--user",
@@ -156,11 +187,20 @@ impl PlaygroundPlan {
                 .chain(RULES.split(' '))
                 .map(OsString::from),
         );
+        let mut add_file = |option: &str, name: &str, text: String| {
+            let file = folder.path().join(name);
+            common.extend([option.into(), file.clone().into()]);
+            std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
+        };
         if !self.has_secret {
-            let file = folder.path().join("cluster-secret");
-            std::fs::write(&file, random_hex()?)
-                .with_context(|| format!("cannot write {}", file.display()))?;
-            common.extend(["--cluster-secret-file".into(), file.into()]);
+            add_file("--cluster-secret-file", "cluster-secret", random_hex()?)?;
+        }
+        if self.sets_requirepass {
+            add_file(
+                "--include",
+                "password.conf",
+                format!("requirepass {}", self.password),
+            )?;
         }
         let start = |(id, ports): (usize, &Ports)| {
             let mut args = common.clone();
@@ -178,7 +218,7 @@ impl PlaygroundPlan {
                 "--dir".into(),
                 dir.into(),
             ]);
-            ChildNode::spawn(id, (ports.client, ports.metrics), args, folder)
+            ChildNode::spawn(id, (ports.client, ports.metrics), args, folder, group)
                 .with_context(|| format!("cannot start node {id}"))
         };
         (1..).zip(&self.ports).map(start).collect()

@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use anyhow::{Context, bail, ensure};
 use base::config::{Settings, directives};
 
+use super::plan::{ALL_ADDRESSES, HOST};
+
 const DEFAULT_NODES: u16 = 3;
 
 /// More nodes are refused: each takes 100 MB of disk and a dozen threads.
@@ -21,7 +23,7 @@ const REFUSED: &[(&[&str], &str)] = &[
         "writes the log of each node to its temporary folder",
     ),
     (&["pidfile"], "prints the process ids of its nodes"),
-    (&["bind", "unixsocket"], "listens on 127.0.0.1 only"),
+    (&["unixsocket"], "listens on TCP ports only"),
     (
         &["node-id", "cluster-peers", "join"],
         "bootstraps a cluster of its own",
@@ -45,6 +47,7 @@ const REFUSED: &[(&[&str], &str)] = &[
 pub struct PlaygroundArgs {
     pub(super) nodes: u16,
     pub(super) has_chaos: bool,
+    has_bind: bool,
     /// The remaining options, which go to all nodes.
     pub(super) options: Vec<OsString>,
 }
@@ -72,6 +75,7 @@ impl PlaygroundArgs {
                 format!("--playground: '{text}' is not a number of nodes: give 1 to {MAX_NODES}")
             })
         })?;
+        let mut has_bind = false;
         for arg in args.iter().filter_map(|arg| arg.to_str()) {
             ensure!(
                 arg != "-",
@@ -80,7 +84,9 @@ impl PlaygroundArgs {
             let name = arg
                 .strip_prefix("--")
                 .and_then(|it| it.split(['=', ' ']).next());
-            refuse(|refused| name.is_some_and(|name| name.eq_ignore_ascii_case(refused)))?;
+            let is = |other: &str| name.is_some_and(|name| name.eq_ignore_ascii_case(other));
+            refuse(is)?;
+            has_bind |= is("bind");
         }
         let mut options = args.clone();
         if options.first().is_some_and(is_value) {
@@ -90,8 +96,21 @@ impl PlaygroundArgs {
         Ok(Some(Self {
             nodes,
             has_chaos: chaos.is_some(),
+            has_bind,
             options,
         }))
+    }
+
+    /// The address to listen on. It must include [`HOST`], where the nodes reach each other.
+    pub(super) fn bind(&self, settings: &Settings) -> anyhow::Result<&'static str> {
+        match settings.bind.join(" ").as_str() {
+            _ if !self.has_bind && settings.bind == Settings::default().bind => Ok(HOST),
+            HOST => Ok(HOST),
+            ALL_ADDRESSES | "*" => Ok(ALL_ADDRESSES),
+            _ => bail!(
+                "the playground listens on {HOST} or on all addresses: leave out the directive bind, or give --bind {ALL_ADDRESSES}"
+            ),
+        }
     }
 
     /// Checks the settings that result from the remaining options and their files.

@@ -9,7 +9,7 @@ use base::os::logging::counted;
 
 use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
 use super::node::{ChildNode, DOWNTIME};
-use super::plan::HOST;
+use super::plan::{HOST, PlaygroundPlan};
 
 /// Goes to the start of the line, and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
@@ -56,7 +56,7 @@ impl Screen {
         &mut self,
         nodes: &[ChildNode],
         leader: usize,
-        redis_cli: &str,
+        plan: &PlaygroundPlan,
         link: &str,
         has_chaos: bool,
     ) {
@@ -70,18 +70,27 @@ impl Screen {
                 node.pid()
             ));
         }
-        lines.push(format!("\n  Connect:          {redis_cli}"));
+        lines.push(format!("\n  Connect:          {}", plan.redis_cli(0)));
         lines.push(format!("  Status page:      {link}"));
         if has_chaos {
             lines.push(format!(
                 "\n{CLIENTS} clients count up {KEY_PREFIX}1 to {CLIENTS}, and check each write.\n\
                  Every few seconds a node is killed, most often the leader."
             ));
+        } else if plan.bind != HOST {
+            // Outside of a container, its process ids would name other processes.
+            lines.push(format!(
+                "  Stop the leader:  {} shutdown\n",
+                plan.redis_cli(leader)
+            ));
         } else {
             lines.push(format!(
                 "  Kill the leader:  kill -9 {}\n",
                 nodes[leader].pid()
             ));
+        }
+        if plan.bind != HOST {
+            lines.push("It listens on all addresses. In a container, publish each port above under its own number.".to_owned());
         }
         lines.push(format!(
             "You can connect to any node. A killed node comes back after {} seconds.\n\
