@@ -1,5 +1,6 @@
 """The status page in headless Chromium."""
 
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -41,7 +42,10 @@ def check_page(page: Page, pictures: Path) -> None:
     ):
         expect(page.locator(f"#{table} tr:nth-child(2) code")).to_contain_text(heaviest)
     expect(page.locator("img")).to_have_count(0)
-    expect(page.locator("#slow")).to_contain_text("replicate")
+    expect(page.locator("#totals .figure")).to_have_text([re.compile(it) for it in (r"^[1-9]", "B$", "B$", "%$")])
+    write = page.locator("#slow details", has_text="replicate").first
+    write.locator("summary").click()
+    expect(page.locator("#slow [open] .bar")).to_be_visible()
     expect(page.locator("#writes path[d^=M]")).to_have_count(5)
     backgrounds = set()
     for scheme in ("light", "dark"):

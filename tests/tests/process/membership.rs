@@ -324,6 +324,14 @@ fn the_leader_is_removed_by_one_command() {
     assert_eq!(lines, dry.lines().collect::<Vec<_>>());
     let lines = client.lines(&["RAFT.INFO", "TEXT"]);
     assert!(lines.contains(&"role:leader".to_owned()), "{lines:?}");
+    until("a follower shows the table of members", || {
+        let lines = third.client().lines(&["RAFT.INFO", "TEXT"]);
+        let [headings, first, _, last, verdict] = lines.last_chunk()?;
+        let column = headings.find("role");
+        let has_roles =
+            column.is_some() && first.find("leader") == column && last.find("follower") == column;
+        (has_roles && verdict == "# All 3 nodes are up to date, and node 1 leads.").then_some(())
+    });
     let text = error(&mut client, &["RAFT.NODE", "REMOVE", "3", "TEXT"]);
     assert!(text.contains("syntax error"), "{text}");
     assert_eq!(

@@ -1,7 +1,7 @@
 //! The figures of the status page. tests/suites/monitoring.sh looks at the page itself.
 
 use serde_json::{Value, json};
-use tests::process::{Server, free_port, until};
+use tests::process::{Client, Server, free_port, until};
 
 use super::metrics::{exchange, start_alone, start_cluster};
 
@@ -41,6 +41,24 @@ pub(super) fn until_headline(port: u16, tone: &str, text: &str) -> Value {
         (headline["tone"] == tone && headline["text"].as_str()?.starts_with(text))
             .then_some(figures)
     })
+}
+
+/// Writes keys of many slots, and waits until the totals count each of them once.
+pub(super) fn check_totals(client: &mut Client, port: u16) {
+    let keys = until("the keys are written", || {
+        let written =
+            (0..10).all(|nth| client.text(&["SET", &format!("counted:{nth}"), "x"]) == "OK");
+        client
+            .text(&["DBSIZE"])
+            .parse::<u64>()
+            .ok()
+            .filter(|_| written)
+    });
+    until("the totals", || {
+        let totals = &figures(port)["totals"];
+        (totals["keys"] == keys && totals["memory"].as_u64()? > 0 && totals["disk"].as_u64()? > 0)
+            .then_some(())
+    });
 }
 
 /// A field of each item of a list.
@@ -96,6 +114,7 @@ fn every_region_of_a_sharded_cluster_lacks_the_copy_of_a_lost_node() {
         let status = client.text(&["RAFT.SHARD", "STATUS"]);
         status.starts_with("Sharding is balanced.\n").then_some(())
     });
+    check_totals(&mut client, ports[0]);
     cluster.nodes[2].kill();
     let summary =
         "Sharding is balanced, but copies of 3 Regions are missing: no answer from node 3.";
@@ -142,4 +161,38 @@ fn a_single_node_reports_no_missing_members() {
     add_watcher(&server);
     let shown = until_headline(port, "good", "This node runs alone.");
     assert_eq!(column(&shown["members"], "state"), ["up to date"]);
+    check_totals(&mut server.client(), port);
+}
+
+#[test]
+fn one_slow_command_is_only_for_the_doctor_and_many_are_a_warning() {
+    const USER: &str = "\x1b[2Jshop";
+    let (_dir, server, port) = start_alone();
+    add_watcher(&server);
+    let mut client = server.client();
+    for command in [
+        &["ACL", "SETUSER", USER, "on", ">pw", "~*", "+@all"][..],
+        &["AUTH", USER, "pw"],
+        &["CONFIG", "SET", "slowlog-log-slower-than", "0"],
+        &["SET", "key", "x"],
+    ] {
+        assert_eq!(client.text(command), "OK");
+    }
+    let tone = || {
+        let shown = figures(port);
+        let mut found = shown["findings"].as_array().expect("a list").iter();
+        found
+            .find(|it| it["problem"].to_string().contains("of user"))
+            .map(|it| it["tone"].clone())
+    };
+    let doctor = client.text(&["LATENCY", "DOCTOR"]);
+    assert!(
+        doctor.contains(r"Node 1: SET of user \u{1b}[2Jshop took"),
+        "{doctor:?}"
+    );
+    assert_eq!(tone(), None);
+    for _ in 0..100 {
+        client.text(&["GET", "key"]);
+    }
+    assert_eq!(until("a finding", tone), "warn");
 }

@@ -22,6 +22,18 @@ pub enum CopyState {
     Missing,
 }
 
+impl CopyState {
+    /// The state in words.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Current => "up to date",
+            Self::Leaderless => "in election",
+            Self::Behind => "catching up",
+            Self::Missing => "no answer",
+        }
+    }
+}
+
 /// The copies of one Region.
 pub struct RegionCopies {
     /// `None` unless the leader and a majority of the voters answer.

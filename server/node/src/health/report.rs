@@ -257,7 +257,7 @@ fn health(shared: &Shared) -> Report {
         history: insight.history.seconds(),
         crossing: Some(shared.regions.coordinator().hot_keys()),
         hot: Some(insight.hot.report()),
-        findings: findings::of_store(shared, &slow),
+        findings: findings::of_store(shared),
         slow,
         ..state(shared)
     }

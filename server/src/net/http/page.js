@@ -5,6 +5,7 @@ const REFRESH_MS = 2000;
 const TIMEOUT_MS = 4000;
 const COLOURS = 5;
 const SHORTEST_CHART_SECONDS = 60;
+const HIT_RATE_SECONDS = 60;
 const MAX_COMMAND_CHARS = 200;
 const SLOTS = 16384;
 const LEAST_LABELLED_SLOTS = 600;
@@ -19,6 +20,8 @@ const TONES = { "up to date": "good", "catching up": "warn", "in election": "", 
 let shown = null;
 // The nodes that have been away or behind, and have not caught up since.
 const awaited = new Set();
+// A busy or silent Region has no figures, so the last totals stand in.
+const lastTotals = {};
 
 function element(tag, className, ...children) {
   const made = document.createElement(tag);
@@ -92,6 +95,23 @@ function drawCharts({ histories, stages, node }) {
   fill("memory", chart([...processes, [`data on node ${node}:`, histories.find((history) => history.node === node).used]], asBytes));
 }
 
+function drawTotals({ totals, histories, node }) {
+  const tile = (title, figure, note) => element("section", "", element("h2", "", title), element("p", "figure", figure), element("p", "faint", note));
+  const ofData = (title, name, format, note) => {
+    const value = (lastTotals[name] = totals[name] ?? lastTotals[name]);
+    return tile(title, value === undefined ? "–" : format(value), totals[name] === null ? "last known" : note);
+  };
+  const recent = (name) => histories.flatMap((history) => history[name].slice(0, HIT_RATE_SECONDS)).reduce((all, count) => all + count, 0);
+  const hits = recent("memoryHits") + recent("diskHits");
+  const lookups = hits + recent("misses");
+  fill("totals", [
+    ofData("Keys", "keys", asCount, "in all databases"),
+    ofData("Memory", "memory", asBytes, `one copy of the data${totals.maxmemory ? `; limit ${asBytes(totals.maxmemory)} a node` : ""}`),
+    tile("Disk", asBytes(totals.disk), `on node ${node}, with the log; ${asBytes(totals.freeDisk)} free`),
+    tile("Hit rate", lookups ? `${((100 * hits) / lookups).toFixed(1)} %` : "–", `${asCount(lookups)} lookups in the last minute`),
+  ]);
+}
+
 function drawHeaviest(id, figures) {
   const by = (measure, format) => table([`by ${measure}`, "per second", "share"], figures[id][measure].map((load) => [
     element("code", "", load.name),
@@ -121,8 +141,8 @@ function slowCommand(slow, stages) {
   const command = words.length > MAX_COMMAND_CHARS ? `${words.slice(0, MAX_COMMAND_CHARS)}…` : words;
   const origin = [new Date(slow.unixMs).toLocaleString(), `user ${slow.user}`, slow.name, slow.address, `node ${slow.node}`];
   if (slow.batch > 1) origin.push(`one of ${slow.batch} commands that ran together`);
-  const article = element("article", "",
-    element("p", "", element("b", "", asTime(slow.us)), " ", element("code", "", command)),
+  const details = element("details", "",
+    element("summary", "", element("small", "", new Date(slow.unixMs).toLocaleTimeString()), " ", element("b", "", asTime(slow.us)), " ", element("code", "", command)),
     element("p", "faint", origin.filter(Boolean).join(" · ")));
   if (slow.stagesUs.length) {
     const parts = slow.stagesUs.map((us, index) => {
@@ -130,9 +150,15 @@ function slowCommand(slow, stages) {
       part.style.flexGrow = us;
       return part;
     });
-    article.append(element("div", "bar", ...parts), legend(stages.map((name, at) => `${name} ${asTime(slow.stagesUs[at])}`)));
+    details.append(element("div", "bar", ...parts), legend(stages.map((name, at) => `${name} ${asTime(slow.stagesUs[at])}`)));
   }
-  return article;
+  return details;
+}
+
+// The list stands still while somebody reads an entry.
+function drawSlowLog({ slow, stages }) {
+  if (document.querySelector("#slow [open]")) return;
+  fill("slow", slow.map((command) => slowCommand(command, stages)), element("p", "faint", "No command was slow."));
 }
 
 // Role and lag are those of the Root. In a sharded cluster its lag says little: the state covers all Regions.
@@ -181,7 +207,7 @@ function drawChanges(figures) {
 // Problems that have the same advice stand together.
 function drawFindings({ findings }) {
   const article = (advice) => element("article", "",
-    ...findings.filter((found) => found.advice === advice).map(({ problem }) => element("p", "bad", problem)),
+    ...findings.filter((found) => found.advice === advice).map(({ tone, problem }) => element("p", tone, problem)),
     element("p", "faint", advice));
   fill("findings", [...new Set(findings.map(({ advice }) => advice))].map(article), element("p", "good", "No problem was found."));
 }
@@ -263,6 +289,7 @@ function drawPlayground(writes) {
 
 function draw(figures) {
   drawHeadline(figures.headline);
+  drawTotals(figures);
   drawFindings(figures);
   drawChanges(figures);
   drawMembers(figures);
@@ -273,7 +300,7 @@ function draw(figures) {
   drawCrossing(figures);
   drawBuilding(figures);
   document.querySelectorAll(".window").forEach((label) => label.replaceChildren(`sampled, last ${Math.round(figures.hotMs / 1000)} s`));
-  fill("slow", figures.slow.map((slow) => slowCommand(slow, figures.stages)), element("p", "faint", "No command was slow."));
+  drawSlowLog(figures);
 }
 
 function showState(text, isStale) {

@@ -4,11 +4,12 @@ use base::insight::{Measure, STAGES};
 use node::health::findings;
 use node::health::report::Reports;
 use node::services::Shared;
+use ops::admin::raft::status::ClusterStatus;
 use serde_json::{Value, json};
 use storage::ids::StoreId;
 use storage::proto::insight::{Load, Report, Second, SlowCommand};
 
-use super::cluster::ClusterStatus;
+use super::cluster::{member, sharding, totals};
 use super::{Response, document};
 
 /// Rows of a table of keys or clients.
@@ -55,9 +56,15 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
     let total = hot.total.unwrap_or_default();
     let crossing = reports.crossing();
     let crossed = crossing.total.unwrap_or_default();
-    let found = findings::of_cluster(shared, reports)
-        .into_iter()
-        .map(|found| json!({"problem": found.problem, "advice": found.advice}));
+    let found = [
+        ("bad", findings::of_cluster(shared, reports)),
+        ("warn", findings::of_frequent_slow_commands(shared, reports)),
+    ];
+    let found = found.iter().flat_map(|(tone, all)| {
+        all.iter()
+            .map(move |it| json!({"tone": tone, "problem": it.problem, "advice": it.advice}))
+    });
+    let (tone, headline) = cluster.headline();
     let slow = reports
         .slow_commands()
         .into_iter()
@@ -69,9 +76,10 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         "node": shared.store.id.get(),
         "stages": STAGES.map(|stage| stage.name),
         "findings": Value::from_iter(found),
-        "headline": cluster.headline(),
-        "members": cluster.members(),
-        "sharding": cluster.sharding(),
+        "headline": {"tone": tone, "text": headline},
+        "totals": totals(shared, cluster.overview.as_ref()),
+        "members": Value::from_iter(cluster.members().iter().map(member)),
+        "sharding": cluster.overview.as_ref().map(sharding),
         "histories": Value::from_iter(reports.answered.iter().map(history)),
         "hotMs": hot.duration_ms,
         "total": load(&total),

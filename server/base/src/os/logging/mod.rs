@@ -53,6 +53,18 @@ pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{plural}")
 }
 
+/// Escapes control characters, except line ends. Reports hold names that clients have chosen, and a terminal would obey their escape codes.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for (at, next) in text.char_indices() {
+        match next.is_control() && next != '\n' && !text[at..].starts_with("\r\n") {
+            true => shown.extend(next.escape_default()),
+            false => shown.push(next),
+        }
+    }
+    shown
+}
+
 /// Where the process logs to.
 static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
 

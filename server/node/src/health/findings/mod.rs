@@ -15,11 +15,13 @@ mod settings;
 mod sharding;
 mod slow;
 
-use storage::proto::insight::{Finding, SlowCommand};
+use base::os::logging::printable;
+use storage::proto::insight::Finding;
 
 pub use self::holds::reported_holds;
 pub use self::memory::of_memory;
 pub use self::sharding::{missing_copies, of_moves, of_placement, of_size};
+pub use self::slow::{of_frequent_slow_commands, of_slowest_commands};
 use super::report::Reports;
 use crate::rpc::NoAnswer;
 use crate::services::Shared;
@@ -57,7 +59,7 @@ pub fn describe(found: &[Finding]) -> String {
     let paragraphs = found
         .iter()
         .map(|found| format!("{}\n    {}\n", found.problem, found.advice));
-    paragraphs.collect::<Vec<_>>().join("\n")
+    printable(&paragraphs.collect::<Vec<_>>().join("\n"))
 }
 
 /// Returns the findings about the whole cluster, and then about each node.
@@ -84,9 +86,9 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
 }
 
 /// Returns this node's findings, the most serious first.
-pub(super) fn of_store(shared: &Shared, slow: &[SlowCommand]) -> Vec<Finding> {
+pub(super) fn of_store(shared: &Shared) -> Vec<Finding> {
     let found = SUBJECTS.iter().flat_map(|(_, check)| check(shared));
-    found.chain(slow::of_slow_log(shared, slow)).collect()
+    found.collect()
 }
 
 fn is_nearly(used: u64, limit: u64) -> bool {

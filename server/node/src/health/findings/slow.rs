@@ -1,17 +1,44 @@
 //! Explains recent slow commands.
 
+use std::collections::BTreeSet;
+
 use base::insight::STAGES;
 use raftstore::clock::wall_ms;
-use storage::proto::insight::{Finding, SlowCommand};
+use storage::proto::insight::{Finding, Report, SlowCommand};
 
 use super::finding;
+use crate::health::report::Reports;
 use crate::services::Shared;
 use crate::services::registry::CommandHandler;
 
 /// Older slow commands cause no finding.
 const RECENT_MS: u64 = 60_000;
 
-pub(super) fn of_slow_log(shared: &Shared, slow: &[SlowCommand]) -> Option<Finding> {
+/// Slow commands are frequent if they fall into this many different seconds. One hiccup delays several commands at once.
+const FREQUENT_SECONDS: usize = 10;
+/// They are also frequent if they nearly fill a report, which may then cover only a moment.
+const FREQUENT_COMMANDS: usize = 100;
+
+/// Explains the slowest recent command of each node.
+pub fn of_slowest_commands(shared: &Shared, reports: &Reports) -> Vec<Finding> {
+    of_nodes(shared, reports, |_| true)
+}
+
+/// The same, but only for nodes on which slow commands are frequent.
+pub fn of_frequent_slow_commands(shared: &Shared, reports: &Reports) -> Vec<Finding> {
+    of_nodes(shared, reports, are_frequent)
+}
+
+fn are_frequent(recent: &[&SlowCommand]) -> bool {
+    let seconds: BTreeSet<_> = recent.iter().map(|it| it.unix_ms / 1000).collect();
+    seconds.len() >= FREQUENT_SECONDS || recent.len() >= FREQUENT_COMMANDS
+}
+
+fn of_nodes(
+    shared: &Shared,
+    reports: &Reports,
+    matter: fn(&[&SlowCommand]) -> bool,
+) -> Vec<Finding> {
     // SAVE and other commands of operators are expected to take their time.
     let is_data = |command: &&SlowCommand| {
         let entry = command
@@ -20,18 +47,27 @@ pub(super) fn of_slow_log(shared: &Shared, slow: &[SlowCommand]) -> Option<Findi
             .and_then(|name| shared.registry.by_name(name));
         entry.is_some_and(|entry| matches!(entry.runs, CommandHandler::Data(_)))
     };
-    of_slow_commands(slow.iter().filter(is_data), wall_ms())
+    let of_node = |report: &Report| {
+        let slow: Vec<_> = recent(&report.slow, wall_ms()).filter(is_data).collect();
+        // A node of an older version has made this finding itself.
+        let found = of_slowest(slow.iter().copied())
+            .filter(|it| matter(&slow) && !report.findings.contains(it))?;
+        Some(finding(
+            format!("Node {}: {}", report.store_id, found.problem),
+            &found.advice,
+        ))
+    };
+    reports.answered.iter().filter_map(of_node).collect()
 }
 
-/// Explains the slowest recent command. Its arguments are left out: LATENCY DOCTOR needs no permission to see them.
-fn of_slow_commands<'s>(
-    slow: impl IntoIterator<Item = &'s SlowCommand>,
-    now_ms: u64,
-) -> Option<Finding> {
-    let recent = slow
-        .into_iter()
-        .filter(|command| command.unix_ms + RECENT_MS >= now_ms);
-    let slowest = recent.max_by_key(|command| command.duration_us)?;
+fn recent(slow: &[SlowCommand], now_ms: u64) -> impl Iterator<Item = &SlowCommand> {
+    slow.iter()
+        .filter(move |it| it.unix_ms + RECENT_MS >= now_ms)
+}
+
+/// Explains the slowest command. Its arguments are left out: LATENCY DOCTOR needs no permission to see them.
+fn of_slowest<'s>(slow: impl Iterator<Item = &'s SlowCommand>) -> Option<Finding> {
+    let slowest = slow.max_by_key(|command| command.duration_us)?;
     let ms = |us: u64| us as f64 / 1000.0;
     let problem = format!(
         "{} of user {} took {:.1} ms",
@@ -85,7 +121,7 @@ mod tests {
             "SET of user shop took 40.0 ms, 38.0 of them in the stage append.",
             STAGES[1].advice,
         );
-        assert_eq!(of_slow_commands(&slow, RECENT_MS + 5), Some(expected));
-        assert_eq!(of_slow_commands(&slow, RECENT_MS + 10), None);
+        assert_eq!(of_slowest(recent(&slow, RECENT_MS + 5)), Some(expected));
+        assert_eq!(of_slowest(recent(&slow, RECENT_MS + 10)), None);
     }
 }

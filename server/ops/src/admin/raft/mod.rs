@@ -13,21 +13,24 @@ mod report;
 mod settings;
 pub mod shard;
 mod source;
+pub mod status;
 
 use std::time::Duration;
 
+use base::os::logging::printable;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::databases::DbUse;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
+use node::health::report::Reports;
 use node::services::{AdminCall, AdminCommand, AdminHandler, Shared};
 use raftstore::Status;
 use resp::Writer;
 use storage::ids::StoreId;
 use tokio::time::timeout;
 
-use super::answer::{self, encode, now};
+use super::answer::{self, encode};
 use super::settle::Whole;
 use super::{ANY_TIME, info, settle};
 
@@ -43,7 +46,7 @@ const OPERATOR: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI)
 pub static COMMANDS: &[AdminCommand] = &[
     row("raft.cluster", -2, |call| Box::pin(members::cluster(call))).flags(OPERATOR),
     row("raft.node", -3, |call| Box::pin(members::node(call))).flags(OPERATOR),
-    row("raft.info", -1, |call| now(call, raft_info)).flags(ANY_TIME),
+    row("raft.info", -1, |call| Box::pin(raft_info(call))).flags(ANY_TIME),
     row("raft.transfer_leader", -1, |call| {
         Box::pin(transfer_leader(call))
     })
@@ -77,16 +80,26 @@ async fn backup(call: AdminCall) -> CommandResult<BytesMut> {
 }
 
 /// RAFT.INFO [TEXT]: the section `raft` of INFO, without the prefix `raft_`, as in RedisRaft.
-fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let form = ReplyFormat::asked(args);
+///
+/// TEXT adds a table for people. It comes last, where a terminal shows it. Its lines are comments to programs that parse the fields.
+async fn raft_info(call: AdminCall) -> CommandResult<BytesMut> {
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let form = ReplyFormat::asked(&mut args);
     args.finish()?;
     let section = info::of(&call.shared, &["raft"]);
     let lines = section.split_inclusive("\r\n");
-    let named: String = lines
+    let mut text: String = lines
         .map(|line| line.strip_prefix("raft_").unwrap_or(line))
         .collect();
-    form.write(&named, out);
-    Ok(())
+    if form == ReplyFormat::Lines {
+        let reports = Reports::collect(&call.shared).await;
+        text += "#\n";
+        for line in status::ClusterStatus::of(&call.shared, &reports).table() {
+            text += &format!("# {}\n", line.trim_end());
+        }
+    }
+    text_reply(&call, form, &text)
 }
 
 /// How a reply for people is given.
@@ -118,6 +131,7 @@ impl ReplyFormat {
     }
 
     fn write(self, text: &str, out: &mut Writer<'_>) {
+        let text = printable(text);
         if self == Self::Whole {
             out.verbatim("txt", text.as_bytes());
             return;

@@ -6,7 +6,7 @@ use tests::process::until;
 use super::super::say;
 use super::{Placed, status};
 use crate::metrics::ask;
-use crate::status_page::{column, open_page, until_headline};
+use crate::status_page::{check_totals, column, open_page, until_headline};
 
 /// A node has just restarted, so the order may meet an election.
 fn turn_on(cluster: &Placed) {
@@ -26,6 +26,7 @@ fn the_page_shows_where_replicas_are_and_which_are_missing() {
         "good",
         "All 4 nodes are up to date, and all slots are served.",
     );
+    check_totals(&mut cluster.client(1), port);
 
     cluster.node(4).kill();
     let goes_on = "Node 4 does not answer. The cluster is still available: all slots are served.";
