@@ -1,8 +1,6 @@
 //! The program `tinykv-server`: reads its arguments, starts the log, and serves until it is told to stop.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
@@ -10,15 +8,15 @@ use base::config::document;
 use base::config::source::{self, Invocation};
 use base::config::{AppendFsync, Config};
 use base::os::allocator;
-use base::os::allocator::{Mimalloc, huge_pages};
+use base::os::allocator::Mimalloc;
 use base::os::bootstrap;
 use base::os::bootstrap::PidFile;
 use base::os::logging;
 use base::os::open_files;
 use base::os::version::TINYKV_VERSION;
+use base::os::{privacy, system};
 use ops::playground::{self, PlaygroundArgs};
 use ops::transfer::backup::BackupTask;
-use rustix::fs::{MemfdFlags, memfd_create};
 use server::COMMIT;
 use server::server::ExitReason;
 
@@ -95,7 +93,7 @@ fn serve(config: Config) -> ExitCode {
         mode => tracing::warn!("{}", mode.promise()),
     }
     if settings.disable_thp
-        && let Err(error) = huge_pages::refuse()
+        && let Err(error) = system::refuse_huge_pages()
     {
         tracing::warn!("disable-thp: cannot turn off transparent huge pages: {error}");
     }
@@ -125,9 +123,7 @@ fn same_command() -> io::Result<Command> {
     command.args(std::env::args_os().skip(1));
     if let Some(directives) = source::STANDARD_INPUT.get() {
         // Keep the directives off the disk: they may hold passwords.
-        let input = File::from(memfd_create("directives", MemfdFlags::CLOEXEC)?);
-        input.write_all_at(directives, 0)?;
-        command.stdin(input);
+        command.stdin(system::input_from_memory(directives)?);
     }
     Ok(command)
 }
@@ -135,5 +131,9 @@ fn same_command() -> io::Result<Command> {
 /// Prints the reason on the terminal, wherever the log goes, and returns failure.
 fn refuse(reason: &str) -> ExitCode {
     eprintln!("tinykv-server: {reason}");
+    // The playground repeats the whole message of a node.
+    if let Some(advice) = privacy::advice_for(reason).filter(|it| !reason.contains(it)) {
+        eprintln!("{advice}");
+    }
     ExitCode::FAILURE
 }

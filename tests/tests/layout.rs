@@ -72,9 +72,10 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
             ("session", "notify acl"),
             ("notify", "os config"),
             ("os", "config"),
-            ("config", "acl insight"),
-            ("acl", ""),
+            ("config", "acl insight spelling"),
+            ("acl", "spelling"),
             ("insight", ""),
+            ("spelling", ""),
         ],
     ),
 ];
@@ -262,6 +263,8 @@ fn used_by(text: &str) -> Vec<&str> {
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"));
     let paths = lines.flat_map(|line| line.split("crate::").skip(1));
+    // This module lies below all folders.
+    let paths = paths.filter(|path| !path.starts_with("os::system"));
     let firsts = paths.flat_map(|path| match path.strip_prefix('{') {
         Some(group) => group.split(", ").collect(),
         None => vec![path],
@@ -297,6 +300,7 @@ fn dependencies_point_one_way() {
             let is_folder = |used: &&str| folders.iter().any(|(it, _)| it == used);
             for used in used_by(text).into_iter().filter(is_folder) {
                 let is_allowed = used == *folder || may_use.split(' ').any(|it| it == used);
+                let is_allowed = is_allowed && !file.starts_with("os/system/");
                 assert!(is_allowed, "{name} uses {used}, which {folder} may not");
             }
         }

@@ -6,3 +6,4 @@ pub mod insight;
 pub mod notify;
 pub mod os;
 pub mod session;
+mod spelling;

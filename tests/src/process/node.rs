@@ -7,7 +7,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::net::TcpSocket;
 
 use super::program::program;
@@ -186,12 +186,9 @@ impl Server {
     /// Pauses the process. Returns when all its threads have stopped.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
-        let threads = PathBuf::from(format!("/proc/{}/task", self.child.id()));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         until("every thread has stopped", || {
-            let mut threads = std::fs::read_dir(&threads).expect("the process lives");
-            threads
-                .all(|thread| is_stopped(&thread.expect("a thread").path().join("stat")))
-                .then_some(())
+            waitid(WaitId::Pid(pid(self.child.id())), options).expect("the process lives")
         });
     }
 
@@ -272,14 +269,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
     }
-}
-
-/// Whether a thread's state is `T`; the state follows the name, which is in parentheses.
-fn is_stopped(stat: &Path) -> bool {
-    let stat = std::fs::read_to_string(stat).unwrap_or_default();
-    stat.rsplit(") ")
-        .next()
-        .is_some_and(|state| state.starts_with('T'))
 }
 
 fn command(port: u16, dir: &Path, options: &[String]) -> Command {

@@ -199,3 +199,23 @@ fn a_node_that_cannot_join_reports_why_at_once() {
     joined.kill();
     refused("empty", &[], "cluster-secret is not set");
 }
+
+/// Every redis.conf has these two lines. In Redis, the first one turns the second off.
+#[test]
+fn the_log_warns_that_a_stock_redis_conf_weakens_durability() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = format!("{}/log", dir.path().display());
+    let options = [
+        "--appendonly=no",
+        "--appendfsync=everysec",
+        "--loglevel=warning",
+        "--logfile",
+        &log,
+    ];
+    let _server = Server::start(&dir.path().join("data"), &options);
+    until("the warning", || {
+        let text = std::fs::read_to_string(&log).ok()?;
+        text.contains("can lose the last second of acknowledged writes")
+            .then_some(())
+    });
+}

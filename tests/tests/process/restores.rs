@@ -9,7 +9,6 @@ use std::process::Command;
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand_chacha::ChaCha8Rng;
-use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tests::process::{Server, free_port, until};
@@ -61,7 +60,8 @@ impl Site {
         // Reading a pipe without a writer never ends.
         let content = fs::read(object).expect("an object");
         fs::remove_file(object).expect("removed");
-        mkfifoat(CWD, object, Mode::RWXU).expect("a pipe");
+        let made = Command::new("mkfifo").arg(object).status();
+        assert!(made.expect("mkfifo").success());
         let http = free_port();
         let options = [
             ["--restore", &self.url],

@@ -4,6 +4,11 @@ use commands::error::CommandError;
 
 use super::profile::Profile;
 use super::user::User;
+use crate::spelling::closest;
+
+/// The rules that are plain words, for "did you mean".
+const KEYWORDS: &str = "on off nopass resetpass reset allkeys resetkeys allchannels resetchannels allcommands nocommands alldbs resetdbs \
+    clearselectors sanitize-payload skip-sanitize-payload";
 
 /// What is wrong with one rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,9 +42,9 @@ pub enum Mistake {
 /// Why the rules of a user are refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// A rule, and its mistake.
+    /// A rule, its mistake, and its position among the words, from 1.
     #[error("Error in ACL SETUSER modifier '{0}': {1}")]
-    Rule(String, Mistake),
+    Rule(String, Mistake, usize),
     /// The first word of a selector that is not closed.
     #[error("Unmatched parenthesis in acl selector starting at '{0}'.")]
     Unmatched(String),
@@ -55,12 +60,30 @@ impl RuleError {
     /// The text for a log. It leaves out a rule that may be a mistyped password.
     pub fn without_secrets(&self) -> String {
         match self {
-            Self::Rule(rule, mistake @ Mistake::UnknownName) => {
+            Self::Rule(rule, mistake @ Mistake::UnknownName, _) => {
                 format!("Error in applying operation '{rule}': {mistake}")
             }
-            Self::Rule(_, mistake) => mistake.to_string(),
+            Self::Rule(rule, mistake, position) => {
+                let advice = advice(rule, *mistake);
+                format!("{mistake}: see word {position} after the user's name{advice}")
+            }
             other => other.to_string(),
         }
+    }
+}
+
+/// Names a wrong rule if it looks like a keyword or a pattern. Any other word may be a password that lacks its `>`.
+fn advice(rule: &str, mistake: Mistake) -> String {
+    const SIGNS: &str =
+        "a password begins with >, keys with ~, channels with &, and commands with + or -";
+    match closest(rule, KEYWORDS.split(' ')) {
+        _ if rule == "#" => "; a comment needs a line of its own".to_owned(),
+        _ if mistake != Mistake::Syntax => String::new(),
+        Some(meant) => format!(", '{}' (did you mean '{meant}'?)", rule.escape_debug()),
+        None if rule == "*" || rule.ends_with(":*") => {
+            format!(", '{}'; {SIGNS}", rule.escape_debug())
+        }
+        None => format!("; {SIGNS}"),
     }
 }
 

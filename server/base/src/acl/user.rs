@@ -98,8 +98,9 @@ impl User {
             return Err(RuleError::BadName);
         }
         let text = |rule: &[u8]| String::from_utf8_lossy(rule).into_owned();
-        let mut rules = rules.iter();
+        let (count, mut rules) = (rules.len(), rules.iter());
         while let Some(first) = rules.next() {
+            let position = count - rules.len();
             let mut rule = first.to_vec();
             while rule.starts_with(b"(") && !rule.ends_with(b")") {
                 rule.push(b' ');
@@ -110,7 +111,7 @@ impl User {
                 );
             }
             self.apply(&rule, channels)
-                .map_err(|mistake| RuleError::Rule(text(&rule), mistake))?;
+                .map_err(|mistake| RuleError::Rule(text(&rule), mistake, position))?;
         }
         self.is_unrestricted = self.selectors.contains(&Selector::unrestricted());
         Ok(self)

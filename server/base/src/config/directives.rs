@@ -419,8 +419,8 @@ const DURABILITY: &[Directive] = &[
         "yes",
         DirectiveKind::Fixed {
             value: true,
-            reason: "every write goes to the log, which replication and restarts depend on; for less durability and more \
-                     speed set appendfsync, or memory-only for a cache",
+            reason: "every write goes to the log, which replication and restarts depend on. So appendfsync applies even with \
+                     appendonly no, and only appendfsync always survives a power cut. For a cache, see memory-only",
         },
         "Every write always goes to the Raft log. `no` is ignored at start, and refused by `CONFIG SET`.",
     )

@@ -7,6 +7,12 @@ pub(super) fn set_bind(settings: &mut Settings, words: &[String]) -> Result<(), 
     if words.iter().all(|word| word.is_empty()) {
         return Err("bind needs at least one address; * is every address".to_owned());
     }
+    if let Some(word) = words
+        .iter()
+        .find(|word| word.starts_with(['#', '=']) || word.ends_with(".conf"))
+    {
+        return Err(format!("'{word}' is not an address"));
+    }
     settings.bind = words
         .iter()
         .filter(|word| !word.is_empty())

@@ -6,6 +6,9 @@ use super::inert::Inert;
 use super::lines;
 use super::settings::Settings;
 
+pub(super) const WRONG_COUNT: &str = "wrong number of arguments";
+pub(super) const NOT_MEMORY: &str = "argument must be a memory value";
+
 /// An enumeration with Redis's names, in the order in which Redis lists them in a refusal.
 pub trait Choice: Copy + PartialEq + 'static {
     /// All names and values.
@@ -134,7 +137,7 @@ impl DirectiveKind {
             return set(settings, words);
         }
         let [value] = words else {
-            return Err("wrong number of arguments".to_owned());
+            return Err(WRONG_COUNT.to_owned());
         };
         match self {
             Self::Bool { set, .. } => set(settings, parse_bool(value)?),
@@ -239,7 +242,7 @@ pub(super) fn parse_signed(value: &str, min: i64, max: i64) -> Result<i64, Strin
 }
 
 pub(super) fn parse_memory(value: &str, min: u64, max: u64) -> Result<u64, String> {
-    let bytes = memory_bytes(value).ok_or("argument must be a memory value")?;
+    let bytes = memory_bytes(value).ok_or(NOT_MEMORY)?;
     in_range(bytes, min, max)
 }
 

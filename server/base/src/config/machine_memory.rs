@@ -4,9 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use crate::os::system;
+
 /// Read once, at the first use. `u64::MAX` if the system does not say.
 pub(super) static MACHINE_BYTES: LazyLock<u64> =
-    LazyLock::new(|| lowest_limit(Path::new("/")).unwrap_or(u64::MAX));
+    LazyLock::new(|| lowest_limit(system::machine_bytes(), Path::new("/")).unwrap_or(u64::MAX));
 
 /// For cgroups of version 2 and 1: the controller's name, which is also its folder, and a file with a limit. Above `memory.high`, the kernel
 /// all but stops a process that cannot swap.
@@ -16,10 +18,9 @@ const LIMIT_FILES: [(&str, &str); 3] = [
     ("memory", "memory.limit_in_bytes"),
 ];
 
-fn lowest_limit(root: &Path) -> Option<u64> {
+fn lowest_limit(machine_bytes: Option<u64>, root: &Path) -> Option<u64> {
     let cgroups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let mut limits =
-        vec![first_number(&root.join("proc/meminfo")).map(|kilobytes| kilobytes << 10)];
+    let mut limits = vec![machine_bytes];
     for (controller, file) in LIMIT_FILES {
         let top = root.join("sys/fs/cgroup").join(controller);
         // A container may be told the host's path, and have its own cgroup mounted at the top. So missing folders are skipped.
@@ -71,12 +72,11 @@ mod tests {
             fs::create_dir_all(path.parent().expect("a folder")).expect("created");
             fs::write(path, text).expect("written");
         };
-        write("proc/meminfo", "MemTotal: 1 kB\n");
         write("proc/self/cgroup", cgroups);
         for (path, text) in files {
             write(&format!("sys/fs/cgroup/{path}"), text);
         }
-        lowest_limit(root.path()).expect("a limit")
+        lowest_limit(Some(1024), root.path()).expect("a limit")
     }
 
     #[test]
@@ -113,6 +113,7 @@ mod tests {
             400
         );
         assert_eq!(limit("0::/\n", &[("memory.max", "300")]), 300);
+        assert_eq!(limit("", &[]), 1024);
         assert_eq!(limit("", &[("memory.max", "300")]), 300);
     }
 

@@ -21,7 +21,7 @@
 //! | [`peers`] | the list of `cluster-peers` |
 //! | [`lines`] | redis.conf's lines: splitting into words and quoting |
 //! | [`source`] | files, `include`, the command line |
-//! | `settle` | turns lines into values, and reports wrong and ignored lines |
+//! | `settle`, `advice` | turns lines into values, and reports wrong and ignored lines; what to do about them |
 //! | `text`, `include` | encodings and line ends of files; wildcards in `include` |
 //! | `overlay` | the settings of the cluster, on top of this node's own values |
 //! | [`rewrite`] | CONFIG REWRITE |
@@ -29,6 +29,7 @@
 //! | [`redis_only`] | Redis's directives that may stay in a file although they mean nothing here |
 
 pub mod accepted;
+mod advice;
 pub mod announce;
 pub mod backup;
 pub mod clients_limit;

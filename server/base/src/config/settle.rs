@@ -6,7 +6,7 @@ use super::directives::{self, Directive};
 use super::redis_only::{self, LineHandling};
 use super::settings::{AppendFsync, Settings};
 use super::source::{Assignment, Complaint, ConfigOrigin};
-use super::{inert, users};
+use super::{advice, inert, kind, users};
 
 /// Renames or disables a command.
 const RENAME_COMMAND: &str = "rename-command";
@@ -109,14 +109,17 @@ pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
     let mut passed_over = PassedOver::default();
     let mut repeated = HashMap::new();
     for assignment in assignments {
+        let advise = |reason| advice::with_advice(assignment, reason);
         let done = match directives::lookup(&assignment.name) {
-            _ if assignment.is(RENAME_COMMAND) => rename(assignment, &mut settled.settings),
+            _ if assignment.is(RENAME_COMMAND) => {
+                rename(assignment, &mut settled.settings).map_err(advise)
+            }
             // Read below, once the directives that it depends on are known.
             _ if assignment.is("user") => Ok(()),
             Some(directive) => {
                 let words = gather(directive, assignment, &mut repeated);
                 let settings = &mut settled.settings;
-                set(directive, assignment, &words, settings, &mut passed_over)
+                set(directive, assignment, &words, settings, &mut passed_over).map_err(advise)
             }
             None => not_ours(assignment, &mut settled.settings, &mut passed_over),
         };
@@ -141,7 +144,7 @@ pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
 
 fn rename(assignment: &Assignment, settings: &mut Settings) -> Result<(), String> {
     let [command, name] = assignment.words.as_slice() else {
-        return Err("wrong number of arguments".to_owned());
+        return Err(kind::WRONG_COUNT.to_owned());
     };
     let renamed = (command.clone(), name.clone());
     settings.renamed_commands.push(renamed);
@@ -187,7 +190,10 @@ fn not_ours<'a>(
             }
             Ok(())
         }
-        None => Err("no directive has this name; --help lists them".to_owned()),
+        None => Err(format!(
+            "no directive has this name; {}",
+            advice::for_name(assignment)
+        )),
     }
 }
 

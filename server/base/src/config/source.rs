@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use super::settings::Settings;
 use super::settle::settle;
-use super::{Config, include, lines, text};
+use super::{Config, advice, include, lines, text};
 
 /// The deepest nesting of includes. Deeper nesting counts as a cycle.
 const INCLUDE_DEPTH_MAX: usize = 16;
@@ -270,7 +270,11 @@ impl ConfigReader {
             let Some(words) = lines::split(line) else {
                 // The rest of the line may be a secret, so only its name is shown.
                 let name = line.split_ascii_whitespace().next().unwrap_or_default();
-                self.complain(origin(name), "unbalanced quotes, or not UTF-8");
+                let reason = match line.contains(" #") {
+                    true => format!("unbalanced quotes; {}", advice::COMMENT),
+                    false => "unbalanced quotes, or not UTF-8".to_owned(),
+                };
+                self.complain(origin(name), reason);
                 continue;
             };
             let Some((name, words)) = words.split_first() else {

@@ -199,6 +199,65 @@ fn an_error_names_its_location() {
 }
 
 #[test]
+fn common_mistakes_on_the_command_line_get_advice() {
+    for (line, advice) in [
+        ("--prot 1", "did you mean '--port'?"),
+        ("--playgroud", "did you mean '--playground'?"),
+        ("--nosuch 1", "--help lists them"),
+        ("--port 1 --help", "give --help alone"),
+        ("--port 7801 my.conf", "comes first, before all options"),
+        ("--bind ::1 my.conf", "comes first, before all options"),
+        ("--port 1 -dir x", "two dashes"),
+        ("--port", "give a value"),
+    ] {
+        let said = refusal(&line.split(' ').collect::<Vec<_>>());
+        assert!(said.ends_with(advice), "{line}: {said}");
+    }
+}
+
+#[test]
+fn common_mistakes_in_a_file_get_advice_without_passwords() {
+    for (line, advice) in [
+        ("requirepas hunter2", "did you mean 'requirepass'?"),
+        ("MAX_MEMORY 1gb", "did you mean 'maxmemory'?"),
+        ("--port 1", "did you mean 'port'?"),
+        ("port=1", "did you mean 'port VALUE'?"),
+        ("port = 1", "the equals sign"),
+        ("requirepass hunter2 # mine", "a line of its own"),
+        ("port 1 # don't change", "a line of its own"),
+        ("bind ::1 # local", "a line of its own"),
+        ("save 900 1 # rarely", "a line of its own"),
+        ("requirepass my hunter2", "in quotes"),
+        ("maxmemory 1.5gb", "such as 1536mb"),
+        ("maxmemory 2Gi", "such as 2gb"),
+        ("maxmemory much", "such as 512mb"),
+        ("maxmemory 1 gb", "the space before the unit"),
+        ("user app on alkeys", "'alkeys' (did you mean 'allkeys'?)"),
+        (
+            "user app on cache:*",
+            "word 2 after the user's name, 'cache:*'",
+        ),
+        ("user app (+get ~a) hunter2", "word 3 after the user's name"),
+        ("user app on # mine", "a line of its own"),
+    ] {
+        let (_dir, path) = file(line);
+        let mut refusals = vec![refusal(&[&path])];
+        refusals.extend(
+            line.starts_with("user")
+                .then(|| refusal(&["--aclfile", &path])),
+        );
+        for said in refusals {
+            assert!(
+                said.contains(advice) && !said.contains("hunter2"),
+                "{line}: {said}"
+            );
+        }
+    }
+    let (_dir, path) = file("search-timeout 500\nsearch-workers 4\n");
+    assert_eq!(value(&configured(&[&path]), "search-timeout"), "500");
+}
+
+#[test]
 fn a_file_written_for_redis_is_read_with_notices() {
     let text = "rdbcompression yes\nhz 10\nport 7000\nRdbCompression no\n";
     let (_dir, path) = file(text);
@@ -301,6 +360,7 @@ fn the_redis_conf_that_comes_with_redis_starts_the_server() {
     for name in ["'daemonize'", "'appendonly'", "rdbcompression"] {
         assert_eq!(notice(name), 1, "{name}: {:?}", config.notices());
     }
+    assert_eq!(notice("appendfsync applies even with appendonly no"), 1);
     assert_eq!(value(&config, "appendonly"), "yes");
     assert_eq!(value(&config, "replica-read-only"), "yes");
     assert_eq!(value(&config, "slave-read-only"), "yes");

@@ -1,7 +1,9 @@
 //! The operating system's figures for this process and its machine. A figure that is not available is 0.
 
-use std::fs;
+use std::ffi::CStr;
 use std::time::Duration;
+
+use crate::os::system;
 
 /// CPU time that all threads of this process have used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +34,7 @@ pub fn cpu_times() -> CpuTimes {
 
 /// The blocks that the calling thread has read from devices, and not from the page cache.
 pub(super) fn blocks_read_by_thread() -> libc::c_long {
-    usage(libc::RUSAGE_THREAD).ru_inblock
+    usage(system::THREAD_USAGE).ru_inblock
 }
 
 #[expect(
@@ -54,30 +56,25 @@ fn duration(time: libc::timeval) -> Duration {
     Duration::from_secs(seconds) + Duration::from_micros(micros)
 }
 
-/// Reads memory from `/proc`.
+/// Reads the current figures of memory.
 pub fn memory() -> ProcessMemory {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     ProcessMemory {
-        resident_bytes: kilobytes(&status, "VmRSS:"),
-        system_bytes: kilobytes(&machine, "MemTotal:"),
+        resident_bytes: system::resident_bytes().unwrap_or(0),
+        system_bytes: system::machine_bytes().unwrap_or(0),
     }
 }
 
-/// The value of a `Name:   123 kB` line, in bytes.
-fn kilobytes(text: &str, name: &str) -> u64 {
-    let value = text.lines().find_map(|line| line.strip_prefix(name));
-    let digits = value.and_then(|value| value.split_ascii_whitespace().next());
-    let number = digits.and_then(|digits| digits.parse::<u64>().ok());
-    number.unwrap_or(0) * 1024
-}
-
 /// Name, release and machine of the operating system, as `uname -srm` prints them.
+#[expect(unsafe_code, reason = "uname has no safe form in the standard library")]
 pub fn operating_system() -> String {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let name = fs::read_to_string("/proc/sys/kernel/ostype")
-        .unwrap_or_else(|_| std::env::consts::OS.to_owned());
-    [name.trim(), release.trim(), std::env::consts::ARCH].join(" ")
+    // SAFETY: each field ends with a zero, whether the call fills it or fails.
+    let [name, release] = unsafe {
+        let mut names: libc::utsname = std::mem::zeroed();
+        libc::uname(&raw mut names);
+        [names.sysname, names.release]
+            .map(|it| CStr::from_ptr(it.as_ptr()).to_string_lossy().into_owned())
+    };
+    format!("{name} {release} {}", std::env::consts::ARCH)
 }
 
 #[cfg(test)]
@@ -96,14 +93,9 @@ mod tests {
         }
         assert!(cpu_times().user + cpu_times().system > before.user + before.system);
         assert!(operating_system().contains(std::env::consts::ARCH));
-    }
-
-    #[test]
-    fn lines_of_proc() {
-        assert_eq!(
-            kilobytes("VmPeak:\t 9 kB\nVmRSS:\t   12 kB\n", "VmRSS:"),
-            12 * 1024
-        );
-        assert_eq!(kilobytes("", "VmRSS:"), 0);
+        assert!(matches!(
+            operating_system().split(' ').next(),
+            Some("Linux" | "Darwin")
+        ));
     }
 }

@@ -12,5 +12,6 @@ pub mod open_files;
 pub mod outbound;
 pub mod privacy;
 pub mod supervisor;
+pub mod system;
 pub mod tls;
 pub mod version;

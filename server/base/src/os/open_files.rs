@@ -128,18 +128,19 @@ fn raise_to(wanted: u64) -> u64 {
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
         return u64::MAX;
     }
-    if limit.rlim_cur >= wanted {
-        return limit.rlim_cur;
-    }
-    let raised = libc::rlimit {
+    let mut raised = libc::rlimit {
         rlim_cur: wanted.min(limit.rlim_max),
         rlim_max: limit.rlim_max,
     };
-    // SAFETY: `raised` is a valid rlimit; raising the soft limit up to the hard one needs no privilege.
-    match unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) } {
-        0 => raised.rlim_cur,
-        _ => limit.rlim_cur,
+    while raised.rlim_cur > limit.rlim_cur {
+        // SAFETY: `raised` is a valid rlimit; raising the soft limit up to the hard one needs no privilege.
+        if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) } == 0 {
+            return raised.rlim_cur;
+        }
+        // macOS may allow less than its hard limit says.
+        raised.rlim_cur -= raised.rlim_cur.div_ceil(16);
     }
+    limit.rlim_cur
 }
 
 #[cfg(test)]

@@ -74,6 +74,29 @@ fn is_made_by_server(settings: &Settings) -> io::Result<bool> {
     Ok(true)
 }
 
+/// What to do if the system has denied access. It goes by the text of the failure, because libraries wrap the system's error in many ways.
+#[expect(
+    unsafe_code,
+    reason = "geteuid has no safe form in the standard library"
+)]
+pub fn advice_for(failure: &str) -> Option<String> {
+    if failure.contains("Read-only file system") {
+        return Some(
+            "Mount a writable volume there, or choose another path. --dir sets that of the data."
+                .to_owned(),
+        );
+    }
+    // SAFETY: it only returns a number.
+    let user = unsafe { libc::geteuid() };
+    let advice = match failure.contains("cannot listen") {
+        true => "A port below 1024 needs root, and a Unix socket needs a directory that this user can write.".to_owned(),
+        false => format!("Give this user access, or choose another path. If another user has made the data directory, run chown -R {user} on it."),
+    };
+    failure
+        .contains("Permission denied")
+        .then(|| format!("The server runs as user {user}. {advice}"))
+}
+
 /// Creates or truncates a file that holds data.
 pub fn create_file(path: &Path) -> io::Result<File> {
     let dir = path.parent().unwrap_or(Path::new("."));
@@ -106,6 +129,28 @@ mod tests {
             dir: dir.to_owned(),
             ..Settings::default()
         }
+    }
+
+    #[test]
+    fn denied_access_gets_advice() {
+        let advice =
+            |what, code| advice_for(&format!("{what}: {}", io::Error::from_raw_os_error(code)));
+        let user = tempfile::tempfile()
+            .and_then(|it| it.metadata())
+            .expect("a file")
+            .uid();
+        for (what, code, expected) in [
+            (
+                "data/next-start",
+                libc::EACCES,
+                format!("chown -R {user} ").as_str(),
+            ),
+            ("cannot listen on *:80", libc::EACCES, "below 1024"),
+            ("data", libc::EROFS, "writable volume"),
+        ] {
+            assert!(advice(what, code).expect(what).contains(expected));
+        }
+        assert_eq!(advice("data", libc::ENOENT), None);
     }
 
     #[test]

@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use std::time::Duration;
 
 use tokio::time::interval;
 
+use super::system::abstract_address;
 use crate::config::Settings;
 use crate::config::settings::Supervised;
 
@@ -109,7 +109,7 @@ fn notify(settings: &Settings, lines: &str) {
 /// A name that begins with `@` is not a file: it is in Linux's abstract namespace.
 fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => abstract_address(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(lines.as_bytes(), &address)?;
@@ -150,19 +150,23 @@ mod tests {
     }
 
     #[test]
-    fn sockets_have_a_path_or_a_name() {
+    fn a_socket_may_have_a_path() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let by_path = UnixDatagram::bind(&path).expect("bound");
         send(path.as_os_str(), "READY=1\n").expect("sent");
         assert_eq!(received(&by_path), "READY=1\n");
+        assert!(send(OsStr::new("/nonexistent/notify"), "").is_err());
+    }
 
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_socket_may_have_an_abstract_name() {
         let name = format!("tinykv-test-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).expect("a name");
+        let address = abstract_address(name.as_bytes()).expect("a name");
         let by_name = UnixDatagram::bind_addr(&address).expect("bound");
         send(OsStr::new(&format!("@{name}")), "STOPPING=1\n").expect("sent");
         assert_eq!(received(&by_name), "STOPPING=1\n");
-        assert!(send(OsStr::new("/nonexistent/notify"), "").is_err());
     }
 
     #[test]

@@ -21,6 +21,8 @@ use resp::Protocol;
 use rustix::time::{ClockId, clock_gettime};
 use storage::ids::{DbIndex, StoreId};
 
+use crate::os::system::COARSE_CLOCK;
+
 /// Where a connection comes from.
 #[derive(Clone, Debug, Default)]
 pub struct ClientAddress {
@@ -231,7 +233,7 @@ impl Client {
             db: AtomicU8::new(0),
             protocol: AtomicU8::new(2),
             last_command: AtomicUsize::new(usize::MAX),
-            last_active_ms: AtomicU64::new(clock_ms(ClockId::MonotonicCoarse)),
+            last_active_ms: AtomicU64::new(clock_ms(COARSE_CLOCK)),
             query_bytes: AtomicUsize::new(0),
             query_capacity: AtomicUsize::new(0),
             backlog_bytes: AtomicUsize::new(0),
@@ -298,9 +300,8 @@ impl Client {
 
     /// Notes that something was received or sent.
     pub fn note_activity(&self) {
-        // The coarse clock is a few milliseconds behind, and much cheaper to read.
         self.last_active_ms
-            .store(clock_ms(ClockId::MonotonicCoarse), Ordering::Relaxed);
+            .store(clock_ms(COARSE_CLOCK), Ordering::Relaxed);
     }
 
     /// Notes whether it executes something: until that ends, it is not idle.

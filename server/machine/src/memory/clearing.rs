@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::os::allocator;
 use base::os::allocator::resident;
+use base::os::system;
 use storage::dataset::Headroom;
 
 use crate::Machine;
@@ -116,6 +117,6 @@ fn timeout(read: u64) -> Duration {
 
 /// The bytes of resident memory above `most`, if any.
 fn resident_above(most: u64) -> Option<u64> {
-    let over = resident::bytes()?.saturating_sub(most);
+    let over = system::resident_bytes()?.saturating_sub(most);
     (over > 0).then_some(over)
 }

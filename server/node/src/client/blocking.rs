@@ -15,6 +15,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::system::{has_hung_up, was_reset};
 use base::session::{ReplyMode, Session};
 use bytes::BytesMut;
 use machine::Call;
@@ -28,7 +29,6 @@ use tokio::time::sleep;
 
 use super::builder::BatchBuilder;
 use super::dispatch::Passed;
-use super::hang_up::{has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};

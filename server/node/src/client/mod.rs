@@ -5,7 +5,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `pipeline`, `read_ahead`, `hang_up` | the parsed requests; reads input while a command waits; detects that the client has gone |
+//! | `pipeline`, `read_ahead` | the parsed requests; reads input while a command waits |
 //! | `runner`, `dispatch`, `reads`, `builder` | the pipeline runner; finds the way of each request; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
@@ -21,7 +21,6 @@ pub mod closing;
 pub mod commands;
 mod dispatch;
 pub mod gates;
-mod hang_up;
 mod monitored;
 mod pause;
 pub mod permissions;

@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::atomic::{Ordering, fence};
 
+use base::os::system::hang_up;
 use base::session::{Multi, Session};
 use commands::spec::Flags;
 use machine::{counts_as_write, declares_no_writes};
 
 use super::dispatch::{Dispatch, gate};
-use super::hang_up::hang_up;
 use super::runner::PipelineRunner;
 use crate::services::Shared;
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};

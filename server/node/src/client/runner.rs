@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::insight::BatchKind;
+use base::os::system::hang_up;
 use base::session::{Client, Multi, Reads, ReplyMode, Session};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
@@ -21,7 +22,6 @@ use tokio::time::sleep;
 use super::batch_stats::{BatchStats, request_bytes};
 use super::builder::{self, BatchBoundary, BatchBuilder, LongFinder};
 use super::dispatch::{Dispatch, Passed, gate};
-use super::hang_up::hang_up;
 use super::pipeline::Pipeline;
 use super::read_ahead::ClientStream;
 use super::{browser, upload};

@@ -5,8 +5,9 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::os::allocator::{self, resident};
+use base::os::allocator;
 use base::os::beat;
+use base::os::system;
 use node::client::closing;
 use node::services::{Shared, good_replicas};
 use storage::dataset::Lookups;
@@ -79,7 +80,7 @@ async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infall
             insight.counts.latencies(),
             lookups,
             used_bytes,
-            resident::bytes().unwrap_or(0),
+            system::resident_bytes().unwrap_or(0),
         );
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use base::os::allocator;
 use base::os::allocator::resident;
+use base::os::system;
 
 /// How often resident memory is checked. Longer than the allocator keeps free pages, or those pages would shrink the budget.
 const INTERVAL: Duration = Duration::from_millis(40);
@@ -45,7 +46,7 @@ impl MemoryBudget {
             self.bytes = u64::MAX;
             return self.bytes;
         };
-        let Some(resident) = resident::bytes() else {
+        let Some(resident) = system::resident_bytes() else {
             return self.bytes;
         };
         if resident > target {

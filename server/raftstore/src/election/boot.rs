@@ -2,12 +2,9 @@
 
 use storage::peer_storage::marks::Boot;
 
-/// Linux draws a UUID at each boot.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-
 /// The current boot, or [`Boot::UNKNOWN`] if the system does not report it.
 pub fn present() -> Boot {
-    let id = std::fs::read_to_string(BOOT_ID).ok();
+    let id = base::os::system::boot_id();
     id.and_then(|id| parse(&id)).unwrap_or(Boot::UNKNOWN)
 }
 

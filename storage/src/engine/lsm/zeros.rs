@@ -46,6 +46,7 @@ const PART: i64 = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// ext4 (and 2 and 3) and XFS, by the magic numbers of `statfs`.
+#[cfg(target_os = "linux")]
 const FILE_SYSTEMS: [u64; 2] = [0xef53, 0x5846_5342];
 
 /// The thread that fills, and the lock that keeps it apart from the writes.

@@ -1,4 +1,4 @@
-//! Nodes in processes, things that go wrong, and clients that remember. docs/testing.md has the commands.
+//! Nodes in processes, things that go wrong, and clients that remember. docs/design/testing.md has the commands.
 //!
 //! | mode | question | file |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! Blocks of many megabytes, each in its own mapping. A growing block remaps its pages instead of copying its bytes.
+//! Blocks of many megabytes, each in its own mapping. On Linux, a growing block remaps its pages instead of copying its bytes.
 //!
 //! A buffer that receives a 150 MB value doubles many times. Without remapping, the new half and the copy of the old half would need fresh
 //! pages each time, which cost the system more than the copy does.
@@ -9,10 +9,9 @@
 
 use std::ptr;
 
-use libc::{
-    MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE, mmap, mremap,
-    munmap,
-};
+use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap};
+
+use crate::os::system;
 
 /// Smaller blocks come from mimalloc. It keeps freed memory for a moment, so the next block can reuse it.
 pub(super) const MIN_BYTES: usize = 8 << 20;
@@ -36,7 +35,7 @@ pub(super) fn map(size: usize) -> *mut u8 {
 /// `block` comes from [`map`] or [`remap`], with `old` bytes; `size` is at least [`MIN_BYTES`].
 pub(super) unsafe fn remap(block: *mut u8, old: usize, size: usize) -> *mut u8 {
     // SAFETY: the caller's block is a mapping of that length.
-    match unsafe { mremap(block.cast(), length(old), length(size), MREMAP_MAYMOVE) } {
+    match unsafe { system::remap(block.cast(), length(old), length(size)) } {
         MAP_FAILED => ptr::null_mut(),
         block => block.cast(),
     }

@@ -1,7 +1,6 @@
 //! The memory of the process: the allocator, and how freed memory is reclaimed.
 
 mod collect;
-pub mod huge_pages;
 mod large;
 mod mimalloc;
 pub mod resident;

@@ -9,12 +9,10 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
-use std::os::fd::AsFd as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::Rule;
 
@@ -111,8 +109,7 @@ impl Namespaces {
         let path = format!("{NAMES}/{}", name(place));
         let namespace = File::open(path).expect("it was made");
         let entered = move || {
-            let of_network = Some(LinkNameSpaceType::Network);
-            move_into_link_name_space(namespace.as_fd(), of_network).expect("it may be entered");
+            enter(&namespace).expect("it may be entered");
             start()
         };
         // A namespace is a thread's; its children have it from then on.
@@ -225,4 +222,17 @@ fn run(program: &str, args: &[&str]) -> String {
 fn succeeds(program: &str, args: &[&str]) -> bool {
     let output = Command::new(program).args(args).output();
     output.is_ok_and(|output| output.status.success())
+}
+
+#[cfg(target_os = "linux")]
+fn enter(namespace: &File) -> rustix::io::Result<()> {
+    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+    use std::os::fd::AsFd as _;
+
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter(_namespace: &File) -> rustix::io::Result<()> {
+    Err(rustix::io::Errno::NOSYS)
 }

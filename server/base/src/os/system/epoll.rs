@@ -12,7 +12,6 @@ use std::thread;
 
 use parking_lot::Mutex;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::oneshot;
 
 /// The most events that one epoll call returns.
@@ -103,61 +102,7 @@ impl Drop for HangUpGuard<'_> {
     }
 }
 
-/// Ready when the client has closed its end.
-pub(super) async fn hang_up(socket: BorrowedFd<'_>) {
-    if let Err(error) = async { watcher()?.until_closed(socket).await }.await {
-        tracing::warn!("cannot detect whether a blocked client disconnects: {error}");
-        std::future::pending().await
-    }
-}
-
-/// Whether the client has closed its end by now.
-pub(super) fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
-    shows(socket, PollFlags::RDHUP)
-}
-
-/// Whether the client has reset the connection on receiving bytes. A client that has closed only its sending half does not reset it.
-pub(super) fn was_reset(socket: BorrowedFd<'_>) -> bool {
-    shows(socket, PollFlags::ERR)
-}
-
-fn shows(socket: BorrowedFd<'_>, flag: PollFlags) -> bool {
-    let mut polled = [PollFd::from_borrowed_fd(socket, flag)];
-    let at_once = Timespec::default();
-    poll(&mut polled, Some(&at_once)).is_ok() && polled[0].revents().contains(flag)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write as _;
-    use std::net::{TcpListener, TcpStream};
-    use std::os::fd::AsFd as _;
-    use std::time::Duration;
-
-    use tokio::time::timeout;
-
-    use super::hang_up;
-
-    #[test]
-    fn a_disconnect_is_noticed_despite_unread_input() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("bound");
-        runtime.block_on(async {
-            for _ in 0..3 {
-                let mut client = TcpStream::connect(address).expect("a connection");
-                let (server, _) = listener.accept().expect("the same");
-                client.write_all(b"PING\r\n").expect("sent");
-                let socket = server.as_fd();
-                let early = timeout(Duration::from_millis(20), hang_up(socket)).await;
-                early.expect_err("it is there");
-                drop(client);
-                let late = timeout(Duration::from_secs(10), hang_up(socket)).await;
-                late.expect("it is gone");
-            }
-        });
-    }
+/// Ready when the other end has closed.
+pub(super) async fn until_closed(socket: BorrowedFd<'_>) -> io::Result<()> {
+    watcher()?.until_closed(socket).await
 }

@@ -1,0 +1,53 @@
+//! All that differs between Linux and macOS. It uses nothing else of this crate, so every folder may use it.
+//!
+//! Linux is for production. macOS is for development, and gets plain substitutes. Those in `portable` run on Linux too, where the tests
+//! compare them with the originals. The crate `storage` lies below this one, and has its own substitutes.
+
+#[cfg(target_os = "linux")]
+mod epoll;
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(target_os = "macos")]
+mod macos;
+#[cfg(any(target_os = "macos", test))]
+mod portable;
+
+#[cfg(target_os = "linux")]
+use linux as native;
+#[cfg(target_os = "macos")]
+use macos as native;
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("TinyKV needs Linux or macOS. Use its container image or a virtual machine");
+
+pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
+pub(crate) use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes, remap};
+
+use std::os::fd::BorrowedFd;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+/// Whether the other end has closed by now, even if input is unread.
+pub fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
+    let mut polled = [PollFd::from_borrowed_fd(
+        socket,
+        PollFlags::IN | native::HUNG_UP,
+    )];
+    let at_once = Timespec::default();
+    poll(&mut polled, Some(&at_once)).is_ok() && polled[0].revents().contains(native::HUNG_UP)
+}
+
+/// Ready when the other end has closed, even if input is unread.
+pub async fn hang_up(socket: BorrowedFd<'_>) {
+    if let Err(error) = native::until_closed(socket).await {
+        tracing::warn!("cannot detect whether a blocked client disconnects: {error}");
+        std::future::pending().await
+    }
+}
+
+/// Whether the other end has reset the connection since the last call. One that has closed only its sending half does not reset it.
+pub fn was_reset(socket: BorrowedFd<'_>) -> bool {
+    matches!(socket2::SockRef::from(&socket).take_error(), Ok(Some(_)))
+}
+
+#[cfg(test)]
+mod tests;
