@@ -48,7 +48,8 @@ jobs:
       image: rust:1.95-bookworm
       # --privileged allows mounts and namespaces. The host's /dev has new loop devices and a large /dev/shm.
       # --init reaps orphans, which would otherwise look like running servers.
-      options: --privileged --init --volume /dev:/dev
+      # The kubelets of the suite kubernetes need the host's cgroup controllers.
+      options: --privileged --cgroupns host --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
@@ -92,6 +93,26 @@ jobs:
         env:
           PROPTEST_RNG_SEED: 1
       - run: cargo test --locked --profile checked --test process
+
+  # macOS is for development, so no release waits for it. Tests that need Linux's /proc or /dev/full are left out.
+  tests-macos:
+    if: github.ref_type != 'tag'
+    runs-on: macos-15
+    timeout-minutes: 90
+    env:
+      PROPTEST_RNG_SEED: 1
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+      - run: cargo build --release --locked --bin tinykv-server
+      - run: cargo test --locked -p tinykv-base -p tinykv-lua
+      - run: cargo test --locked --test all commands::golden
+      - name: Real servers
+        run: |
+          cargo test --locked --test system --test process -- crashes:: jobs:: playground:: status_page::
+        env:
+          TINYKV_BIN: ${{ github.workspace }}/target/release/tinykv-server
 
   # .cargo/audit.toml lists the accepted advisories, each with its reason.
   advisories:
