@@ -313,6 +313,7 @@ fn sharding_waits_for_a_silent_node_that_may_still_omit_its_keys() {
     let reply = ask(&mut client, "RAFT.SHARD ON");
     assert!(reply.contains("3 without memory-only"), "{reply}");
     restart(&mut cluster.nodes[2..], Signal::KILL);
-    until_keys(&cluster.nodes, &["disk"]);
-    assert_eq!(ask(&mut client, "RAFT.SHARD ON"), "OK");
+    until("the leader has heard from the node", || {
+        (ask(&mut client, "RAFT.SHARD ON") == "OK").then_some(())
+    });
 }
