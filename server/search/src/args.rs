@@ -72,6 +72,11 @@ impl<'r, 'a> Args<'r, 'a> {
             .map_or(Ok(()), |word| Err(Error::unsupported(word.as_bytes())))
     }
 
+    /// The same for options that level 15 lacks.
+    pub(crate) fn refuse_below_level(&mut self, newer: &[&'static str]) -> Result {
+        self.refuse(if self.is_below_level { newer } else { &[] })
+    }
+
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
         self.parsed("an argument", Some)
     }

@@ -18,21 +18,22 @@
 //! | `index` | documents, words, tags and numbers; plans, matching, scoring and loading |
 //! | `vector` | 8-bit codes of vectors, their scan, the graph and its saved form |
 //! | `aggregate` | the steps of FT.AGGREGATE, and their expressions |
-//! | `text`, `excerpt`, `geo` | words and stems; highlights and summaries; points |
+//! | `text`, `excerpt`, `point`, `shape` | words, stems and sounds; highlights and summaries; the values of GEO and GEOSHAPE |
 //! | `source`, `settings`, `value`, `part`, `profile` | what goes in, and what comes out |
 
 mod aggregate;
 mod args;
 mod error;
 mod excerpt;
-mod geo;
 mod index;
 mod part;
+mod point;
 mod profile;
 mod query;
 mod request;
 mod schema;
 mod settings;
+mod shape;
 mod source;
 mod summary;
 mod text;
@@ -47,6 +48,7 @@ pub use profile::{Profile, ProfiledClause};
 pub use request::{Columns, Cursor, Request, Stage, Verb};
 pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};
 pub use settings::Settings;
+pub use shape::CoordinateSystem;
 pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Words, Work};
 pub use summary::{FieldSummary, Summary};
 pub use text::lower_case;

@@ -18,6 +18,8 @@ pub struct Settings {
     pub min_prefix: usize,
     /// A shorter word of a document is not found by its stem.
     pub min_stem_length: usize,
+    /// A shorter word of a document is not found by its sound.
+    pub min_phonetic_length: usize,
     /// The most words or tags that one pattern may stand for. More are an error.
     pub max_expansions: usize,
     /// The most rows of FT.SEARCH.
@@ -43,6 +45,7 @@ impl Settings {
         timeout_ms: 5000,
         min_prefix: 1,
         min_stem_length: 4,
+        min_phonetic_length: 3,
         max_expansions: u32::MAX as usize,
         max_search_rows: crate::request::MAX_ROWS,
         max_aggregate_rows: crate::request::MAX_ROWS,

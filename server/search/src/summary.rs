@@ -48,7 +48,7 @@ pub struct Summary {
     /// The part of its memory that finds documents by these.
     #[prost(uint64, tag = "14")]
     pub record_bytes: u64,
-    /// The queries that this replica has answered.
+    /// The queries and FT.INFO that this replica has answered.
     #[prost(uint64, tag = "15")]
     pub uses: u64,
     /// Bit `n` is set if one of them had the dialect `n`.
@@ -63,6 +63,12 @@ pub struct Summary {
     /// In the schema's order.
     #[prost(message, repeated, tag = "19")]
     pub fields: Vec<FieldSummary>,
+    /// The part of its memory for shapes.
+    #[prost(uint64, tag = "20")]
+    pub shape_bytes: u64,
+    /// The time in which this replica has indexed keys, without that for graphs.
+    #[prost(uint64, tag = "21")]
+    pub indexing_micros: u64,
 }
 
 impl Summary {
@@ -85,6 +91,8 @@ impl Summary {
         self.unscanned_slots += other.unscanned_slots;
         self.document_numbers += other.document_numbers;
         self.document_bytes += other.document_bytes;
+        self.shape_bytes += other.shape_bytes;
+        self.indexing_micros += other.indexing_micros;
         self.records += other.records;
         self.record_bytes += other.record_bytes;
         self.cursors += other.cursors;
@@ -124,11 +132,15 @@ pub struct FieldSummary {
     /// The vectors that wait for their place in its graph.
     #[prost(uint64, tag = "5")]
     pub unlinked_vectors: u64,
+    /// How often this replica has indexed it. For a text, how many new words it has brought.
+    #[prost(uint64, tag = "6")]
+    pub indexed: u64,
 }
 
 impl FieldSummary {
     fn add(&mut self, other: Self) {
         self.failures += other.failures;
+        self.indexed += other.indexed;
         self.bytes += other.bytes;
         self.unlinked_vectors += other.unlinked_vectors;
         if !other.failure.is_empty() {

@@ -1,8 +1,9 @@
-//! Words: how a text is split, and the stems and patterns that find them.
+//! Words: how a text is split, and the stems, sounds and patterns that find them.
 
 use std::ops::Range;
 
 use frostem::{Algorithm, Stemmer};
+use rphonetic::DoubleMetaphone;
 
 use crate::error::{Error, Result, shown};
 
@@ -81,6 +82,22 @@ impl Language {
         let stem = Stemmer::new(LANGUAGES[usize::from(self.0)].1).stem(word);
         (stem != word && !stem.is_empty()).then(|| stem.as_bytes().into())
     }
+}
+
+/// The primary code of Double Metaphone, filled up with zeros.
+pub(crate) type Sound = [u8; 4];
+
+/// How a word sounds. `None` if it has no letters that count.
+pub(crate) fn sound(word: &[u8]) -> Option<Sound> {
+    // As in Redis, only ASCII letters count. The library panics at some others.
+    let bytes = word.iter().take(MOST_STEMMED_BYTES);
+    let letters =
+        String::from_iter(bytes.map(|it| if it.is_ascii() { char::from(*it) } else { '_' }));
+    let code = DoubleMetaphone::default()
+        .double_metaphone(&letters)
+        .primary()
+        .into_bytes();
+    (!code.is_empty()).then(|| std::array::from_fn(|at| code.get(at).copied().unwrap_or(0)))
 }
 
 /// Whether a byte belongs to a word without a backslash before it.

@@ -112,8 +112,8 @@ fn too_many_clauses_are_refused() {
         "65536 clauses",
     );
     assert_refused(
-        store.run(Verb::Search, &command(vec![b' '; (4 << 20) + 1], "")),
-        "4 MB",
+        store.run(Verb::Search, &command(vec![b' '; (8 << 20) + 1], "")),
+        "8 MB",
     );
 }
 

@@ -15,5 +15,7 @@ mod pages;
 mod parsers;
 mod parts;
 mod schemas;
+mod shapes;
+mod sounds;
 mod text;
 mod vectors;

@@ -55,8 +55,10 @@ fn memory_returns_when_all_documents_are_removed() {
             store.index.upkeep();
         }
         store.settle();
+        let mut summary = store.index.summary();
+        assert!(std::mem::take(&mut summary.fields[0].indexed) > 0);
         assert_eq!(
-            store.index.summary(),
+            summary,
             Store::new(&format!("SCHEMA {field}")).index.summary()
         );
         let left = bytes_of(store.index);

@@ -193,7 +193,6 @@ pub static ROWS: &[Directive] = &[
     at_start("search-io-threads", "1"),
     at_start("search-max-doctablesize", "1000000"),
     row("search-min-operation-workers", "4", Int(0, 16)),
-    row("search-min-phonetic-term-len", "3", Int(1, LONG)),
     row("search-monitor-expiration", "yes", Bool),
     at_start("search-no-gc", "no"),
     at_start("search-no-mem-pools", "no"),

@@ -60,6 +60,13 @@ pub const ROWS: &[Directive] = &[
     )
     .of_leader(),
     Directive::new(
+        "search-min-phonetic-term-len",
+        "3",
+        int_of!(search.min_phonetic_length, 1, i64::MAX as u64),
+        "The shortest word of a document that is found by its sound.",
+    )
+    .of_leader(),
+    Directive::new(
         "search-max-prefix-expansions",
         "4294967295",
         int_of!(search.max_expansions, 1, LONG_MAX),

@@ -61,7 +61,7 @@ const fn row(row: DataCommand) -> DataCommand {
 const fn add_row(doc: &'static Doc) -> DataCommand {
     // IF reveals values, so the user must be allowed to read the key.
     const KEYS: &[KeySpec] = &[MODIFY.at(2)];
-    row(DataCommand::write(doc, -5, HASH, KEYS, add::add).effects(add::effects))
+    row(DataCommand::write(doc, -4, HASH, KEYS, add::add).effects(add::effects))
         .selecting(add::needs)
         .time(Time::LongIf(add::has_condition))
         .cost(Cost::Of(add::cost))

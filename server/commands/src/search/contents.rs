@@ -14,6 +14,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -357,7 +358,9 @@ pub(super) fn put(
                 .expire_at_ms()
                 .into_iter()
                 .chain(document.next_field_expiry_ms(schema));
+            let began = Instant::now();
             index.put(key, &document, expiries.min());
+            index.note_time(began.elapsed());
             work += document.work().map_or(0, |it| it.spent_ns() / 1000) as usize;
         }
         None => index.put_failure(key, TOO_LARGE_TO_LOAD.to_owned(), head.expire_at_ms()),

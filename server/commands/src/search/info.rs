@@ -88,6 +88,7 @@ fn attribute(field: &Field) -> Item<'_> {
     match &field.kind {
         FieldKind::Text { weight } => pairs.push(("WEIGHT", Item::Double(*weight))),
         FieldKind::Tag { separator } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
+        FieldKind::Shape(system) => pairs.push(("coord_system", word(system.name()))),
         FieldKind::Numeric | FieldKind::Geo => {}
         FieldKind::Vector(spec) => {
             pairs.extend([
@@ -216,7 +217,7 @@ fn figures(summary: &Summary) -> Pairs<'static> {
         ("tag_overhead_sz_mb", Double(0.0)),
         ("text_overhead_sz_mb", Double(0.0)),
         ("total_index_memory_sz_mb", megabytes(summary.bytes)),
-        ("geoshapes_sz_mb", Double(0.0)),
+        ("geoshapes_sz_mb", megabytes(summary.shape_bytes)),
         (
             "records_per_doc_avg",
             ratio(summary.records, summary.documents),
@@ -228,7 +229,7 @@ fn figures(summary: &Summary) -> Pairs<'static> {
         ("offsets_per_term_avg", Double(0.0)),
         ("offset_bits_per_record_avg", Double(0.0)),
         ("hash_indexing_failures", Integer(summary.failures)),
-        ("total_indexing_time", Double(0.0)),
+        ("total_indexing_time", ratio(summary.indexing_micros, 1000)),
         ("indexing", Integer((summary.unscanned_slots > 0).into())),
         (
             "percent_indexed",
@@ -294,6 +295,15 @@ pub(super) fn write(
         ("unlinked_vectors", Item::Integer(summary.unlinked_vectors)),
         ("aliases", texts(&definition.aliases)),
     ]);
+    // Redis does not tell these, but a copy needs them.
+    let phonetic = schema
+        .fields
+        .iter()
+        .filter_map(|it| Some([Item::Text(&it.name), word(it.phonetic?)]));
+    let phonetic = Vec::from_iter(phonetic.flatten());
+    if !phonetic.is_empty() {
+        pairs.push(("phonetic", Item::List(phonetic)));
+    }
     Item::Map(pairs).write(out);
     Ok(())
 }

@@ -34,7 +34,7 @@ use storage::level::SEARCH_PAGES;
 
 pub use self::define::{deletes_keys, prefixes_of};
 pub use self::reply::write_rows;
-pub use self::run::{Command, Description, Keys, timed_out};
+pub use self::run::{Command, Description, Keys, catch_up_quickly, timed_out};
 pub use self::words::Lexicon;
 use crate::args::Args;
 use crate::context::ReadContext;

@@ -272,6 +272,28 @@ impl Source for UnderLock<'_, '_> {
     }
 }
 
+/// Brings an index up to date, if that is quick and needs no waiting.
+pub fn catch_up_quickly<'c>(
+    stored: &'c SearchIndex,
+    view: &View<'_>,
+    needs: Option<&Request<'_>>,
+) -> CommandResult<Option<Reading<'c>>> {
+    let lock = &contents::of(stored).contents;
+    // A backfill may read the disk, and a move has to look at all keys.
+    let is_quick = |it: &Access<'_>| {
+        view.is_complete()
+            && matches!(
+                it.contents().lag(stored, view, needs),
+                Lag::None | Lag::Changes(_)
+            )
+    };
+    let Some(mut access) = lock.try_access().filter(is_quick) else {
+        return Ok(None);
+    };
+    let lag = access.advance(stored, view, needs, QUICK_MICROS)?;
+    Ok((lag == Lag::None).then(|| access.into_reading()))
+}
+
 /// Brings an index up to date under the Region's lock. `None` if the search is better deferred.
 fn catch_up<'c>(
     ctx: &ReadContext<'_>,
@@ -286,19 +308,7 @@ fn catch_up<'c>(
         return Ok(Some(contents));
     }
     if ctx.may_defer {
-        // A backfill may read the disk, and a move has to look at all keys.
-        let is_quick = |it: &Access<'_>| {
-            view.is_complete()
-                && matches!(
-                    it.contents().lag(stored, view, needs),
-                    Lag::None | Lag::Changes(_)
-                )
-        };
-        let Some(mut access) = lock.try_access().filter(is_quick) else {
-            return Ok(None);
-        };
-        let lag = access.advance(stored, view, needs, QUICK_MICROS)?;
-        return Ok((lag == Lag::None).then(|| access.into_reading()));
+        return catch_up_quickly(stored, view, needs);
     }
     let (mut access, mut backfilled) = (lock.access_under_lock(), 0);
     loop {
@@ -339,6 +349,9 @@ pub(super) fn read(
     }
     let stored: &Arc<SearchIndex> = find(view.dataset(), view.db(), args.bytes()?)?;
     let (command, derived) = (Command::parse(args.all())?, contents::of(stored));
+    if command.request.stage == Stage::Whole {
+        reply::check_format(&command, out)?;
+    }
     if command.verb == Verb::Keys {
         initial_scan::check_deletion(stored)?;
     }

@@ -132,7 +132,19 @@ fn refusal(name: &str, row: &Directive, value: &str, error: &SetError) -> Comman
     let reason = reason.replace("argument must", &format!("{name} must"));
     let is_number = |text: &str| text.parse::<i64>().is_ok();
     CommandError::reply(match (is_number(row.default), is_number(value)) {
-        (true, true) => format!("SEARCH_PARSE_ARGS Value is outside acceptable bounds: {reason}"),
+        (true, true) => {
+            let text = match (row.name, value.starts_with('-')) {
+                ("search-min-stem-len", false) if value.len() == 1 => {
+                    "Minimum stem length cannot be lower than 2"
+                }
+                ("search-workers", false) => "Number of worker threads cannot exceed 16",
+                ("search-_numeric-ranges-parents", false) => {
+                    "Max depth for range cannot be higher than max depth for balance"
+                }
+                _ => "Value is outside acceptable bounds",
+            };
+            format!("SEARCH_PARSE_ARGS {text}: {reason}")
+        }
         (true, false) => "SEARCH_PARSE_ARGS Could not convert argument to expected type".to_owned(),
         _ if matches!(row.kind, DirectiveKind::Choice { .. }) => {
             format!("SEARCH_VALUE_BAD {reason}")

@@ -9,8 +9,8 @@ use chrono::{DateTime, Datelike, Utc};
 
 use super::expression::number;
 use crate::error::{Error, Result, shown};
-use crate::geo::Point;
 use crate::part::Row;
+use crate::point::Point;
 use crate::text;
 use crate::value::Value;
 

@@ -188,6 +188,9 @@ fn of_test(field: &str, clause: &Clause<'_>) -> String {
                 number_text(*radius)
             )
         }
+        Clause::Shape(_, relation, text) => {
+            format!("GEOSHAPE{{{} {}}}", *relation as u8, lossy(text))
+        }
         _ => format!("ISMISSING{{{field}}}"),
     }
 }
@@ -235,6 +238,7 @@ pub(super) fn profile(node: &Node<'_>, words: &Words, out: &mut Vec<ProfiledClau
                 Clause::Range(field, ..) => ("NUMERIC", field),
                 Clause::Radius(field, _) => ("GEO", field),
                 Clause::VectorRange { field, .. } => ("VECTOR", field),
+                Clause::Shape(field, ..) => ("GEO-SHAPE", field),
                 Clause::Missing(field) => ("MISSING", field),
                 _ => unreachable!("no other clause is a test"),
             };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use roaring::RoaringBitmap;
@@ -14,6 +15,9 @@ pub(super) struct Figures {
     /// By the first malformed field. `None` is for what concerns a whole document.
     failures: BTreeMap<Option<FieldId>, Failures>,
     last_failed: Option<FieldId>,
+    /// By field, its [`FieldSummary::indexed`].
+    pub(super) indexed: Vec<u64>,
+    indexing_time: Duration,
     uses: AtomicU64,
     dialects: AtomicU32,
 }
@@ -47,10 +51,11 @@ impl Figures {
         }
     }
 
-    /// A query has been answered.
-    pub(super) fn note_use(&self, dialect: usize) {
+    /// FT.INFO, or a query in this dialect.
+    pub(super) fn note_use(&self, dialect: Option<usize>) {
         self.uses.fetch_add(1, Ordering::Relaxed);
-        self.dialects.fetch_or(1 << dialect, Ordering::Relaxed);
+        self.dialects
+            .fetch_or(dialect.map_or(0, |it| 1 << it), Ordering::Relaxed);
     }
 
     fn failures_of(&self, field: Option<FieldId>) -> FieldSummary {
@@ -66,6 +71,11 @@ impl Figures {
 }
 
 impl Index {
+    /// Counts the time that a [put](Self::put) has taken.
+    pub fn note_time(&mut self, time: Duration) {
+        self.figures.indexing_time += time;
+    }
+
     /// Its state, for FT.INFO and INFO.
     pub fn summary(&self) -> Summary {
         let last = self.figures.failures_of(self.figures.last_failed);
@@ -80,16 +90,22 @@ impl Index {
             failures: self.docs.len() as u64 - self.live.len() - self.filtered.len(),
             failed_key: last.failed_key,
             failure: last.failure,
+            indexing_micros: self.figures.indexing_time.as_micros() as u64,
             uses: self.figures.uses.load(Ordering::Relaxed),
             dialects: self.figures.dialects.load(Ordering::Relaxed),
             ..Summary::default()
         };
         for (number, column) in (0..).zip(&self.columns) {
             let mut field = self.figures.failures_of(Some(number));
+            field.indexed = self.figures.indexed[usize::from(number)];
             let (records, bytes) = match column {
                 Column::Text => (0, 0),
                 Column::Tags(tags) => (tags.postings(), tags.bytes()),
                 Column::Ordered(set) => (set.len(), set.bytes()),
+                Column::Shapes(shapes) => {
+                    summary.shape_bytes += shapes.bytes() as u64;
+                    (0, 0)
+                }
                 Column::Vectors(vectors) => {
                     (field.bytes, field.unlinked_vectors) =
                         (vectors.bytes() as u64, vectors.unlinked());

@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::values::{self, Parsed, Values};
 use crate::schema::{Field, FieldKind, Schema};
+use crate::shape::MAX_POINTS;
 use crate::source::{Content, Document};
 
 /// The most different words, tags, numbers and points of a document.
@@ -21,10 +22,21 @@ const ENTRY_BYTES: usize = 220;
 /// Up to this size, a rough bound saves splitting the texts twice.
 const ROUGH_SIZE: usize = 16 << 10;
 
+/// A byte of a shape counts this often, because four bytes may spell an edge of 64 points.
+const WEIGHT_OF_SHAPE: usize = 32;
+
+/// What the contents of a field count towards [`SAFE_SIZE`].
+pub(super) fn size(field: &Field, contents: &[Content<'_>]) -> usize {
+    match field.kind {
+        FieldKind::Shape(_) => WEIGHT_OF_SHAPE * bytes_of(contents),
+        _ => bytes_of(contents),
+    }
+}
+
 /// The bytes of these contents, and one for each value.
-pub(super) fn size(contents: &[Content<'_>]) -> usize {
+fn bytes_of(contents: &[Content<'_>]) -> usize {
     let of = |content: &Content<'_>| match content {
-        Content::Array(elements) => size(elements),
+        Content::Array(elements) => bytes_of(elements),
         content => 1 + values::string(content).map_or(0, <[u8]>::len),
     };
     contents.iter().map(of).sum()
@@ -35,23 +47,27 @@ struct Counts {
     entries: usize,
     terms: usize,
     size: usize,
-    /// The bytes of the different words and tags.
-    text_bytes: usize,
+    points_of_shapes: usize,
+    /// The bytes of the different words and tags, and of the shapes.
+    bytes: usize,
 }
 
 impl Counts {
     fn are_allowed(&self) -> bool {
-        self.entries <= MAX_ENTRIES && self.terms <= MAX_TERMS && self.size <= MAX_SIZE
+        self.entries <= MAX_ENTRIES
+            && self.terms <= MAX_TERMS
+            && self.size <= MAX_SIZE
+            && self.points_of_shapes <= MAX_POINTS
     }
 
-    /// Adds a field, or as much of it as exceeds a limit. Other mistakes are left to [`Values::of`].
-    fn add(&mut self, field: &Field, contents: &[Content<'_>]) {
-        self.size += size(contents);
+    /// Adds a field, or as much of it as exceeds a limit. False if it is malformed, which ends the indexing too.
+    fn add(&mut self, field: &Field, contents: &[Content<'_>]) -> bool {
+        self.size += bytes_of(contents);
         let mut different = HashSet::new();
         let mut count = |term: &[u8]| {
             if different.insert(xxh3_64(term)) {
                 self.entries += 1;
-                self.text_bytes += term.len();
+                self.bytes += term.len();
             }
             self.terms += 1;
             self.are_allowed()
@@ -69,11 +85,16 @@ impl Counts {
             ),
             (Ok(Values::Numbers(numbers)), _) => self.entries += numbers.len(),
             (Ok(Values::Points(points)), _) => self.entries += points.len(),
+            (Ok(Values::Shape(shape)), _) => {
+                self.points_of_shapes += shape.points();
+                self.bytes += shape.bytes();
+            }
             (Ok(Values::Vectors(vectors)), _) => {
                 self.entries += vectors.len() * (1 + vector_bytes(field) / ENTRY_BYTES)
             }
-            (Err(_), _) => {}
+            (Err(_), _) => return false,
         }
+        true
     }
 }
 
@@ -94,7 +115,7 @@ impl Schema {
         let (mut all, mut bytes) = (0, ENTRY_BYTES);
         for field in &self.fields {
             let contents = document.contents(&field.path).unwrap_or_default();
-            all += size(&contents);
+            all += size(field, &contents);
             if all > ROUGH_SIZE {
                 // Of a key that is too large, the first fields are indexed for a moment.
                 return self
@@ -102,8 +123,9 @@ impl Schema {
                     .unwrap_or(SAFE_SIZE * Self::MOST_GROWTH_OF_BYTE);
             }
             bytes += contents.len() * (ENTRY_BYTES + vector_bytes(field));
-            bytes +=
-                size(&contents) * Self::MOST_GROWTH_OF_BYTE * usize::from(vector_bytes(field) == 0);
+            bytes += size(field, &contents)
+                * Self::MOST_GROWTH_OF_BYTE
+                * usize::from(vector_bytes(field) == 0);
         }
         bytes
     }
@@ -112,17 +134,22 @@ impl Schema {
     pub(super) fn measure(&self, document: &dyn Document) -> Parsed<usize> {
         let mut counts = Counts::default();
         for field in &self.fields {
-            counts.add(field, &document.contents(&field.path).unwrap_or_default());
+            let contents = document.contents(&field.path).unwrap_or_default();
+            if contents.iter().any(|it| *it != Content::Null) && !counts.add(field, &contents) {
+                break;
+            }
             if !counts.are_allowed() {
                 return Err(format!(
                     "SEARCH_LIMIT_OVER The key is too large to index: all its fields together may have {MAX_ENTRIES} different words, tags and \
-                     numbers, {MAX_TERMS} words, and {} MB",
+                     numbers, {MAX_TERMS} words, {MAX_POINTS} points of shapes, and {} MB",
                     MAX_SIZE >> 20
                 ));
             }
         }
-        Ok(ENTRY_BYTES * (1 + self.fields.len() + counts.entries)
-            + 4 * counts.terms
-            + counts.text_bytes)
+        Ok(
+            ENTRY_BYTES * (1 + self.fields.len() + counts.entries)
+                + 4 * counts.terms
+                + counts.bytes,
+        )
     }
 }

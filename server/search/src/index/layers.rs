@@ -122,7 +122,7 @@ fn run(layers: &[Layer<'_>], request: &Request<'_>, meter: &mut Meter<'_>) -> Re
         all.summary.add(part.summary);
     }
     if request.query().is_some() && !matches!(request.kind, Kind::Explain(_)) {
-        layers[0].index.figures.note_use(request.dialect);
+        layers[0].index.figures.note_use(Some(request.dialect));
     }
     Ok(all)
 }
@@ -155,6 +155,7 @@ impl Layer<'_> {
                 return rows_of_keys(std::iter::once(text.as_bytes()), meter);
             }
             Kind::Info => {
+                index.figures.note_use(None);
                 let mut summary = index.summary();
                 summary.documents = live.len();
                 return Ok(Part {

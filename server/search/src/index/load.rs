@@ -92,7 +92,7 @@ impl Loading {
         let key = match key_type {
             _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
             KeyType::Hash if ignores_case(field) => value()?.map(without_case),
-            KeyType::Json if self.form == Form::First => read(Form::Element)?,
+            KeyType::Json if self.form != Form::Expanded => read(Form::Element)?,
             KeyType::Hash | KeyType::Json => return value(),
         };
         Ok(match sortable {
@@ -393,9 +393,9 @@ impl Run<'_, '_, '_> {
         loading
             .fields
             .sort_by_key(|(name, origin, _)| match origin {
-                Origin::Distance(nth) if name == self.matcher.distances[*nth].0 => 0,
-                _ if search.sort.as_ref().is_some_and(|it| it.name == name) => 1,
-                _ => 2,
+                Origin::Distance(nth) if name == self.matcher.distances[*nth].0 => (0, *nth),
+                _ if search.sort.as_ref().is_some_and(|it| it.name == name) => (1, 0),
+                _ => (2, 0),
             });
         loading
     }

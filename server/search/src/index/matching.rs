@@ -14,7 +14,7 @@ use crate::request::Matching;
 use crate::source::Meter;
 
 /// Up to this many documents are tested one by one, instead of collecting all that are in a range.
-const TESTED_ONE_BY_ONE: u64 = 1024;
+pub(super) const TESTED_ONE_BY_ONE: u64 = 1024;
 
 /// One run of a query.
 pub(super) struct Matcher<'m, 's> {
@@ -28,6 +28,8 @@ pub(super) struct Matcher<'m, 's> {
     pub(super) distances: Vec<(&'m [u8], HashMap<DocId, f64>)>,
     /// Whether clauses keep their matches, for scores.
     pub(super) keeps_matches: bool,
+    /// The attribute `$phonetic` around the clause that is being planned.
+    pub(super) phonetic: Option<bool>,
 }
 
 impl<'m, 's> Matcher<'m, 's> {
@@ -47,6 +49,7 @@ impl<'m, 's> Matcher<'m, 's> {
             words,
             distances: Vec::new(),
             keeps_matches: false,
+            phonetic: None,
         }
     }
 
@@ -115,7 +118,8 @@ impl<'m, 's> Matcher<'m, 's> {
         let mut children: Vec<_> = node.children.iter_mut().collect();
         children.sort_by_key(|child| match child.operator {
             Operator::Word | Operator::Or | Operator::Tags(..) if child.needs_word => 0,
-            Operator::Test(_, Clause::VectorRange { .. }) | Operator::Optional => 2,
+            Operator::Test(_, Clause::VectorRange { .. } | Clause::Shape(..))
+            | Operator::Optional => 2,
             _ => 1,
         });
         let mut found = Cow::Borrowed(candidates);
@@ -227,6 +231,7 @@ impl<'m, 's> Matcher<'m, 's> {
         match clause {
             Clause::Range(_, least, most) => self.range(field, (*least, *most), candidates),
             Clause::Radius(_, circle) => self.radius(field, circle),
+            Clause::Shape(_, relation, text) => self.shapes(field, *relation, text, candidates),
             Clause::VectorRange {
                 field,
                 radius,

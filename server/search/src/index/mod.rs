@@ -18,6 +18,7 @@ mod plan;
 mod rules;
 mod run;
 mod scoring;
+mod shapes;
 pub(crate) mod slab;
 mod spelling;
 mod terms;
@@ -34,10 +35,11 @@ use smallvec::SmallVec;
 use self::figures::Figures;
 pub use self::graphs::SavedGraphs;
 use self::ordered::Ordered;
+use self::shapes::Shapes;
 use self::slab::Slab;
 use self::terms::{TermId, Terms};
 use self::values::{OnlyTag, Parsed, Values};
-use crate::geo::Point;
+use crate::point::Point;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::{Content, Document};
 use crate::text::{self, Language};
@@ -165,6 +167,7 @@ enum Column {
     Tags(Terms),
     /// Numbers, or the latitudes of points.
     Ordered(Ordered),
+    Shapes(Shapes),
     Vectors(Box<Vectors>),
 }
 
@@ -225,12 +228,14 @@ impl Index {
             FieldKind::Text { .. } => Column::Text,
             FieldKind::Tag { .. } => Column::Tags(Terms::default()),
             FieldKind::Numeric | FieldKind::Geo => Column::Ordered(Ordered::default()),
+            FieldKind::Shape(_) => Column::Shapes(Shapes::default()),
             FieldKind::Vector(spec) => Column::Vectors(Vectors::new(spec).into()),
         };
         self.columns
             .extend(schema.fields[self.columns.len()..].iter().map(column));
         self.present
             .resize_with(schema.fields.len(), RoaringBitmap::new);
+        self.figures.indexed.resize(schema.fields.len(), 0);
         self.schema = schema;
     }
 
@@ -393,7 +398,7 @@ impl Index {
                 .contents(&field.path)
                 .map_err(|it| it.to_string())?;
             let was_safe = size <= growth::SAFE_SIZE;
-            size += growth::size(&contents);
+            size += growth::size(field, &contents);
             if was_safe && size > growth::SAFE_SIZE {
                 schema.measure(document)?;
             }
@@ -404,7 +409,12 @@ impl Index {
                 (stored, digest) => {
                     stored.iter().for_each(|it| self.unindex(id, it));
                     if let Some(digest) = digest {
-                        let items = self.index(id, number, field, Values::of(field, &contents)?);
+                        let items = self.index(
+                            id,
+                            number,
+                            field,
+                            Values::of(field, &contents)?.validated()?,
+                        );
                         let only_tag = match (field.kind, &items[..]) {
                             (FieldKind::Tag { .. }, [tag]) => {
                                 OnlyTag::of(self.terms(number).text(*tag), &contents)
@@ -434,7 +444,7 @@ impl Index {
         values: Values<'_>,
     ) -> SmallVec<[u32; 4]> {
         self.present[usize::from(number)].insert(id);
-        let mut items = SmallVec::new();
+        let (mut items, known_words) = (SmallVec::new(), self.words.len());
         match (values, &mut self.columns[usize::from(number)]) {
             (Values::Texts(_), _) if field.has("NOINDEX") => {}
             (Values::Texts(texts), Column::Tags(tags)) => {
@@ -457,6 +467,9 @@ impl Index {
                 let (language, terms) =
                     (self.language_of(id), items.iter().filter(|it| **it != GAP));
                 let length = terms.clone().count() as u32 * length_of_word(field);
+                if field.phonetic.is_some() {
+                    terms.clone().for_each(|it| self.words.add_sound(*it));
+                }
                 if !field.has("NOSTEM") {
                     terms.for_each(|it| self.words.add_stem(*it, language));
                 }
@@ -478,11 +491,16 @@ impl Index {
                         .flat_map(halves),
                 );
             }
+            (Values::Shape(shape), Column::Shapes(shapes)) => shapes.insert(id, shape),
             (Values::Vectors(vectors), Column::Vectors(column)) => {
                 items.extend(column.add(id, &vectors))
             }
             _ => unreachable!("a field's type decides its values and its column"),
         }
+        self.figures.indexed[usize::from(number)] += match field.kind {
+            FieldKind::Text { .. } => (self.words.len() - known_words) as u64,
+            _ => 1,
+        };
         items.shrink_to_fit();
         items
     }
@@ -510,6 +528,7 @@ impl Index {
                     set.remove((ordered(number), id));
                 }
             }
+            Column::Shapes(shapes) => shapes.remove(id),
             Column::Vectors(vectors) => items.iter().for_each(|node| vectors.remove(*node)),
         }
     }
@@ -545,6 +564,7 @@ impl Index {
             Column::Text => 0,
             Column::Tags(tags) => tags.bytes(),
             Column::Ordered(set) => set.bytes(),
+            Column::Shapes(shapes) => shapes.bytes(),
             Column::Vectors(vectors) => vectors.bytes(),
         };
         self.doc_bytes

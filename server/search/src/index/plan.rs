@@ -52,7 +52,7 @@ pub(super) enum Operator<'q> {
     Not,
     Optional,
     Word,
-    /// A clause about the numbers, points or vectors of a field, or about its absence.
+    /// A clause about the numbers, points, shapes or vectors of a field, or about its absence.
     Test(FieldId, &'q Clause<'q>),
 }
 
@@ -67,6 +67,8 @@ pub(super) enum Form {
     Stem,
     /// A group of synonyms.
     Synonyms,
+    /// The words that sound like a given word.
+    Sounds,
 }
 
 /// A word or a tag. All its terms count as that word.
@@ -89,7 +91,11 @@ impl Word {
 
     /// Whether a field can have it at all.
     pub(super) fn counts_in(&self, field: &Field) -> bool {
-        self.form != Form::Inflections || !field.has("NOSTEM")
+        match self.form {
+            Form::Inflections => !field.has("NOSTEM"),
+            Form::Sounds => field.phonetic.is_some(),
+            Form::Given(_) | Form::Stem | Form::Synonyms => true,
+        }
     }
 }
 
@@ -138,7 +144,7 @@ impl Words {
         let words = self.of_term.get(&term).into_iter().flatten();
         words
             .filter(move |(word, only)| {
-                only.is_none_or(|it| it == language && self.all[*word].counts_in(field))
+                only.is_none_or(|it| it == language) && self.all[*word].counts_in(field)
             })
             .map(|(word, _)| *word)
     }
@@ -219,6 +225,12 @@ impl<'m> Matcher<'m, '_> {
                     ..it
                 }));
             }
+            Clause::Phonetic(is_on, clause) => {
+                let outer = self.phonetic.replace(*is_on);
+                let node = self.plan_clause(clause, scope);
+                self.phonetic = outer;
+                return node;
+            }
             Clause::Within(names, clause) => {
                 let scope = self.narrowed(names, scope)?;
                 return self.plan_clause(clause, &scope);
@@ -247,6 +259,7 @@ impl<'m> Matcher<'m, '_> {
             Clause::Tags(name, patterns) => return self.plan_tags(name, patterns).map(Some),
             Clause::Range(name, ..) => self.field(name, "NUMERIC")?,
             Clause::Radius(name, _) => self.field(name, "GEO")?,
+            Clause::Shape(name, ..) => self.field(name, "GEOSHAPE")?,
             Clause::VectorRange { field, .. } => self.field(field, "VECTOR")?,
             Clause::Missing(name) => Some(self.any_field(name)?)
                 .filter(|(_, it)| it.has("INDEXMISSING"))
@@ -293,14 +306,14 @@ impl<'m> Matcher<'m, '_> {
         let found = self.index.schema.field(&name.text);
         found
             .map(|(number, it)| (number as FieldId, it))
-            .ok_or_else(|| name.error("Unknown field"))
+            .ok_or_else(|| name.unknown())
     }
 
     /// The field of this name, which must be of this type.
     pub(super) fn field(&self, name: &Name, kind: &str) -> Result<(FieldId, &'m Field)> {
         Some(self.any_field(name)?)
             .filter(|(_, it)| it.kind.name() == kind)
-            .ok_or_else(|| name.error(&format!("Expected a {kind} field")))
+            .ok_or_else(|| name.not_of(kind))
     }
 
     /// The text fields of a scope that pass a test.
@@ -334,7 +347,7 @@ impl<'m> Matcher<'m, '_> {
         ))
     }
 
-    /// A word with its synonyms and its stem.
+    /// A word with its synonyms, its sound and its stem.
     fn plan_word(&mut self, pattern: &Pattern<'_>, scope: &Scope) -> Result<Option<Node<'m>>> {
         let (schema, terms) = (&self.index.schema, &self.index.words);
         let word = text::lower_case(pattern.text.to_vec());
@@ -371,6 +384,7 @@ impl<'m> Matcher<'m, '_> {
                 found,
             )?);
         }
+        forms.extend(self.plan_sound(&word, scope)?);
         let with_stems = scope
             .as_ref()
             .map(|_| self.text_fields(scope, |_, it| !it.has("NOSTEM")));
@@ -402,6 +416,38 @@ impl<'m> Matcher<'m, '_> {
         })
     }
 
+    /// The words that sound alike, if a field of the scope is PHONETIC.
+    fn plan_sound(&mut self, word: &[u8], scope: &Scope) -> Result<Option<Node<'m>>> {
+        let (index, matching) = (self.index, self.matching);
+        let is_phonetic = match scope {
+            Some(fields) => fields.iter().any(|it| index.field(*it).phonetic.is_some()),
+            None => index.schema.fields.iter().any(|it| it.phonetic.is_some()),
+        };
+        if self.phonetic.is_some() && !is_phonetic {
+            return Err(Error::coded(
+                "SEARCH_QUERY_BAD",
+                "field does not support phonetics",
+            ));
+        }
+        let is_wanted = is_phonetic && matching.finds_sounds && self.phonetic != Some(false);
+        let Some(sound) = is_wanted.then(|| text::sound(word)).flatten() else {
+            return Ok(None);
+        };
+        self.meter.spend(1, 3000)?;
+        let found = index
+            .words
+            .sounding(sound, matching.settings.min_phonetic_length);
+        let name = [b'<'].into_iter().chain(sound).filter(|it| *it != 0);
+        self.add_word(
+            name.collect(),
+            Form::Sounds,
+            TEXT,
+            scope,
+            found.map(|it| (it, None)).collect(),
+        )
+        .map(Some)
+    }
+
     /// The words between quotes, without stems.
     fn plan_phrase(&mut self, text: &[u8], scope: &Scope) -> Result<Option<Node<'m>>> {
         let exact = |word: Vec<u8>| Pattern {
@@ -421,8 +467,13 @@ impl<'m> Matcher<'m, '_> {
 
     fn plan_tags(&mut self, name: &Name, given: &'m [Tag<'m>]) -> Result<Node<'m>> {
         let ((number, field), mut tags) = (self.field(name, "TAG")?, Vec::new());
-        for Pattern { text, kind } in given.iter().map(|it| &it.pattern) {
-            if text.is_empty() && kind.is_whole() {
+        for Tag {
+            pattern: Pattern { text, kind },
+            written,
+        } in given
+        {
+            // As in Redis, an empty parameter is no error.
+            if text.is_empty() && kind.is_whole() && !written.starts_with(b"$") {
                 require_empty_strings(field)?;
             }
             let text = match field.has("CASESENSITIVE") {

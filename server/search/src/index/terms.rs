@@ -1,6 +1,6 @@
 //! An ordered dictionary of words or tags, each with the documents that have it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -13,14 +13,15 @@ use super::{DocId, FieldId};
 use crate::error::Result;
 use crate::query::PatternKind;
 use crate::source::Meter;
-use crate::text::{self, Language};
+use crate::text::{self, Language, Sound};
 
 /// The number of a word or tag.
 pub(super) type TermId = u32;
 
-/// The memory of a term besides its text, of a stem, and of one document of a term.
+/// The memory of a term besides its text, of a stem, of a sound, and of one document of a term.
 const TERM_BYTES: usize = 98;
 const STEM_BYTES: usize = 70;
+const SOUND_BYTES: usize = 16;
 const POSTING_BYTES: usize = 3;
 /// The memory of a term for each field that has it.
 const FIELD_BYTES: usize = 40;
@@ -39,6 +40,8 @@ struct Term {
     postings: SmallVec<[(FieldId, Postings); 1]>,
     /// A bit for each language in which its stem is listed.
     languages: u32,
+    /// A PHONETIC field has had it.
+    is_phonetic: bool,
 }
 
 #[derive(Default)]
@@ -47,6 +50,7 @@ pub(super) struct Terms {
     terms: Slab<Term>,
     /// The words of each stem, except for the stem itself.
     stems: HashMap<Box<[u8]>, Inflections>,
+    sounds: BTreeSet<(Sound, TermId)>,
     bytes: usize,
     postings: usize,
 }
@@ -128,6 +132,7 @@ impl Terms {
             text: Arc::clone(&text),
             postings: SmallVec::new(),
             languages: 0,
+            is_phonetic: false,
         });
         self.bytes += TERM_BYTES + text.len();
         self.ids.insert(text, id);
@@ -144,6 +149,16 @@ impl Terms {
             self.bytes += STEM_BYTES;
         }
         term.languages |= language.bit();
+    }
+
+    /// Lets a word be found by its sound.
+    pub(super) fn add_sound(&mut self, id: TermId) {
+        let term = &mut self.terms[id];
+        if !std::mem::replace(&mut term.is_phonetic, true) {
+            self.sounds
+                .extend(text::sound(&term.text).map(|it| (it, id)));
+            self.bytes += SOUND_BYTES;
+        }
     }
 
     /// Undoes all additions of a term to one field of a document.
@@ -173,9 +188,17 @@ impl Terms {
 
     fn destroy(&mut self, id: TermId) {
         let Term {
-            text, languages, ..
+            text,
+            languages,
+            is_phonetic,
+            ..
         } = self.terms.remove(id);
         self.ids.remove(&text);
+        if is_phonetic {
+            self.sounds
+                .remove(&(text::sound(&text).unwrap_or_default(), id));
+            self.bytes -= SOUND_BYTES;
+        }
         self.bytes -= TERM_BYTES + text.len();
         for (language, stem) in
             Language::of_bits(languages).filter_map(|it| Some((it, it.stem(&text)?)))
@@ -232,6 +255,18 @@ impl Terms {
         words
             .filter(move |(id, _)| self.text(*id).len() >= least_bytes)
             .map(|(id, language)| (*id, Some(*language)))
+    }
+
+    /// The words with this sound that have at least `least_bytes`.
+    pub(super) fn sounding(
+        &self,
+        sound: Sound,
+        least_bytes: usize,
+    ) -> impl Iterator<Item = TermId> {
+        let words = self.sounds.range((sound, 0)..=(sound, TermId::MAX));
+        words
+            .map(|(_, id)| *id)
+            .filter(move |id| self.text(*id).len() >= least_bytes)
     }
 
     /// All terms that fit a pattern.

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::error::shown;
-use crate::geo::Point;
+use crate::point::Point;
 use crate::schema::{Field, FieldKind, VectorSpec};
+use crate::shape::{CoordinateSystem, Shape};
 use crate::source::{Content, MAX_VALUES};
 use crate::value::parse_number;
 
@@ -24,6 +25,7 @@ pub(super) enum Values<'a> {
     Texts(Vec<&'a [u8]>),
     Numbers(Vec<f64>),
     Points(Vec<Point>),
+    Shape(Shape),
     Vectors(Vec<Vec<f64>>),
 }
 
@@ -55,9 +57,36 @@ impl<'a> Values<'a> {
             FieldKind::Geo => {
                 Self::Points(each(contents, no_point, |it| Point::parse(string(it)?))?)
             }
+            FieldKind::Shape(system) => Self::Shape(shape(system, contents)?),
             FieldKind::Vector(spec) => Self::Vectors(vectors(&spec, contents)?),
         })
     }
+
+    /// Makes the checks that take too long for measuring a document.
+    pub(super) fn validated(self) -> Parsed<Self> {
+        if let Self::Shape(shape) = &self {
+            shape.validate().map_err(no_shape)?;
+        }
+        Ok(self)
+    }
+}
+
+fn shape(system: CoordinateSystem, contents: &[Content<'_>]) -> Parsed<Shape> {
+    let why = match contents {
+        [Content::Object] => "Object type cannot represent GEOMETRY field",
+        [content] if !matches!(content, Content::Array(_)) => {
+            return Shape::parse(string(content).ok_or_else(|| wrong_type(content))?, system)
+                .map_err(no_shape);
+        }
+        _ => "Array type cannot represent GEOMETRY field",
+    };
+    Err(format!(
+        "SEARCH_JSON_TYPE_INVALID Invalid JSON type: {why}. Use one string of WKT"
+    ))
+}
+
+fn no_shape(reason: impl std::fmt::Display) -> String {
+    format!("SEARCH_VALUE_BAD Error indexing geoshape: {reason}")
 }
 
 pub(super) fn string<'a>(content: &'a Content<'a>) -> Option<&'a [u8]> {

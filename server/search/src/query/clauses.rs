@@ -7,9 +7,10 @@ use super::parse::Parser;
 use super::scanner::unescape;
 use super::{Circle, Clause, Name, Nearest, Proximity, Vector};
 use crate::error::{Error, Result, shown};
-use crate::geo::{Point, UNITS};
+use crate::point::{Point, UNITS};
 use crate::request::MAX_ROWS;
 use crate::schema::MAX_EF;
+use crate::shape::Relation;
 use crate::text;
 use crate::value::parse_number;
 
@@ -33,7 +34,8 @@ impl Circle {
             .find(|(it, _)| unit.eq_ignore_ascii_case(it.as_bytes()));
         let is_on_earth = longitude.abs() <= 180.0 && latitude.abs() <= 90.0;
         Ok(Self {
-            unit: *unit.ok_or_else(|| invalid("unit: expected m, km, mi or ft"))?,
+            unit: *unit
+                .ok_or_else(|| invalid("unit. Unknown distance unit: expected m, km, mi or ft"))?,
             centre: is_on_earth
                 .then_some(Point {
                     longitude,
@@ -58,7 +60,14 @@ impl<'a> Parser<'_, 'a> {
         while self.scanner.eat("|") {
             self.scanner.count()?;
             self.scanner.peek();
-            fields.push(self.scanner.name()?);
+            let offset = Some(self.scanner.offset());
+            fields.push(match self.scanner.unquoted()? {
+                Some(text) => Name {
+                    text: text.into(),
+                    offset,
+                },
+                None => self.scanner.name()?,
+            });
         }
         self.scanner.expect(":")?;
         match fields.len() {
@@ -92,7 +101,7 @@ impl<'a> Parser<'_, 'a> {
         }))
     }
 
-    /// A range of numbers or of vectors, or a circle.
+    /// A range of numbers or of vectors, a circle, or a shape.
     fn in_brackets(&mut self, field: Name) -> Result<Clause<'a>> {
         if self.scanner.eat("VECTOR_RANGE") {
             let radius = self.number()?;
@@ -111,6 +120,15 @@ impl<'a> Parser<'_, 'a> {
                 yields: None,
             });
         }
+        if let Some((_, relation)) = Relation::NAMES.iter().find(|it| self.scanner.eat(it.0)) {
+            self.scanner.peek();
+            let text = self.scanner.parameter()?;
+            let text = text.ok_or_else(|| {
+                self.scanner
+                    .error("expected a shape as a parameter, such as $shape")
+            })?;
+            return Ok(Clause::Shape(field, *relation, text));
+        }
         let least = self.bound("lower")?;
         if matches!(
             (least, self.scanner.peek()),
@@ -124,9 +142,15 @@ impl<'a> Parser<'_, 'a> {
         else {
             return Ok(Clause::Range(field, least, most));
         };
+        let offset = self.scanner.offset();
         // Only GEOFILTER takes a radius of 0.
         let radius = Some(self.number()?).filter(|it| *it > 0.0).unwrap_or(-1.0);
         self.scanner.eat(",");
+        if self.scanner.peek() == Some(b']') {
+            return Err(self
+                .scanner
+                .error_at(offset, "expected m, km, mi or ft after the radius"));
+        }
         let unit = self.scanner.value("m, km, mi or ft")?;
         Ok(Clause::Radius(
             field,
@@ -220,7 +244,7 @@ impl<'a> Parser<'_, 'a> {
     }
 
     pub(super) fn with_attributes(&mut self, mut clause: Clause<'a>) -> Result<Clause<'a>> {
-        let (mut weight, mut proximity) = (None, Proximity::default());
+        let (mut weight, mut phonetic, mut proximity) = (None, None, Proximity::default());
         for attribute in self.attributes()? {
             match (&attribute.name.to_ascii_lowercase()[..], &mut clause) {
                 (b"weight", _) => weight = Some(attribute.weight()?),
@@ -229,13 +253,7 @@ impl<'a> Parser<'_, 'a> {
                     proximity.slop = (slop >= 0.0).then_some(slop as usize);
                 }
                 (b"inorder", _) => proximity.is_ordered = attribute.boolean()?,
-                (b"phonetic", _) => {
-                    attribute.boolean()?;
-                    return Err(Error::coded(
-                        "SEARCH_QUERY_BAD",
-                        "field does not support phonetics",
-                    ));
-                }
+                (b"phonetic", _) => phonetic = Some(attribute.boolean()?),
                 (b"yield_distance_as", Clause::VectorRange { yields, .. }) => {
                     *yields = Some(self.new_distance(attribute.distance_name()?)?);
                 }
@@ -246,6 +264,9 @@ impl<'a> Parser<'_, 'a> {
                 }
                 _ => return Err(attribute.unknown()),
             }
+        }
+        if let Some(is_on) = phonetic {
+            clause = Clause::Phonetic(is_on, clause.into());
         }
         if proximity != Proximity::default() {
             clause = Clause::Near(proximity, clause.into());
@@ -273,7 +294,11 @@ impl<'a> Parser<'_, 'a> {
     /// `[KNN count @field $vector ...]`
     pub(super) fn nearest(&mut self) -> Result<(Nearest<'a>, Vector<'a>)> {
         self.scanner.expect("[")?;
-        self.scanner.expect("KNN")?;
+        if !self.scanner.eat("KNN") {
+            return Err(self
+                .scanner
+                .error("Expecting Vector Similarity command `KNN`"));
+        }
         let count = self
             .scanner
             .parsed("an integer that is not negative", parse_integer)?;

@@ -12,7 +12,8 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 use crate::error::{Error, shown};
-use crate::geo::Point;
+use crate::point::Point;
+use crate::shape::Relation;
 
 pub(crate) use clauses::parse_bound;
 pub(crate) use scanner::Scanner;
@@ -37,16 +38,43 @@ pub(crate) struct Query<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Name {
     pub(crate) text: Vec<u8>,
-    pub(crate) offset: usize,
+    /// `None` if an option names it.
+    pub(crate) offset: Option<usize>,
 }
 
 impl Name {
+    /// The schema lacks it.
+    pub(crate) fn unknown(&self) -> Error {
+        match self.offset {
+            Some(_) => self.error("Unknown field"),
+            None => Error::coded(
+                "SEARCH_SYNTAX",
+                format!("Unknown Field '{}'", shown(&self.text)),
+            ),
+        }
+    }
+
+    /// It has another type than `kind`.
+    pub(crate) fn not_of(&self, kind: &str) -> Error {
+        match self.offset {
+            Some(_) => self.error(&format!("Expected a {kind} field")),
+            None => Error::coded(
+                "SEARCH_SYNTAX",
+                format!(
+                    "Field is not a {} field, field: {}",
+                    kind.to_lowercase(),
+                    shown(&self.text)
+                ),
+            ),
+        }
+    }
+
     pub(crate) fn error(&self, reason: &str) -> Error {
         Error::coded(
             "SEARCH_SYNTAX",
             format!(
                 "{reason} at offset {} near {}",
-                self.offset,
+                self.offset.unwrap_or(0),
                 shown(&self.text)
             ),
         )
@@ -67,12 +95,16 @@ pub(crate) enum Clause<'a> {
     Weighted(f64, Box<Clause<'a>>),
     /// Its words must stand close to each other.
     Near(Proximity, Box<Clause<'a>>),
+    /// Whether its words find those that sound alike.
+    Phonetic(bool, Box<Clause<'a>>),
     Word(Pattern<'a>),
     /// The text between quotes.
     Phrase(&'a [u8]),
     Tags(Name, Vec<Tag<'a>>),
     Range(Name, Bound<f64>, Bound<f64>),
     Radius(Name, Circle),
+    /// The field's type decides how the text is read.
+    Shape(Name, Relation, &'a [u8]),
     VectorRange {
         field: Name,
         radius: f64,
@@ -88,9 +120,11 @@ impl Clause<'_> {
         test(self, is_within)
             || match self {
                 Self::And(all) | Self::Or(all) => all.iter().any(|it| it.any(is_within, test)),
-                Self::Not(it) | Self::Optional(it) | Self::Weighted(_, it) | Self::Near(_, it) => {
-                    it.any(is_within, test)
-                }
+                Self::Not(it)
+                | Self::Optional(it)
+                | Self::Weighted(_, it)
+                | Self::Near(_, it)
+                | Self::Phonetic(_, it) => it.any(is_within, test),
                 Self::Within(_, it) => it.any(true, test),
                 _ => false,
             }

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 
 use super::words::number_length;
 use super::{Clause, Parameters, Query, Scanner};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::text;
 
 pub(super) struct Parser<'p, 'a> {
@@ -40,7 +40,16 @@ impl<'a> Query<'a> {
         // An empty query finds nothing.
         let filter = match parser.is_at_end() {
             true => Clause::Or(Vec::new()),
-            false => parser.clauses()?,
+            false => parser.clauses().map_err(|error| {
+                match dialect > 1 && parser.scanner.is_too_deep() {
+                    true => Error::Reply(error.to_string().replacen(
+                        "Syntax error",
+                        "Parser stack overflow",
+                        1,
+                    )),
+                    false => error,
+                }
+            })?,
         };
         let (nearest, vector) = parser
             .scanner
@@ -90,6 +99,10 @@ impl<'a> Parser<'_, 'a> {
                 self.all_of(b"")?
             };
             match next {
+                // FT.EXPLAIN shows this order of Redis.
+                Clause::Or(inner) if clauses.len() == 1 && !self.is_dialect_1 => {
+                    drop(clauses.splice(..0, inner))
+                }
                 Clause::Or(inner) => clauses.extend(inner),
                 clause => clauses.push(clause),
             }

@@ -11,7 +11,7 @@ use crate::text;
 const MAX_DEPTH: usize = 128;
 /// The most clauses, words and tags.
 const MAX_CLAUSES: usize = 1 << 16;
-const MAX_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 8 << 20;
 
 pub(crate) struct Scanner<'p, 'a> {
     text: &'a [u8],
@@ -84,6 +84,10 @@ impl<'p, 'a> Scanner<'p, 'a> {
         }
     }
 
+    pub(super) fn is_too_deep(&self) -> bool {
+        self.depth > MAX_DEPTH
+    }
+
     pub(crate) fn leave(&mut self) {
         self.depth -= 1;
     }
@@ -128,7 +132,7 @@ impl<'p, 'a> Scanner<'p, 'a> {
     pub(crate) fn field(&mut self) -> Result<Name> {
         self.expect("@")?;
         self.name().map(|it| Name {
-            offset: it.offset - 1,
+            offset: it.offset.map(|it| it - 1),
             ..it
         })
     }
@@ -141,7 +145,10 @@ impl<'p, 'a> Scanner<'p, 'a> {
                 Err(self
                     .error("expected the name of a field. Put a backslash before its punctuation"))
             }
-            false => Ok(Name { text, offset }),
+            false => Ok(Name {
+                text,
+                offset: Some(offset),
+            }),
         }
     }
 

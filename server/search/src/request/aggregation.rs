@@ -45,6 +45,8 @@ pub(crate) struct Aggregation {
     columns: HashMap<Bytes, Column>,
     max_rows: usize,
     pub(crate) adds_scores: bool,
+    /// NOCONTENT.
+    pub(super) hides_fields: bool,
     /// A step calls `matched_terms()`.
     pub(crate) needs_words: bool,
     pub(crate) pipeline: Pipeline,
@@ -58,14 +60,19 @@ impl Aggregation {
     ) -> Result<Kind<'a>> {
         let (text, mut aggregation) = (args.parsed("a query", Some)?, Self::default());
         while !args.is_empty() {
-            args.refuse(&["NOCONTENT", "WITHSORTKEYS"])?;
+            args.refuse(&["WITHSORTKEYS"])?;
             if args.flag("ADDSCORES") {
                 aggregation.adds_scores = true;
+            } else if args.flag("NOCONTENT") {
+                aggregation.hides_fields = true;
             } else if args.flag("WITHCURSOR") {
                 aggregation.cursor = Some(Cursor::parse(args, options)?);
             } else {
                 aggregation.parse_option(args, options)?;
             }
+        }
+        if aggregation.hides_fields && aggregation.cursor.is_some() {
+            return Err(Error::unsupported(b"NOCONTENT with a cursor"));
         }
         let query = options.query(text)?;
         let distances = query.distances.iter().map(|it| Bytes::copy_from_slice(it));
@@ -83,7 +90,7 @@ impl Aggregation {
         }
         self.max_rows = match self.cursor {
             Some(_) => MAX_ROWS,
-            None => MAX_ROWS.min(options.settings.max_aggregate_rows),
+            None => MAX_ROWS.min(options.matching.settings.max_aggregate_rows),
         };
         let loads = self.load_positions.iter().zip(&self.loads);
         let mut mentions: Vec<_> = given.into_iter().map(|it| (0, it, None)).collect();
@@ -127,7 +134,7 @@ impl Aggregation {
         if !args.flag("LOAD") {
             return if self
                 .pipeline
-                .parse_step(args, options.settings.max_aggregate_rows)?
+                .parse_step(args, options.matching.settings.max_aggregate_rows)?
             {
                 Ok(())
             } else {
@@ -202,11 +209,11 @@ impl Aggregation {
 
 impl Cursor {
     fn parse(args: &mut Args<'_, '_>, options: &Options<'_>) -> Result<Self> {
-        let max_idle_ms = options.settings.cursor_max_idle_ms.max(1);
+        let max_idle_ms = options.matching.settings.cursor_max_idle_ms.max(1);
         let mut cursor = Self {
             count: 1000,
             max_idle_ms,
-            most_of_index: options.settings.cursors_of_index,
+            most_of_index: options.matching.settings.cursors_of_index,
             expands: false,
         };
         loop {

@@ -172,8 +172,6 @@ pub struct Request<'a> {
     pub stage: Stage,
     /// After this time it is an error.
     pub timeout_ms: u64,
-    /// The settings with which it was parsed.
-    pub settings: Settings,
     pub(crate) kind: Kind<'a>,
     pub(crate) matching: Matching<'a>,
     pub(crate) dialect: usize,
@@ -215,7 +213,6 @@ impl<'a> Request<'a> {
                 .filter(|it| *it > 0)
                 .unwrap_or(u64::MAX),
             expands: options.expands,
-            settings: options.settings,
             kind,
             matching: Matching {
                 is_dialect_1: options.dialect == 1,
@@ -286,6 +283,7 @@ impl<'a> Request<'a> {
                     Clause::Tags(field, _)
                     | Clause::Range(field, ..)
                     | Clause::Radius(field, _)
+                    | Clause::Shape(field, ..)
                     | Clause::VectorRange { field, .. }
                     | Clause::Missing(field) => is_new(field),
                     _ => false,
@@ -323,10 +321,14 @@ impl<'a> Request<'a> {
             }
     }
 
-    /// What the reply of FT.SEARCH has of each row.
+    /// What the reply of FT.SEARCH or FT.AGGREGATE has of each row.
     pub fn columns(&self) -> Columns {
         match &self.kind {
             Kind::Search(_, search) => search.columns,
+            Kind::Aggregate(_, it) => Columns {
+                fields: !it.hides_fields,
+                ..Columns::default()
+            },
             _ => Columns::default(),
         }
     }

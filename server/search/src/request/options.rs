@@ -70,6 +70,7 @@ impl Scorer {
 pub(crate) struct Matching<'a> {
     pub(crate) finds_stems: bool,
     pub(crate) finds_synonyms: bool,
+    pub(crate) finds_sounds: bool,
     /// NOSTOPWORDS. They are never indexed, so they find nothing.
     pub(crate) keeps_stop_words: bool,
     pub(crate) language: Option<Language>,
@@ -92,7 +93,6 @@ pub(crate) struct Matching<'a> {
 pub(super) struct Options<'a> {
     pub(super) matching: Matching<'a>,
     pub(super) parameters: Parameters<'a>,
-    pub(super) settings: Settings,
     pub(super) timeout_ms: u64,
     pub(super) dialect: usize,
     has_own_dialect: bool,
@@ -105,6 +105,7 @@ impl<'a> Options<'a> {
             matching: Matching {
                 finds_stems: verb != Verb::SpellCheck,
                 finds_synonyms: verb != Verb::SpellCheck,
+                finds_sounds: verb != Verb::SpellCheck,
                 keeps_stop_words: false,
                 language: None,
                 proximity: Proximity::default(),
@@ -118,7 +119,6 @@ impl<'a> Options<'a> {
                 settings: settings.clone(),
             },
             parameters: Parameters::new(),
-            settings: settings.clone(),
             timeout_ms: settings.timeout_ms,
             dialect: settings
                 .dialect
@@ -133,15 +133,21 @@ impl<'a> Options<'a> {
         args.refuse(&["WITHSCHEMA"])?;
         let matching = &mut self.matching;
         if args.flag("VERBATIM") {
-            (matching.finds_stems, matching.finds_synonyms) = (false, false);
+            (
+                matching.finds_stems,
+                matching.finds_synonyms,
+                matching.finds_sounds,
+            ) = (false, false, false);
         } else if args.flag("EXPANDER") {
-            let (stems, synonyms) = args.choice(&[
-                ("DEFAULT", (true, true)),
-                ("SBSTEM", (true, false)),
-                ("SYNONYM", (false, true)),
+            let (stems, synonyms, sounds) = args.choice(&[
+                ("DEFAULT", (true, true, true)),
+                ("SBSTEM", (true, false, false)),
+                ("SYNONYM", (false, true, false)),
+                ("PHONETIC", (false, false, true)),
             ])?;
             matching.finds_stems &= stems;
             matching.finds_synonyms &= synonyms;
+            matching.finds_sounds &= sounds;
         } else if args.flag("NOSTOPWORDS") {
             matching.keeps_stop_words = true;
         } else if args.flag("LANGUAGE") {
@@ -218,7 +224,7 @@ impl<'a> Options<'a> {
                 "DIALECT",
                 1,
                 4,
-                "requires a non negative integer >=1 and <=4",
+                "requires a non negative integer >=1 and <= 4",
             )?;
             self.has_own_dialect = true;
         } else if args.flag("PARAMS") {

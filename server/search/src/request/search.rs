@@ -62,7 +62,7 @@ impl Search {
     ) -> Result<(Query<'a>, Self)> {
         let (text, most_rows) = (
             args.parsed("a query", Some)?,
-            options.settings.max_search_rows,
+            options.matching.settings.max_search_rows,
         );
         let mut search = Self {
             sort: None,
@@ -75,7 +75,7 @@ impl Search {
             },
             excerpts: None,
         };
-        let mut filters = Vec::new();
+        let (mut filters, mut has_empty) = (Vec::new(), false);
         while !args.is_empty() {
             match args.any_flag(OPTIONS) {
                 Some("RETURN") => {
@@ -94,8 +94,8 @@ impl Search {
                 Some("EXPLAINSCORE") => search.columns.explanation = true,
                 Some("WITHPAYLOADS") => search.columns.payload = true,
                 Some("WITHSORTKEYS") => search.columns.sort_key = true,
-                Some("FILTER") => filters.push(range(args)?),
-                Some("GEOFILTER") => filters.push(circle(args)?),
+                Some("FILTER") => filters.push(range(args, &mut has_empty)?),
+                Some("GEOFILTER") => filters.push(circle(args, &mut has_empty)?),
                 Some("ADDSCORES") => {
                     return Err(Error::argument("ADDSCORES is not supported on FT.SEARCH"));
                 }
@@ -109,6 +109,12 @@ impl Search {
         if search.columns.explanation && !search.columns.score {
             return Err(Error::argument(
                 "EXPLAINSCORE must be accompanied with WITHSCORES",
+            ));
+        }
+        if has_empty && options.dialect > 1 {
+            return Err(Error::coded(
+                "SEARCH_SYNTAX",
+                "Numeric/Geo filter value/s cannot be empty",
             ));
         }
         search.columns.fields &= search.returned.as_ref().is_none_or(|it| !it.is_empty());
@@ -189,42 +195,53 @@ fn limit(args: &mut Args<'_, '_>, most: usize) -> Result<(usize, usize)> {
     }
 }
 
-fn range<'a>(args: &mut Args<'_, '_>) -> Result<Clause<'a>> {
+/// Takes an empty argument, which stands for 0 in dialect 1.
+fn take_empty(args: &mut Args<'_, '_>, has_empty: &mut bool) -> bool {
+    let is_empty = args.flag("");
+    *has_empty |= is_empty;
+    is_empty
+}
+
+fn range<'a>(args: &mut Args<'_, '_>, has_empty: &mut bool) -> Result<Clause<'a>> {
     if args.rest().len() < 3 {
         return Err(Error::argument("FILTER requires 3 arguments"));
     }
     let field = name(args)?;
     let mut bound = |end| {
-        let text = args.bytes()?;
+        let text = if take_empty(args, has_empty) {
+            b"0"
+        } else {
+            args.bytes()?
+        };
         parse_bound(text)
             .ok_or_else(|| Error::argument(format!("Bad {end} range: {}", shown(text))))
     };
     Ok(Clause::Range(field, bound("lower")?, bound("upper")?))
 }
 
-fn circle<'a>(args: &mut Args<'_, '_>) -> Result<Clause<'a>> {
+fn circle<'a>(args: &mut Args<'_, '_>, has_empty: &mut bool) -> Result<Clause<'a>> {
     if args.rest().len() < 5 {
         return Err(Error::argument("GEOFILTER requires 5 arguments"));
     }
-    let (field, longitude, latitude) = (
-        name(args)?,
-        args.of("<lon>").number()?,
-        args.of("<lat>").number()?,
+    let field = name(args)?;
+    let mut number = |name, if_empty| match take_empty(args, has_empty) {
+        true => Ok(if_empty),
+        false => args.of(name).number(),
+    };
+    let (longitude, latitude, radius) = (
+        number("<lon>", 0.0)?,
+        number("<lat>", 0.0)?,
+        number("<radius>", f64::NAN)?,
     );
     Ok(Clause::Radius(
         field,
-        Circle::new(
-            longitude,
-            latitude,
-            args.of("<radius>").number()?,
-            args.bytes()?,
-        )?,
+        Circle::new(longitude, latitude, radius, args.bytes()?)?,
     ))
 }
 
 fn name(args: &mut Args<'_, '_>) -> Result<Name> {
     Ok(Name {
         text: args.bytes()?.to_vec(),
-        offset: 0,
+        offset: None,
     })
 }

@@ -13,6 +13,7 @@ pub use self::vector::{Graph, Metric, VectorSpec, VectorType};
 use crate::aggregate::Condition;
 use crate::args::Args;
 use crate::error::{Error, Result, shown};
+use crate::shape::CoordinateSystem;
 use crate::text::{self, Language, STOP_WORDS};
 
 const MAX_FIELDS: usize = 1024;
@@ -83,6 +84,8 @@ pub struct Field {
     pub kind: FieldKind,
     /// Its options without a value, such as `SORTABLE`.
     pub flags: Vec<&'static str>,
+    /// The value of PHONETIC.
+    pub phonetic: Option<&'static str>,
 }
 
 /// The type of a field, with the options that have a value.
@@ -102,6 +105,8 @@ pub enum FieldKind {
     Numeric,
     /// Points.
     Geo,
+    /// Points and polygons.
+    Shape(CoordinateSystem),
     /// Vectors.
     Vector(VectorSpec),
 }
@@ -114,6 +119,7 @@ impl FieldKind {
             Self::Tag { .. } => "TAG",
             Self::Numeric => "NUMERIC",
             Self::Geo => "GEO",
+            Self::Shape(_) => "GEOSHAPE",
             Self::Vector(_) => "VECTOR",
         }
     }
@@ -139,7 +145,9 @@ impl FieldKind {
                 "INDEXEMPTY",
                 "INDEXMISSING",
             ],
-            Self::Numeric | Self::Geo => &["SORTABLE", "UNF", "NOINDEX", "INDEXMISSING"],
+            Self::Numeric | Self::Geo | Self::Shape(_) => {
+                &["SORTABLE", "UNF", "NOINDEX", "INDEXMISSING"]
+            }
             Self::Vector(_) => &["INDEXMISSING"],
         }
     }
@@ -154,10 +162,14 @@ impl Schema {
     /// The same for a new definition. Without `is_level_16`, it is refused exactly as members of level 15 refuse it.
     pub fn check(arguments: &[&[u8]], is_level_16: bool) -> Result<Self> {
         if arguments.iter().map(|it| it.len() + 1).sum::<usize>() > MAX_BYTES {
-            return Err(Error::limit(format!(
+            let text = format!(
                 "The definition of an index may have {} KB at most",
                 MAX_BYTES >> 10
-            )));
+            );
+            return Err(Error::limit(match is_level_16 {
+                true => format!("{text}. Schema is limited to {MAX_FIELDS} fields"),
+                false => text,
+            }));
         }
         let args = &mut Args::new(arguments, "FT.CREATE");
         args.is_below_level = !is_level_16;
@@ -219,9 +231,7 @@ impl Schema {
 
     fn parse_option(&mut self, args: &mut Args<'_, '_>) -> Result {
         args.refuse(&["TEMPORARY"])?;
-        if args.is_below_level {
-            args.refuse(&["FILTER", "LANGUAGE_FIELD", "PAYLOAD_FIELD", "INDEXALL"])?;
-        }
+        args.refuse_below_level(&["FILTER", "LANGUAGE_FIELD", "PAYLOAD_FIELD", "INDEXALL"])?;
         let invalid = |args: &Args<'_, '_>, error: Error, what: &str| {
             let text = error.to_string();
             args.reworded(
@@ -316,14 +326,19 @@ impl Field {
             .parsed("a field", Some)
             .map_err(|it| args.reworded(it, "SEARCH_PARSE_ARGS", "Fields arguments are missing"))?;
         let name = if args.flag("AS") { args.bytes()? } else { path };
-        args.refuse(&["GEOSHAPE"])?;
-        let mut kind = match args.any_flag(&["TEXT", "TAG", "NUMERIC", "GEO", "VECTOR"]) {
+        args.refuse_below_level(&["GEOSHAPE"])?;
+        let mut kind = match args.any_flag(&["TEXT", "TAG", "NUMERIC", "GEO", "GEOSHAPE", "VECTOR"])
+        {
             Some("TEXT") => FieldKind::Text { weight: 1.0 },
             Some("TAG") => FieldKind::Tag {
                 separator: (key_type == KeyType::Hash).then_some(b','),
             },
             Some("NUMERIC") => FieldKind::Numeric,
             Some("GEO") => FieldKind::Geo,
+            Some("GEOSHAPE") => FieldKind::Shape(match args.any_flag(&["FLAT", "SPHERICAL"]) {
+                Some("FLAT") => CoordinateSystem::Flat,
+                _ => CoordinateSystem::Spherical,
+            }),
             Some(_) => FieldKind::Vector(VectorSpec::parse(args)?),
             None if args.is_empty() && !args.is_below_level => {
                 return Err(Error::argument(format!(
@@ -338,12 +353,18 @@ impl Field {
                 )));
             }
         };
-        let mut given = Vec::new();
+        let (mut given, mut phonetic) = (Vec::new(), None);
         loop {
-            args.refuse(&["PHONETIC"])?;
+            args.refuse_below_level(&["PHONETIC"])?;
             match &mut kind {
                 FieldKind::Text { weight } if args.flag("WEIGHT") => {
                     *weight = factor(args.of("weight"))?
+                }
+                FieldKind::Text { .. } if args.flag("PHONETIC") => {
+                    // As in Redis, all four have the same rules.
+                    phonetic = Some(
+                        args.choice(&["dm:en", "dm:fr", "dm:pt", "dm:es"].map(|it| (it, it)))?,
+                    );
                 }
                 FieldKind::Tag { separator } if args.flag("SEPARATOR") => {
                     *separator =
@@ -363,6 +384,7 @@ impl Field {
             path: Bytes::copy_from_slice(path),
             name: Bytes::copy_from_slice(name),
             kind,
+            phonetic,
             flags: kind
                 .flags()
                 .iter()

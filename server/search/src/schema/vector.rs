@@ -111,9 +111,7 @@ impl Metric {
 
 impl VectorSpec {
     pub(super) fn parse(args: &mut Args<'_, '_>) -> Result<Self> {
-        if args.is_below_level {
-            args.refuse(&["SVS-VAMANA"])?;
-        }
+        args.refuse_below_level(&["SVS-VAMANA"])?;
         // It promises approximate neighbours from a graph over compressed vectors, and so does HNSW here.
         let is_vamana = args.flag("SVS-VAMANA");
         let has_graph = is_vamana

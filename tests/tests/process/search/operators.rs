@@ -194,6 +194,11 @@ fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
             "field statistics"
         ]
     );
+    let uses = reply
+        .as_slice()
+        .and_then(|it| it[55].as_integer())
+        .expect("a count");
+    assert!(uses >= 2, "the query and FT.INFO count");
     let has = |client: &mut _, command, parts: &[&str]| {
         let text = say(client, command);
         parts
@@ -205,7 +210,7 @@ fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
         "FT.INFO i",
         &[
             "num_records 2 ",
-            "number_of_uses 1 ",
+            &format!("number_of_uses {} ", uses + 1),
             "index_total 1]",
             "dialect_2 0 dialect_3 1",
             "attribute n Index Errors [indexing failures 1 ",

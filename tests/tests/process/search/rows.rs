@@ -90,6 +90,25 @@ fn a_cursor_ends_with_the_first_page_that_is_not_full() {
 }
 
 #[test]
+fn a_cursor_ends_with_its_index() {
+    let (_dir, _server, mut client) = start(2, &[]);
+    let reply = call(&mut client, "FT.AGGREGATE i * WITHCURSOR COUNT 1");
+    let id = reply.as_slice().and_then(|it| it[1].as_integer());
+    let read = format!("FT.CURSOR READ i {}", id.expect("a cursor"));
+    expect(
+        &mut client,
+        &[
+            ("FT.AGGREGATE i * NOCONTENT", "[2]"),
+            ("FT.CURSOR GC i 0", "0"),
+            ("FT.DROPINDEX i", "OK"),
+            (&read, "SEARCH_INDEX_NOT_FOUND"),
+        ],
+    );
+    create(&mut client, "i SCHEMA n NUMERIC");
+    expect(&mut client, &[(&read, "ERR Cursor not found")]);
+}
+
+#[test]
 fn expanded_json_keeps_its_types_through_a_cursor() {
     let (_dir, _server, mut client) = start(0, &[]);
     create(&mut client, "j ON JSON SCHEMA $.n AS n NUMERIC");

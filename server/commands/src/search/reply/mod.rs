@@ -11,6 +11,16 @@ pub use self::rows::write_rows;
 use self::rows::{write_fields, write_results, write_value};
 use super::Command;
 
+/// Refuses a format that the client's protocol cannot carry.
+pub(super) fn check_format(command: &Command<'_>, out: &Writer<'_>) -> search::Result {
+    if command.request.expands && out.protocol() == Protocol::Resp2 {
+        return Err(Error::Reply(
+            "SEARCH_VALUE_BAD EXPAND format is only supported with RESP3".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
 /// Merges the parts of all Regions, and writes the reply.
 pub(super) fn finish(
     command: &Command<'_>,
@@ -18,11 +28,7 @@ pub(super) fn finish(
     source: &mut dyn Source,
     out: &mut Writer<'_>,
 ) -> search::Result {
-    if command.request.expands && out.protocol() == Protocol::Resp2 {
-        return Err(Error::Reply(
-            "SEARCH_VALUE_BAD EXPAND format is only supported with RESP3".to_owned(),
-        ));
-    }
+    check_format(command, out)?;
     let profiles = parts.iter().flat_map(|it| &it.profiles);
     let profiles = Vec::from_iter(profiles.filter_map(|it| Profile::decode(&it[..]).ok()));
     let Found { total, rows } = command.request.finish(parts, source)?;
@@ -53,6 +59,9 @@ pub(super) fn write(command: &Command<'_>, total: u64, rows: &[Row], out: &mut W
     let text = || rows.first().map_or(&[][..], |it| &it.key);
     match request.verb {
         Verb::Search | Verb::Profile => write_documents(request, total, rows, out),
+        Verb::Aggregate if !request.columns().fields => {
+            write_results(total, rows, 0, request.expands, out, |_, _| ())
+        }
         Verb::Aggregate => write_rows(total, rows, request.expands, out),
         Verb::Hybrid => rows::write_hybrid(total, rows, request.expands, command.began, out),
         Verb::Explain => out.bulk(text()),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | it was read to its end, or not for its `MAXIDLE` | ends |
 //! | its connection ends | stays: a pool reads it through any connection of the same user, to the same node |
+//! | its index is dropped | ends at its next read, once its node knows |
 //! | its node stops | is lost, and FT.CURSOR says so |
 
 use std::collections::HashMap;
@@ -88,6 +89,13 @@ impl Cursors {
         (of_index.count() as u64, all.len() as u64)
     }
 
+    /// Ends those of an index.
+    pub(super) fn end_all(&self, db: u32, index: &[u8]) {
+        self.0
+            .lock()
+            .retain(|_, it| it.owner.1 != db || it.owner.2 != index);
+    }
+
     /// Writes the first page of the result of `request`, and keeps the rest.
     pub(super) fn open(
         self: &Arc<Self>,
@@ -150,9 +158,13 @@ impl Cursors {
         let _ended = self.0.lock().remove(&id);
     }
 
-    /// FT.CURSOR READ index id [COUNT count], or FT.CURSOR DEL index id
+    /// FT.CURSOR READ index id [COUNT count], FT.CURSOR DEL index id, or FT.CURSOR GC index id
     pub(super) fn run(&self, request: &Request, words: &[&[u8]]) -> CommandResult<Bytes> {
         let (args, mut reply) = (&mut Args::new(words), BytesMut::new());
+        if args.flag("GC") {
+            // It tells how many idle cursors it has ended. Their timers leave none.
+            return Ok(Bytes::from_static(b":0\r\n"));
+        }
         let reads = args.flag("READ");
         if !reads && !args.flag("DEL") {
             return Err(CommandError::reply(

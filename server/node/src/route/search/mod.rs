@@ -13,7 +13,7 @@ use base::session::Reads;
 use bytes::{Bytes, BytesMut};
 use commands::args::is_one_of;
 use commands::error::{CommandError, CommandResult};
-use commands::search::{Command, deletes_keys, timed_out};
+use commands::search::{Command, deletes_keys, find, timed_out};
 use futures_util::future::join_all;
 use machine::Caller;
 use resp::Writer;
@@ -102,9 +102,7 @@ impl Regions {
             None if !is_one_of(args[0], &["FT.CURSOR"]) => {
                 return self.run_part(&self.for_root(batch.clone()), reads).await;
             }
-            None => self
-                .check_user(&batch.request, &args)
-                .and_then(|()| self.cursors.run(&batch.request, &args)),
+            None => self.run_cursor(&batch.request, &args).await,
             Some(Verb::Keys) => self.drop_with_keys(batch, &args).await,
             Some(_) => self.search_all(batch, &args, reads).await,
         };
@@ -114,6 +112,18 @@ impl Regions {
                 .error(&error.to_string());
             reply.freeze()
         })))
+    }
+
+    async fn run_cursor(&self, request: &Request, args: &[&[u8]]) -> CommandResult<Bytes> {
+        self.check_user(request, args)?;
+        let check_index =
+            || find(&self.root.memory(), DbIndex(request.db as u8), args[2]).map(drop);
+        if is_one_of(args[1], &["READ"]) && check_index().is_err() {
+            // This replica may not have the new index yet.
+            self.catch_up_in(&self.root).await?;
+            check_index().inspect_err(|_| self.cursors.end_all(request.db, args[2]))?;
+        }
+        self.cursors.run(request, args)
     }
 
     fn for_root(&self, mut batch: CommandBatch) -> CommandBatch {

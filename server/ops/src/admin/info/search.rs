@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use commands::search::contents;
+use commands::search::{catch_up_quickly, contents};
 use node::services::Shared;
-use search::{Field, FieldKind, Schema, Settings, Summary};
+use search::{Field, FieldKind, FieldSummary, Schema, Settings, Summary};
 
 use super::facts::InfoFacts;
 use super::text::Text;
 
-/// How long INFO waits for all locks together. After that it leaves the sections out, because their sums would be wrong.
+/// How long INFO waits for all locks together. After that it has `search_indexes_busy` instead of the sections, because their sums would be wrong.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// How long it indexes the changed keys of a Region.
+const CATCH_UP_TIME: Duration = Duration::from_millis(1);
 
 type Index = (Arc<Schema>, Summary);
 type Lines = Vec<(String, String)>;
@@ -31,9 +34,10 @@ pub(super) fn write(shared: &Shared, facts: &InfoFacts, wanted: &[&str], text: &
     {
         return;
     }
-    let mut sections = gather(shared)
-        .map(|it| of_indexes(facts, &it))
-        .unwrap_or_default();
+    let mut sections = match gather(shared) {
+        Some(indexes) => of_indexes(facts, &indexes),
+        None => vec![("search_indexes", lines([("indexes_busy", 1)]))],
+    };
     sections.extend(of_queries(facts));
     sections.push((
         "search_runtime_configurations",
@@ -61,6 +65,14 @@ fn gather(shared: &Shared) -> Option<Vec<Index>> {
                 .all_indexes()
                 .map(|(db, it)| (db.get(), Arc::clone(it))),
         );
+        // So the figures count a client's last writes. The indexer reports any error.
+        let began = Instant::now();
+        for (db, stored) in dataset
+            .all_indexes()
+            .take_while(|_| began.elapsed() < CATCH_UP_TIME)
+        {
+            let _ = catch_up_quickly(stored, &dataset.view(db, dataset.now_ms()), None);
+        }
         drop(dataset);
         for (db, stored) in indexes {
             let derived = contents::of(&stored);
@@ -117,12 +129,22 @@ fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)
             each(|it| it.failures).max().unwrap_or(0),
         ),
     ];
-    let kinds = ["Text", "Numeric", "Tag", "Geo", "Vector"].into_iter();
+    let kinds = ["Text", "Numeric", "Tag", "Geo", "Vector", "Geoshape"].into_iter();
+    let operations = kinds.clone().map(|kind| {
+        let count: u64 = fields_of(kind, indexes).map(|it| it.1.indexed).sum();
+        (
+            format!("total_indexing_ops_{}_fields", kind.to_ascii_lowercase()),
+            count.to_string(),
+        )
+    });
     vec![
         ("search_indexes", lines(counts)),
         (
             "search_fields_statistics",
-            kinds.filter_map(|it| fields(it, indexes)).collect(),
+            kinds
+                .filter_map(|it| fields(it, indexes))
+                .chain(operations)
+                .collect(),
         ),
         ("search_memory", lines(memory)),
         (
@@ -175,12 +197,19 @@ fn of_queries(facts: &InfoFacts) -> [(&'static str, Lines); 2] {
     ]
 }
 
-/// The line about all fields of a type, if there are any.
-fn fields(kind: &str, indexes: &[Index]) -> Option<(String, String)> {
+fn fields_of<'a>(
+    kind: &str,
+    indexes: &'a [Index],
+) -> impl Iterator<Item = (&'a Field, &'a FieldSummary)> {
     let all = indexes
         .iter()
         .flat_map(|(schema, summary)| schema.fields.iter().zip(&summary.fields));
-    let all = Vec::from_iter(all.filter(|it| it.0.kind.name().eq_ignore_ascii_case(kind)));
+    all.filter(move |it| it.0.kind.name().eq_ignore_ascii_case(kind))
+}
+
+/// The line about all fields of a type, if there are any.
+fn fields(kind: &str, indexes: &[Index]) -> Option<(String, String)> {
+    let all = Vec::from_iter(fields_of(kind, indexes));
     let has = |field: &Field, option: &str| match field.kind {
         FieldKind::Vector(spec) => option == spec.graph.map_or("Flat", |_| "HNSW"),
         _ => field.flags.iter().any(|it| it.eq_ignore_ascii_case(option)),

@@ -283,9 +283,12 @@ mod tests {
             "EXEC",
         ];
         assert_eq!(feed(splitter, &changes).expect("followed").0, 6);
-        let error =
-            feed(splitter, &["MULTI", "FT._CREATEIFNX i SCHEMA a GEOSHAPE"]).expect_err("refused");
-        assert!(error.to_string().contains("GEOSHAPE"), "{error}");
+        let error = feed(
+            splitter,
+            &["MULTI", "FT._CREATEIFNX i TEMPORARY 9 SCHEMA a TAG"],
+        )
+        .expect_err("refused");
+        assert!(error.to_string().contains("TEMPORARY"), "{error}");
     }
 
     #[test]

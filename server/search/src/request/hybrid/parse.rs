@@ -223,7 +223,7 @@ impl<'a> Similarity<'a> {
             count: self.count.min(window),
             field: Name {
                 text: self.field.to_vec(),
-                offset: 0,
+                offset: Some(0),
             },
             vector: parameter.copied().unwrap_or(self.vector),
             ef_runtime: self.ef_runtime,

@@ -68,13 +68,26 @@ pub(super) fn of(info: &Frame, level: Level) -> Option<Vec<Vec<u8>>> {
         args.extend(counted(b"STOPWORDS", words(list)?));
     }
     args.push(b"SCHEMA".into());
+    // Only TinyKV tells these.
+    let phonetic = entry(info, "phonetic").and_then(words).unwrap_or_default();
     for attribute in entry(info, "attributes")?.as_slice()? {
-        args.extend(field(&words(attribute)?)?);
+        let field = field(&words(attribute)?)?;
+        let matcher = phonetic
+            .as_chunks()
+            .0
+            .iter()
+            .find(|[name, _]| *name == field[2]);
+        args.extend(field);
+        args.extend(
+            matcher
+                .into_iter()
+                .flat_map(|[_, it]| [b"PHONETIC".into(), it.clone()]),
+        );
     }
     Some(args)
 }
 
-/// A field of a schema. Apart from those of vectors, FT.INFO spells its options as FT.CREATE does.
+/// A field of a schema. Apart from those of vectors and shapes, FT.INFO spells its options as FT.CREATE does.
 fn field(attribute: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     let [_, path, _, name, _, kind, options @ ..] = attribute else {
         return None;
@@ -97,6 +110,7 @@ fn field(attribute: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
             args.extend(counted(algorithm, given.flat_map(renamed).collect()));
             args.extend_from_slice(flags);
         }
+        (b"GEOSHAPE", [_, options @ ..]) => args.extend_from_slice(options),
         // A tag of a JSON document needs no separator.
         (b"TAG", [_, separator, flags @ ..]) if separator.is_empty() => {
             args.extend_from_slice(flags)

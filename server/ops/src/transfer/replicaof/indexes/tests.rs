@@ -74,9 +74,16 @@ fn an_option_is_copied_or_keeps_its_index_out() {
         ]
     );
     let shape = "[ identifier s attribute s type GEOSHAPE coord_system FLAT ]";
+    let copied = commands(&copy(SEARCH_PAGES, OF_KEYS, shape, &[]));
+    assert!(
+        copied[0].ends_with("SCHEMA s AS s GEOSHAPE FLAT"),
+        "{copied:?}"
+    );
+    let chinese = format!("{OF_KEYS} default_language chinese");
     for (copy, why) in [
+        (copy(SEARCH, OF_KEYS, shape, &[]), "needs a version"),
         (copy(SEARCH, of_keys, NUMBER, &[]), "needs a version"),
-        (copy(SEARCH_PAGES, OF_KEYS, shape, &[]), "GEOSHAPE"),
+        (copy(SEARCH_PAGES, &chinese, NUMBER, &[]), "chinese"),
     ] {
         assert!(
             copy.batches.is_empty() && names(&copy, Gap::Index).contains(why),
