@@ -150,6 +150,8 @@ spec:
             terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
+            # Until DNS caches expire, the leader may be the only node that reaches a new pod. The next pod must not stop before.
+            initialDelaySeconds: 30
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

@@ -103,6 +103,8 @@ hooks: true
 
 fullnameOverride: ""
 clusterDomain: cluster.local
+# How long your cluster's DNS caches a name. A pod is not ready sooner, because some nodes may still look for it at its old address.
+dnsCacheSeconds: 30
 
 # As in any pod.
 podSecurityContext:

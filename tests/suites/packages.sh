@@ -68,7 +68,8 @@ contents() {
     dpkg-deb --extract "$WORK"/packages/*-2_*.deb "$WORK/package"
     for tree in "$WORK/package/usr" "$WORK/archive"; do
         [ "$("$tree/bin/tinykv-server" --version)" = "$("$TINYKV_BIN" --version)" ] || fail "$tree has another server"
-        diff <(cd docs && find . -name '*.md' -o -name '*.svg' -o -name '*.png' | sort) <(cd "$tree/share/doc/tinykv/docs" && find . -type f | sort) ||
+        diff <(cd docs && find . -name '*.md' -o -name '*.svg' -o -name '*.png' | grep -v '^./site/' | sort) \
+            <(cd "$tree/share/doc/tinykv/docs" && find . -type f | sort) ||
             fail "$tree has other pages than docs"
     done
     { packaging/build --binary /bin/true 2>&1 || true; } | holds "give a tinykv-server" || fail "another program is packed"

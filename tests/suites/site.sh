@@ -3,7 +3,7 @@
 . "$(dirname "$0")/lib.sh"
 
 need python3 python3
-need_conda mdbook mdbook=0.5.2
+need_conda mdbook mdbook
 # begin_tests would build the server, which the site does not need.
 [ -z "${INSTALL_ONLY:-}" ] || exit 0
 

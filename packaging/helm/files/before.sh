@@ -96,7 +96,7 @@ api GET "$SET"
 replicas=$(field spec replicas)
 check_template "$@"
 check_volumes
-check_tls
+((REPLICAS == 1)) || check_tls
 check_nodes
 ((replicas <= REPLICAS)) || remove_surplus_nodes
 # A rolling update ignores the disruption budget, and may stop a pod while another one is down. So after.sh replaces the pods.

@@ -43,7 +43,7 @@
   {{- fail "config.shard-replicas needs mode=placed." }}
 {{- end }}
 {{- $advice := dict
-  "bind|port|metrics-port|dir|node-id|join|cluster-(peers|port|announce-ip)" "Remove it"
+  "port|metrics-port|dir|node-id|join|cluster-(peers|port|announce-ip)" "Remove it"
   "requirepass|cluster-secret(-file)?|user|aclfile" "Use the values of auth"
   "tls-(port|cluster|cert-file|key-file|ca-cert-file)" "Use the values of tls"
   "backup-(url|role|key-file)" "Use the values of backup"

@@ -148,6 +148,10 @@ spec:
             terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
+            {{- if and .Values.dnsCacheSeconds (gt (int .Values.replicas) 1) }}
+            # Until DNS caches expire, the leader may be the only node that reaches a new pod. The next pod must not stop before.
+            initialDelaySeconds: {{ .Values.dnsCacheSeconds }}
+            {{- end }}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

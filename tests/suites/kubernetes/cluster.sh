@@ -100,8 +100,9 @@ END
     await kubectl get --raw /readyz
     daemon kube-controller-manager "${common[@]}" --root-ca-file cert --flex-volume-plugin-dir /run/plugins
     daemon kube-scheduler "${common[@]}"
-    # With the 30 seconds of kubeadm, so the name of a new pod is as late as in a usual cluster.
-    printf '%s\n' '. {' 'bind 10.0.0.1' 'kubernetes cluster.local {' "kubeconfig $KUBECONFIG tinykv-suite" 'ttl 30' '}' 'cache 30' '}' >Corefile
+    # A usual cluster caches names for 30 seconds. That makes each new pod wait, so only one namespace has it.
+    printf '%s\n' '. {' 'bind 10.0.0.1' 'kubernetes cluster.local {' "kubeconfig $KUBECONFIG tinykv-suite" 'ttl 30' '}' \
+        'cache 30 cached.svc.cluster.local' '}' >Corefile
     daemon coredns
 }
 

@@ -31,9 +31,9 @@ def volume(folder: Path, machine: str) -> dict[str, Any]:
 
 
 @pytest.fixture
-def release(tmp_path: Path) -> Iterator[Release]:
+def release(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Release]:
     """Not installed yet. Its namespace admits only restricted pods. Prints the ends of the logs, which pytest shows for a failed test."""
-    release = Release(f"shop-{secrets.token_hex(2)}")
+    release = Release(getattr(request, "param", f"shop-{secrets.token_hex(2)}"))
     assert release.kubectl("config current-context") == "tinykv-suite\n", "run tests/suites/kubernetes.sh, which makes its own cluster"
     release.kubectl(f"create namespace {release.namespace}")
     release.kubectl(f"label namespace {release.namespace} pod-security.kubernetes.io/enforce=restricted")

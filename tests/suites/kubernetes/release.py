@@ -12,6 +12,8 @@ import redis
 
 PACKAGING = Path(__file__).resolve().parents[3] / "packaging"
 PATIENCE_S = 300
+# The only namespace whose names DNS caches.
+CACHED = "cached"
 
 
 def run(*command: str | Path, stdin: str = "", fails: bool = False) -> str:
@@ -32,7 +34,7 @@ class Release:
     def __init__(self, namespace: str, name: str = "tinykv") -> None:
         self.namespace, self.name = namespace, name
         self.program = "helm"
-        self.values: dict[str, Any] = {}
+        self.values: dict[str, Any] = {} if namespace == CACHED else {"dnsCacheSeconds": 0}
         # The options of its clients, for redis.SSLConnection.
         self.tls: dict[str, str] = {}
 
@@ -46,8 +48,8 @@ class Release:
         return run(self.program, verb, self.name, "-n", self.namespace, *options, **how)
 
     def install(self, *options: str, **values: Any) -> None:
-        self.values = values
-        self.helm("install", PACKAGING / "helm", "--wait", "-f", "-", *options, stdin=json.dumps(values))
+        self.values |= values
+        self.helm("install", PACKAGING / "helm", "--wait", "-f", "-", *options, stdin=json.dumps(self.values))
         self.await_nodes(values.get("replicas", 3))
 
     def upgrade(self, *options: str, **values: Any) -> None:

@@ -11,6 +11,7 @@ SECRET = {"password": "a \"quoted\" \\n & $pass 'word' #é", "cluster-secret": "
 
 def apply(release: Release, folder: Path, tag: str = "local", replicas: int = 3) -> None:
     text = (folder / "kubernetes.yaml").read_text().replace("tinykv:local", f"tinykv:{tag}")
+    text = text.replace("initialDelaySeconds: 30", "")
     release.kubectl("apply -f -", stdin=text.replace("replicas: 3", f"replicas: {replicas}"))
 
 

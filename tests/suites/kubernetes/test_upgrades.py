@@ -3,14 +3,24 @@
 import os
 import secrets
 
+import pytest
+
 from load import checked_load
-from release import Release
+from release import CACHED, Release
 
 
-def test_no_values_then_settings_a_rollback_and_a_restart(release: Release) -> None:
+@pytest.mark.parametrize("release", [CACHED], indirect=True)
+def test_no_values_and_the_usual_dns(release: Release) -> None:
+    release.install()
+    assert len({pod["spec"]["nodeName"] for pod in release.pods()}) == 3
+    with checked_load(release):
+        release.upgrade(config={"maxclients": 77})
+    assert release.config("maxclients") == ["77"] * 3
+
+
+def test_settings_a_rollback_a_restart_and_a_second_install(release: Release) -> None:
     release.install()
     secret, ids = release.get("secret/tinykv")["data"], release.info("raft_node_id")
-    assert len({pod["spec"]["nodeName"] for pod in release.pods()}) == 3
     assert release.kubectl("exec tinykv-0 -- tinykv-cli SET greeting hello") == "OK\n"
     with checked_load(release):
         release.refuses("--maxclient:", config={"maxclient": 5})

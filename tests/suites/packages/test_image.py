@@ -1,6 +1,7 @@
 """One container, with the arguments that users of Redis's image give."""
 
 import shlex
+import socket
 from pathlib import Path
 
 import pytest
@@ -66,6 +67,14 @@ def test_it_exits_with_a_message(engine: Engine, arguments: str, environment: di
     container = run(engine, arguments, **environment)
     assert engine.wait(container) == status
     assert message in engine.log(container).read_text()
+
+
+def test_the_playground_serves_other_hosts(engine: Engine) -> None:
+    container = run(engine, "--playground", TINYKV_PASSWORD=PASSWORD, TMPDIR="/data")
+    engine.until("it serves", lambda: ask(container, "SET", "greeting", "hello") == "OK")
+    assert isinstance(ask(container, "PING", password=None), Exception)
+    socket.create_connection((container.address, 8379), timeout=20).close()
+    assert engine.stop(container) == 0
 
 
 def test_a_volume_of_another_user_is_refused(engine: Engine) -> None:
