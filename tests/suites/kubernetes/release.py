@@ -99,7 +99,8 @@ class Release:
 
     def ask_all(self, *command: str | int) -> list[Any]:
         password = self.secret("password")
-        return [self.ask(*command, host=pod["status"]["podIP"], password=password) for pod in self.pods()]
+        hosts = [pod["status"].get("podIP") for pod in self.pods()]
+        return [host and self.ask(*command, host=host, password=password) for host in hosts]
 
     def info(self, field: str) -> list[str]:
         """Of each pod; empty for one that does not answer."""

@@ -1,12 +1,19 @@
 """helm upgrade alone changes a cluster while a client writes, or refuses."""
 
 import os
+import re
 import secrets
 
 import pytest
 
 from load import checked_load
-from release import CACHED, Release
+from release import CACHED, PACKAGING, Release, until
+
+
+def make_copying_slow(release: Release) -> None:
+    password = release.secret("password")
+    assert all(release.ask("SET", number, secrets.token_hex(100_000), password=password) == "OK" for number in range(100))
+    release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 10_000)
 
 
 @pytest.mark.parametrize("release", [CACHED], indirect=True)
@@ -54,6 +61,13 @@ def test_helm_3_changes_the_image_and_stops_at_a_pod_that_crashes(release: Relea
             assert "Keep the newer image" in release.helm("rollback", "1", fails=True)
 
 
+def test_an_upgrade_mends_pods_that_all_crash(release: Release) -> None:
+    release.helm("install", PACKAGING / "helm", "--set", "config.logfile=/missing/log")
+    until("they crash", lambda: release.kubectl("get pods").count(" ago)") == 3)
+    release.upgrade("--wait", config={"cluster-enabled": True}, mode="sharded", auth={"users": {"shop": "+ping"}})
+    release.await_nodes(3)
+
+
 def test_a_drain_a_lost_volume_and_larger_volumes(release: Release) -> None:
     release.install()
     machines, uids = [pod["spec"]["nodeName"] for pod in release.pods()], release.uids()
@@ -62,6 +76,8 @@ def test_a_drain_a_lost_volume_and_larger_volumes(release: Release) -> None:
         release.kubectl(f"drain {machines[0]}")
         assert "disruption budget" in release.kubectl(f"drain {machines[1]} --timeout 6s", fails=True)
         assert "tinykv-2 waits for the others" in release.failed_upgrade("--timeout=30s", config={"maxclients": 77})
+        # The Job does not go on behind Helm's back.
+        release.kubectl("wait --for condition=Failed job/tinykv-after --timeout 2m")
         assert release.uids()[1:] == uids[1:]
         release.kubectl("uncordon", *machines)
         release.upgrade(config={"maxclients": 77})
@@ -86,16 +102,15 @@ def test_it_grows_to_five_placed_nodes_in_zones_and_shrinks(release: Release) ->
         release.await_nodes(5)
         ids = release.info("raft_node_id")
         zones = dict(zip(ids, release.config("zone"), strict=True))
-        status = release.ask("RAFT.SHARD", "STATUS", "TEXT")
-        print(status, zones)
+        regions = re.findall(r"is on nodes (\d+), (\d+), (\d+)", str(release.ask("RAFT.SHARD", "STATUS", "TEXT")))
+        assert [sorted(zones[node] for node in nodes) for nodes in regions] == [list("abc")] * 10
         assert sorted(zones.values()) == list("aabbc") and release.info("raft_shard_replicas") == ["3"] * 5
         release.refuses("set mode=placed", mode="unsharded")
         release.lose_volume(3)
 
         # A removal that takes longer than Helm waits stops no pod, and the next upgrade finishes it.
-        password, uids = release.secret("password"), release.uids()
-        assert all(release.ask("SET", number, secrets.token_hex(100_000), password=password) == "OK" for number in range(100))
-        release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 10_000)
+        uids = release.uids()
+        make_copying_slow(release)
         assert "UNCERTAIN" in release.failed_upgrade("--timeout=60s", replicas=3)
         assert release.uids() == uids
         release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 0)
@@ -105,3 +120,19 @@ def test_it_grows_to_five_placed_nodes_in_zones_and_shrinks(release: Release) ->
         release.upgrade(replicas=4)
         release.await_nodes(4)
     assert release.uids()[:3] == uids[:3] and release.ask("EXISTS", *range(100)) == 100
+
+
+def test_placed_pods_leave_by_themselves_despite_a_change_of_mind_or_one_that_is_down(release: Release) -> None:
+    release.install(mode="placed", replicas=5, config={"regions-per-node": 2})
+    ids = release.info("raft_node_id")
+    with checked_load(release):
+        make_copying_slow(release)
+        release.kubectl("scale statefulset tinykv --replicas 3")
+        until("a removal takes long", lambda: "UNCERTAIN" in release.kubectl("logs tinykv-3"))
+        release.kubectl("scale statefulset tinykv --replicas 5")
+        release.ask_all("CONFIG", "SET", "snapshot-max-bytes-per-second", 0)
+        release.await_nodes(5)
+        assert [it for it in release.info("raft_node_id") if it in ids] == ids[:3]
+        release.kubectl("drain", release.pods()[3]["spec"]["nodeName"])
+        release.kubectl("scale statefulset tinykv --replicas 3")
+        release.await_nodes(3)

@@ -54,6 +54,7 @@ def test_a_cache_changes_to_tls_and_keeps_its_keys(release: Release, tmp_path: P
     release.tls = client
     with checked_load(release):
         release.upgrade(tls=tls)
+        until("no initial member leads", lambda: release.ask("RAFT.TRANSFER_LEADER", release.info("raft_node_id")[3]) == "OK")
         release.lose_volume(1)
         release.upgrade(replicas=3)
         release.await_nodes(3)
