@@ -30,7 +30,9 @@ extern _Thread_local long script_steps;
 /* Gives it more, or raises an error. */
 void script_used_up(lua_State *L);
 
-#define STEP (--script_steps)
+/* A function, because C does not define two decrements within one expression. */
+static inline long take_step(void) { return --script_steps; }
+#define STEP take_step()
 #define STEPS(n) (script_steps -= (long)((n) >> 6))
 #define STEP_OR_END(L) (STEP < 0 ? script_used_up(L) : (void)0)
 
