@@ -1,5 +1,7 @@
 """kubernetes.yaml with kubectl and the scripts. The folder `released` has those of the last release."""
 
+import re
+import socket
 from pathlib import Path
 
 from load import checked_load
@@ -59,3 +61,15 @@ def test_kubectl_scale_removes_only_surplus_nodes(release: Release) -> None:
     release.kubectl("exec tinykv-0 -- bash -c", f"kill -STOP {release.info('process_id')[0]}")
     release.kubectl("delete -f", str(PACKAGING / "kubernetes.yaml"))
     release.kubectl("wait --for delete pods --all --timeout 150s")
+
+
+def test_the_playground_runs_in_a_plain_pod(release: Release) -> None:
+    release.kubectl(f"label namespace {release.namespace} pod-security.kubernetes.io/enforce-")
+    until("the namespace has its account", lambda: release.get("serviceaccounts")["items"])
+    release.kubectl("run playground --image tinykv:local -l app.kubernetes.io/name=tinykv -- --playground")
+    release.kubectl("wait --for condition=Ready pod/playground --timeout 2m")
+    until("it prints its link", lambda: ":8379" in release.kubectl("logs playground"))
+    [password] = set(re.findall(r" -a (\w+)", release.kubectl("logs playground")))
+    host = release.pods()[0]["status"]["podIP"]
+    assert release.ask("SET", "greeting", "hello", host=host, password=password) == "OK"
+    socket.create_connection((host, 8379), timeout=20).close()
