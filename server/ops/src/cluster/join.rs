@@ -116,6 +116,10 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Join
         {
             add(member, settings, 0, &own)?
         }
+        Err(JoinError::ForGood(error)) if error.to_string().contains("NOAUTH") => {
+            let advice = "give this node the cluster's password, as requirepass or join-password";
+            return Err(JoinError::ForGood(error.context(advice)));
+        }
         reply => reply?,
     };
     parse(&reply).map_err(JoinError::ForGood)

@@ -250,7 +250,10 @@ fn parse(args: &mut Args<'_>) -> CommandResult<(CheckRequest, ReplyFormat)> {
     if host.is_empty() || !host.iter().all(u8::is_ascii_graphic) {
         return Err(CommandError::reply("ERR Invalid host"));
     }
-    let port = u16::try_from(args.int()?).map_err(|_| CommandError::reply("ERR Invalid port"))?;
+    let port = args.int().ok().and_then(|it| u16::try_from(it).ok());
+    let port = port.ok_or_else(|| {
+        CommandError::reply("ERR Invalid port: give the host and the port as two words")
+    })?;
     let seconds = match args.flag("SAMPLE") {
         true => u64::try_from(args.int()?).unwrap_or(u64::MAX),
         false => SAMPLE_SECONDS,
