@@ -2,7 +2,7 @@
 
 use search::Verb;
 
-use crate::store::{Doc, Item, Store, arguments, blob, keys, table};
+use crate::store::{Doc, Item, Store, arguments, blob, command, keys, table};
 
 const VECTOR: &str = "VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 
@@ -135,4 +135,16 @@ fn rows_have_the_fields_that_are_asked_for() {
     ] {
         assert_eq!(table(&store.search("*", options)), expected, "{options}");
     }
+}
+
+#[test]
+fn in_dialect_3_a_sortable_group_shows_an_array_only_for_several_values() {
+    let mut store = Store::new("ON JSON SCHEMA $.n AS n NUMERIC SORTABLE");
+    store.put("one", Doc(vec![("$.n", Item::Number(1.0))]));
+    store.put(
+        "many",
+        Doc(vec![("$.n", Item::Array(vec![Item::Number(2.0)]))]),
+    );
+    let found = store.run(Verb::Aggregate, &command("*", "GROUPBY 1 @n DIALECT 3"));
+    assert_eq!(table(&found.unwrap()), "n=1; n='Array([Number(2.0)])'");
 }

@@ -169,6 +169,10 @@ fn a_malformed_shape_is_reported_in_a_key_and_in_a_query() {
             "nested",
         ),
         ("POLYGON((0 70, 120 70, -120 70))", "around a pole"),
+        (
+            "POLYGON((-180 -85, 180 -85, 180 85, -180 85))",
+            "use a FLAT field",
+        ),
         (&long, "65536 points"),
     ] {
         let mut store = store_of("", &[("key", shape)]);
@@ -206,6 +210,22 @@ fn a_search_looks_only_at_its_band_and_removed_shapes_leave_nothing() {
     );
     (0..3000).for_each(|it| store.remove(&it.to_string()));
     assert_eq!(store.index.summary().shape_bytes, before);
+}
+
+#[test]
+fn a_large_shape_is_not_measured_again_while_it_stays_the_same() {
+    let zigzag = Vec::from_iter((0..2000).map(|x| format!("{x} {}", x % 2))).join(", ");
+    let doc = |top: u8, other| {
+        Doc::hash(&[
+            ("s", &format!("POLYGON(({zigzag}, 1999 {top}, 0 9))")),
+            ("other", other),
+        ])
+    };
+    let mut store = store_of("FLAT", &[]);
+    store.put("key", doc(9, "1"));
+    assert_eq!(store.index.growth(b"key", &doc(9, "2")), 0);
+    assert!(store.index.growth(b"key", &doc(8, "1")) > 2000 * 16);
+    assert!(store.index.growth(b"new", &doc(9, "1")) > 2000 * 16);
 }
 
 #[test]

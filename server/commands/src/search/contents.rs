@@ -348,7 +348,7 @@ pub(super) fn put(
     let document = object
         .as_ref()
         .and_then(|it| KeyDocument::of(&view, it, schema.key_type));
-    let bytes = key.len() + document.as_ref().map_or(0, |it| schema.growth(it));
+    let bytes = key.len() + document.as_ref().map_or(0, |it| index.growth(key, it));
     if !growth::fits(dataset, bytes) {
         return Ok(Err(bytes));
     }

@@ -33,6 +33,8 @@ pub(super) const AT_ONCE: usize = 8;
 
 /// With at most this many changed keys, a search indexes them under one hold of the lock. Otherwise steady writers would starve it.
 const LAST_CHANGES: usize = 2048;
+/// Those keys may be huge. So that hold ends after this time, plus an eighth of the time for which the search has waited.
+const LAST_CHANGES_TIME: Duration = Duration::from_millis(50);
 
 /// An index with more dirty keys than this is far behind.
 const FEW_CHANGES: usize = 1024;
@@ -191,10 +193,8 @@ impl<'s> Search<'s> {
             };
             let view = dataset.view(db, now_ms);
             let mut lag = access.advance(&self.index, &view, needs, SLICE.as_micros() as usize)?;
-            for _ in 0..LAST_CHANGES {
-                let Lag::Changes(..=LAST_CHANGES) = lag else {
-                    break;
-                };
+            let end = Instant::now() + LAST_CHANGES_TIME + self.began.elapsed() / 8;
+            while matches!(lag, Lag::Changes(..=LAST_CHANGES)) && Instant::now() < end {
                 lag = access.advance(&self.index, &view, needs, SLICE.as_micros() as usize)?;
             }
             let may_answer = lag == Lag::None

@@ -3,6 +3,7 @@
 use hashbrown::HashSet;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::Index;
 use super::values::{self, Parsed, Values};
 use crate::schema::{Field, FieldKind, Schema};
 use crate::shape::MAX_POINTS;
@@ -106,17 +107,40 @@ fn vector_bytes(field: &Field) -> usize {
     }
 }
 
+impl Index {
+    /// [`Schema::growth`] for a key. A large one is not measured again if its indexed fields are unchanged.
+    pub fn growth(&self, key: &[u8], document: &dyn Document) -> usize {
+        let is_unchanged = |id| {
+            (0..).zip(&self.schema.fields).all(|(number, field)| {
+                let stored = self.docs[id].stored(number).map(|it| it.digest);
+                document
+                    .contents(&field.path)
+                    .is_ok_and(|it| values::digest(&it) == stored)
+            })
+        };
+        self.schema
+            .growth_unless(document, || self.id(key).is_some_and(is_unchanged))
+    }
+}
+
 impl Schema {
     /// The most that one byte of one field's text adds to [`Self::growth`].
     pub const MOST_GROWTH_OF_BYTE: usize = ENTRY_BYTES / 2 + 4;
 
     /// At least the memory that putting a document adds to an index.
     pub fn growth(&self, document: &dyn Document) -> usize {
+        self.growth_unless(document, || false)
+    }
+
+    fn growth_unless(&self, document: &dyn Document, is_unchanged: impl FnOnce() -> bool) -> usize {
         let (mut all, mut bytes) = (0, ENTRY_BYTES);
         for field in &self.fields {
             let contents = document.contents(&field.path).unwrap_or_default();
             all += size(field, &contents);
             if all > ROUGH_SIZE {
+                if is_unchanged() {
+                    return 0;
+                }
                 // Of a key that is too large, the first fields are indexed for a moment.
                 return self
                     .measure(document)

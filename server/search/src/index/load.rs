@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::part::Row;
 use crate::request::{KEY, Load, Search, Stage};
 use crate::schema::{Field, FieldKind, KeyType, Schema};
-use crate::source::{Document, Form};
+use crate::source::{Content, Document, Form};
 use crate::text;
 use crate::value::Value;
 
@@ -92,7 +92,13 @@ impl Loading {
         let key = match key_type {
             _ if sortable == Sortable::Value || !field.has("SORTABLE") => return value(),
             KeyType::Hash if ignores_case(field) => value()?.map(without_case),
-            KeyType::Json if self.form != Form::Expanded => read(Form::Element)?,
+            KeyType::Json if self.form == Form::First => read(Form::Element)?,
+            // As in Redis, a single value gets no array around it.
+            KeyType::Json
+                if self.form == Form::All && is_single(&document.contents(&field.path)?) =>
+            {
+                read(Form::Element)?
+            }
             KeyType::Hash | KeyType::Json => return value(),
         };
         Ok(match sortable {
@@ -102,6 +108,10 @@ impl Loading {
             Sortable::Value | Sortable::Key => key,
         })
     }
+}
+
+fn is_single(contents: &[Content<'_>]) -> bool {
+    matches!(contents, [it] if !matches!(it, Content::Array(_)))
 }
 
 /// Whether a hash's field is sorted without regard to case.

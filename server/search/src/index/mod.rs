@@ -41,7 +41,7 @@ use self::terms::{TermId, Terms};
 use self::values::{OnlyTag, Parsed, Values};
 use crate::point::Point;
 use crate::schema::{Field, FieldKind, Schema};
-use crate::source::{Content, Document};
+use crate::source::Document;
 use crate::text::{self, Language};
 use crate::vector::Vectors;
 
@@ -392,18 +392,23 @@ impl Index {
             .into_iter()
             .peekable();
         let (mut fields, mut size) = (Vec::with_capacity(before.len()), 0);
+        let (mut has_changed, mut is_measured) = (false, false);
         let outcome = (0..).zip(&schema.fields).try_for_each(|(number, field)| {
             *last_field = Some(number);
             let contents = document
                 .contents(&field.path)
                 .map_err(|it| it.to_string())?;
-            let was_safe = size <= growth::SAFE_SIZE;
+            let digest = values::digest(&contents);
             size += growth::size(field, &contents);
-            if was_safe && size > growth::SAFE_SIZE {
+            has_changed |= before
+                .peek()
+                .filter(|it| it.field == number)
+                .map(|it| it.digest)
+                != digest;
+            if has_changed && size > growth::SAFE_SIZE && !std::mem::replace(&mut is_measured, true)
+            {
                 schema.measure(document)?;
             }
-            let is_present = contents.iter().any(|it| *it != Content::Null);
-            let digest = is_present.then(|| values::digest(&contents));
             match (before.next_if(|it| it.field == number), digest) {
                 (Some(stored), Some(digest)) if stored.digest == digest => fields.push(stored),
                 (stored, digest) => {

@@ -239,8 +239,8 @@ impl OnlyTag {
     }
 }
 
-/// A hash of a field's contents. Most writes of a key leave most of its fields as they are.
-pub(super) fn digest(contents: &[Content<'_>]) -> u64 {
+/// A hash of a field's contents. Most writes of a key leave most of its fields as they are. `None` without a value.
+pub(super) fn digest(contents: &[Content<'_>]) -> Option<u64> {
     fn add(hasher: &mut Xxh3Default, contents: &[Content<'_>]) {
         for content in contents {
             let (kind, head) = match content {
@@ -260,7 +260,9 @@ pub(super) fn digest(contents: &[Content<'_>]) -> u64 {
             }
         }
     }
-    let mut hasher = Xxh3Default::new();
-    add(&mut hasher, contents);
-    hasher.digest()
+    contents.iter().any(|it| *it != Content::Null).then(|| {
+        let mut hasher = Xxh3Default::new();
+        add(&mut hasher, contents);
+        hasher.digest()
+    })
 }

@@ -11,15 +11,17 @@ const PAIRS_OF_POINT: usize = 128;
 /// Testing a point against this many edges takes as long as comparing one pair.
 const EDGES_OF_PAIR: usize = 16;
 
-/// Each edge has the number of its ring, and its own number there.
-pub(super) struct Edges(RTree<GeomWithData<rstar::primitives::Line<[f64; 2]>, (usize, usize)>>);
+/// The number of an edge's ring, and its own number there.
+type Place = (usize, usize);
+
+pub(super) struct Edges(RTree<GeomWithData<rstar::primitives::Line<[f64; 2]>, Place>>);
 
 /// The outline, and then the holes.
 pub(super) fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
     std::iter::once(polygon.exterior()).chain(polygon.interiors())
 }
 
-fn numbered(polygon: &Polygon) -> impl Iterator<Item = (Line, (usize, usize))> {
+fn numbered(polygon: &Polygon) -> impl Iterator<Item = (Line, Place)> {
     rings(polygon)
         .enumerate()
         .flat_map(|(ring, it)| it.lines().zip((0..).map(move |nth| (ring, nth))))
@@ -37,7 +39,7 @@ impl Edges {
     }
 
     /// The edges whose bounds meet those of a line.
-    pub(super) fn near(&self, line: Line) -> impl Iterator<Item = (Line, (usize, usize))> {
+    pub(super) fn near(&self, line: Line) -> impl Iterator<Item = (Line, Place)> {
         let bounds = AABB::from_corners(line.start.into(), line.end.into());
         let found = self.0.locate_in_envelope_intersecting(&bounds);
         found.map(|it| (Line::new(it.geom().from, it.geom().to), it.data))

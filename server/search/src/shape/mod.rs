@@ -140,7 +140,9 @@ fn read(text: &[u8]) -> Result<Wkt, String> {
     let malformed = |reason| {
         format!("{reason}. Expected WKT, such as POINT(1 2) or POLYGON((0 0, 0 1, 1 1, 0 0))")
     };
-    let shape = String::from_utf8_lossy(text).parse().map_err(malformed)?;
+    let shape = String::from_utf8_lossy(text)
+        .parse()
+        .map_err(|_| malformed("Syntax error"))?;
     // It ignores all that follows the shape.
     let mut depth = 0;
     let end = text.iter().position(|it| {

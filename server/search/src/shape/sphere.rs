@@ -27,8 +27,10 @@ pub(super) fn flatten(rings: &mut [LineString]) -> Result<(), String> {
             longitudes.clone().fold(f64::MAX, f64::min),
             longitudes.fold(f64::MIN, f64::max),
         );
-        if ring.first() != ring.last() || east - west >= TURN {
-            return Err("a polygon must not go around a pole. Split it".into());
+        // The rectangle of a world map has become a line.
+        let is_world = west == east && corners.iter().any(|it| it.x != corners[0].x);
+        if ring.first() != ring.last() || east - west >= TURN || is_world {
+            return Err("a polygon must not go around a pole or the whole earth. Split it, or use a FLAT field".into());
         }
         middle.get_or_insert(west.midpoint(east));
         count += ring.len();

@@ -193,6 +193,12 @@ impl Dataset {
         (bytes, limit)
     }
 
+    /// Whether the indexes have used half of the room after which writes are refused.
+    pub fn are_indexes_half_full(&self) -> bool {
+        let (bytes, limit) = self.index_memory();
+        !self.capacity.is_memory_cache() && bytes > limit / 4
+    }
+
     /// Indexes cannot be dropped from memory as keys can. In a cache, eviction keeps them small.
     pub fn index_room(&self) -> IndexRoom {
         let (bytes, limit) = self.index_memory();

@@ -78,3 +78,24 @@ fn searches_see_all_writes_while_a_long_one_has_the_index() {
     }
     assert!(is_held(client, field));
 }
+
+#[test]
+fn a_search_does_not_keep_the_lock_until_many_large_keys_are_indexed() {
+    let (_dir, _server, mut client) = start(0, &[]);
+    let fields = String::from_iter((0..32).map(|it| format!(" text AS f{it} TEXT")));
+    create(&mut client, &format!("t PREFIX 1 t: SCHEMA{fields}"));
+    let text = String::from_iter((0..2000).map(|it| format!("w{it}~")));
+    // Indexing the copies takes half a minute, and ends with the node.
+    expect(
+        &mut client,
+        &[
+            (&format!("HSET original text {text}"), "1"),
+            (
+                "EVAL for~i=1,2000~do~redis.call('COPY','original','t:'..i)~end~return~1 0",
+                "1",
+            ),
+            ("FT.SEARCH t * LIMIT 0 0 TIMEOUT 10", "TRYAGAIN"),
+            ("SET other 1", "OK"),
+        ],
+    );
+}

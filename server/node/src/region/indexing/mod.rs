@@ -144,12 +144,18 @@ fn round(region: &Region) -> bool {
         .map(|(db, index)| (db, Arc::clone(index), Lag::Backfill))
         .collect();
     let has_work = |lag: &Lag| matches!(lag, Lag::Changes(_) | Lag::Backfill);
+    // Keys that wait may not fit any more, so writers must not get far ahead.
+    let length = if region.memory().are_indexes_half_full() {
+        PAUSE
+    } else {
+        ROUND
+    };
     // Each index gets a slice in turn, and at least one.
     loop {
         for (db, index, lag) in open.iter_mut().filter(|it| has_work(&it.2)) {
             *lag = advance(region, *db, index).unwrap_or(*lag);
         }
-        if began.elapsed() > ROUND || !open.iter().any(|it| has_work(&it.2)) {
+        if began.elapsed() > length || !open.iter().any(|it| has_work(&it.2)) {
             break;
         }
     }

@@ -23,6 +23,8 @@ use crate::region::replica::Replica;
 
 /// The longest that a write waits for evictions, and that the next eviction waits for the effect of the last one.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest that a write waits for indexes that lag and are half full. Only after that is their real size known.
+const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a request may add to the indexes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,10 +128,17 @@ impl Region {
             return Ok(());
         }
         let began = Instant::now();
-        while self.indexing.lags.load(Ordering::Relaxed) && began.elapsed() < 2 * ROUND {
+        let longest = || {
+            if self.memory().are_indexes_half_full() {
+                LAG_TIMEOUT
+            } else {
+                2 * ROUND
+            }
+        };
+        while self.indexing.lags.load(Ordering::Relaxed) && began.elapsed() < longest() {
             sleep(PAUSE).await;
         }
-        let timed_out = &self.indexing.has_timed_out;
+        let (began, timed_out) = (Instant::now(), &self.indexing.has_timed_out);
         loop {
             let (room, evicts) = {
                 let dataset = self.memory();
