@@ -212,9 +212,11 @@ mod tests {
             let doc = of(row.spec.name).expect("documented");
             let name_words = row.spec.name.split('|').count();
             let least = name_words + doc.arguments.iter().map(Argument::least).sum::<usize>();
+            // As in Redis, these have an error of their own for a missing FIELDS.
+            let unchecked = usize::from(["ft.add", "ft.safeadd"].contains(&row.spec.name));
             assert_eq!(
                 row.spec.arity.unsigned_abs() as usize,
-                least,
+                least - unchecked,
                 "{}",
                 row.spec.name
             );

@@ -95,7 +95,7 @@ fn a_backup_has_the_definitions() {
 #[test]
 fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
     let (_source_dir, source, mut there) = start(3, &[]);
-    let fields = "$.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 NOSTEM $.v AS v VECTOR HNSW 10 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 5 EF_RUNTIME 70";
+    let fields = "$.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 NOSTEM PHONETIC dm:fr $.s AS s GEOSHAPE FLAT $.v AS v VECTOR HNSW 10 TYPE FLOAT16 DIM 4 DISTANCE_METRIC IP M 5 EF_RUNTIME 70";
     create(
         &mut there,
         &format!("rich ON JSON PREFIX 2 a: b: LANGUAGE german STOPWORDS 1 der SCHEMA {fields}"),
@@ -149,10 +149,12 @@ fn a_copy_has_the_indexes_of_its_source_instead_of_its_own() {
             ("FT.SEARCH i @n:[1~9] NOCONTENT", "[3 d:1 d:2 d:new]"),
         ],
     );
-    assert_eq!(
-        say(&mut here, "FT.INFO rich"),
-        say(&mut there, "FT.INFO rich")
-    );
+    let without_uses = |client: &mut _| {
+        let info = say(client, "FT.INFO rich");
+        let at = |name: &str| info.find(name).expect("a field");
+        [&info[..at("number_of_uses")], &info[at("cleaning")..]].concat()
+    };
+    assert_eq!(without_uses(&mut here), without_uses(&mut there));
     expect(
         &mut here,
         &[

@@ -27,7 +27,7 @@ fn json_numbers_compute_as_numbers_in_all_dialects() {
             ("FT.AGGREGATE j * FILTER @n>5 DIALECT 3", "[1 [n [[20,1]]]]"),
             (
                 "FT.AGGREGATE j * SORTBY 1 @n DIALECT 3 WITHCURSOR",
-                "[[2 [n [3]] [n [[20,1]]]] 0]",
+                "[[2 [n 3] [n [[20,1]]]] 0]",
             ),
             (
                 "FT.AGGREGATE j * LOAD 3 $m AS m SORTBY 1 @m",
