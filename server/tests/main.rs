@@ -7,3 +7,5 @@ mod process;
 mod redis_server;
 mod session;
 mod transport;
+
+use modules as _;

@@ -208,6 +208,9 @@ pub const BACKLOGS: Level = Level(16);
 /// From here on search has synonyms, dictionaries, suggestions, settings, the commands of RediSearch 1, and more options in definitions.
 pub const SEARCH_PAGES: Level = Level(16);
 
+/// From here on keys may hold time series, Cuckoo filters, Count-Min sketches, Top-K lists, t-digests, vector sets and arrays.
+pub const PAGED_TYPES: Level = Level(16);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -6,3 +6,5 @@ mod licences;
 mod manual;
 mod redisraft_regressions;
 mod sim;
+
+use modules as _;

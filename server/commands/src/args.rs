@@ -82,7 +82,7 @@ impl<'a> Args<'a> {
     }
 
     /// Takes the next argument if it is one of these words, and returns that word's meaning.
-    pub(crate) fn choice<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
+    pub fn choice<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
         let (_, meaning) = words.iter().find(|(word, _)| self.flag(word))?;
         Some(*meaning)
     }
@@ -110,7 +110,7 @@ pub fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
 }
 
 /// The most elements that a command may handle and still count as quick.
-pub(super) const QUICK_COUNT: usize = 100;
+pub const QUICK_COUNT: usize = 100;
 
 /// Whether LPOP or a similar command pops many elements. The count is the last argument, if one follows the key.
 pub(super) fn has_large_count(args: &[&[u8]]) -> bool {

@@ -112,7 +112,7 @@ pub struct WriteContext<'t, 'a> {
 impl WriteContext<'_, '_> {
     /// Removes a key, and sends the keyspace event. Returns false if the key did not exist.
     #[inline]
-    pub(crate) fn delete(&mut self, key: &[u8]) -> storage::Result<bool> {
+    pub fn delete(&mut self, key: &[u8]) -> storage::Result<bool> {
         let existed = self.txn.remove(key)?;
         if existed {
             self.txn.notify("del", key);
@@ -122,7 +122,7 @@ impl WriteContext<'_, '_> {
 
     /// Sends the event for removed elements, and the event for a deleted key if the collection is empty now.
     #[inline]
-    pub(crate) fn notify_removal(&mut self, event: &'static str, key: &[u8], emptied: bool) {
+    pub fn notify_removal(&mut self, event: &'static str, key: &[u8], emptied: bool) {
         self.txn.notify(event, key);
         if emptied {
             self.txn.notify("del", key);

@@ -53,8 +53,19 @@ pub mod zset;
 
 use spec::DataCommand;
 
-/// The tables of all families.
-pub static FAMILIES: &[&[DataCommand]] = &[
+/// The tables of a crate above this one, which submits them to [`inventory`].
+pub struct Families(pub &'static [&'static [DataCommand]]);
+
+inventory::collect!(Families);
+
+/// The rows of all data commands in this program.
+pub fn rows() -> impl Iterator<Item = &'static DataCommand> + Clone {
+    let submitted = inventory::iter::<Families>().flat_map(|families| families.0);
+    FAMILIES.iter().chain(submitted).copied().flatten()
+}
+
+/// The tables of this crate's families.
+static FAMILIES: &[&[DataCommand]] = &[
     string::COMMANDS,
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,

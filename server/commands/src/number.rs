@@ -6,7 +6,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 }
 
 /// Like [`parse_i64`], but `None` for a negative integer.
-pub(crate) fn parse_usize(text: &[u8]) -> Option<usize> {
+pub fn parse_usize(text: &[u8]) -> Option<usize> {
     usize::try_from(parse_i64(text)?).ok()
 }
 

@@ -2,6 +2,7 @@
 
 use resp::Writer;
 use storage::level::{self, Level};
+use storage::types::Kind;
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};
@@ -123,6 +124,8 @@ pub enum Group {
     Search,
     /// Strings that complete a prefix.
     Suggestions,
+    /// A [paged](storage::types::paged) type.
+    Paged(Kind),
     /// Keys of any type.
     Generic,
     /// The connection.
@@ -152,7 +155,10 @@ impl Group {
             Self::Geo => "geo",
             Self::Bitmap => "bitmap",
             Self::HyperLogLog => "hyperloglog",
-            Self::Json | Self::Bloom | Self::Search | Self::Suggestions => "module",
+            Self::Paged(Kind::Array) => "array",
+            Self::Json | Self::Bloom | Self::Search | Self::Suggestions | Self::Paged(_) => {
+                "module"
+            }
             Self::Generic => "generic",
             Self::Connection => "connection",
             Self::Server => "server",
@@ -167,7 +173,10 @@ impl Group {
     pub const fn module(self) -> Option<&'static str> {
         match self {
             Self::Json => Some("ReJSON"),
-            Self::Bloom => Some("bf"),
+            Self::Bloom
+            | Self::Paged(Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest) => Some("bf"),
+            Self::Paged(Kind::TimeSeries) => Some("timeseries"),
+            Self::Paged(Kind::VectorSet) => Some("vectorset"),
             Self::Search | Self::Suggestions => Some("search"),
             _ => None,
         }
@@ -232,11 +241,16 @@ pub struct Command<H: 'static> {
 impl<H: Copy> Command<H> {
     /// A new row. A module's command gets the module's flag and level.
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: H) -> Self {
-        let (flags, level) = match group.module() {
-            Some(_) if matches!(group, Group::Search) => (Flags::MODULE, level::SEARCH),
-            Some(_) if matches!(group, Group::Suggestions) => (Flags::MODULE, level::SEARCH_PAGES),
-            Some(_) => (Flags::MODULE, level::MODULES),
-            None => (Flags::NONE, level::FIRST),
+        let flags = match group.module() {
+            Some(_) => Flags::MODULE,
+            None => Flags::NONE,
+        };
+        let level = match group {
+            Group::Json | Group::Bloom => level::MODULES,
+            Group::Search => level::SEARCH,
+            Group::Suggestions => level::SEARCH_PAGES,
+            Group::Paged(kind) => kind.level(),
+            _ => level::FIRST,
         };
         let spec = Spec {
             name,

@@ -2,8 +2,7 @@
 
 use std::sync::LazyLock;
 
-use crate::FAMILIES;
-use crate::spec::{Command, DataCommand, DataHandler};
+use crate::spec::{Command, DataHandler};
 
 /// Longest name of a command; a longer one is unknown.
 const MAX_NAME_LEN: usize = 32;
@@ -114,13 +113,7 @@ fn hash(name: &[u8]) -> u64 {
 
 /// All data commands.
 pub fn data_commands() -> &'static Table<DataHandler> {
-    static TABLE: LazyLock<Table<DataHandler>> = LazyLock::new(|| {
-        Table::new(
-            FAMILIES
-                .iter()
-                .flat_map(|family: &&'static [DataCommand]| family.iter()),
-        )
-    });
+    static TABLE: LazyLock<Table<DataHandler>> = LazyLock::new(|| Table::new(crate::rows()));
     &TABLE
 }
 
@@ -142,7 +135,7 @@ mod tests {
 
     #[test]
     fn every_row_is_in_the_table_and_consistent() {
-        for row in FAMILIES.iter().flat_map(|family| family.iter()) {
+        for row in crate::rows() {
             let name = row.spec.name;
             assert_eq!(
                 data_commands()

@@ -366,6 +366,7 @@ impl DataCommand {
             Group::Json => Kind::Json,
             Group::Bloom => Kind::Bloom,
             Group::Suggestions => Kind::Suggestions,
+            Group::Paged(kind) => kind,
             _ => return None,
         })
     }
@@ -386,6 +387,7 @@ impl DataCommand {
             Group::List | Group::Hash | Group::Set | Group::SortedSet => true,
             Group::Stream | Group::Geo | Group::Generic | Group::Json => true,
             Group::Bitmap | Group::Bloom | Group::Suggestions => self.traits.selection.is_none(),
+            Group::Paged(_) => false,
             // MEMORY USAGE.
             Group::Server => self.traits.is_local,
             Group::String | Group::HyperLogLog | Group::Scripting | Group::Search => false,

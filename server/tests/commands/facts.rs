@@ -34,7 +34,8 @@ fn assert_as_in_redis(spec: &Spec) {
 
 #[test]
 fn metadata_of_data_commands_matches_redis() {
-    specs(commands::FAMILIES).for_each(assert_as_in_redis);
+    let rows = commands::rows().flat_map(|row| row.subcommands.iter().chain([row]));
+    rows.for_each(|row| assert_as_in_redis(&row.spec));
 }
 
 #[test]

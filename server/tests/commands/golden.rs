@@ -1,5 +1,5 @@
 //! Golden scripts: commands in, replies out, with controlled time. They lie beside the commands, in
-//! `server/commands/src/scripts`; `UPDATE_GOLDENFILES=1` writes them anew.
+//! `server/commands/src/scripts`; `UPDATE_GOLDENFILES=1` writes them anew. `GOLDEN_PREFIX=zset` selects some by name.
 //!
 //! A line that begins with `>` is a command as one would type it into redis-cli; the others direct the test:
 //!
@@ -100,6 +100,10 @@ pub(crate) fn scripts() -> Vec<PathBuf> {
         .collect();
     paths.sort();
     assert!(!paths.is_empty(), "no scripts in {}", dir.display());
+    if let Ok(prefix) = std::env::var("GOLDEN_PREFIX") {
+        paths.retain(|path| name(path).starts_with(&prefix));
+        assert!(!paths.is_empty(), "no script begins with {prefix}");
+    }
     // An empty script passes, whatever the commands do.
     for path in &paths {
         let len = path.metadata().unwrap().len();

@@ -82,8 +82,8 @@ pub use cold::fetching::{Fetch, Fetched, UnreadKey};
 pub use cold::loading::{ChangedElements, CollectionLoad, LoadId, LoadOutcome, Loaded};
 pub use cold::looking_ahead::ColdKeys;
 pub use cold::part::{
-    ElementNames, GroupNeed, KeyNeed, ListSearch, LongSelection, RankSelection, RankSpan, Search,
-    Searched, Selection, StreamNeed, index_range,
+    ElementNames, GroupNeed, KeyNeed, ListSearch, LongSelection, PagedObject, RankSelection,
+    RankSpan, Search, Searched, Selection, StreamNeed, index_range,
 };
 pub use cold::sweep::{SweepCursor, Swept};
 pub use cold::victims::DiskChooser;

@@ -9,6 +9,7 @@ mod fields;
 mod indexes;
 mod keyspace;
 mod loaded;
+mod paged;
 mod parts;
 mod primary;
 mod recent;

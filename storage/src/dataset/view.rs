@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use super::Dataset;
 use super::cold::fetching::{Fetched, UnreadKey};
 use super::cold::footprint;
-use super::cold::part::{Effort, ElementNames, Focus, KeyNeed, Selection};
+use super::cold::part::{Effort, ElementNames, Focus, KeyNeed, PagedObject, Selection};
 use super::cold::walk::{self, Range, SharedScan, WalkedKey};
 use super::format::position::Position;
 use super::format::record::{PhysicalDb, Stored};
@@ -423,6 +423,22 @@ impl<'a> View<'a> {
             )
         });
         self.find_focused(key, touch, true, focus.as_slice())
+    }
+
+    /// [`Self::lookup`] of a paged value. It needs no focus, and reads no page yet.
+    #[inline]
+    pub fn lookup_pages(&self, key: &[u8]) -> Result<Option<PagedObject<'a>>> {
+        self.find_pages(key, self.touches)
+    }
+
+    /// Like [`Self::lookup_pages`], without counting as a use.
+    pub fn peek_pages(&self, key: &[u8]) -> Result<Option<PagedObject<'a>>> {
+        self.find_pages(key, false)
+    }
+
+    fn find_pages(&self, key: &[u8], touch: bool) -> Result<Option<PagedObject<'a>>> {
+        let with_pages = |object| PagedObject::new(self.dataset, self.physical, key, object);
+        self.find(key, touch, false)?.map(with_pages).transpose()
     }
 
     /// The bytes that `key` and its value take in memory, or about what they would take there. Does not count as a use.

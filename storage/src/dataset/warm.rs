@@ -193,6 +193,6 @@ fn element_of<'k>(object: &LargeValue, args: &'k [&'k [u8]]) -> Option<&'k [u8]>
         // The member follows its score.
         Layout::Members if object.kind() == Kind::ZSet => args.last().copied(),
         Layout::Members => args.first().copied(),
-        Layout::Nodes | Layout::Chunks | Layout::Blocks => None,
+        Layout::Nodes | Layout::Chunks | Layout::Blocks | Layout::Pages => None,
     }
 }

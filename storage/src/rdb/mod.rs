@@ -104,8 +104,8 @@ pub fn checksum(bytes: &[u8]) -> u64 {
     CRC64.checksum(bytes)
 }
 
-/// Appends version and checksum.
-fn finish(out: &mut Vec<u8>, version: u16) {
+/// Appends version and checksum, which make an encoded value a payload.
+pub fn finish(out: &mut Vec<u8>, version: u16) {
     out.extend_from_slice(&version.to_le_bytes());
     out.extend_from_slice(&CRC64.checksum(out).to_le_bytes());
 }
@@ -122,8 +122,10 @@ pub fn longest_string(payload: &[u8]) -> usize {
 
 /// The level that the type of a payload's value needs.
 pub fn level_of(payload: &[u8]) -> Level {
-    let Some((&codec::MODULE, mut value)) = payload.split_first() else {
-        return level::FIRST;
+    let mut value = match payload.split_first() {
+        Some((&codec::MODULE, value)) => value,
+        Some((&codec::ARRAY, _)) => return Kind::Array.level(),
+        _ => return level::FIRST,
     };
     let module_type =
         ModuleReader::begin(codec::MODULE, &mut value, level::MODULES).map(|it| it.module_type);
@@ -378,55 +380,56 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn every_string_round_trips(value in proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), any::<u8>()], 0..600)) {
-                prop_assert_eq!(restore(&dump_string(&value), NEWEST), Ok(Value::String(value)));
-            }
+        #[test]
+        fn every_string_round_trips(value in proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), any::<u8>()], 0..600)) {
+            prop_assert_eq!(restore(&dump_string(&value), NEWEST), Ok(Value::String(value)));
+        }
 
-            /// Bytes of every encoding that were changed, cut or lengthened are read or refused, and nothing else. What is read is
-            /// no larger than the bytes can stand for.
-            #[test]
-            fn hostile_collections_only_cause_an_error(
-                which in any::<prop::sample::Index>(),
-                kind in prop_oneof![4 => Just(None), 1 => (0..=25u8).prop_map(Some)],
-                changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..5),
-                cut in any::<prop::sample::Index>(),
-                more in proptest::collection::vec(any::<u8>(), 0..4),
-            ) {
-                let collections = collections();
-                let mut body = which.get(&collections).1.clone();
-                for (at, byte) in changes {
-                    let at = at.index(body.len());
-                    body[at] = byte;
-                }
-                if cut.index(3) == 0 {
-                    body.truncate(1 + cut.index(body.len()));
-                }
-                body.extend(more);
-                body[0] = kind.unwrap_or(body[0]);
-                let elements = match Value::read(body[0], &body[1..], NEWEST) {
-                    None => 0,
-                    Some(Value::String(value)) => value.len(),
-                    Some(Value::List(elements) | Value::Set(elements)) => elements.len(),
-                    Some(Value::ZSet(members)) => members.len(),
-                    Some(Value::Hash(fields)) => fields.len(),
-                    Some(Value::Stream(log)) => log.view().len(),
-                    Some(Value::Json(root)) => root.json().bytes(),
-                    Some(Value::Bloom(filter)) => filter.bitmaps().len(),
-    Some(Value::Suggestions(all)) => all.len(),
-                };
-                prop_assert!(elements <= body.len() * 264);
+        /// Bytes of every encoding that were changed, cut or lengthened are read or refused, and nothing else. What is read is
+        /// no larger than the bytes can stand for.
+        #[test]
+        fn hostile_collections_only_cause_an_error(
+            which in any::<prop::sample::Index>(),
+            kind in prop_oneof![4 => Just(None), 1 => (0..=25u8).prop_map(Some)],
+            changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..5),
+            cut in any::<prop::sample::Index>(),
+            more in proptest::collection::vec(any::<u8>(), 0..4),
+        ) {
+            let collections = collections();
+            let mut body = which.get(&collections).1.clone();
+            for (at, byte) in changes {
+                let at = at.index(body.len());
+                body[at] = byte;
             }
+            if cut.index(3) == 0 {
+                body.truncate(1 + cut.index(body.len()));
+            }
+            body.extend(more);
+            body[0] = kind.unwrap_or(body[0]);
+            let elements = match Value::read(body[0], &body[1..], NEWEST) {
+                None => 0,
+                Some(Value::String(value)) => value.len(),
+                Some(Value::List(elements) | Value::Set(elements)) => elements.len(),
+                Some(Value::ZSet(members)) => members.len(),
+                Some(Value::Hash(fields)) => fields.len(),
+                Some(Value::Stream(log)) => log.view().len(),
+                Some(Value::Json(root)) => root.json().bytes(),
+                Some(Value::Bloom(filter)) => filter.bitmaps().len(),
+                Some(Value::Suggestions(all)) => all.len(),
+                Some(Value::Paged(whole)) => whole.value.pages().count(),
+            };
+            prop_assert!(elements <= body.len() * 264);
+        }
 
-            #[test]
-            fn hostile_values_only_cause_an_error(body in proptest::collection::vec(any::<u8>(), 0..60)) {
-                let mut payload = [b"\x00\xc3", &body[..], &10u16.to_le_bytes()].concat();
-                payload.extend_from_slice(&CRC64.checksum(&payload).to_le_bytes());
-                if let Ok(Value::String(value)) = restore(&payload, NEWEST) {
-                    prop_assert!(value.len() <= body.len() * 264);
-                }
+        #[test]
+        fn hostile_values_only_cause_an_error(body in proptest::collection::vec(any::<u8>(), 0..60)) {
+            let mut payload = [b"\x00\xc3", &body[..], &10u16.to_le_bytes()].concat();
+            payload.extend_from_slice(&CRC64.checksum(&payload).to_le_bytes());
+            if let Ok(Value::String(value)) = restore(&payload, NEWEST) {
+                prop_assert!(value.len() <= body.len() * 264);
             }
         }
+    }
 
     /// All members refuse them while one member cannot read them.
     #[test]

@@ -6,6 +6,7 @@ use crate::level::Level;
 use crate::types::bloom::WholeBloom;
 use crate::types::codec::ExpiringField;
 use crate::types::json::JsonValue;
+use crate::types::paged::WholePages;
 use crate::types::stream::StreamLog;
 use crate::types::suggestions::DecodedSuggestion;
 use crate::types::{self, Collection, End, collected};
@@ -32,6 +33,21 @@ pub enum Value {
     Bloom(WholeBloom),
     /// Suggestions; there may be none.
     Suggestions(Vec<DecodedSuggestion>),
+    /// A value of any paged type.
+    Paged(WholePages),
+}
+
+/// The variant for a type. Only strings and the paged types have no method that edits them in their row.
+macro_rules! variant {
+    (String) => {
+        Value::String
+    };
+    ($name:ident) => {
+        Value::Paged
+    };
+    ($name:ident $edit:ident) => {
+        Value::$name
+    };
 }
 
 macro_rules! decoders {
@@ -39,7 +55,7 @@ macro_rules! decoders {
         impl Value {
             /// Decodes a value of the RDB type `code`. It may be without elements: old versions of Redis saved empty collections.
             pub(super) fn read(code: u8, input: &[u8], level: Level) -> Option<Self> {
-                None$(.or_else(|| <$type>::read_rdb(code, &mut { input }, level).map(Self::$name)))*
+                None$(.or_else(|| <$type>::read_rdb(code, &mut { input }, level).map(variant!($name $($edit)?))))*
             }
         }
     };
@@ -55,6 +71,7 @@ impl Value {
             | Self::Json(_)
             | Self::Bloom(_)
             | Self::Suggestions(_) => false,
+            Self::Paged(whole) => whole.value.pages().header().is_empty(),
             Self::List(elements) | Self::Set(elements) => elements.is_empty(),
             Self::ZSet(members) => members.is_empty(),
             Self::Hash(fields) => fields.is_empty(),
@@ -111,6 +128,10 @@ impl Value {
                     all.set(text, *score, payload, edit);
                 }
             })?,
+            Self::Paged(WholePages { kind, value }) => {
+                txn.edit_pages(key, *kind, |pages| pages.copy_from(value))?
+                    .transpose()?;
+            }
             Self::Bloom(whole) => txn.edit_bloom(key, |filter, edit| {
                 filter.replace(whole.header(), whole.bitmaps(), edit);
             })?,

@@ -6,7 +6,7 @@ use crate::types::{self, Collection, Large, Layout, ModuleType};
 /// Gives the list of all types to the macro `$make`.
 ///
 /// A row has the [`Kind`] with its code on disk, the word of TYPE, the [`Collection`] and its `Ref`. Then come the names of the methods
-/// of `Object` that reads it and of `Txn` that edits it. Strings have their own way to be edited.
+/// of `Object` that reads it and of `Txn` that edits it. Strings and paged values have their own ways to be edited.
 macro_rules! collected {
     ($make:ident) => {
         $make! {
@@ -19,6 +19,13 @@ macro_rules! collected {
             Json = 6, "ReJSON-RL", types::json::Document, types::json::Json<'_>, json, edit_json;
             Bloom = 7, "MBbloom--", types::bloom::Bloom, types::bloom::BloomRef<'_>, bloom, edit_bloom;
             Suggestions = 8, "trietype0", types::suggestions::Suggestions, &types::suggestions::Suggestions, suggestions, edit_suggestions;
+            TimeSeries = 9, "TSDB-TYPE", types::paged::PagedAs<9>, &types::paged::Paged, timeseries;
+            Cuckoo = 10, "MBbloomCF", types::paged::PagedAs<10>, &types::paged::Paged, cuckoo;
+            CountMin = 11, "CMSk-TYPE", types::paged::PagedAs<11>, &types::paged::Paged, count_min;
+            TopK = 12, "TopK-TYPE", types::paged::PagedAs<12>, &types::paged::Paged, top_k;
+            TDigest = 13, "TDIS-TYPE", types::paged::PagedAs<13>, &types::paged::Paged, t_digest;
+            VectorSet = 14, "vectorset", types::paged::PagedAs<14>, &types::paged::Paged, vector_set;
+            Array = 15, "array", types::paged::PagedAs<15>, &types::paged::Paged, array;
         }
     };
 }
@@ -49,13 +56,14 @@ macro_rules! kinds {
             }
 
             /// What the records of a large value hold.
-            pub(crate) fn layout(self) -> Layout {
+            pub(crate) const fn layout(self) -> Layout {
                 match self { $(Self::$name => <$type>::LAYOUT,)* }
             }
 
             /// The types of Redis's and Valkey's modules whose values become this type. Empty for a core Redis type.
             pub fn module_types(self) -> &'static [ModuleType] {
-                match self { $(Self::$name => <$type>::MODULE_TYPES,)* }
+                let own = match self { $(Self::$name => <$type>::MODULE_TYPES,)* };
+                types::paged::Format::of(self).map_or(own, |format| format.module_types)
             }
         }
     };
@@ -63,20 +71,33 @@ macro_rules! kinds {
 collected!(kinds);
 
 impl Kind {
-    /// A record has four bits for the code.
+    /// A record has four bits for the code. All are taken, so a further type must also use the bits of the encoding.
     const MAX_CODE: u8 = 0b1111;
     /// A flat value in memory has three.
     pub(crate) const MAX_FLAT_CODE: u8 = 0b111;
 
     /// The level from which keys may have this type.
-    pub fn level(self) -> Level {
+    pub const fn level(self) -> Level {
         match self {
             Self::String | Self::List | Self::Set | Self::ZSet | Self::Hash | Self::Stream => {
                 level::FIRST
             }
             Self::Json | Self::Bloom => level::MODULES,
             Self::Suggestions => level::SEARCH_PAGES,
+            Self::TimeSeries
+            | Self::Cuckoo
+            | Self::CountMin
+            | Self::TopK
+            | Self::TDigest
+            | Self::VectorSet
+            | Self::Array => level::PAGED_TYPES,
         }
+    }
+
+    /// Whether its values are [paged](types::paged).
+    #[inline]
+    pub const fn is_paged(self) -> bool {
+        matches!(self.layout(), Layout::Pages)
     }
 
     pub(crate) const fn code(self) -> u8 {
@@ -120,7 +141,7 @@ pub enum Encoding {
     Quicklist,
     /// A stream.
     Stream,
-    /// A large JSON document or Bloom filter, or suggestions. Redis calls every value of a module raw.
+    /// A large JSON document or Bloom filter, suggestions, or a paged value. Redis calls every value of a module raw.
     Blocks,
 }
 
@@ -205,8 +226,8 @@ impl Encoding {
             (Kind::Stream, 2) => Self::Stream,
             (Kind::Json | Kind::Bloom, 0) => Self::Raw,
             (Kind::Json | Kind::Bloom | Kind::Suggestions, 3) => Self::Blocks,
-            (Kind::String | Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, _) => return None,
-            (Kind::Stream | Kind::Json | Kind::Bloom | Kind::Suggestions, _) => return None,
+            (_, 3) if kind.is_paged() => Self::Blocks,
+            _ => return None,
         })
     }
 }
@@ -302,7 +323,7 @@ mod tests {
                 encodings += 1;
             }
         }
-        assert_eq!(encodings, 20);
+        assert_eq!(encodings, 27);
     }
 
     #[test]

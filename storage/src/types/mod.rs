@@ -22,12 +22,13 @@
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `murmur` | Redis's hash for sketches |
 //! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`], [`suggestions`] | the types; each implements `Collection` |
+//! | [`paged`] | the values of the types in the crate `modules` |
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in chunks |
 
 mod arena;
 pub mod bloom;
-pub(crate) mod codec;
+pub mod codec;
 mod drawn;
 mod edit;
 mod element_table;
@@ -42,6 +43,7 @@ mod list;
 pub mod listpack;
 mod multiset;
 mod murmur;
+pub mod paged;
 mod quicklist;
 mod ranked;
 mod room;
@@ -225,6 +227,8 @@ pub(crate) enum Layout {
     Chunks,
     /// Short stretches of bytes, which count as one element each.
     Blocks,
+    /// The pages of a [`paged`] value.
+    Pages,
 }
 
 /// A type of value, flat or large. Generic code reaches it through [`collected`].

@@ -70,3 +70,5 @@ mod uploads;
 mod users;
 mod uses;
 mod valkey_users;
+
+use modules as _;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
 use commands::spec::{Group, Spec};
-use storage::level::{Level, MODULES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS};
+use storage::level::{Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS};
 
 /// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. The list is frozen:
 /// all members since [`USERS`] read exactly these names, and stored rules must stay readable. A new command needs no line here.
@@ -163,6 +163,12 @@ pub(super) fn may_exist_elsewhere(name: &str) -> bool {
 pub(super) fn level_of_rule(name: &str) -> Level {
     if matches!(name, "@bloom" | "@json") {
         return MODULES;
+    }
+    if matches!(
+        name,
+        "@array" | "@cms" | "@cuckoo" | "@tdigest" | "@timeseries" | "@topk"
+    ) {
+        return PAGED_TYPES;
     }
     if name == "@search" {
         return SEARCH;

@@ -1,4 +1,3 @@
-use commands::FAMILIES;
 use storage::ids::DbIndex;
 use storage::random;
 
@@ -14,7 +13,7 @@ fn check(rules: &str, request: &str) -> Result<(), Denial> {
     let mut users = Users::default();
     set(&mut users, b"u", rules).expect(rules);
     let args: Vec<_> = words(request.as_bytes()).collect();
-    let mut rows = FAMILIES.iter().copied().flatten();
+    let mut rows = commands::rows();
     let row = rows
         .find(|row| row.spec.name.as_bytes() == args[0])
         .expect(request);

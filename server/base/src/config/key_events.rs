@@ -16,8 +16,8 @@ const LETTERS: &[u8] = b"g$lshzxetdanocKEmSTIV";
 /// The classes that `A` stands for, besides `a`.
 const ALL: KeyEvents = KeyEvents::of(b"g$lshzxetd");
 
-/// All classes that have events. Arrays (`a`) do not exist.
-const CLASSES: KeyEvents = KeyEvents::of(b"g$lshzxetdnocm");
+/// All classes that have events.
+const CLASSES: KeyEvents = KeyEvents::of(b"g$lshzxetdanocm");
 
 /// The letters that Redis 8 has added.
 const OF_REDIS_8: KeyEvents = KeyEvents::of(b"aocSTIV");
@@ -78,7 +78,8 @@ impl KeyEvents {
 
     /// Whether events of this name are published.
     pub fn has(self, event: &str) -> bool {
-        self.is_any() && self.has_letter(class(event))
+        let class = class(event);
+        self.is_any() && (self.has_letter(class) || (class == b'a' && self.0 & ALL.0 == ALL.0))
     }
 
     /// Whether events go to this family of channels.
@@ -138,6 +139,8 @@ fn class(event: &str) -> u8 {
         // An event of a type that Redis has as a module, such as `json.set`.
         _ if event.contains('.') => b'd',
         _ => match event.as_bytes().first() {
+            Some(b'a') => b'a',
+            Some(b'v') => b'd',
             Some(b'l' | b'r') => b'l',
             Some(b's') => b's',
             Some(b'h') => b'h',

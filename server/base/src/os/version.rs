@@ -1,7 +1,7 @@
 //! The versions that this server reports.
 
 use resp::Writer;
-use storage::level::{Level, MODULES, SAFEGUARDS, SEARCH};
+use storage::level::{Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH};
 
 /// The version of Redis that INFO, HELLO and RDB files report at this level. Clients choose commands by it, so it rises only when all
 /// members support those commands: see `docs/design/clients.md`. Scripts see the same version.
@@ -14,12 +14,15 @@ pub fn redis_version(level: Level) -> &'static str {
 
 /// The modules of Redis whose types are built in at this level, each with its version. As in Redis 8, that is the server's version.
 pub fn modules(level: Level) -> &'static [(&'static str, i64)] {
-    const ALL: &[(&str, i64)] = &[("bf", 80800), ("ReJSON", 80800), ("search", 80800)];
-    match (level >= MODULES, level >= SEARCH) {
-        (_, true) => ALL,
-        (true, false) => &ALL[..2],
-        (false, false) => &[],
-    }
+    const ALL: &[(&str, i64)] = &[
+        ("bf", 80800),
+        ("ReJSON", 80800),
+        ("search", 80800),
+        ("timeseries", 80800),
+        ("vectorset", 1),
+    ];
+    const LEVELS: [Level; ALL.len()] = [MODULES, MODULES, SEARCH, PAGED_TYPES, PAGED_TYPES];
+    &ALL[..LEVELS.partition_point(|needed| *needed <= level)]
 }
 
 /// The list of modules in HELLO and MODULE LIST. A built-in module has no path.

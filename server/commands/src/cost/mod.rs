@@ -188,7 +188,9 @@ impl DataCommand {
             Group::String | Group::Bitmap | Group::HyperLogLog | Group::Stream | Group::Generic => {
                 false
             }
-            Group::Json | Group::Bloom | Group::Search | Group::Suggestions => false,
+            Group::Json | Group::Bloom | Group::Search | Group::Suggestions | Group::Paged(_) => {
+                false
+            }
             Group::Scripting | Group::Server | Group::Connection => false,
             Group::Cluster | Group::Transactions | Group::PubSub => false,
         }

@@ -28,7 +28,7 @@ pub(super) fn fuel_to_store(kind: Kind) -> u64 {
         Kind::List => 20,
         Kind::Json => 100,
         Kind::Suggestions => 200,
-        Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 100,
+        _ => 100,
     }
 }
 
@@ -41,7 +41,9 @@ pub(super) fn fuel_to_copy(kind: Kind) -> u64 {
         Kind::Json => 60,
         // DUMP sorts them.
         Kind::Suggestions => 80,
-        Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 40,
+        // DUMP encodes each of the samples or values in such a stretch of bytes.
+        _ if kind.is_paged() => 400,
+        _ => 40,
     }
 }
 
@@ -55,6 +57,6 @@ pub(super) fn flat_search(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
         Kind::Hash | Kind::Set => flat.element_count() / 2,
         // Most commands work at an end.
         Kind::List => flat.element_count() / 16,
-        Kind::String | Kind::Stream | Kind::Json | Kind::Bloom | Kind::Suggestions => 0,
+        _ => 0,
     }))
 }

@@ -80,19 +80,23 @@ impl Argument {
         }
     }
 
-    pub(crate) const fn string(name: &'static str) -> Self {
+    /// Any bytes.
+    pub const fn string(name: &'static str) -> Self {
         Self::new(name, ArgumentKind::String)
     }
 
-    pub(crate) const fn integer(name: &'static str) -> Self {
+    /// An integer.
+    pub const fn integer(name: &'static str) -> Self {
         Self::new(name, ArgumentKind::Integer)
     }
 
-    pub(crate) const fn double(name: &'static str) -> Self {
+    /// A float.
+    pub const fn double(name: &'static str) -> Self {
         Self::new(name, ArgumentKind::Double)
     }
 
-    pub(crate) const fn key(name: &'static str, spec: usize) -> Self {
+    /// A key, which belongs to the key specification with this number.
+    pub const fn key(name: &'static str, spec: usize) -> Self {
         Self::new(name, ArgumentKind::Key(spec))
     }
 
@@ -108,19 +112,23 @@ impl Argument {
         Self::new(name, ArgumentKind::UnixTime)
     }
 
-    pub(crate) const fn token(name: &'static str, token: &'static str) -> Self {
+    /// A fixed word.
+    pub const fn token(name: &'static str, token: &'static str) -> Self {
         Self::new(name, ArgumentKind::Token).after(token)
     }
 
-    pub(crate) const fn oneof(name: &'static str, arguments: &'static [Argument]) -> Self {
+    /// One of these arguments.
+    pub const fn oneof(name: &'static str, arguments: &'static [Argument]) -> Self {
         Self::new(name, ArgumentKind::OneOf(arguments))
     }
 
-    pub(crate) const fn block(name: &'static str, arguments: &'static [Argument]) -> Self {
+    /// All of these arguments.
+    pub const fn block(name: &'static str, arguments: &'static [Argument]) -> Self {
         Self::new(name, ArgumentKind::Block(arguments))
     }
 
-    pub(crate) const fn after(mut self, token: &'static str) -> Self {
+    /// Puts a fixed word before it.
+    pub const fn after(mut self, token: &'static str) -> Self {
         self.token = Some(token);
         self
     }
@@ -130,7 +138,8 @@ impl Argument {
         self
     }
 
-    pub(crate) const fn since(mut self, version: &'static str) -> Self {
+    /// Sets the version that introduced it.
+    pub const fn since(mut self, version: &'static str) -> Self {
         self.since = Some(version);
         self
     }
@@ -140,17 +149,20 @@ impl Argument {
         self
     }
 
-    pub(crate) const fn optional(mut self) -> Self {
+    /// It may be left out.
+    pub const fn optional(mut self) -> Self {
         self.optional = true;
         self
     }
 
-    pub(crate) const fn multiple(mut self) -> Self {
+    /// It may be repeated.
+    pub const fn multiple(mut self) -> Self {
         self.multiple = true;
         self
     }
 
-    pub(crate) const fn with_token_each(mut self) -> Self {
+    /// Its fixed word is repeated with it.
+    pub const fn with_token_each(mut self) -> Self {
         self.token_each = true;
         self
     }

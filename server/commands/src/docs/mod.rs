@@ -53,11 +53,8 @@ pub struct Doc {
 }
 
 impl Doc {
-    pub(crate) const fn new(
-        name: &'static str,
-        since: &'static str,
-        summary: &'static str,
-    ) -> Self {
+    /// The documentation of a command without arguments.
+    pub const fn new(name: &'static str, since: &'static str, summary: &'static str) -> Self {
         Self {
             name,
             since,
@@ -77,7 +74,8 @@ impl Doc {
         self
     }
 
-    pub(crate) const fn complexity(mut self, complexity: &'static str) -> Self {
+    /// Sets its time complexity.
+    pub const fn complexity(mut self, complexity: &'static str) -> Self {
         self.complexity = Some(complexity);
         self
     }
@@ -91,22 +89,26 @@ impl Doc {
         self
     }
 
-    pub(crate) const fn system(mut self) -> Self {
+    /// Marks it as not meant for applications.
+    pub const fn system(mut self) -> Self {
         self.system = true;
         self
     }
 
-    pub(crate) const fn categories(mut self, categories: &'static [&'static str]) -> Self {
+    /// Replaces the ACL category of its group.
+    pub const fn categories(mut self, categories: &'static [&'static str]) -> Self {
         self.categories = Some(categories);
         self
     }
 
-    pub(crate) const fn tips(mut self, tips: &'static [&'static str]) -> Self {
+    /// Sets its hints for clients.
+    pub const fn tips(mut self, tips: &'static [&'static str]) -> Self {
         self.tips = tips;
         self
     }
 
-    pub(crate) const fn arguments(mut self, arguments: &'static [Argument]) -> Self {
+    /// Sets its arguments.
+    pub const fn arguments(mut self, arguments: &'static [Argument]) -> Self {
         self.arguments = arguments;
         self
     }

@@ -1,13 +1,14 @@
 //! The replies of COMMAND INFO and COMMAND DOCS, for commands of any kind of handler.
 
 use resp::{MapFields, Writer};
+use storage::types::Kind;
 
 use super::{Argument, Doc, of};
 use crate::key_specs::{KeySpec, Place};
 use crate::spec::{Flags, Group, Spec};
 
 /// All ACL categories, in Redis's order.
-pub const CATEGORIES: [&str; 24] = [
+pub const CATEGORIES: [&str; 30] = [
     "@keyspace",
     "@read",
     "@write",
@@ -16,6 +17,7 @@ pub const CATEGORIES: [&str; 24] = [
     "@list",
     "@hash",
     "@string",
+    "@array",
     "@bitmap",
     "@hyperloglog",
     "@geo",
@@ -30,8 +32,13 @@ pub const CATEGORIES: [&str; 24] = [
     "@transaction",
     "@scripting",
     "@bloom",
+    "@cuckoo",
+    "@cms",
+    "@topk",
+    "@tdigest",
     "@json",
     "@search",
+    "@timeseries",
 ];
 
 /// The ACL categories of a command: those of its documentation, and those that follow from its flags.
@@ -69,6 +76,13 @@ fn of_group(group: Group) -> &'static [&'static str] {
         Group::Json => &["@json"],
         Group::Bloom => &["@bloom"],
         Group::Search | Group::Suggestions => &["@search"],
+        Group::Paged(Kind::TimeSeries) => &["@timeseries"],
+        Group::Paged(Kind::Cuckoo) => &["@cuckoo"],
+        Group::Paged(Kind::CountMin) => &["@cms"],
+        Group::Paged(Kind::TopK) => &["@topk"],
+        Group::Paged(Kind::TDigest) => &["@tdigest"],
+        Group::Paged(Kind::Array) => &["@array"],
+        Group::Paged(_) => &[],
         Group::Generic => &["@keyspace"],
         Group::Scripting => &["@scripting"],
         Group::Connection | Group::Server | Group::Cluster => &[],

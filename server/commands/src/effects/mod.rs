@@ -3,7 +3,7 @@
 //! Members execute a command with the entry's time and seed. A Redis replica has neither, runs no scripts for its primary, and expires no
 //! keys. So it gets the *effects*: the command itself if that is enough, and otherwise commands that set the result (`rules`).
 
-pub(crate) mod rules;
+pub mod rules;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Frame, FrameDecoder, encode_command};
@@ -57,7 +57,8 @@ pub struct Write<'a> {
 }
 
 impl Write<'_> {
-    pub(super) fn decoded_reply(&self) -> Frame {
+    /// Its reply.
+    pub fn decoded_reply(&self) -> Frame {
         let mut decoder = FrameDecoder::new();
         decoder.push(self.reply);
         decoder.next_frame().ok().flatten().unwrap_or(Frame::Null)
@@ -118,7 +119,8 @@ impl Effects {
         (!self.are_incomplete).then(|| self.ended_units.freeze())
     }
 
-    pub(super) fn push(&mut self, db: DbIndex, args: &[&[u8]]) {
+    /// Adds a command.
+    pub fn push(&mut self, db: DbIndex, args: &[&[u8]]) {
         if self.selected.replace(db) != Some(db) {
             encode_command(&["SELECT", &db.get().to_string()], &mut self.unit);
         }

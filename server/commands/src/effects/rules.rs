@@ -18,7 +18,7 @@ pub(crate) fn nothing(_: &Write<'_>, _: &mut Txn<'_>, _: &mut Effects) -> Result
 }
 
 /// The command itself. Its result must not depend on time, randomness or the order of elements.
-pub(crate) fn same(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+pub fn same(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     effects.push(txn.db(), write.args);
     Ok(())
 }
@@ -39,7 +39,7 @@ pub(crate) fn restored_functions(
 
 /// Sets the first key to the result. For a write that sets an expiry, whose sources may have expired, or whose sums or element order may
 /// differ in Redis.
-pub(crate) fn first_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+pub fn first_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     nth_key(0, write, txn, effects)
 }
 

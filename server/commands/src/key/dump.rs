@@ -106,6 +106,10 @@ fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
             budget::to_store(Group::Suggestions, 3 * all.len(), folded),
         )?;
     }
+    if let rdb::Value::Paged(whole) = &value {
+        let more = whole.value.pages().footprint().saturating_sub(size.bytes);
+        budget::reserve(txn, budget::to_build(Group::Paged(whole.kind), 0, more))?;
+    }
     Ok(value)
 }
 

@@ -118,14 +118,25 @@ fn copy_options(args: &mut Args<'_>, mut to_db: DbIndex) -> CommandResult<(DbInd
     Ok((to_db, replace))
 }
 
-/// Redis refuses to copy a Bloom filter or suggestions, so its replicas get the value.
+/// Redis refuses to copy the values of most modules, so its replicas get the value.
 pub(super) fn copy_effects(
     write: &Write<'_>,
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> storage::Result<()> {
     let kind = txn.view().head(write.args[1])?.map(|source| source.kind());
-    if !matches!(kind, Some(Kind::Bloom | Kind::Suggestions)) {
+    if !matches!(
+        kind,
+        Some(
+            Kind::Bloom
+                | Kind::Suggestions
+                | Kind::Cuckoo
+                | Kind::CountMin
+                | Kind::TopK
+                | Kind::TDigest
+                | Kind::VectorSet
+        )
+    ) {
         return rules::same(write, txn, effects);
     }
     let here = txn.db();

@@ -275,7 +275,7 @@ fn speculative_writes_have_the_same_effects() {
             }
         }
     }
-    let rows = commands::FAMILIES.iter().copied().flatten();
+    let rows = commands::rows();
     let rows = rows.flat_map(|row| std::iter::once(row).chain(row.subcommands));
     let with_work = rows.filter(|row| row.traits.work.is_some());
     assert_eq!(used, with_work.map(|row| row.spec.name).collect());

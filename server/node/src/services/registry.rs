@@ -1,7 +1,6 @@
 //! Finds every command by name: data, session and admin commands in one lookup, in any letter case, without allocation.
 
 use base::acl::Profile;
-use commands::FAMILIES;
 use commands::key_specs::INSPECT;
 use commands::spec::{Command, DataCommand, DataHandler, Flags, Group, Spec};
 use machine::Call;
@@ -145,7 +144,7 @@ impl Registry {
             slots: Vec::new(),
             renamed: Vec::new(),
         };
-        for row in FAMILIES.iter().copied().flatten() {
+        for row in commands::rows() {
             registry.add(row, CommandHandler::Data, admin);
         }
         for row in session.iter().copied().flatten() {

@@ -9,6 +9,7 @@ use crate::dataset::Dataset;
 use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::listpack::ListpackRef;
+use crate::types::paged::PAGE_OVERHEAD_BYTES;
 use crate::types::stream::StreamShape;
 use crate::types::{Kind, Layout, Size};
 
@@ -27,7 +28,7 @@ fn of_member(kind: Kind) -> u64 {
         // A suggestion also has its folded form.
         Layout::Members if kind == Kind::Suggestions => 176,
         Layout::Members => 36,
-        Layout::Nodes | Layout::Chunks | Layout::Blocks => 0,
+        Layout::Nodes | Layout::Chunks | Layout::Blocks | Layout::Pages => 0,
     }
 }
 
@@ -144,6 +145,9 @@ pub(crate) fn on_disk(kind: Kind, elements: u64, size: Size) -> u64 {
         Kind::ZSet => 2 * size.bytes + 32 * elements,
         Kind::List => size.bytes + 22 * size.nodes,
         Kind::Stream => size.bytes + 31 * size.nodes,
+        _ if kind.is_paged() => size
+            .bytes
+            .saturating_sub((PAGE_OVERHEAD_BYTES as u64 - 22) * size.nodes),
         _ => size.bytes + 18 * elements,
     }
 }

@@ -1,5 +1,6 @@
 //! One type for all large collections, and the writer that puts their elements into the write set.
 
+use std::any::Any;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -123,6 +124,12 @@ macro_rules! large_values {
             /// Prefetches the memory that one step of a lookup of this hash will read.
             pub(crate) fn warm_cache(&self, step: LookupStage, hash: u32) {
                 match self { $(Self::$name(object) => object.warm_cache(step, hash),)* }
+            }
+
+            /// The value, if its type is paged.
+            #[inline]
+            pub(crate) fn paged(&self) -> Option<&types::paged::Paged> {
+                match self { $(Self::$name(object) => (&**object as &dyn Any).downcast_ref(),)* }
             }
 
             /// A copy of the collection, for another key.

@@ -1,6 +1,7 @@
 //! Writes of collections.
 
 use super::Txn;
+use super::parts::Part;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, RecordKey};
 use crate::dataset::memory::access::{self, Access};
@@ -90,12 +91,29 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         let at = self.position(key);
-        if !self.focus.is_empty() {
-            self.avoid_copy(at, key)?;
-            if let Some(part) = self.part(at, key)? {
-                return self.edit_part(at, key, part, change);
-            }
+        match self.part_to_edit(at, key)? {
+            Some(part) => self.edit_part(at, key, part, change),
+            None => self.edit_whole(at, key, change),
         }
+    }
+
+    /// The part on which an edit works, if the focus gives one.
+    #[inline]
+    pub(super) fn part_to_edit(&mut self, at: Position, key: &[u8]) -> Result<Option<Part>> {
+        if self.focus.is_empty() {
+            return Ok(None);
+        }
+        self.avoid_copy(at, key)?;
+        self.part(at, key)
+    }
+
+    #[inline]
+    pub(super) fn edit_whole<C: IsCollected, R>(
+        &mut self,
+        at: Position,
+        key: &[u8],
+        change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
+    ) -> Result<R> {
         if self.bring(self.physical, at, key)? {
             self.edit_present(self.physical, at, key, change)
         } else {

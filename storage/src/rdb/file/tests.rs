@@ -350,7 +350,8 @@ fn sorted(mut value: Value) -> Value {
         | Value::Stream(_)
         | Value::Json(_)
         | Value::Bloom(_)
-        | Value::Suggestions(_) => {}
+        | Value::Suggestions(_)
+        | Value::Paged(_) => {}
     }
     value
 }

@@ -19,9 +19,9 @@
 //! member. A hash with fields that expire goes out as 24 or as 22, and a stream with newer state as 26 or 27: see [`Dialect`].
 
 mod lzf;
-pub(crate) mod module;
+pub mod module;
 pub(crate) mod old;
-pub(crate) mod string;
+pub mod string;
 
 use std::collections::BTreeSet;
 
@@ -51,12 +51,14 @@ pub(crate) const SET_LISTPACK: u8 = 20;
 pub(crate) const VALKEY_HASH: u8 = 22;
 pub(crate) const HASH_METADATA: u8 = 24;
 pub(crate) const HASH_LISTPACK_EX: u8 = 25;
+/// The type of an array.
+pub const ARRAY: u8 = 28;
 
 /// Up to this many elements are compared one by one.
 const FEW: usize = 16;
 
 /// The version that every server from 7.0 on reads.
-pub(crate) const COMMON: u16 = 10;
+pub const COMMON: u16 = 10;
 /// The version of 7.4.
 const WITH_EXPIRING_FIELDS: u16 = 12;
 /// The version of Valkey 9. Older releases write version 11.

@@ -27,7 +27,7 @@ pub struct ModuleType(pub(crate) u64);
 impl ModuleType {
     /// For constants: a wrong letter does not compile.
     #[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
-    pub(crate) const fn new(name: &[u8; NAME_LETTERS as usize], version: u16) -> Self {
+    pub const fn new(name: &[u8; NAME_LETTERS as usize], version: u16) -> Self {
         let (mut id, mut nth) = (0, 0);
         while nth < name.len() {
             let mut letter = 0;
@@ -40,7 +40,8 @@ impl ModuleType {
         Self(id << VERSION_BITS | version as u64)
     }
 
-    pub(crate) fn version(self) -> u64 {
+    /// The version of its encoding.
+    pub fn version(self) -> u64 {
         self.0 & ((1 << VERSION_BITS) - 1)
     }
 
@@ -59,9 +60,9 @@ impl fmt::Display for ModuleType {
 }
 
 /// Takes the items of a value one by one. Each method returns `None` if the next item is of another kind, or damaged.
-pub(crate) struct ModuleReader<'i, 'b> {
+pub struct ModuleReader<'i, 'b> {
     /// The module type of the value.
-    pub(crate) module_type: ModuleType,
+    pub module_type: ModuleType,
     input: &'i mut &'b [u8],
 }
 
@@ -71,28 +72,36 @@ impl<'i, 'b> ModuleReader<'i, 'b> {
         if code != MODULE || level < level::MODULES {
             return None;
         }
+        Self::new(input)
+    }
+
+    /// Begins after the RDB type of a module's value.
+    pub fn new(input: &'i mut &'b [u8]) -> Option<Self> {
         let module_type = ModuleType(number(input)?);
         Some(Self { module_type, input })
     }
 
-    pub(crate) fn unsigned(&mut self) -> Option<u64> {
+    /// An integer. Redis writes signed ones with the same tag.
+    pub fn unsigned(&mut self) -> Option<u64> {
         self.tag(UNSIGNED)?;
         number(self.input)
     }
 
-    pub(crate) fn double(&mut self) -> Option<f64> {
+    /// A float of 64 bits.
+    pub fn double(&mut self) -> Option<f64> {
         self.tag(DOUBLE)?;
         let bytes = self.input.split_off(..size_of::<f64>())?;
         Some(f64::from_le_bytes(*bytes.first_chunk()?))
     }
 
-    pub(crate) fn string(&mut self) -> Option<Vec<u8>> {
+    /// A string.
+    pub fn string(&mut self) -> Option<Vec<u8>> {
         self.tag(STRING)?;
         string::read(self.input)
     }
 
     /// `None` if more items follow.
-    pub(crate) fn end(mut self) -> Option<()> {
+    pub fn end(mut self) -> Option<()> {
         self.tag(END)
     }
 
@@ -106,33 +115,37 @@ fn number(input: &mut &[u8]) -> Option<u64> {
 }
 
 /// Appends the items of a value.
-pub(crate) struct Writer<'o>(&'o mut Vec<u8>);
+pub struct Writer<'o>(&'o mut Vec<u8>);
 
 impl Writer<'_> {
     /// Appends a whole value, with its RDB type.
-    pub(crate) fn value(
+    pub fn value<R>(
         module_type: ModuleType,
         out: &mut Vec<u8>,
-        items: impl FnOnce(&mut Writer<'_>),
-    ) {
+        items: impl FnOnce(&mut Writer<'_>) -> R,
+    ) -> R {
         out.push(MODULE);
         let mut writer = Writer(out);
         writer.number(module_type.0);
-        items(&mut writer);
+        let result = items(&mut writer);
         writer.number(END);
+        result
     }
 
-    pub(crate) fn unsigned(&mut self, value: u64) {
+    /// An integer.
+    pub fn unsigned(&mut self, value: u64) {
         self.number(UNSIGNED);
         self.number(value);
     }
 
-    pub(crate) fn double(&mut self, value: f64) {
+    /// A float of 64 bits.
+    pub fn double(&mut self, value: f64) {
         self.number(DOUBLE);
         self.0.extend_from_slice(&value.to_le_bytes());
     }
 
-    pub(crate) fn string(&mut self, value: &[u8]) {
+    /// A string.
+    pub fn string(&mut self, value: &[u8]) {
         self.number(STRING);
         string::write(self.0, value);
     }

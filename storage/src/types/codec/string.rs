@@ -20,7 +20,7 @@ const PLAIN_MAX_BYTES: usize = 20;
 const SAVED_BYTES: usize = 4;
 
 /// Appends a string as Redis writes it with `rdbcompression yes`.
-pub(crate) fn write(out: &mut Vec<u8>, value: &[u8]) {
+pub fn write(out: &mut Vec<u8>, value: &[u8]) {
     if value.len() <= INT_MAX_BYTES
         && let Some(number) = parse_int(value).and_then(|number| i32::try_from(number).ok())
     {
@@ -54,7 +54,7 @@ fn write_int(out: &mut Vec<u8>, number: i32) {
 }
 
 /// Appends a length.
-pub(crate) fn write_length(out: &mut Vec<u8>, length: usize) {
+pub fn write_length(out: &mut Vec<u8>, length: usize) {
     match length {
         0..0x40 => out.push(length as u8),
         0x40..0x4000 => out.extend_from_slice(&(length as u16 | 0x4000).to_be_bytes()),
@@ -70,7 +70,7 @@ pub(crate) fn write_length(out: &mut Vec<u8>, length: usize) {
 }
 
 /// Takes a string off the front; `None` if it does not decode. Never allocates more than the input can stand for.
-pub(crate) fn read(input: &mut &[u8]) -> Option<Vec<u8>> {
+pub fn read(input: &mut &[u8]) -> Option<Vec<u8>> {
     let &first = input.first()?;
     let number = match first {
         INT_8 => i64::from(i8::from_le_bytes(take_after_tag(input)?)),
@@ -118,7 +118,7 @@ fn take_after_tag<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 /// Takes a length off the front.
-pub(crate) fn read_length(input: &mut &[u8]) -> Option<usize> {
+pub fn read_length(input: &mut &[u8]) -> Option<usize> {
     let &first = input.first()?;
     let length = match first {
         0x00..0x40 => {

@@ -16,6 +16,7 @@ use storage::rdb::{self, ExpiringField, Value};
 use storage::types::Kind;
 use storage::types::bloom::WholeBloom;
 use storage::types::json::ALTERED;
+use storage::types::paged::Format;
 use storage::types::stream::{StreamId, StreamRef};
 use storage::types::suggestions::DecodedSuggestion;
 use tokio::sync::mpsc;
@@ -348,11 +349,14 @@ impl ImportReader {
         match value {
             Value::Stream(stream) => self.stream(key, stream.view())?,
             Value::String(string) => self.large_string(&key.key, string)?,
-            // No commands build it in steps.
-            Value::Json(_) => {
-                self.restore_payload(key, &key.payload(), None);
-                self.hand_over_if_full(true)?;
-            }
+            Value::Json(_) => self.at_once(key)?,
+            Value::Paged(whole) => match Format::of(whole.kind).and_then(|it| it.import) {
+                Some(import) => import(&key.key, whole.value.pages(), &mut |args| {
+                    self.batch.push(args);
+                    self.hand_over_if_full(true)
+                })?,
+                None => self.at_once(key)?,
+            },
             Value::Bloom(filter) => self.bloom(&key.key, filter)?,
             Value::Suggestions(all) => all
                 .iter()
@@ -388,6 +392,12 @@ impl ImportReader {
             self.grow(&key.key, b"PEXPIREAT", &[at_ms.to_string().as_bytes()])?;
         }
         Some(())
+    }
+
+    /// A large value that no commands build in steps.
+    fn at_once(&mut self, key: &FileKey) -> Option<()> {
+        self.restore_payload(key, &key.payload(), None);
+        self.hand_over_if_full(true)
     }
 
     /// Ends the import if a client has created the key. The commands that build a large value would replace that key, or add to it.

@@ -10,6 +10,7 @@ mod effort;
 mod expiries;
 mod list;
 mod operand;
+mod paged;
 mod ranks;
 mod reader;
 mod search;
@@ -21,6 +22,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub(crate) use self::effort::Effort;
+pub use self::paged::PagedObject;
 pub use self::ranks::{RankSelection, RankSpan};
 pub(crate) use self::reader::ElementReader;
 use self::reader::PartElements;
@@ -278,6 +280,7 @@ impl Dataset {
                 },
                 selection => reader.named(selection)?,
             }),
+            paged => paged.is_paged().then(PartElements::default),
         };
         let Some(mut found) = found else {
             return Ok(None);

@@ -1,0 +1,5 @@
+//! Queries by label.
+
+use commands::spec::DataCommand;
+
+pub(crate) static COMMANDS: &[DataCommand] = &[];

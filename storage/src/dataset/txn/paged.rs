@@ -1,0 +1,77 @@
+//! Writes of paged values. A cold one stays on disk.
+
+use super::Txn;
+use super::collections::wrong_type;
+use crate::Result;
+use crate::dataset::cold::part::KeyNeed;
+use crate::dataset::memory::collection::IsCollected;
+use crate::types::Kind;
+use crate::types::paged::{PagedAs, PagesMut};
+
+type Change<'c> = &'c mut dyn FnMut(&mut PagesMut<'_>);
+
+impl Txn<'_> {
+    /// Changes the paged value at `key`; an empty one if there is none. Returns `None` if the key has another type.
+    ///
+    /// This counts as a use of the key, and clears the focus. The expiry stays.
+    #[inline]
+    pub fn edit_pages<R>(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        change: impl FnOnce(&mut PagesMut<'_>) -> R,
+    ) -> Result<Option<R>> {
+        let (mut change, mut result) = (Some(change), None);
+        self.change_pages(key, kind, &mut |pages| {
+            result = change.take().map(|change| change(pages));
+        })?;
+        Ok(result)
+    }
+
+    fn change_pages(&mut self, key: &[u8], kind: Kind, change: Change<'_>) -> Result<()> {
+        self.focus((!self.is_complete()).then(|| KeyNeed::new(key, [])));
+        if self.lookup(key)?.is_none_or(|object| object.kind() == kind) {
+            match kind.code() {
+                9 => self.change_pages_as::<9>(key, change),
+                10 => self.change_pages_as::<10>(key, change),
+                11 => self.change_pages_as::<11>(key, change),
+                12 => self.change_pages_as::<12>(key, change),
+                13 => self.change_pages_as::<13>(key, change),
+                14 => self.change_pages_as::<14>(key, change),
+                15 => self.change_pages_as::<15>(key, change),
+                _ => Err(wrong_type(key)),
+            }?;
+        }
+        self.unfocus();
+        Ok(())
+    }
+
+    fn change_pages_as<const CODE: u8>(&mut self, key: &[u8], change: Change<'_>) -> Result<()>
+    where
+        PagedAs<CODE>: IsCollected,
+    {
+        let at = self.position(key);
+        let Some(part) = self.part_to_edit(at, key)? else {
+            return self.edit_whole(at, key, |value: &mut PagedAs<CODE>, edit| {
+                let mut pages = value.0.pages_mut();
+                change(&mut pages);
+                if pages.is_changed() {
+                    edit.changed();
+                }
+            });
+        };
+        // The change reads through the write set, so its records go there only afterwards.
+        let disk = self.dataset.reader(part.place, &part.stored);
+        let value = part.object.paged().ok_or_else(|| wrong_type(key))?;
+        let mut changed = value.clone();
+        let mut pages = changed.pages_mut_above(Some(&disk));
+        change(&mut pages);
+        if !pages.is_changed() {
+            return Ok(());
+        }
+        self.edit_part(at, key, part, |value: &mut PagedAs<CODE>, edit| {
+            *value.0 = changed;
+            edit.changed();
+        })
+    }
+}
