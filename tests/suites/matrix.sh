@@ -17,7 +17,8 @@ PLACED=(--sharded --placed --nodes 5)
 MATRIX+=(--jobs 1)
 if short_form "the random sample of events: it runs a handover, kills and stops"; then
     "${MATRIX[@]}" {queues,pubsub,events,tracking,watch}/kill/leader queues/stop/client || fail "see above"
-    "${MATRIX[@]}" "${PLACED[@]}" {queues,pubsub,events,tracking}/{kill/leader,stop/third} {watch,search}/kill/third || fail "in a placed cluster, see above"
+    "${MATRIX[@]}" "${PLACED[@]}" {queues,pubsub,events,tracking}/{kill/leader,stop/third} {watch,search,types}/kill/third ||
+        fail "in a placed cluster, see above"
 else
     "${MATRIX[@]}" --sample "${1:-4}" || fail "in the sample, see above"
     "${MATRIX[@]}" --sample 8 queues || fail "with queues alone, see above"

@@ -25,7 +25,7 @@ const PORTS_OF_A_SCENE: u16 = 10;
 pub(crate) struct Options {
     /// Cases, as WORKLOAD/EVENT/TARGET. A part may be `*`, and parts at the end may be left out. Without any, all cases run.
     ///
-    /// Workloads: queues, pubsub, events, tracking, watch, backups, pauses, cache, search, link. Events: kill, stop, freeze, stall, restart,
+    /// Workloads: queues, pubsub, events, tracking, watch, backups, pauses, cache, search, types, link. Events: kill, stop, freeze, stall, restart,
     /// join, removal, handover. Targets: leader, client, third. `--sharded` adds the event move, and has no workload link.
     cases: Vec<String>,
     /// Runs only this many scenes of each group of workloads, with different events.

@@ -12,6 +12,7 @@ mod pauses;
 pub(crate) mod queues;
 mod search;
 mod tracking;
+mod types;
 mod watch;
 
 use std::sync::Arc;
@@ -55,7 +56,10 @@ pub(crate) const GROUPS: &[&[Row]] = &[
     &[row("backups", backups::OPTIONS, backups::start)],
     &[row("pauses", "", pauses::start)],
     &[row("cache", cache::OPTIONS, cache::start)],
-    &[row("search", "", search::start)],
+    &[
+        row("search", "", search::start),
+        row("types", "", types::start),
+    ],
     &[row("link", "", link::start)],
 ];
 
