@@ -211,6 +211,12 @@ pub const SEARCH_PAGES: Level = Level(16);
 /// From here on keys may hold time series, Cuckoo filters, Count-Min sketches, Top-K lists, t-digests, vector sets and arrays.
 pub const PAGED_TYPES: Level = Level(16);
 
+/// From here on the cluster's settings may have `import-mode`, and a request may come from an import source.
+pub const IMPORT_MODE: Level = Level(16);
+
+/// From here on the cluster's policy may evict the least recently modified keys.
+pub const LRM_POLICIES: Level = Level(16);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

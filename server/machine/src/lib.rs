@@ -43,6 +43,7 @@ use base::os::notifier;
 use bytes::BytesMut;
 
 use commands::error::CommandResult;
+use commands::spec::Flags;
 use commands::table::data_commands;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
@@ -721,7 +722,14 @@ impl Execution<'_, '_> {
                 .kept_by(&tracking_client),
             ..self.context
         };
+        let sees_expired = request.imports && spec.flags.has(Flags::WRITE);
+        if sees_expired {
+            self.txn.show_expired(true);
+        }
         call.apply_bounded((request, held_bytes), &mut self.txn, &context, &mut out)?;
+        if sees_expired {
+            self.txn.show_expired(false);
+        }
         if is_undoable {
             self.end_undoable()?;
         }

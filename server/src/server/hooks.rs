@@ -60,6 +60,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         "maxdisk",
         "maxmemory-policy",
         "evict-stored-data",
+        "import-mode",
         "command-max-memory",
     ];
     let in_entries = [&names(collections::ROWS)[..], &memory].concat();

@@ -36,7 +36,7 @@
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
 //! | `reset` | with `memory-only`: the loss of all keys, and the new beginning |
-//! | `watch`, `check`, `stats` | WATCH, and other `observers` of changes; digests; statistics |
+//! | `watch`, `check`, `stats`, `sizes` | WATCH, and other `observers` of changes; digests; statistics; keys by size |
 
 mod capacity;
 mod catalog;
@@ -49,6 +49,7 @@ mod object;
 mod private;
 mod reset;
 mod sharded;
+mod sizes;
 mod stats;
 mod txn;
 mod unlocked;
@@ -98,6 +99,7 @@ pub use private::source::{HeldSource, Missing, MissingSlots, PageCache, Particip
 pub use private::{PrivateChanges, PrivateDataset};
 pub use sharded::Resident;
 pub use sharded::export::{Export, Exported};
+pub use sizes::SizeCounts;
 pub use stats::{DatasetStats, Lookups};
 pub use txn::{Expiry, MISSED, Removal, SourceKey, Txn};
 pub use unlocked::large_slots::{LargeSlots, WorkLimits};

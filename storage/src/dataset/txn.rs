@@ -154,6 +154,7 @@ impl<'a> Txn<'a> {
             savepoint: None,
         };
         txn.set_limits(Limits::default());
+        txn.set_touching(true);
         txn
     }
 
@@ -166,7 +167,7 @@ impl<'a> Txn<'a> {
 
     /// Sets whether lookups count as uses of keys (CLIENT NO-TOUCH). They do at first.
     pub fn set_touching(&mut self, touches: bool) {
-        self.touches = touches;
+        self.touches = touches && self.dataset.counts_lookups();
     }
 
     /// Adds a write's reply to the digest of replies, with [`Dataset::note_reply`].
@@ -569,6 +570,9 @@ impl<'a> Txn<'a> {
         let logical = self.logical(db);
         if logical.is_staging() {
             return;
+        }
+        if !self.dataset.counts_lookups() {
+            self.dataset.note_modified(db, at, key);
         }
         self.dataset
             .watches

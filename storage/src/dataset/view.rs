@@ -342,7 +342,7 @@ impl<'a> View<'a> {
         let mut met = self.met.borrow_mut();
         if let Some(expire_at_ms) = expire_at_ms
             && met.bytes < MET_MAX_BYTES
-            && self.dataset.primary.is_none()
+            && self.dataset.removes_expired()
         {
             met.bytes += size_of::<ExpiredKey>() + key.len();
             met.keys.push(ExpiredKey {
@@ -515,7 +515,7 @@ impl<'a> View<'a> {
                 if in_memory.is_none() {
                     self.disk_hits.set(self.disk_hits.get() + 1);
                 }
-                if touch {
+                if touch && self.dataset.counts_lookups() {
                     if self.noted_uses != NotedUses::None {
                         self.note_used(key, at, object);
                     }

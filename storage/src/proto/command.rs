@@ -203,6 +203,9 @@ pub struct Request {
     /// its blocked client takes nothing, and is answered when there is something; never in the log
     #[prost(bool, tag = "93")]
     pub only_looks: bool,
+    /// CLIENT IMPORT-SOURCE: its writes see expired keys and fields
+    #[prost(bool, tag = "94")]
+    pub imports: bool,
 }
 /// Sets a setting of the cluster, or removes it if there is no value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,9 +10,9 @@ import redis
 from content import Load, fill
 from servers import REDIS, Server, Servers, free_port, make_certificate, until
 
-# A command of newer servers, and how the report names it.
+# A command of newer servers, and how the report names its type.
 NEWER = {
-    "ARSET s3cret:a 0 s3cret": "ARSET (",
+    "ARSET s3cret:a 0 s3cret": "array (1)",
     "VADD s3cret:v VALUES 2 1 1 s3cret": "vectorset (1)",
 }
 
@@ -58,9 +58,10 @@ def test_newer_commands_options_and_types(servers: Servers) -> None:
     with source.connect() as client:
         known = [command for command in NEWER if source_takes(client, command)]
     report = check_while(node, source, [*known, "GET s3cret"])
-    obstacles = "\n".join(line for line in report.splitlines() if line.startswith("OBSTACLE"))
-    for part in [*(NEWER[command] for command in known), "has keys in 20"]:
-        assert part in obstacles
+    [obstacle] = [line for line in report.splitlines() if line.startswith("OBSTACLE")]
+    assert "has keys in 20" in obstacle
+    for command in known:
+        assert NEWER[command] in report
     assert "verdict: not ready" in report
 
 

@@ -352,7 +352,7 @@ fn commands_that_cannot_be_executed_are_not_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     for (command, advice) in [
-        ("TS.ADD a 1 1", "a module"),
+        ("GRAPH.QUERY a b", "a module"),
         ("INCR list", "WRONGTYPE"),
         ("SELECT 16", "there are 16"),
     ] {

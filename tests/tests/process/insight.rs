@@ -202,3 +202,24 @@ fn xread_waits_for_a_last_entry() {
         "s 2-0 f w"
     );
 }
+
+#[test]
+fn keysizes_counts_keys_in_memory_and_on_disk() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut server = Server::start(dir.path(), &["--maxmemory", "1mb"]);
+    let fill = "for n = 1, 3000 do redis.call('set', n, 'abc') redis.call('sadd', 'set', n) end
+        redis.call('mset', 'empty', '', 'long', ('x'):rep(3000000)) redis.call('select', 2) return redis.call('rpush', 'list', 1)";
+    assert_eq!(server.client().text(&["EVAL", fill, "0"]), "1");
+    for _ in 0..2 {
+        assert_eq!(
+            server.client().text(&["INFO", "keysizes"]),
+            "# Keysizes\r\ndb0_distrib_strings_sizes:0=1,2=3000,2M=1\r\ndb0_distrib_sets_items:2K=1\r\ndb2_distrib_lists_items:1=1\r\n"
+        );
+        server.client().text(&["RAFT.SNAPSHOT"]);
+        server.kill();
+        server.start_again();
+        until("the keys", || {
+            (server.client().text(&["DBSIZE"]) == "3003").then_some(())
+        });
+    }
+}

@@ -223,8 +223,8 @@ fn missing_commands_and_options_are_named_without_their_data() {
         "ZSCAN z 0 RANKS",
         "s3cret-flushall",
     ]);
-    let statistics = "# Commandstats\r\ncmdstat_TS.ADD:calls=7\r\ncmdstat_cluster|links:calls=2\r\n\
-                      cmdstat_vrem:calls=1,failed_calls=1\r\n";
+    let statistics = "# Commandstats\r\ncmdstat_GRAPH.QUERY:calls=7\r\ncmdstat_cluster|links:calls=2\r\n\
+                      cmdstat_tfcall:calls=1,failed_calls=1\r\n";
     let options = words("token IFGT token NAND token ONCE token FIELDS token EQ token RANKS");
     let source = Imitation::start(vec![
         ("MONITOR", sample),
@@ -247,13 +247,13 @@ fn missing_commands_and_options_are_named_without_their_data() {
             "OBSTACLE options: EXPIRE ... (1)",
             "OBSTACLE options: ZSCAN ... RANKS (1)",
             "OBSTACLE options: names may be secret",
-            "OBSTACLE commands: missing here: TS.ADD (7)",
+            "OBSTACLE commands: missing here: GRAPH.QUERY (7)",
             "warning commands: CLUSTER LINKS (2)",
             "- options (OBSTACLE): send SET in this form. Such a write can stop the copy",
             "verdict: not ready (obstacles: 8,",
         ],
     );
-    assert!(!report.contains("VREM"), "{report}");
+    assert!(!report.contains("TFCALL"), "{report}");
 }
 
 #[test]
@@ -269,10 +269,19 @@ fn unsupported_data_is_an_obstacle() {
         ("INFO", bulk(format!("{info}{INFO}"))),
         ("CLUSTER INFO", bulk("cluster_size:3\r\n")),
         ("SCAN", array([bulk("7"), words(SECRET)])),
-        ("TYPE", line("+TSDB-TYPE")),
+        ("TYPE", line("+graphdata")),
         (
             "MODULE LIST",
-            array(["name ReJSON", "name search", "name timeseries", "name lua"].map(words)),
+            array(
+                [
+                    "name ReJSON",
+                    "name search",
+                    "name timeseries",
+                    "name graph",
+                    "name lua",
+                ]
+                .map(words),
+            ),
         ),
         ("FUNCTION DUMP", bulk(libraries)),
         ("PUBSUB NUMSUB", array([bulk("channel"), line(":3")])),
@@ -286,9 +295,9 @@ fn unsupported_data_is_an_obstacle() {
         &[
             "OBSTACLE mode: Redis Cluster",
             "OBSTACLE databases: has keys in 20",
-            "OBSTACLE types: TSDB-TYPE (time series, ",
+            "OBSTACLE types: graphdata (",
             "OBSTACLE functions: do not load here: foreign",
-            "warning modules: missing here: TS.*. ",
+            "warning modules: missing here: graph. ",
             "warning sentinels: 3",
             "warning eviction: evicts by allkeys-lru",
             "warning size: the copy deletes: 1",

@@ -150,3 +150,27 @@ fn long_reads_and_writes_count_as_accesses() {
         });
     }
 }
+
+#[test]
+fn with_an_lrm_policy_only_a_change_is_a_use() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &["--maxmemory-policy", "allkeys-lrm"]);
+    let client = &mut server.client();
+    let age = "EVAL \"return redis.call('restore', 'k', 0, redis.call('dump', 'k'), 'replace', 'idletime', 5000)\" 1 k";
+    say(client, "SADD k a");
+    for (command, is_use) in [
+        ("SMEMBERS k", false),
+        ("TOUCH k", false),
+        ("SADD k a a", false),
+        ("SUNIONSTORE other k", false),
+        ("SADD k b", true),
+        ("EXPIRE k 100000", true),
+    ] {
+        say(client, &format!("{age}\r\n{command}"));
+        let idle: u64 = client
+            .text(&["OBJECT", "IDLETIME", "k"])
+            .parse()
+            .expect("seconds");
+        assert_eq!(idle < 5000, is_use, "{command}");
+    }
+}

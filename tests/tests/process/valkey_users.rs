@@ -125,7 +125,7 @@ fn a_rule_that_is_not_understood_is_refused() {
 
 #[test]
 fn rules_that_forbid_unknown_commands_are_kept() {
-    const RULES: &str = "+@all -vadd -@timeseries -ft.debug|set -get";
+    const RULES: &str = "+@all -tfcall -@graph -ft.debug|set -get";
     let dir = tempfile::tempdir().expect("a directory");
     let [file, log] = ["users.acl", "log"].map(|name| dir.path().join(name).display().to_string());
     std::fs::write(&file, format!("user shop on nopass ~* {RULES}\n")).expect("written");
@@ -148,7 +148,7 @@ fn rules_that_forbid_unknown_commands_are_kept() {
         "no permissions",
     );
     let log = std::fs::read_to_string(log).expect("a log");
-    for names in ["vadd, @timeseries, ft.debug|set.", "ft.debug|set, flushal."] {
+    for names in ["tfcall, @graph, ft.debug|set.", "ft.debug|set, flushal."] {
         assert!(log.contains(names), "{log}");
     }
 }

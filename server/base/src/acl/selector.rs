@@ -302,6 +302,10 @@ impl Selector {
             .iter()
             .map(|rule| match rule.target {
                 RuleTarget::Unknown => UNKNOWN_DENIALS,
+                // Members that lack a command or a category can still read that it is forbidden.
+                _ if !rule.allows && !rule.full_name().contains('|') => {
+                    profile::level_of_rule(&rule.name).min(UNKNOWN_DENIALS)
+                }
                 _ => profile::level_of_rule(&rule.full_name()),
             })
             .fold(least, Ord::max)

@@ -31,8 +31,8 @@ fn requests_are_checked_by_command_and_key() {
         ("~* -get +@read", "get k", Ok(())),
         ("~* +object -object|freq", "object FREQ k", Err(Command)),
         ("~* -object|freq +object", "object freq k", Ok(())),
-        ("~* +get -vadd -@search", "get k", Ok(())),
-        ("~* -vadd", "get k", Err(Command)),
+        ("~* +get -tfcall -@search", "get k", Ok(())),
+        ("~* -tfcall", "get k", Err(Command)),
         ("~* +get|a", "get b", Err(Command)),
         ("+@all ~a*", "mset a1 b b1 a", Err(Key(3))),
         ("+@all %W~k", "set k v", Ok(())),
@@ -71,8 +71,9 @@ fn a_rule_waits_until_all_members_can_read_it() {
         ("+raft.source", 8),
         ("+script|show", 8),
         ("+msetex|k", 8),
-        ("-vadd", 15),
+        ("-tfcall", 15),
         ("-@array", 15),
+        ("+@array", 16),
         ("-ft.debug|set", 15),
     ] {
         let selector = Selector::parse(rules.as_bytes(), ChannelsDefault::None).expect(rules);
@@ -83,7 +84,7 @@ fn a_rule_waits_until_all_members_can_read_it() {
 #[test]
 fn any_user_is_replicated_as_it_is() {
     let rules = "on,off,nopass,resetpass,>a b,<a b,reset,~*,~a),~,%R~*,%W~*,%R~a,%W~a,resetkeys,&*,&c),&,resetchannels,+@all,-@all,+@read,\
-                 -vadd,-@array,-ft.debug|set,-vadd),\
+                 -tfcall,-@array,-ft.debug|set,-tfcall),\
                  -get,+select|0,+select|),-config|set,+config,-module,(+get ~a) &b),(),clearselectors,skip-sanitize-payload,db=1,resetdbs,alldbs,-script|show,+get|a b,~a\tb";
     let rules: Vec<_> = rules.split(',').map(str::as_bytes).collect();
     let (mut users, mut seed, mut accepted) = (Users::default(), 1, 0);

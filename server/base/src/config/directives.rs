@@ -307,8 +307,8 @@ const NETWORK: &[Directive] = &[
          - With class `h`, four more kinds of channel name the changed fields: `S` is `__subkeyspace@<db>__:<key>`, `T` is \
          `__subkeyevent@<db>__:<event>`, `V` is `__subkeyspaceevent@<db>__:<event>|<key>`, and `I` is `__subkeyspaceitem@<db>__:<key>` \
          with a newline and the field after it.\n\
-         - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams, `d` JSON and \
-         Bloom filters. Class `a` (arrays) is accepted and has no events.\n\
+         - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams, `a` arrays, \
+         `d` JSON, Bloom filters, time series and vector sets.\n\
          - Other classes: `x` expired keys, `e` evicted keys, `n` new keys, `m` key misses, `o` overwritten keys, `c` keys that have \
          changed their type.\n\
          - The letter `A` means all classes except `n`, `m`, `o` and `c`.",
@@ -481,8 +481,8 @@ const DURABILITY: &[Directive] = &[
         "import-skip-unreadable",
         "no",
         bool_of!(import_skip_unreadable),
-        "Skips keys that an import cannot read, such as time series. The server logs their number and names. With `no`, the import \
-         fails and reports the number of such keys.",
+        "Skips keys that an import cannot read, such as those of RedisGraph. The server logs their number and names. With `no`, the \
+         import fails and reports the number of such keys.",
     )
     .own(),
     Directive::new(

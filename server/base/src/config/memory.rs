@@ -98,6 +98,7 @@ impl Settings {
             command_max_bytes: self.command_max_bytes(),
             replies_max_bytes: self.replies_max_bytes(),
             machine_bytes: *MACHINE_BYTES,
+            import_mode: self.import_mode,
         }
     }
 
@@ -149,9 +150,10 @@ pub const ROWS: &[Directive] = &[
          - `noeviction`: no keys. Values that do not fit in memory stay on disk.\n\
          - `allkeys-lru`: the least recently used keys.\n\
          - `allkeys-lfu`: the least frequently used keys.\n\
+         - `allkeys-lrm`: the least recently modified keys. Reads do not count.\n\
          - `allkeys-random`: random keys.\n\
-         - `volatile-lru`, `volatile-lfu`, `volatile-random`: the same choices, among keys with a TTL. When no such key is left, \
-         commands that need memory fail with `OOM`.\n\
+         - `volatile-lru`, `volatile-lfu`, `volatile-lrm`, `volatile-random`: the same choices, among keys with a TTL. When no such \
+         key is left, commands that need memory fail with `OOM`.\n\
          - `volatile-ttl`: the keys that expire soonest, with the same `OOM` rule.",
     )
     .of_leader(),
@@ -165,6 +167,14 @@ pub const ROWS: &[Directive] = &[
     )
     .own()
     .cluster_wide(),
+    Directive::new(
+        "import-mode",
+        "no",
+        bool_of!(import_mode),
+        "For tools that replay the writes of another server. With `yes`, expired keys are hidden but not removed, and the writes of a \
+         connection with `CLIENT IMPORT-SOURCE ON` still see them. Eviction goes on. Set it back to `no` when the tool has ended.",
+    )
+    .of_leader(),
     Directive::new(
         "maxmemory-samples",
         "5",

@@ -38,7 +38,7 @@ pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
 /// Why a line has no effect here. `None` if it asks for nothing that an operator would miss.
 pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     if loads_built_in_module(name, words) {
-        return Some("JSON, Bloom filters and search are built in, and take no arguments");
+        return Some("the modules of Redis 8 are built in, and take no arguments");
     }
     let value = words.join(" ");
     let found = UNMET.iter().find(|(names, ..)| {
@@ -54,7 +54,7 @@ fn loads_built_in_module(name: &str, words: &[String]) -> bool {
     let file = words.first().and_then(|path| path.rsplit('/').next());
     let file = file.unwrap_or_default().to_ascii_lowercase();
     name.eq_ignore_ascii_case("loadmodule")
-        && ["json", "bloom", "search"]
+        && ["json", "bloom", "search", "timeseries"]
             .iter()
             .any(|it| file.contains(it))
 }
@@ -220,11 +220,6 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "TinyKV does not speak Gopher; remove this line",
     ),
     (
-        "import-mode",
-        "no",
-        "keys always expire here; remove this line, and bring data with --import",
-    ),
-    (
         "rdma-port",
         "0",
         "TinyKV has no RDMA; remove this line, and use port",
@@ -259,7 +254,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("cluster-announce-client-", ANNOUNCE),
     (
         "loadmodule",
-        "TinyKV cannot load Redis modules, and only JSON, Bloom filters and search are built in; remove this line",
+        "TinyKV cannot load Redis modules, and only those of Redis 8 are built in; remove this line",
     ),
     ("replica-announce-", ANNOUNCE),
     ("replicaof", REPLICAOF),

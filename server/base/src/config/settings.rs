@@ -108,6 +108,7 @@ pub struct Settings {
     pub command_max_memory_bytes: u64,
     pub maxmemory_policy: EvictionPolicy,
     pub evict_stored_data: bool,
+    pub import_mode: bool,
     pub maxmemory_samples: u32,
     pub maxmemory_clients: ClientsLimit,
     pub tracking_table_max_keys: u64,
@@ -214,9 +215,11 @@ impl Choice for EvictionPolicy {
         ("volatile-lfu", Self::VolatileLfu),
         ("volatile-random", Self::VolatileRandom),
         ("volatile-ttl", Self::VolatileTtl),
+        ("volatile-lrm", Self::VolatileLrm),
         ("allkeys-lru", Self::AllKeysLru),
         ("allkeys-lfu", Self::AllKeysLfu),
         ("allkeys-random", Self::AllKeysRandom),
+        ("allkeys-lrm", Self::AllKeysLrm),
         ("noeviction", Self::NoEviction),
     ];
 }
@@ -417,6 +420,7 @@ impl Settings {
             command_max_memory_bytes: 0,
             maxmemory_policy: EvictionPolicy::default(),
             evict_stored_data: false,
+            import_mode: false,
             maxmemory_samples: 5,
             maxmemory_clients: ClientsLimit::default(),
             tracking_table_max_keys: 1_000_000,

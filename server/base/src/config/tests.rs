@@ -660,12 +660,13 @@ fn only_modules_that_are_built_in_may_be_named() {
         "libjson.so",
         "./redisbloom.so ERROR_RATE 0.1",
         "libvalkey_bloom.so",
+        "redistimeseries.so",
     ] {
         let (_dir, path) = file(&format!("loadmodule {module}\n"));
         let notices = configured(&[&path]).notices().concat();
         assert!(notices.contains("are built in"), "{module}: {notices}");
     }
-    for module in ["redisgears.so", "/opt/json/redistimeseries.so"] {
+    for module in ["redisgears.so", "/opt/json/redisgraph.so"] {
         assert!(refusal(&["--loadmodule", module]).contains("cannot load"));
     }
 }

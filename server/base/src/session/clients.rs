@@ -81,6 +81,8 @@ pub struct Client {
     pub no_evict: AtomicBool,
     /// CLIENT NO-TOUCH.
     pub no_touch: AtomicBool,
+    /// CLIENT IMPORT-SOURCE.
+    pub imports: AtomicBool,
     /// READONLY.
     pub is_readonly: AtomicBool,
     /// MONITOR.
@@ -217,6 +219,7 @@ impl Client {
             blocked: Blocked::default(),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
+            imports: AtomicBool::new(false),
             is_readonly: AtomicBool::new(false),
             is_monitor: AtomicBool::new(false),
             listens: AtomicBool::new(false),
@@ -264,6 +267,7 @@ impl Client {
         self.names.write().name.clear();
         self.no_evict.store(false, Ordering::Relaxed);
         self.no_touch.store(false, Ordering::Relaxed);
+        self.imports.store(false, Ordering::Relaxed);
         self.is_readonly.store(false, Ordering::Relaxed);
         self.is_monitor.store(false, Ordering::Relaxed);
         self.listens.store(false, Ordering::Relaxed);

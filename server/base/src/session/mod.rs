@@ -185,6 +185,7 @@ impl Session {
             Protocol::Resp3 => 3,
         };
         request.no_touch = self.no_touch();
+        request.imports = self.imports();
         self.tracks.mark(request, self.client.id);
     }
 
@@ -219,6 +220,11 @@ impl Session {
     /// CLIENT NO-TOUCH.
     pub fn no_touch(&self) -> bool {
         self.client.no_touch.load(Ordering::Relaxed)
+    }
+
+    /// CLIENT IMPORT-SOURCE.
+    pub fn imports(&self) -> bool {
+        self.client.imports.load(Ordering::Relaxed)
     }
 
     /// Selects a database.

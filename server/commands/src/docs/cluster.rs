@@ -1,6 +1,6 @@
 //! The commands of Redis Cluster.
 
-use storage::level::SHARDING;
+use storage::level::{PAGED_TYPES, SHARDING};
 
 use super::shared::ORDER;
 use super::{Argument, Doc};
@@ -22,6 +22,26 @@ pub(super) static DOCS: &[Doc] = &[
         "Describes the cluster, as Redis Cluster does.",
     )
     .complexity("As its subcommands"),
+    Doc::new(
+        "clusterscan",
+        "9.1.0",
+        "Iterates over the keys of all nodes, or of one slot.",
+    )
+    .known_from(PAGED_TYPES)
+    .complexity("O(N) where N is the count")
+    .categories(&["@keyspace"])
+    .tips(&[
+        "nondeterministic_output",
+        "request_policy:special",
+        "response_policy:special",
+    ])
+    .arguments(&[
+        Argument::string("cursor"),
+        Argument::pattern("match-pattern").after("MATCH").optional(),
+        Argument::integer("count").after("COUNT").optional(),
+        Argument::string("type").after("TYPE").optional(),
+        Argument::integer("slot").after("SLOT").optional(),
+    ]),
     Doc::new(
         "cluster|count-failure-reports",
         "3.0.0",

@@ -1,6 +1,6 @@
 //! Connections.
 
-use storage::level::CLIENTS;
+use storage::level::{CLIENTS, IMPORT_MODE};
 
 use super::{Argument, Doc};
 
@@ -105,6 +105,15 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new("client|id", "5.0.0", "Returns the id of the connection.")
         .complexity("O(1)")
         .categories(&["@connection"]),
+    Doc::new(
+        "client|import-source",
+        "8.1.0",
+        "Decides whether the writes of the connection see expired keys.",
+    )
+    .known_from(IMPORT_MODE)
+    .complexity("O(1)")
+    .categories(&["@connection"])
+    .arguments(&[ENABLED]),
     Doc::new(
         "client|info",
         "6.2.0",

@@ -118,6 +118,7 @@ impl<'r> RequestKind<'r> {
             crosses_regions: _,
             known_batch: _,
             only_looks: _,
+            imports: _,
         } = request;
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)

@@ -179,6 +179,7 @@ impl<'c> PipelineRunner<'c> {
     fn reader(&self, region: &Region) -> CommandReader<'static> {
         let (db, no_touch) = (self.session.db, self.session.no_touch());
         let mut reader = CommandReader::new(region, db, no_touch, OnDisk::REFUSED);
+        reader.imports = self.session.imports();
         reader.effects.caller = Caller::new(&self.shared.store.users, &self.session.login.user);
         reader
     }

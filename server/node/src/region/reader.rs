@@ -54,6 +54,8 @@ pub struct CommandReader<'l> {
     notes_misses: bool,
     pub(super) skew: ClockSkew,
     no_touch: bool,
+    /// CLIENT IMPORT-SOURCE. Its writes get no probe, which would miss expired keys.
+    pub imports: bool,
 }
 
 impl<'l> CommandReader<'l> {
@@ -70,6 +72,7 @@ impl<'l> CommandReader<'l> {
             notes_misses: false,
             skew: ClockSkew::default(),
             no_touch: false,
+            imports: false,
         }
     }
 
@@ -77,6 +80,7 @@ impl<'l> CommandReader<'l> {
     pub fn of(region: &Region, request: &Request, on_disk: OnDisk<'l>) -> Self {
         let db = DbIndex(request.db as u8);
         let mut reader = Self::new(region, db, request.no_touch, on_disk);
+        reader.imports = request.imports;
         reader.effects.databases = DbCount::of(request);
         if request.tracks_reads {
             reader.effects.tracking_client =
@@ -156,6 +160,9 @@ impl<'l> CommandReader<'l> {
         call: Call<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
+        if self.imports && call.probe().is_some() {
+            return Ok(Ran::MustWrite);
+        }
         let mut view = self.view(dataset);
         if self.on_disk.refuse {
             view = view.without_loading();

@@ -14,12 +14,16 @@ use std::time::Duration;
 
 use base::config::directives::{self, Directive};
 use base::config::key_events;
+use base::config::kind::Choice;
 use base::os::beat;
 use bytes::Buf;
 use machine::framing;
 use parking_lot::Mutex;
+use storage::dataset::EvictionPolicy;
 use storage::ids::StoreId;
-use storage::level::{MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES, SETTINGS};
+use storage::level::{
+    IMPORT_MODE, LRM_POLICIES, MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES, SETTINGS,
+};
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -103,12 +107,20 @@ pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<
             .require(REDIS_8, "these keyspace events")
             .await?;
     }
+    if changes.iter().any(|it| {
+        it.name == "maxmemory-policy"
+            && EvictionPolicy::parse(it.value()).is_ok_and(EvictionPolicy::is_lrm)
+    }) {
+        shared.regions.require(LRM_POLICIES, "this policy").await?;
+    }
     let of_search = base::config::search::ROWS
         .iter()
         .map(|row| (row.name, SEARCH_PAGES));
-    for (name, level) in
-        of_search.chain([("maxdisk", MAXDISK), ("read-leases", READS_WITHOUT_LEASES)])
-    {
+    for (name, level) in of_search.chain([
+        ("maxdisk", MAXDISK),
+        ("import-mode", IMPORT_MODE),
+        ("read-leases", READS_WITHOUT_LEASES),
+    ]) {
         if changes.iter().any(|it| it.name == name) {
             shared.regions.require(level, name).await?;
         }

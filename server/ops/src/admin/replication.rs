@@ -38,18 +38,22 @@ pub static COMMANDS: &[AdminCommand] = &[
 ];
 
 /// Replies once the offset for Redis replicas covers all acknowledged writes: a move back to Redis relies on it.
-pub(super) fn with_current_offset(
+fn with_current_offset(
     call: AdminCall,
     write: fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
 ) -> AdminFuture {
     Box::pin(async move {
-        if call.shared.regions.root().backlog().facts().is_some() {
-            // Reply even without a leader: the operator needs it most then.
-            let _ =
-                tokio::time::timeout(CATCH_UP_LIMIT, call.shared.regions.root().barrier()).await;
-        }
+        await_current_offset(&call.shared).await;
         now(call, write).await
     })
+}
+
+/// The wait of [`with_current_offset`].
+pub(super) async fn await_current_offset(shared: &Shared) {
+    if shared.regions.root().backlog().facts().is_some() {
+        // Reply even without a leader: the operator needs it most then.
+        let _ = tokio::time::timeout(CATCH_UP_LIMIT, shared.regions.root().barrier()).await;
+    }
 }
 
 /// ROLE: this node serves every client as a master would, unless it copies a Redis server or its clients look for the one master.

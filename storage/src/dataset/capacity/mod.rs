@@ -44,6 +44,8 @@ pub struct NodeLimits {
     pub replies_max_bytes: usize,
     /// The memory of the machine or container. 0 if it is unknown.
     pub machine_bytes: u64,
+    /// `import-mode`: the leader removes no expired keys on its own.
+    pub import_mode: bool,
 }
 
 impl Default for NodeLimits {
@@ -55,6 +57,7 @@ impl Default for NodeLimits {
             command_max_bytes: usize::MAX,
             replies_max_bytes: usize::MAX,
             machine_bytes: 0,
+            import_mode: false,
         }
     }
 }

@@ -47,8 +47,13 @@ impl Dataset {
         self.update_cache_presumption();
     }
 
-    /// The time before which a key must have expired to be removed at `now_ms`. It is 0 while the Region copies a primary.
+    /// The time before which a key must have expired to be removed at `now_ms`.
     pub(crate) fn removal_time_ms(&self, now_ms: u64) -> u64 {
-        if self.primary.is_some() { 0 } else { now_ms }
+        if self.removes_expired() { now_ms } else { 0 }
+    }
+
+    /// False while another server decides when keys go: with REPLICAOF, or with `import-mode`.
+    pub(crate) fn removes_expired(&self) -> bool {
+        self.primary.is_none() && !self.limits().import_mode
     }
 }

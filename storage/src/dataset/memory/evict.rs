@@ -37,12 +37,16 @@ pub enum EvictionPolicy {
     AllKeysLru,
     /// The keys that are used least often.
     AllKeysLfu,
+    /// The keys that were not modified for longest.
+    AllKeysLrm,
     /// Any keys.
     AllKeysRandom,
     /// Of the keys that expire, those that were not used for longest.
     VolatileLru,
     /// Of the keys that expire, those that are used least often.
     VolatileLfu,
+    /// Of the keys that expire, those that were not modified for longest.
+    VolatileLrm,
     /// Of the keys that expire, any.
     VolatileRandom,
     /// The keys that expire next. The order is not exact, or a key that is written again and again would be evicted each time.
@@ -60,11 +64,21 @@ impl EvictionPolicy {
         matches!(self, Self::AllKeysLfu | Self::VolatileLfu)
     }
 
+    /// Whether only a change counts as a use of a key.
+    #[inline]
+    pub fn is_lrm(self) -> bool {
+        matches!(self, Self::AllKeysLrm | Self::VolatileLrm)
+    }
+
     /// Whether only keys with an expiry are evicted.
     pub fn is_volatile(self) -> bool {
         matches!(
             self,
-            Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl
+            Self::VolatileLru
+                | Self::VolatileLfu
+                | Self::VolatileLrm
+                | Self::VolatileRandom
+                | Self::VolatileTtl
         )
     }
 
@@ -73,7 +87,9 @@ impl EvictionPolicy {
         let access = entry.access();
         match self {
             Self::NoEviction => 0,
-            Self::AllKeysLru | Self::VolatileLru => access.idle_ms(now_ms),
+            Self::AllKeysLru | Self::VolatileLru | Self::AllKeysLrm | Self::VolatileLrm => {
+                access.idle_ms(now_ms)
+            }
             Self::AllKeysLfu | Self::VolatileLfu => u64::from(u8::MAX - access.frequency(now_ms)),
             Self::AllKeysRandom | Self::VolatileRandom => random::next(random),
             Self::VolatileTtl => u64::MAX - entry.expire_at_ms().unwrap_or(u64::MAX),
@@ -108,6 +124,20 @@ pub struct Chooser {
 }
 
 impl Dataset {
+    /// Whether a lookup counts as a use of its key. Otherwise only [`Self::note_modified`] does.
+    #[inline]
+    pub(crate) fn counts_lookups(&self) -> bool {
+        !self.limits().policy.is_lrm()
+    }
+
+    /// Notes the change of a key under a policy that counts no lookups. On disk, its record tells when it was written.
+    #[inline(never)]
+    pub(crate) fn note_modified(&self, db: PhysicalDb, at: Position, key: &[u8]) {
+        if let Some(entry) = self.database(db).find(at, key) {
+            entry.access().touch(self.now_ms(), u64::MAX);
+        }
+    }
+
     /// Notes the use of a key, in memory or not, for eviction from the disk. A private data set notes it for the key's Region.
     #[inline]
     pub(crate) fn note_use(&self, db: PhysicalDb, at: Position) {
@@ -120,6 +150,9 @@ impl Dataset {
 
     /// Counts uses of a key that was read elsewhere. They do not count as lookups. `seed` drives the LFU counter.
     pub fn count_uses(&self, db: DbIndex, key: &[u8], times: u16, now_ms: u64, mut seed: u64) {
+        if !self.counts_lookups() {
+            return;
+        }
         let (db, at) = (self.physical(db), self.hasher.position(key));
         self.note_use(db, at);
         if let Some(entry) = self.database(db).find(at, key) {

@@ -91,6 +91,7 @@ impl Txn<'_> {
             changes
                 .used
                 .iter()
+                .filter(|_| self.dataset.counts_lookups())
                 .filter_map(|it| watch::decode_change(*it)),
         ) {
             let db = self.dataset.physical(db);

@@ -55,7 +55,12 @@ impl Txn<'_> {
     /// Notes a change of an existing collection.
     pub(super) fn note_edit(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
         match self.quiet {
-            true => self.note_quiet_change(db, at),
+            true => {
+                if !self.dataset.counts_lookups() {
+                    self.dataset.note_modified(db, at, key);
+                }
+                self.note_quiet_change(db, at);
+            }
             false => self.note_change(db, at, key, Happened::Written),
         }
     }

@@ -34,9 +34,14 @@ impl Txn<'_> {
 
     /// Sets whether commands see expired keys and fields. Commands from a primary must see them.
     pub fn suspend_expiry(&mut self, holds: bool) {
-        self.unfocus();
-        self.expiry_ms = if holds { 0 } else { self.now_ms };
+        self.show_expired(holds);
         self.suspends_expiry = holds;
+    }
+
+    /// Like [`Self::suspend_expiry`], for the writes of CLIENT IMPORT-SOURCE. They stay a client's in every other way.
+    pub fn show_expired(&mut self, shows: bool) {
+        self.unfocus();
+        self.expiry_ms = if shows { 0 } else { self.now_ms };
     }
 
     /// Whether commands see expired keys and fields. If so, another server has already executed the current commands.

@@ -109,6 +109,8 @@ impl Txn<'_> {
                 && self.has_room_for(speculative_result.reserved_bytes)
                 && dataset.is_current(&speculative_result)
                 && !speculative_result.sources.has_expired(self.now_ms())
+                // The speculative execution has not seen the expired keys that an import source does.
+                && (self.expiry_ms() == self.now_ms() || self.suspends_expiry())
                 && is_wanted(&speculative_result.command);
             Some((
                 speculative_result.outcome.lock().take_if(|_| holds)?,

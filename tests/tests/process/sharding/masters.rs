@@ -280,3 +280,44 @@ fn an_isolated_node_redirects_its_clients_to_the_others() {
         );
     }
 }
+
+#[test]
+fn clusterscan_goes_on_at_any_node_and_keysizes_counts_each_key_once() {
+    let cluster = three_masters(&[]);
+    let (keys, mut clients) = (fill(&cluster), connect(&cluster));
+    let mut scan_all = |options: &[&str]| {
+        let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+        for turn in 0.. {
+            let reply = clients[turn % 3]
+                .call(&[&["CLUSTERSCAN", &cursor], options].concat())
+                .expect("a reply");
+            let pair = reply.as_slice().expect("a cursor and keys");
+            found.extend(pair[1].as_slice().expect("keys").iter().map(show));
+            cursor = show(&pair[0]);
+            if cursor == "0" {
+                break;
+            }
+        }
+        found.sort();
+        found
+    };
+    assert_eq!(scan_all(&["COUNT", "7"]), Vec::from_iter(keys.clone()));
+    assert_eq!(scan_all(&["TYPE", "list"]), [""; 0]);
+    let slot_of = |key: &String| storage::dataset::slot_of(key.as_bytes()).get();
+    let slot = slot_of(keys.first().expect("a key"));
+    let in_slot = Vec::from_iter(keys.iter().filter(|key| slot_of(key) == slot).cloned());
+    assert_eq!(scan_all(&["SLOT", &slot.to_string()]), in_slot);
+    assert_eq!(say(&mut clients[0], "CLUSTERSCAN 5"), "ERR Invalid cursor");
+    assert_eq!(
+        say(&mut clients[0], "CLUSTERSCAN 0 COUNT 0"),
+        "ERR syntax error"
+    );
+
+    until("the masters count all keys", || {
+        let texts = Vec::from_iter(clients.iter_mut().map(|it| say(it, "INFO keysizes"))).concat();
+        let counts = texts
+            .split([',', '\r'])
+            .filter_map(|bin| bin.split_once('=')?.1.parse::<usize>().ok());
+        (counts.sum::<usize>() == keys.len()).then_some(())
+    });
+}

@@ -14,7 +14,7 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
 use resp::Writer;
-use storage::level::CLIENTS;
+use storage::level::{CLIENTS, IMPORT_MODE};
 
 use crate::services::clients::line;
 use crate::services::{SessionCommand, SessionHandler, Shared};
@@ -30,6 +30,9 @@ pub static COMMANDS: &[SessionCommand] = &[row("client", -2, help).subcommands(&
     row("client|getredir", 2, tracking::getredir).flags(OWN),
     row("client|help", 2, help).flags(ANY_TIME),
     row("client|id", 2, id).flags(OWN),
+    row("client|import-source", 3, import_source)
+        .flags(OWN)
+        .since(IMPORT_MODE),
     row("client|info", 2, info).flags(OWN),
     row("client|no-evict", 3, no_evict).flags(OWN.with(Flags::ADMIN)),
     row("client|no-touch", 3, no_touch).flags(OWN),
@@ -117,6 +120,19 @@ fn info(
     let line = line::of(&session.client, shared);
     out.verbatim("txt", format!("{line}\n").as_bytes());
     Ok(())
+}
+
+/// CLIENT IMPORT-SOURCE ON | OFF: whether its writes see expired keys, as those of a primary do on its replica.
+fn import_source(
+    session: &mut Session,
+    shared: &Shared,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if !shared.store.config.load().import_mode && args.flag("ON") {
+        return Err(CommandError::reply("ERR Server is not in import mode"));
+    }
+    switch(&session.client.imports, args, out)
 }
 
 /// CLIENT NO-EVICT ON | OFF: whether `maxmemory-clients` may close it.
@@ -269,6 +285,8 @@ fn help(_: &mut Session, _: &Shared, _: &mut Args<'_>, out: &mut Writer<'_>) -> 
         "      They are authenticated as this user.",
         "LIST [<filter> <value> [...]]",
         "    Return the state of all connections, or of those that match the filters of KILL.",
+        "IMPORT-SOURCE (ON|OFF)",
+        "    With import-mode: whether the writes of this connection see keys that have expired.",
         "NO-EVICT (ON|OFF)",
         "    Whether this connection is spared when clients are closed because of maxmemory-clients.",
         "NO-TOUCH (ON|OFF)",

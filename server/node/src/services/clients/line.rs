@@ -100,6 +100,7 @@ pub(super) fn flags(client: &Client, shared: &Shared) -> String {
         (client.is_readonly.load(Ordering::Relaxed), 'r'),
         (client.no_evict.load(Ordering::Relaxed), 'e'),
         (client.no_touch.load(Ordering::Relaxed), 'T'),
+        (client.imports.load(Ordering::Relaxed), 'I'),
     ];
     let flags: String = set
         .iter()

@@ -82,14 +82,15 @@ fn slot(number: i64) -> Option<u16> {
     u16::try_from(number).ok().filter(|slot| *slot < SLOT_COUNT)
 }
 
+pub(super) fn next_slot(args: &mut Args<'_>) -> CommandResult<u16> {
+    args.int()
+        .ok()
+        .and_then(slot)
+        .ok_or(CommandError::reply("ERR Invalid or out of range slot"))
+}
+
 fn slot_range(args: &mut Args<'_>) -> CommandResult<RangeInclusive<u16>> {
-    let mut next = || {
-        args.int()
-            .ok()
-            .and_then(slot)
-            .ok_or(CommandError::reply("ERR Invalid or out of range slot"))
-    };
-    let (first, last) = (next()?, next()?);
+    let (first, last) = (next_slot(args)?, next_slot(args)?);
     if first > last {
         return Err(CommandError::reply(format!(
             "ERR Start slot number {first} is greater than end slot number {last}"

@@ -7,6 +7,7 @@
 mod describe;
 mod keys;
 mod layout;
+mod scan;
 
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -24,9 +25,9 @@ use super::answer::{self, subcommand_now, try_encode};
 
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
 
-/// CLUSTER and its subcommands.
-pub static COMMANDS: &[AdminCommand] = &[row("cluster", -2, |call| at_once(call, help))
-    .subcommands(&[
+/// CLUSTER with its subcommands, and CLUSTERSCAN.
+pub static COMMANDS: &[AdminCommand] = &[
+    row("cluster", -2, |call| at_once(call, help)).subcommands(&[
         row("cluster|count-failure-reports", 3, |call| {
             described(call, failure_reports)
         })
@@ -47,7 +48,9 @@ pub static COMMANDS: &[AdminCommand] = &[row("cluster", -2, |call| at_once(call,
         row("cluster|slaves", 3, |call| described(call, replicas)).flags(OPERATORS),
         row("cluster|slot-stats", -4, |call| Box::pin(keys::stats(call))).flags(ANY_TIME),
         row("cluster|slots", 2, |call| described(call, slots)).flags(ANY_TIME),
-    ])];
+    ]),
+    row("clusterscan", -2, |call| Box::pin(scan::clusterscan(call))).flags(Flags::READONLY),
+];
 
 const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminCommand {
     AdminCommand::new(name, arity, Group::Cluster, handler)

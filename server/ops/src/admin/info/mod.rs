@@ -2,6 +2,7 @@
 
 pub mod facts;
 pub mod gather;
+mod keysizes;
 mod redisraft;
 pub mod regions;
 mod replication;
@@ -9,40 +10,45 @@ mod search;
 pub mod sections;
 pub mod text;
 
-use commands::args::Args;
+use bytes::BytesMut;
 use commands::error::CommandResult;
 use node::services::{AdminCall, AdminCommand, Shared};
-use resp::Writer;
 
-use super::replication::with_current_offset;
+use super::answer::encode;
+use super::replication::await_current_offset;
 use super::{ANY_TIME, row};
 use facts::InfoFacts;
 use sections::{InfoSection, SECTIONS};
 use text::Text;
 
 /// The INFO command.
-pub static COMMANDS: &[AdminCommand] = &[row("info", -1, |call| with_current_offset(call, info))
+pub static COMMANDS: &[AdminCommand] = &[row("info", -1, |call| Box::pin(info(call)))
     .counts_keys()
     .flags(ANY_TIME)];
 
 /// INFO [section ...]
-fn info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let wanted = args
-        .rest()
-        .iter()
-        .map(|name| String::from_utf8_lossy(name))
-        .collect::<Vec<_>>();
-    let wanted = wanted.iter().map(AsRef::as_ref).collect::<Vec<&str>>();
-    out.verbatim("txt", of(&call.shared, &wanted).as_bytes());
-    Ok(())
+async fn info(call: AdminCall) -> CommandResult<BytesMut> {
+    await_current_offset(&call.shared).await;
+    let wanted = Vec::from_iter(
+        call.args[1..]
+            .iter()
+            .map(|name| str::from_utf8(name).unwrap_or_default()),
+    );
+    let mut text = quick_sections(&call.shared, &wanted);
+    keysizes::write(&call.shared, &wanted, &mut text).await?;
+    encode(&call, |out| out.verbatim("txt", text.finish().as_bytes()))
 }
 
-/// The text of INFO with these arguments, as of now.
+/// The text of INFO with these arguments, as of now. It lacks the section Keysizes.
 pub fn of(shared: &Shared, wanted: &[&str]) -> String {
+    quick_sections(shared, wanted).finish()
+}
+
+fn quick_sections(shared: &Shared, wanted: &[&str]) -> Text {
     let facts = gather::facts(shared);
     let mut text = of_facts(&facts, wanted);
     search::write(shared, &facts, wanted, &mut text);
-    text.finish()
+    text
 }
 
 /// The text of INFO with these arguments. Without any, it has the default sections. Unknown names are ignored.

@@ -38,24 +38,8 @@ const SEARCH_MODULE: &str = "search";
 /// The Bloom filter module of Redis and Valkey.
 const BLOOM_MODULE: &str = "bf";
 
-/// Types and modules, each with its features that TinyKV lacks.
-const MISSING: [(&str, &str); 9] = [
-    ("vectorset", "vector sets"),
-    ("array", "arrays"),
-    ("TSDB-TYPE", "time series"),
-    ("MBbloomCF", "Cuckoo filters"),
-    ("CMSk-TYPE", "Count-min sketches"),
-    ("TopK-TYPE", "Top-K"),
-    ("TDIS-TYPE", "t-digests"),
-    ("timeseries", "TS.*"),
-    (BLOOM_MODULE, "CF.*, CMS.*, TOPK.*, TDIGEST.*"),
-];
-
-/// The features of a type or module that TinyKV lacks.
-fn missing(name: &str) -> Option<&'static str> {
-    let found = MISSING.iter().find(|(known, _)| *known == name);
-    found.map(|(_, missing)| *missing)
-}
+/// The modules that exist here in full from [`level::PAGED_TYPES`] on.
+const PAGED_MODULES: [&str; 3] = [BLOOM_MODULE, "timeseries", "vectorset"];
 
 /// Maps a reply of the source's TYPE to TinyKV's type.
 fn kind_of(name: &str) -> Option<Kind> {
@@ -122,11 +106,7 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
     };
     let (known, foreign): (Vec<_>, Vec<_>) = types.iter().partition(|it| kind_of(it.0).is_some());
     let counted = |types: &[(&String, &u64)]| {
-        let types = types.iter();
-        listed(types.map(|(name, keys)| match missing(name) {
-            Some(what) => format!("{name} ({what}, {keys})"),
-            None => format!("{name} ({keys})"),
-        }))
+        listed(types.iter().map(|(name, keys)| format!("{name} ({keys})")))
     };
     let mut too_new = known.clone();
     too_new.retain(|it| kind_of(it.0).is_some_and(|kind| check.level() < kind.level()));
@@ -215,18 +195,19 @@ pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
     }
     // Search has a step of its own.
     let is_whole = |name: &str| {
-        name == SEARCH_MODULE || (JSON_MODULES.contains(&name) && check.level() >= level::MODULES)
+        name == SEARCH_MODULE
+            || (JSON_MODULES.contains(&name) && check.level() >= level::MODULES)
+            || (PAGED_MODULES.contains(&name) && check.level() >= level::PAGED_TYPES)
     };
     let lacking = names.iter().filter(|name| !is_whole(name));
-    match listed(lacking.map(|name| missing(name).unwrap_or(name).to_owned())).as_str() {
+    match listed(lacking.cloned()).as_str() {
         "" if names.is_empty() => check.report.fine("none"),
-        "" if names.iter().any(|name| name == SEARCH_MODULE) => check.report.otherwise_fine("only those that exist here"),
-"" => check.report.otherwise_fine("only JSON, which exists here"),
+        "" => check.report.otherwise_fine("only those that exist here"),
         lacking if check.saw_all_keys => check.report.otherwise_fine(format!(
-            "the source's modules have features that are missing here: {lacking}. That matters only if such types or commands are listed here"
+            "the source has modules that are missing here: {lacking}. That matters only if such types or commands are listed here"
         )),
         lacking => check.report.warning(
-            format!("the source's modules have features that are missing here: {lacking}. Such keys may lie outside the sample"),
+            format!("the source has modules that are missing here: {lacking}. Such keys may lie outside the sample"),
             "Make sure that no program uses it. The copy stops at the first such key.",
         ),
     }

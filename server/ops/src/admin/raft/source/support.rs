@@ -72,6 +72,8 @@ impl SupportCheck {
             Some(error) if error == CommandError::NO_SUCH_KEY.to_string() => false,
             // The scratch data has no index. What is missing of search is refused by name.
             Some(error) if group == Group::Search => error.contains("is not supported"),
+            // Their other errors depend on how the key was created, or on numbers that were made small.
+            Some(_) if matches!(group, Group::Paged(_)) => false,
             // Many errors of modules have no code.
             Some(error) if error.starts_with("ERR") || group.module().is_some() => {
                 self.error_of(db, &[command])? == Some(error)
