@@ -1,0 +1,212 @@
+//! The options of a range.
+
+use commands::error::CommandResult;
+use storage::Result;
+
+use crate::timeseries::aggregate::{Aggregator, Bucket};
+use crate::timeseries::store::Series;
+use crate::timeseries::words::{Words, arity, check, error, need};
+use crate::timeseries::{MAX_TIME, Sample};
+
+/// Redis's limits.
+const MAX_AGGREGATORS: usize = 16;
+const MAX_TIMES: usize = 128;
+
+/// What TS.RANGE, TS.MRANGE and their reverse forms ask of each series.
+#[derive(Clone, Default)]
+pub(crate) struct Range {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) backwards: bool,
+    pub(crate) latest: bool,
+    /// The most rows.
+    pub(crate) count: usize,
+    pub(crate) aggregation: Option<Aggregation>,
+    /// FILTER_BY_VALUE.
+    values: Option<(f64, f64)>,
+    /// FILTER_BY_TS, in order. Empty without it.
+    times: Vec<u64>,
+}
+
+/// AGGREGATION and the options that belong to it.
+#[derive(Clone, Default)]
+pub(crate) struct Aggregation {
+    pub(crate) aggregators: Vec<Aggregator>,
+    pub(crate) duration_ms: u64,
+    align_ms: u64,
+    /// A row's time is this much after the start of its bucket.
+    pub(super) offset_ms: u64,
+    pub(super) with_empty: bool,
+}
+
+/// The first two words, as the ends of a range.
+pub(crate) fn bounds(words: Words<'_>) -> CommandResult<(u64, u64)> {
+    let from = words.time(0).or(words.is(0, "-").then_some(0));
+    let to = words.time(1).or(words.is(1, "+").then_some(MAX_TIME));
+    Ok((
+        need(from, "wrong fromTimestamp")?,
+        need(to, "wrong toTimestamp")?,
+    ))
+}
+
+impl Range {
+    /// Parses a whole command, whose range begins at position `at`.
+    pub(crate) fn parse(args: &[&[u8]], at: usize, backwards: bool) -> CommandResult<Self> {
+        let words = Words(&args[at..]);
+        let (from, to) = bounds(words)?;
+        let (latest, count) = (words.has("LATEST"), count(words)?);
+        let mut range = Self {
+            from,
+            to,
+            backwards,
+            latest,
+            count,
+            ..Self::default()
+        };
+        if let Some(rest) = words.after("AGGREGATION") {
+            let aggregation = range.aggregation.insert(Aggregation::parse(rest)?);
+            aggregation.parse_flags(args, words, rest)?;
+        }
+        if let Some(rest) = words.after("ALIGN") {
+            rest.get(0).ok_or_else(|| arity(args))?;
+            range.align(words, rest)?;
+        }
+        if let Some(rest) = words.after("FILTER_BY_VALUE") {
+            need(
+                rest.get(1),
+                "FILTER_BY_VALUE one or more arguments are missing",
+            )?;
+            let least = need(rest.double(0), "Couldn't parse MIN")?;
+            range.values = Some((least, need(rest.double(1), "Couldn't parse MAX")?));
+        }
+        if let Some(rest) = words.after("FILTER_BY_TS") {
+            need(
+                rest.time(0),
+                "FILTER_BY_TS one or more arguments are missing",
+            )?;
+            for time in (0..MAX_TIMES).map_while(|nth| rest.time(nth)) {
+                let at = range.times.partition_point(|it| *it < time);
+                range.times.insert(at, time);
+            }
+        }
+        Ok(range)
+    }
+
+    fn align(&mut self, words: Words<'_>, rest: Words<'_>) -> CommandResult {
+        let (align_ms, open_end) = if rest.is(0, "start") || rest.is(0, "-") {
+            (self.from, words.is(0, "-").then_some("start"))
+        } else if rest.is(0, "end") || rest.is(0, "+") {
+            (self.to, words.is(1, "+").then_some("end"))
+        } else {
+            (need(rest.time(0), "unknown ALIGN parameter")?, None)
+        };
+        let alone = "ALIGN parameter can only be used with AGGREGATION";
+        need(self.aggregation.as_mut(), alone)?.align_ms = align_ms;
+        match open_end {
+            Some(end) => Err(error(&format!(
+                "{end} alignment can only be used with explicit {end} timestamp"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Empty without AGGREGATION.
+    pub(crate) fn aggregators(&self) -> &[Aggregator] {
+        self.aggregation.as_ref().map_or(&[], |it| &it.aggregators)
+    }
+
+    /// The first and the last time that can pass the filters.
+    pub(super) fn span(&self) -> (u64, u64) {
+        let from = self
+            .times
+            .first()
+            .map_or(self.from, |it| self.from.max(*it));
+        (
+            from,
+            self.times.last().map_or(self.to, |it| self.to.min(*it)),
+        )
+    }
+
+    pub(super) fn passes(&self, sample: Sample) -> bool {
+        self.values
+            .is_none_or(|(least, most)| (least..=most).contains(&sample.value))
+            && (self.times.is_empty() || self.times.binary_search(&sample.time).is_ok())
+    }
+
+    /// The fuel for reading this range of a series, without the reply. Counting stops at about `enough`.
+    pub(crate) fn work(&self, series: &Series<'_>, mut enough: u64) -> Result<u64> {
+        let ((from, to), header) = (self.span(), &series.header);
+        if self.values.is_none() && self.times.is_empty() && self.aggregation.is_none() {
+            enough = enough.min(self.count as u64);
+        }
+        let mut samples = series.work(from.max(header.oldest_ms()), to, enough)?;
+        if self.aggregators().contains(&Aggregator::Twa) {
+            samples =
+                3 * (series.work(self.from, self.to, enough)? + header.nans.min(header.count));
+        }
+        Ok(samples * (1 + self.aggregators().len() as u64))
+    }
+}
+
+/// COUNT is also the name of an aggregator.
+fn count(words: Words<'_>) -> CommandResult<usize> {
+    let is_name = |at: usize| words.is(at - 1, "AGGREGATION") || words.is(at - 1, "REDUCE");
+    let Some(at) = (2..words.0.len()).find(|at| words.is(*at, "COUNT") && !is_name(*at)) else {
+        return Ok(usize::MAX);
+    };
+    need(words.get(at + 1), "COUNT argument is missing")?;
+    let count = need(words.int(at + 1), "Couldn't parse COUNT")?;
+    check(count > 0, "Invalid COUNT value")?;
+    Ok(count as usize)
+}
+
+impl Aggregation {
+    /// Parses the two words after AGGREGATION.
+    pub(crate) fn parse(rest: Words<'_>) -> CommandResult<Self> {
+        const UNKNOWN: &str = "Unknown aggregation type";
+        let duration_ms = need(rest.int(1), "Couldn't parse AGGREGATION")?;
+        check(!rest.0[0].is_empty(), UNKNOWN)?;
+        let mut aggregators = Vec::new();
+        for name in rest.0[0].split(|byte| *byte == b',') {
+            check(!name.is_empty(), "Empty aggregation type in list")?;
+            check(
+                aggregators.len() < MAX_AGGREGATORS,
+                "Too many aggregation types",
+            )?;
+            aggregators.push(need(Aggregator::parse(name), UNKNOWN)?);
+        }
+        check(duration_ms > 0, "bucketDuration must be greater than zero")?;
+        Ok(Self {
+            aggregators,
+            duration_ms: duration_ms as u64,
+            ..Self::default()
+        })
+    }
+
+    fn parse_flags(&mut self, args: &[&[u8]], words: Words<'_>, rest: Words<'_>) -> CommandResult {
+        self.with_empty = words.has("EMPTY");
+        check(
+            !self.with_empty || rest.is(2, "EMPTY") || rest.is(4, "EMPTY"),
+            "EMPTY flag should be the 3rd or 5th flag after AGGREGATION flag",
+        )?;
+        let Some(place) = words.after("BUCKETTIMESTAMP") else {
+            return Ok(());
+        };
+        check(
+            rest.is(2, "BUCKETTIMESTAMP") || rest.is(3, "BUCKETTIMESTAMP"),
+            "BUCKETTIMESTAMP flag should be the 3rd or 4th flag after AGGREGATION flag",
+        )?;
+        let place = place.get(0).ok_or_else(|| arity(args))?;
+        self.offset_ms = match &place.to_ascii_lowercase()[..] {
+            b"start" | b"-" => 0,
+            b"mid" | b"~" => self.duration_ms / 2,
+            b"end" | b"+" => self.duration_ms,
+            _ => return Err(error("unknown BUCKETTIMESTAMP parameter")),
+        };
+        Ok(())
+    }
+
+    pub(super) fn bucket(&self, time: u64) -> Bucket {
+        Bucket::of(time, self.duration_ms, self.align_ms)
+    }
+}
