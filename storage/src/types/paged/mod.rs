@@ -9,22 +9,25 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `key` | the keys of pages |
+//! | `held` | the pages in memory |
 //! | `read`, `write` | what commands see |
 //! | `format` | the RDB encodings, and the types' rows in the list of all types |
 
 mod format;
+mod held;
 mod key;
 mod read;
 #[cfg(test)]
 mod tests;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
 pub(crate) use self::format::PagedAs;
 pub use self::format::{CommandSink, Format, Formats, WholePages};
+use self::held::HeldPages;
 pub use self::key::{MAX_NAME_BYTES, PageKey};
 pub(crate) use self::read::PageSource;
 pub use self::read::{Page, PageIter, Pages};
@@ -42,7 +45,7 @@ const ELEMENT_BYTES: usize = 128;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Paged {
     header: Buffer,
-    pages: BTreeMap<PageKey, HeldPage>,
+    pages: HeldPages,
     totals: Totals,
     /// The memory of `pages`.
     allocated: usize,
@@ -194,7 +197,7 @@ impl Large for Paged {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for (key, page) in &self.pages {
+        for (key, page) in self.pages.iter() {
             let (hash, rest) = key.split();
             edit.put(hash, &rest, &[&page.bytes.0]);
         }

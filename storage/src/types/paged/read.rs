@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::btree_map;
 use std::ops::Deref;
 
 use bytes::Bytes;
 
-use super::{HeldPage, PageKey, Paged};
+use super::held::{HeldRange, Keyed};
+use super::{PageKey, Paged};
 use crate::Result;
 use crate::types::Elements;
 
@@ -89,10 +89,14 @@ impl<'a> Pages<'a> {
         self.disk.is_some()
     }
 
-    /// One page.
+    /// One page. In memory, that takes constant time for pages that are numbered from 0 without gaps.
     #[inline]
     pub fn get(self, key: impl Into<PageKey>) -> Result<Option<Page<'a>>> {
-        self.find(&key.into())
+        let key = key.into();
+        match self.value.pages.in_table(&key) {
+            Some(page) => Ok(Some(Page::Held(&page.bytes.0))),
+            None => self.find(&key),
+        }
     }
 
     pub(super) fn find(self, key: &PageKey) -> Result<Option<Page<'a>>> {
@@ -121,14 +125,14 @@ impl<'a> Pages<'a> {
     fn walk(self, first: &PageKey, last: &PageKey, backwards: bool) -> PageIter<'a> {
         let mut pages = PageIter {
             value: self.value,
-            held: btree_map::Range::default(),
+            held: HeldRange::default(),
             next_held: None,
             disk: None,
             next_read: None,
             backwards,
         };
         if first <= last {
-            pages.held = self.value.pages.range(first..=last);
+            pages.held = self.value.pages.range(first, last);
             pages.disk = self
                 .disk
                 .map(|disk| disk.pages(&first.to_record(), &last.to_record(), backwards));
@@ -140,8 +144,8 @@ impl<'a> Pages<'a> {
 /// The pages of [`Pages::range`]. Those in memory hide those on disk.
 pub struct PageIter<'a> {
     value: &'a Paged,
-    held: btree_map::Range<'a, PageKey, HeldPage>,
-    next_held: Option<(&'a PageKey, &'a HeldPage)>,
+    held: HeldRange<'a>,
+    next_held: Option<Keyed<'a>>,
     disk: Option<Box<Elements<'a>>>,
     next_read: Option<(PageKey, Bytes)>,
     backwards: bool,
@@ -167,22 +171,22 @@ impl<'a> Iterator for PageIter<'a> {
     type Item = Result<(Cow<'a, PageKey>, Page<'a>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.next_held = self.next_held.or_else(|| match self.backwards {
+        self.next_held = self.next_held.take().or_else(|| match self.backwards {
             true => self.held.next_back(),
             false => self.held.next(),
         });
         if let Err(error) = self.read_next() {
             return Some(Err(error));
         }
-        let order = match (self.next_held, &self.next_read) {
+        let order = match (&self.next_held, &self.next_read) {
             (Some((held, _)), Some((read, _))) if self.backwards => read.cmp(held),
-            (Some((held, _)), Some((read, _))) => held.cmp(read),
+            (Some((held, _)), Some((read, _))) => (**held).cmp(read),
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
         let read = self.next_read.take_if(|_| order.is_ge());
         match self.next_held.take_if(|_| order.is_le()) {
-            Some((key, page)) => Some(Ok((Cow::Borrowed(key), Page::Held(&page.bytes.0)))),
+            Some((key, page)) => Some(Ok((key, Page::Held(&page.bytes.0)))),
             None => read.map(|(key, bytes)| Ok((Cow::Owned(key), Page::Read(bytes)))),
         }
     }

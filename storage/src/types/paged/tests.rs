@@ -28,7 +28,9 @@ impl PageSource for TestRecorder {
 
 fn key() -> impl Strategy<Value = PageKey> {
     let number = prop::sample::select(&[0, 1, 256, 1 << 32, u64::MAX][..]);
-    (number, "[ab]{0,2}").prop_map(|(number, name)| PageKey::named(number, name.as_bytes()))
+    let any =
+        (number, "[ab]{0,2}").prop_map(|(number, name)| PageKey::named(number, name.as_bytes()));
+    prop_oneof![1 => any, 2 => (0..6_u64).prop_map(PageKey::from)]
 }
 
 fn meta(value: &Paged) -> Vec<u8> {

@@ -115,6 +115,6 @@ impl PagesMut<'_> {
     pub(crate) fn copy_from(&mut self, whole: &Paged) -> Result<()> {
         self.header_mut().clone_from(&whole.header.0);
         let mut pages = whole.pages.iter();
-        pages.try_for_each(|(key, page)| self.put(key.clone(), page.bytes.0.clone()))
+        pages.try_for_each(|(key, page)| self.put(key.into_owned(), page.bytes.0.clone()))
     }
 }
