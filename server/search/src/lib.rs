@@ -53,3 +53,4 @@ pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Word
 pub use summary::{FieldSummary, Summary};
 pub use text::lower_case;
 pub use value::{Value, number_text};
+pub use vector::{Visited, differing_bits, float_product, product, warm_all, warm_cache};

@@ -15,9 +15,10 @@ use roaring::RoaringBitmap;
 
 use self::code::{Code, Probe};
 pub(crate) use self::graph::SavedGraph;
+pub use self::graph::Visited;
 use self::graph::{Hnsw, Scored};
 use self::nodes::{Node, Nodes};
-pub(crate) use self::processor::warm_cache;
+pub use self::processor::{differing_bits, float_product, product, warm_all, warm_cache};
 use crate::error::Result;
 use crate::index::DocId;
 use crate::schema::VectorSpec;

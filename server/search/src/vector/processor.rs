@@ -1,4 +1,6 @@
 //! The loops and hints that depend on the processor.
+//!
+//! Vector sets use the public ones in log entries. So all processors and versions must get the same results from them.
 
 /// The bytes that a processor's caches fetch at a time.
 const LINE_BYTES: usize = 64;
@@ -10,12 +12,12 @@ const MOST_LINES: usize = 24;
 pub(super) fn vectorized<T>(run: impl FnOnce() -> T) -> T {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("avx2") {
-        #[target_feature(enable = "avx2")]
+        #[target_feature(enable = "avx2,popcnt")]
         fn with_avx2<T>(run: impl FnOnce() -> T) -> T {
             run()
         }
         #[expect(unsafe_code, reason = "the instructions are chosen at run time")]
-        // SAFETY: the processor has AVX2.
+        // SAFETY: the processor has AVX2, and all of these have POPCNT.
         return unsafe { with_avx2(run) };
     }
     run()
@@ -23,7 +25,7 @@ pub(super) fn vectorized<T>(run: impl FnOnce() -> T) -> T {
 
 /// The dot product with signed bytes. It must fit 32 bits.
 #[inline]
-pub(super) fn product(a: &[i16], b: &[u8]) -> i32 {
+pub fn product(a: &[i16], b: &[u8]) -> i32 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("avx2") {
         #[expect(unsafe_code, reason = "the instructions are chosen at run time")]
@@ -70,10 +72,38 @@ fn product_with_avx2(a: &[i16], b: &[u8]) -> i32 {
         .fold(plain_product(a_rest, b_rest), i32::wrapping_add)
 }
 
+/// The dot product of two rows of `f32` in little endian. The order of its sums is fixed.
+pub fn float_product(a: &[u8], b: &[u8]) -> f32 {
+    const LANES: usize = 16;
+    let (a, a_rest) = a.as_chunks::<4>().0.as_chunks::<LANES>();
+    let (b, b_rest) = b.as_chunks::<4>().0.as_chunks::<LANES>();
+    let term = |a: [u8; 4], b: [u8; 4]| f32::from_le_bytes(a) * f32::from_le_bytes(b);
+    let lanes = vectorized(|| {
+        let mut lanes = [0.0; LANES];
+        for (a, b) in a.iter().zip(b) {
+            (0..LANES).for_each(|lane| lanes[lane] += term(a[lane], b[lane]));
+        }
+        lanes
+    });
+    let rest = a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b));
+    lanes.iter().sum::<f32>() + rest.sum::<f32>()
+}
+
+/// The Hamming distance of two rows of 64-bit words.
+pub fn differing_bits(a: &[u8], b: &[u8]) -> u32 {
+    vectorized(|| {
+        let mut bits = 0;
+        for (a, b) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
+            bits += (u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b)).count_ones();
+        }
+        bits
+    })
+}
+
 /// Begins to load the start of a value into the processor's cache.
 #[inline(always)]
 #[allow(unsafe_code, reason = "the standard library has no safe prefetch")]
-pub(crate) fn warm_cache<T: ?Sized>(value: &T) {
+pub fn warm_cache<T: ?Sized>(value: &T) {
     let _at = std::ptr::from_ref(value).cast::<i8>();
     #[cfg(target_arch = "x86_64")]
     // SAFETY: a prefetch has no effect but on time, and every x86-64 processor has it.
@@ -89,7 +119,7 @@ pub(crate) fn warm_cache<T: ?Sized>(value: &T) {
 
 /// Begins to load all of these.
 #[inline(always)]
-pub(super) fn warm_all<T>(items: &[T]) {
+pub fn warm_all<T>(items: &[T]) {
     let lines = items.chunks(LINE_BYTES / size_of::<T>()).take(MOST_LINES);
     lines.for_each(warm_cache);
     // They may begin anywhere in a line, and so reach into one more.

@@ -467,13 +467,16 @@ impl Hnsw {
 }
 
 /// The nodes that a search has seen: a bit for each node, unless clearing these would take longer than the search.
-enum Visited {
+pub enum Visited {
+    /// A bit for each node.
     Bits(Vec<u64>),
+    /// Only the nodes that were seen.
     Set(HashSet<NodeId>),
 }
 
 impl Visited {
-    fn for_search(nodes: usize, visits: usize) -> Self {
+    /// For about `visits` of the nodes below `nodes`.
+    pub fn for_search(nodes: usize, visits: usize) -> Self {
         match nodes / 1024 < visits {
             true => Self::Bits(vec![0; nodes.div_ceil(64)]),
             false => Self::Set(HashSet::with_capacity(2 * visits)),
@@ -482,7 +485,7 @@ impl Visited {
 
     /// Returns whether the node is new.
     #[inline]
-    fn insert(&mut self, node: NodeId) -> bool {
+    pub fn insert(&mut self, node: NodeId) -> bool {
         match self {
             Self::Bits(words) => {
                 let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
