@@ -1,6 +1,8 @@
-//! The x87 extended-precision arithmetic that INCRBYFLOAT has in Redis on x86-64: 64 bits of mantissa, rounded to nearest
+//! The x87 extended-precision arithmetic that INCRBYFLOAT and AROP have in Redis on x86-64: 64 bits of mantissa, rounded to nearest
 //! even, printed with 17 decimals and without trailing zeros. Replicas of any architecture must agree on every digit, and
 //! with Redis.
+//!
+//! Usual numbers are computed in 128 bits, and all others with big integers.
 
 use std::cmp::Ordering;
 
@@ -27,8 +29,18 @@ const DECIMALS: u32 = 17;
 /// A finite value: `mantissa * 2^exponent`.
 #[derive(Clone, Debug)]
 pub struct LongDouble {
-    mantissa: BigInt,
+    /// Its magnitude is at most 2^64.
+    mantissa: i128,
     exponent: i64,
+}
+
+impl From<i64> for LongDouble {
+    fn from(integer: i64) -> Self {
+        Self {
+            mantissa: integer.into(),
+            exponent: 0,
+        }
+    }
 }
 
 impl PartialEq for LongDouble {
@@ -39,6 +51,9 @@ impl PartialEq for LongDouble {
 
 impl PartialOrd for LongDouble {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        if let Some((left, right, _)) = self.aligned_short(other) {
+            return Some(left.cmp(&right));
+        }
         let (left, right, _) = self.aligned(other);
         Some(left.cmp(&right))
     }
@@ -72,7 +87,7 @@ impl LongDouble {
         }
         let value = match unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
             Some(digits) => Self::parse_hexadecimal(digits)?,
-            None => Self::parse_decimal(unsigned)?,
+            None => Self::parse_short(unsigned).or_else(|| Self::parse_decimal(unsigned))?,
         };
         let sign = if text.starts_with('-') {
             Sign::Minus
@@ -80,6 +95,35 @@ impl LongDouble {
             Sign::Plus
         };
         value.signed(sign).finite().map(Parsed::Finite)
+    }
+
+    /// Like [`Self::parse_decimal`], for up to 19 characters without an exponent.
+    fn parse_short(text: &str) -> Option<Self> {
+        if text.len() > 19 || matches!(text, "" | ".") {
+            return None;
+        }
+        // The divisor is 0 up to the point.
+        let (mut number, mut divisor) = (0_u64, 0_u64);
+        for byte in text.bytes() {
+            match byte {
+                b'0'..=b'9' => {
+                    (number, divisor) = (number * 10 + u64::from(byte - b'0'), divisor * 10)
+                }
+                b'.' if divisor == 0 => divisor = 1,
+                _ => return None,
+            }
+        }
+        if number == 0 || divisor <= 1 {
+            return Some(Self::round_short(number.into(), 0));
+        }
+        // The quotient has at least 67 bits, so its last one can stand for the remainder.
+        let shift = number.leading_zeros() + 63;
+        let (scaled, divisor) = (i128::from(number) << shift, i128::from(divisor));
+        let quotient = scaled / divisor;
+        Some(Self::round_short(
+            quotient | i128::from(quotient * divisor != scaled),
+            -i64::from(shift),
+        ))
     }
 
     fn parse_decimal(text: &str) -> Option<Self> {
@@ -117,19 +161,70 @@ impl LongDouble {
 
     /// Zero.
     pub fn zero() -> Self {
+        Self::from(0)
+    }
+
+    /// The value of a finite double.
+    pub fn of_double(value: f64) -> Self {
+        let (fraction, exponent) = libm::frexp(value);
         Self {
-            mantissa: BigInt::ZERO,
-            exponent: 0,
+            mantissa: ((fraction * (1_u64 << f64::MANTISSA_DIGITS) as f64) as i64).into(),
+            exponent: i64::from(exponent) - i64::from(f64::MANTISSA_DIGITS),
         }
+    }
+
+    /// The value without its fraction. `None` if the value is outside the range of the result.
+    pub fn truncated(&self) -> Option<i64> {
+        let shift = self.exponent.unsigned_abs().min(100);
+        (Self::from(i64::MIN)..=Self::from(i64::MAX))
+            .contains(self)
+            .then(|| match self.exponent {
+                0.. => (self.mantissa << shift) as i64,
+                _ => (self.mantissa / (1 << shift)) as i64,
+            })
+    }
+
+    /// Formats like C's `%.17Lg`.
+    pub fn significant_text(&self) -> String {
+        const DIGITS: usize = DECIMALS as usize;
+        if self.mantissa == 0 {
+            return "0".to_owned();
+        }
+        let factor = BigUint::from(if self.exponent < 0 { 5_u32 } else { 2 });
+        let exact = (factor.pow(self.exponent.unsigned_abs() as u32)
+            * self.mantissa.unsigned_abs())
+        .to_string();
+        let (kept, dropped) = exact.split_at(exact.len().min(DIGITS));
+        let kept: u64 = kept.parse().unwrap_or_default();
+        let rounds_up = (dropped.trim_end_matches('0'), kept % 2) > ("5", 0);
+        let digits = (kept + u64::from(rounds_up)).to_string();
+        let power = (digits.len() + dropped.len()) as i64 + self.exponent.min(0) - 1;
+        let (digits, point, suffix) = match power {
+            -4..0 => ("0".repeat(-power as usize) + &digits, 1, String::new()),
+            0..17 => (digits, power as usize + 1, String::new()),
+            _ => (digits, 1, format!("e{power:+03}")),
+        };
+        let (whole, fraction) = digits.split_at(point);
+        let sign = if self.mantissa < 0 { "-" } else { "" };
+        let text = format!("{sign}{whole}.{}", fraction.trim_end_matches('0'));
+        text.trim_end_matches('.').to_owned() + &suffix
+    }
+
+    /// The magnitude is below 2 to this power.
+    fn top(&self) -> i64 {
+        i64::from(u128::BITS - self.mantissa.unsigned_abs().leading_zeros()) + self.exponent
     }
 
     /// Returns `None` if the value underflows: it is nearer to zero than to the smallest representable value.
     fn not_vanished(self) -> Option<Self> {
-        (self.mantissa.bits() as i64 + self.exponent > MIN_EXPONENT).then_some(self)
+        (self.top() > MIN_EXPONENT).then_some(self)
     }
 
     /// The rounded sum; `None` if it is out of range.
     pub fn add(&self, other: &Self) -> Option<Self> {
+        if let Some((left, right, exponent)) = self.aligned_short(other) {
+            return Self::round_short(left + right, exponent).finite();
+        }
         let (left, right, exponent) = self.aligned(other);
         let (sign, magnitude) = (left + right).into_parts();
         Self::round(magnitude, exponent, false)
@@ -154,8 +249,31 @@ impl LongDouble {
     /// Both mantissas at one exponent, and that exponent.
     fn aligned(&self, other: &Self) -> (BigInt, BigInt, i64) {
         let exponent = self.exponent.min(other.exponent);
-        let at = |value: &Self| value.mantissa.clone() << (value.exponent - exponent) as u64;
+        let at = |value: &Self| BigInt::from(value.mantissa) << (value.exponent - exponent) as u64;
         (at(self), at(other), exponent)
+    }
+
+    /// Like [`Self::aligned`], if their sum fits into 128 bits.
+    fn aligned_short(&self, other: &Self) -> Option<(i128, i128, i64)> {
+        let exponent = self.exponent.min(other.exponent);
+        let at = |value: &Self| {
+            (value.top() - exponent <= 126).then(|| value.mantissa << (value.exponent - exponent))
+        };
+        Some((at(self)?, at(other)?, exponent))
+    }
+
+    /// Like [`Self::round`], for a number of either sign.
+    fn round_short(number: i128, exponent: i64) -> Self {
+        let mut magnitude = number.unsigned_abs();
+        let excess = u64::BITS.saturating_sub(magnitude.leading_zeros());
+        if excess > 0 {
+            let odd = (magnitude >> excess) & 1;
+            magnitude = (magnitude + (1 << (excess - 1)) - 1 + odd) >> excess;
+        }
+        Self {
+            mantissa: magnitude as i128 * number.signum(),
+            exponent: exponent + i64::from(excess),
+        }
     }
 
     /// `numerator / denominator`, rounded.
@@ -171,14 +289,12 @@ impl LongDouble {
     /// `magnitude * 2^exponent` (and a little more if `inexact`) to 64 bits, ties to even.
     fn round(magnitude: BigUint, exponent: i64, inexact: bool) -> Self {
         let excess = magnitude.bits().saturating_sub(MANTISSA_BITS);
-        if excess == 0 {
-            return Self {
-                mantissa: magnitude.into(),
-                exponent,
-            };
-        }
+        let rounded = match excess {
+            0 => magnitude,
+            _ => shift_rounding(&magnitude, excess, inexact),
+        };
         Self {
-            mantissa: shift_rounding(&magnitude, excess, inexact).into(),
+            mantissa: rounded.try_into().expect("it has at most 65 bits"),
             exponent: exponent + excess as i64,
         }
     }
@@ -191,8 +307,7 @@ impl LongDouble {
     }
 
     fn finite(self) -> Option<Self> {
-        let top = self.mantissa.bits() as i64 + self.exponent;
-        (self.mantissa == BigInt::ZERO || top <= MAX_EXPONENT).then_some(self)
+        (self.mantissa == 0 || self.top() <= MAX_EXPONENT).then_some(self)
     }
 }
 
@@ -230,7 +345,7 @@ fn digits_to_number(text: &str, radix: u32) -> Option<(BigUint, i64)> {
 impl std::fmt::Display for LongDouble {
     /// Seventeen decimals, without trailing zeros.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (sign, magnitude) = self.mantissa.clone().into_parts();
+        let (sign, magnitude) = BigInt::from(self.mantissa).into_parts();
         let scaled = magnitude * BigUint::from(10_u32).pow(DECIMALS);
         let rounded = if self.exponent >= 0 {
             scaled << self.exponent as u64
