@@ -100,6 +100,14 @@ impl Kind {
         matches!(self.layout(), Layout::Pages)
     }
 
+    /// The word of OBJECT ENCODING for a value of this type. Arrays are the only paged type that is not a module's in Redis.
+    pub fn encoding_name(self, encoding: Encoding) -> &'static str {
+        match self {
+            Self::Array => "sliced-array",
+            _ => encoding.name(),
+        }
+    }
+
     pub(crate) const fn code(self) -> u8 {
         self as u8
     }

@@ -31,7 +31,7 @@ fn object(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> C
         .view
         .peek(args.bytes()?)?
         .ok_or(CommandError::NO_SUCH_KEY)?;
-    let encoding = object.encoding().name();
+    let encoding = object.kind().encoding_name(object.encoding());
     let payload = rdb::dump(&object);
     let serialized = payload.len().saturating_sub(PAYLOAD_FRAME_LEN);
     let idle_seconds = object.idle_ms() / 1000;

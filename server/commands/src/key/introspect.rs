@@ -66,7 +66,7 @@ pub(super) fn encoding(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     about(ctx, args, out, |object, out| {
-        out.bulk(object.encoding().name().as_bytes())
+        out.bulk(object.kind().encoding_name(object.encoding()).as_bytes())
     })
 }
 

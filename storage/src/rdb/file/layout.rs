@@ -27,11 +27,13 @@ enum ElementPart {
     Time,
     /// A score as text: a length of one byte, whose three greatest values are special scores without text.
     ScoreText,
+    /// The value of an array's element: a tag, and a string or a number of eight bytes.
+    Tagged,
 }
 
 /// A value's layout: the size of its prefix, and the parts of each element after the element count. A value without parts is one string.
 fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
-    use ElementPart::{Double, Length, ScoreText, String, Time};
+    use ElementPart::{Double, Length, ScoreText, String, Tagged, Time};
     Some(match kind {
         codec::STRING
         | codec::HASH_ZIPMAP
@@ -49,6 +51,7 @@ fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
         codec::LIST_QUICKLIST_2 => (0, Some(&[Length, String])),
         codec::HASH_METADATA => (8, Some(&[Length, String, String])),
         codec::HASH_LISTPACK_EX => (8, None),
+        codec::ARRAY => (0, Some(&[Length, Tagged])),
         VALKEY_HASH => (0, Some(&[String, String, Time])),
         _ => return None,
     })
@@ -72,6 +75,8 @@ pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
 pub(super) struct Remainder {
     /// The type, and the bytes before the number of elements.
     head: Vec<u8>,
+    /// The bytes after that number: whether an array has a cursor, and the cursor.
+    cursor: Vec<u8>,
     parts: &'static [ElementPart],
     elements: u64,
 }
@@ -100,8 +105,13 @@ pub(super) fn copy<R: BufRead>(kind: u8, source: &mut FileSource<R>) -> Result<E
         return Ok((out, None));
     };
     let (head, elements) = (out, source.number()?);
+    let mut cursor = Vec::new();
+    if kind == codec::ARRAY && source.length(&mut cursor)? != 0 {
+        source.length(&mut cursor)?;
+    }
     Remainder {
         head,
+        cursor,
         parts,
         elements,
     }
@@ -124,6 +134,7 @@ impl Remainder {
         }
         let mut out = self.head.clone();
         string::write_length(&mut out, count);
+        out.extend_from_slice(&self.cursor);
         out.extend_from_slice(&elements);
         Ok((out, (self.elements > 0).then_some(self)))
     }
@@ -139,6 +150,11 @@ impl ElementPart {
             Self::Length => source.length(out).map(drop),
             Self::String => source.string(out),
             Self::Double | Self::Time => source.bytes(8, out),
+            Self::Tagged => match source.length(out)? {
+                0 | 3 => source.string(out),
+                1 | 2 => source.bytes(8, out),
+                tag => Err(source.format(format!("an array has an unknown tag, {tag}"))),
+            },
             Self::ScoreText => {
                 let len = source.byte()?;
                 out.push(len);
@@ -180,23 +196,6 @@ fn copy_module_item<R: BufRead>(
         tag => return Err(source.format(format!("a module's data has an unknown tag, {tag}"))),
     }
     Ok(true)
-}
-
-/// Skips an array of Redis 8.8: its size, maybe a position for insertions, and then index, tag and value of each element.
-pub(super) fn skip_array<R: BufRead>(source: &mut FileSource<R>) -> Result<(), FileError> {
-    let elements = source.number()?;
-    if source.number()? != 0 {
-        source.number()?;
-    }
-    for _ in 0..elements {
-        source.number()?;
-        match source.number()? {
-            0 | 3 => source.string(&mut Vec::new())?,
-            1 | 2 => source.array::<8>().map(drop)?,
-            tag => return Err(source.format(format!("an array has an unknown tag, {tag}"))),
-        }
-    }
-    Ok(())
 }
 
 /// Copies a stream without decoding it. See [`stream`] for the layout.

@@ -20,9 +20,6 @@ const CHECKSUM_SINCE: u16 = 5;
 /// The Redis version whose format equals Valkey's, except for hashes with expiring fields.
 const LIKE_VALKEY: u16 = 11;
 
-/// The type of the arrays of Redis 8.8.
-const ARRAY: u8 = 28;
-
 /// The opcode with which Redis 8.10 lists the fields that hashes share.
 const HASH_TEMPLATE: u8 = 242;
 
@@ -57,8 +54,8 @@ pub enum FilePart {
     Unreadable(Vec<u8>, String),
 }
 
-/// A key out of a file, its value not decoded yet. A large list, set, sorted set or hash comes as several of these in a row, each with a
-/// slice of its elements.
+/// A key out of a file, its value not decoded yet. A large list, set, sorted set, hash or array comes as several of these in a row, each
+/// with a slice of its elements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileKey {
     /// Number of the database.
@@ -302,11 +299,6 @@ impl<R: BufRead> FileReader<R> {
                     self.key_part(layout::VALKEY_HASH, facts)?
                 }
                 codec::MODULE => self.module_key(facts)?,
-                ARRAY if !self.is_of_valkey => {
-                    let key = self.source.text()?;
-                    layout::skip_array(&mut self.source)?;
-                    FilePart::Unreadable(key, "an array of Redis 8.8".to_owned())
-                }
                 kind if self.knows(kind) => self.key_part(kind, facts)?,
                 kind => return Err(self.unknown(kind)),
             };

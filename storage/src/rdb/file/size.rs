@@ -9,7 +9,7 @@ use crate::types::listpack::ListpackRef;
 /// The size of a payload's value. For a damaged payload, only the part before the damage counts.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// The type, if it is a list, set, sorted set or hash.
+    /// The type, if it is a list, set, sorted set, hash or array.
     pub kind: Option<Kind>,
     /// Its elements, members, scores, fields and values.
     pub strings: usize,
@@ -54,6 +54,7 @@ fn count(mut input: &[u8]) -> Option<(Kind, usize)> {
     }
     Some(match code {
         codec::LIST => (Kind::List, string::read_length(input)?),
+        codec::ARRAY => (Kind::Array, string::read_length(input)?),
         codec::SET => (Kind::Set, string::read_length(input)?),
         codec::ZSET | codec::ZSET_2 => (Kind::ZSet, string::read_length(input)?.saturating_mul(2)),
         codec::HASH | codec::HASH_METADATA | codec::VALKEY_HASH => {

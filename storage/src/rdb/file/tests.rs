@@ -193,10 +193,10 @@ fn arrays_and_empty_collections_do_not_end_a_file() {
     ]);
     let (keys, others) = read_all(&file).unwrap();
     assert_eq!(
-        (keys.len(), keys[0].value()),
-        (1, Ok(Value::String(Vec::new())))
+        (keys.len(), keys[1].value()),
+        (2, Ok(Value::String(Vec::new())))
     );
-    assert!(matches!(&others[0], FilePart::Unreadable(_, what) if what.contains("array")));
+    assert!(keys[0].payload().starts_with(&array));
     let skipped = others
         .iter()
         .filter(|part| matches!(part, FilePart::Skipped(_)));

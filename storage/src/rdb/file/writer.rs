@@ -7,6 +7,7 @@ use crc::{Digest, Table};
 use crate::dataset::Object;
 use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
+use crate::types::Kind;
 use crate::types::codec::{COMMON, VALKEY_VERSION, string};
 
 /// Writes a file. Its RDB version is known only at the end, so the head is rewritten then.
@@ -71,8 +72,14 @@ impl<W: Write + Seek> FileWriter<W> {
         self.put()
     }
 
-    /// A key.
+    /// A key. Fails if the dialect has no encoding for its type.
     pub fn key(&mut self, key: &[u8], object: &Object<'_>) -> io::Result<()> {
+        if (self.dialect, object.kind()) == (Dialect::Valkey, Kind::Array) {
+            return Err(io::Error::other(format!(
+                "key \"{}\" holds an array, which Valkey cannot read. Delete the arrays, or use Redis 8.8 or later",
+                key.escape_ascii()
+            )));
+        }
         if let Some(at_ms) = object.expire_at_ms() {
             self.buffer.push(super::EXPIRY_MS);
             self.buffer

@@ -1,0 +1,277 @@
+//! A leaf: some elements in the order of their indexes. A leaf without elements has no bytes. Numbers are little endian.
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 8 | the base: no index is lower |
+//! | 1 | the number of elements |
+//! | 1 | the width of an offset, 1 to 8 |
+//! | 2 + width, for each element | its slot: where its value ends among the values, plus [`LONG`] for a long one; its index less the base |
+//! | the rest | the values. A long value has only its length here, in 8 bytes |
+
+use std::ops::Range;
+
+/// A longer leaf is split. Each write copies its leaf to the disk.
+pub(super) const MAX_BYTES: usize = 512;
+/// A leaf with more elements is split.
+pub(super) const MAX_ELEMENTS: usize = 128;
+/// A longer value gets its own page. Two of this length fit into a leaf.
+pub(super) const MAX_VALUE_BYTES: usize = 240;
+
+const COUNT_AT: usize = 8;
+const WIDTH_AT: usize = 9;
+const HEAD_BYTES: usize = 10;
+const END_BYTES: usize = 2;
+const LONG: usize = 1 << 15;
+
+#[inline]
+fn number(bytes: &[u8]) -> u64 {
+    match *bytes {
+        [byte] => byte.into(),
+        _ => bytes
+            .iter()
+            .rfold(0, |number, byte| number << 8 | u64::from(*byte)),
+    }
+}
+
+fn width_of(offset: u64) -> usize {
+    (offset | 1).ilog2() as usize / 8 + 1
+}
+
+/// A value as its leaf holds it.
+#[derive(Clone, Copy)]
+pub(super) struct Stored<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) is_long: bool,
+}
+
+impl Stored<'_> {
+    /// The length of the value.
+    #[inline]
+    pub(super) fn len(self) -> usize {
+        if self.is_long {
+            number(self.bytes) as usize
+        } else {
+            self.bytes.len()
+        }
+    }
+}
+
+/// A leaf to read. A *position* counts its elements from 0.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Leaf<'a> {
+    base: u64,
+    pub(super) count: usize,
+    slot_bytes: usize,
+    slots: &'a [u8],
+    values: &'a [u8],
+}
+
+impl<'a> Leaf<'a> {
+    #[inline]
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        let Some((&[base @ .., count, width], rest)) = bytes.split_first_chunk::<HEAD_BYTES>()
+        else {
+            return Self::default();
+        };
+        let (count, slot_bytes) = (usize::from(count), END_BYTES + usize::from(width));
+        let (slots, values) = rest.split_at(count * slot_bytes);
+        Self {
+            base: u64::from_le_bytes(base),
+            count,
+            slot_bytes,
+            slots,
+            values,
+        }
+    }
+
+    #[inline]
+    pub(super) fn index(&self, at: usize) -> u64 {
+        self.base + number(&self.slots[at * self.slot_bytes..][END_BYTES..self.slot_bytes])
+    }
+
+    #[inline]
+    fn flagged_end(&self, at: usize) -> usize {
+        let end = &self.slots[at * self.slot_bytes..][..END_BYTES];
+        u16::from_le_bytes([end[0], end[1]]).into()
+    }
+
+    #[inline]
+    fn start(&self, at: usize) -> usize {
+        at.checked_sub(1)
+            .map_or(0, |before| self.flagged_end(before) % LONG)
+    }
+
+    #[inline]
+    pub(super) fn stored(&self, at: usize) -> Stored<'a> {
+        let end = self.flagged_end(at);
+        Stored {
+            bytes: &self.values[self.start(at)..end % LONG],
+            is_long: end >= LONG,
+        }
+    }
+
+    /// The number of elements below `index`.
+    #[inline]
+    fn rank(&self, index: u64) -> usize {
+        let (mut low, mut high) = (
+            0,
+            index.saturating_sub(self.base).min(self.count as u64) as usize,
+        );
+        // Without gaps, the first try decides.
+        let mut middle = high.saturating_sub(1);
+        while low < high {
+            match self.index(middle) < index {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+            middle = low.midpoint(high);
+        }
+        low
+    }
+
+    /// The positions of the elements from `low` to `high`.
+    #[inline]
+    pub(super) fn positions(&self, low: u64, high: u64) -> Range<usize> {
+        self.rank(low)..self.rank(high + 1)
+    }
+
+    /// A new leaf of some elements, whose slots can hold the indexes from `low` to `high`.
+    fn copy(&self, positions: Range<usize>, low: u64, high: u64) -> Vec<u8> {
+        let (width, start) = (width_of(high - low), self.start(positions.start));
+        let values = &self.values[start..self.start(positions.end)];
+        let mut bytes =
+            Vec::with_capacity(HEAD_BYTES + positions.len() * (END_BYTES + width) + values.len());
+        bytes.extend_from_slice(&low.to_le_bytes());
+        bytes.extend_from_slice(&[positions.len() as u8, width as u8]);
+        for at in positions {
+            bytes.extend_from_slice(&((self.flagged_end(at) - start) as u16).to_le_bytes());
+            bytes.extend_from_slice(&(self.index(at) - low).to_le_bytes()[..width]);
+        }
+        bytes.extend_from_slice(values);
+        bytes
+    }
+
+    /// Appends leaves within the limits, each with its last index. Cuts before `cut` first, and then in halves.
+    fn divide(&self, positions: Range<usize>, cut: usize, leaves: &mut Vec<(u64, Vec<u8>)>) {
+        for part in [positions.start..cut, cut..positions.end] {
+            let last = self.index(part.end - 1);
+            let bytes = self.copy(part.clone(), self.index(part.start), last);
+            match fits(&bytes) {
+                true => leaves.push((last, bytes)),
+                false => self.divide(part.clone(), part.start.midpoint(part.end), leaves),
+            }
+        }
+    }
+}
+
+fn fits(leaf: &[u8]) -> bool {
+    leaf.len() <= MAX_BYTES && usize::from(leaf[COUNT_AT]) <= MAX_ELEMENTS
+}
+
+/// A leaf to change: the bytes from `start` on.
+pub(super) struct LeafMut<'a> {
+    pub(super) bytes: &'a mut Vec<u8>,
+    pub(super) start: usize,
+}
+
+impl LeafMut<'_> {
+    #[inline]
+    pub(super) fn read(&self) -> Leaf<'_> {
+        Leaf::new(&self.bytes[self.start..])
+    }
+
+    /// Sets an element. If it existed, returns whether its value was long. [`Self::split`] must follow.
+    pub(super) fn set(&mut self, index: u64, value: Stored<'_>) -> Option<bool> {
+        self.widen_for(index);
+        let leaf = self.read();
+        let positions = leaf.positions(index, index);
+        let was_long = (!positions.is_empty()).then(|| leaf.stored(positions.start).is_long);
+        let end =
+            leaf.start(positions.start) + value.bytes.len() + usize::from(value.is_long) * LONG;
+        let slot = (u128::from(index - leaf.base) << u16::BITS | end as u128).to_le_bytes();
+        self.replace(positions, &slot[..leaf.slot_bytes], value.bytes);
+        was_long
+    }
+
+    pub(super) fn remove(&mut self, positions: Range<usize>) {
+        match positions.len() == self.read().count {
+            true => self.bytes.truncate(self.start),
+            false => self.replace(positions, &[], &[]),
+        }
+    }
+
+    /// Keeps only the last elements if the leaf exceeds a limit. Returns leaves of the others, each with its last index.
+    pub(super) fn split(&mut self, added: Option<u64>) -> Vec<(u64, Vec<u8>)> {
+        let mut leaves = Vec::new();
+        if !fits(&self.bytes[self.start..]) {
+            let leaf = self.read();
+            // An array that grows at one end leaves full leaves behind.
+            let cut = match added {
+                Some(index) if index == leaf.index(leaf.count - 1) => leaf.count - 1,
+                Some(index) if index + 1 == leaf.index(1) => 1,
+                _ => leaf.count / 2,
+            };
+            leaf.divide(0..leaf.count, cut, &mut leaves);
+            self.assign(&leaves.pop().unwrap_or_default().1);
+        }
+        leaves
+    }
+
+    /// Changes base and width, unless a slot can hold `index`.
+    fn widen_for(&mut self, index: u64) {
+        let leaf = self.read();
+        let (low, high) = match (leaf.count, index.checked_sub(leaf.base)) {
+            (0, _) => (index, index),
+            (_, Some(offset)) if width_of(offset) <= self.bytes[self.start + WIDTH_AT].into() => {
+                return;
+            }
+            (count, _) => (leaf.index(0).min(index), leaf.index(count - 1).max(index)),
+        };
+        self.assign(&leaf.copy(0..leaf.count, low, high));
+    }
+
+    /// Replaces elements by one, or by none if `slot` is empty.
+    fn replace(&mut self, positions: Range<usize>, slot: &[u8], value: &[u8]) {
+        let leaf = self.read();
+        let Leaf {
+            count, slot_bytes, ..
+        } = leaf;
+        let (from, to) = (leaf.start(positions.start), leaf.start(positions.end));
+        let [first, after, values] = [positions.start, positions.end, count]
+            .map(|at| self.start + HEAD_BYTES + at * slot_bytes);
+        let growth = value.len().wrapping_sub(to - from) as u16;
+        if growth != 0 {
+            for later in self.bytes[after..values].chunks_mut(slot_bytes) {
+                let end = u16::from_le_bytes([later[0], later[1]]).wrapping_add(growth);
+                later[..END_BYTES].copy_from_slice(&end.to_le_bytes());
+            }
+        }
+        self.splice(values + from..values + to, value);
+        self.splice(first..after, slot);
+        self.bytes[self.start + COUNT_AT] =
+            (count - positions.len()) as u8 + u8::from(!slot.is_empty());
+    }
+
+    fn assign(&mut self, leaf: &[u8]) {
+        self.splice(self.start..self.bytes.len(), leaf);
+    }
+
+    /// Unlike `Vec::splice`, it keeps the capacity near the length.
+    fn splice(&mut self, old: Range<usize>, new: &[u8]) {
+        let (bytes, end) = (&mut *self.bytes, old.start + new.len());
+        if end != old.end {
+            let (before, after) = (bytes.len(), bytes.len() - old.end + end);
+            if after > bytes.capacity() {
+                bytes.reserve_exact(after + after / 4 - before);
+            }
+            bytes.resize(before.max(after), 0);
+            bytes.copy_within(old.end..before, end);
+            bytes.truncate(after);
+            // The leaf in the header keeps its room for the next appends.
+            if self.start == 0 && bytes.capacity() > after + after / 2 {
+                bytes.shrink_to_fit();
+            }
+        }
+        bytes[old.start..end].copy_from_slice(new);
+    }
+}

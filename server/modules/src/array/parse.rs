@@ -1,0 +1,55 @@
+//! The arguments that several commands share.
+
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
+use commands::scan;
+
+use super::layout::{MAX_INDEX, Span};
+
+const INVALID_INDEX: CommandError = CommandError::of_text("ERR invalid array index");
+
+/// An index, or the number after the highest one. Redis refuses a plain negative integer, and reads all else as `strtoull` does.
+#[inline]
+pub(super) fn cursor(text: &[u8]) -> CommandResult<u64> {
+    if (1..20).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        return Ok(text
+            .iter()
+            .fold(0, |number, digit| number * 10 + u64::from(digit - b'0')));
+    }
+    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
+    let start = text
+        .iter()
+        .position(|byte| !matches!(byte, b' ' | b'\t'..=b'\r'));
+    let start = start.filter(|_| parse_i64(text).is_none_or(|number| number >= 0));
+    start
+        .and_then(|start| scan::cursor(&text[start..]).ok())
+        .ok_or(INVALID_INDEX)
+}
+
+pub(super) fn index(text: &[u8]) -> CommandResult<u64> {
+    match cursor(text)? {
+        index @ ..=MAX_INDEX => Ok(index),
+        _ => Err(INVALID_INDEX),
+    }
+}
+
+pub(super) fn span(args: &mut Args<'_>) -> CommandResult<Span> {
+    Ok(Span::new(index(args.bytes()?)?, index(args.bytes()?)?))
+}
+
+/// The number after LIMIT.
+pub(super) fn limit(args: &mut Args<'_>) -> CommandResult<usize> {
+    match args.int()? {
+        limit @ 1.. => Ok(limit as usize),
+        _ => Err(CommandError::of_text("ERR LIMIT must be positive")),
+    }
+}
+
+pub(super) fn ring_size(text: &[u8]) -> CommandResult<u64> {
+    match parse_i64(text) {
+        Some(size @ 1..) => Ok(size as u64),
+        Some(_) => Err(CommandError::of_text("ERR size must be positive")),
+        None => Err(CommandError::of_text("ERR invalid size")),
+    }
+}

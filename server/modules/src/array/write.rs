@@ -1,0 +1,367 @@
+//! ARSET ARMSET ARINSERT ARRING ARSEEK ARDEL ARDELRANGE.
+
+use commands::args::Args;
+use commands::budget::{self, Budget};
+use commands::context::WriteContext;
+use commands::error::{CommandError, CommandResult};
+use resp::Writer;
+use smallvec::SmallVec;
+use storage::dataset::{Txn, View};
+use storage::types::Kind;
+use storage::types::paged::PAGE_OVERHEAD_BYTES;
+
+use super::edit::ArrayMut;
+use super::layout::{Array, Head, Span};
+use super::{leaf, parse, peek, reply_index};
+use crate::value;
+
+/// The memory for a changed leaf: in the value, and in the write set.
+const CHANGED_BYTES: usize = 2 * (leaf::MAX_BYTES + PAGE_OVERHEAD_BYTES);
+/// The memory for a removed page, until the next checkpoint.
+const REMOVED_BYTES: usize = 256;
+/// The fuel for changing or removing a page, and for moving an element.
+const PAGE_FUEL: u64 = 100;
+const MOVE_FUEL: u64 = 20;
+
+/// Changes the array at `key`. Returns its head before and after.
+fn edit(
+    txn: &mut Txn<'_>,
+    key: &[u8],
+    change: &mut dyn FnMut(&mut ArrayMut<'_, '_>) -> CommandResult,
+) -> CommandResult<(Head, Head)> {
+    value::edit(txn, key, Kind::Array, |pages| {
+        let mut array = ArrayMut::new(pages);
+        let before = array.head;
+        change(&mut array)?;
+        let after = array.head;
+        array.finish();
+        Ok((before, after))
+    })
+}
+
+/// Reserves the memory for the existing leaves that a write changes, which `count` counts. Its arguments pay for new ones.
+fn reserve_leaves(
+    txn: &mut Txn<'_>,
+    key: &[u8],
+    count: &dyn Fn(Head) -> usize,
+) -> CommandResult<Head> {
+    let (head, footprint) = peek(&txn.view(), key, |array| {
+        Ok((array.head, array.pages.footprint()))
+    })?;
+    if let leaves @ 1.. = count(head) {
+        budget::reserve_in(txn, key, leaves * CHANGED_BYTES, 2 * footprint)?;
+    }
+    Ok(head)
+}
+
+/// Counts for consecutive indexes. Only the leaves at both ends keep old values.
+fn leaves_of_run(head: Head, start: u64, count: usize) -> usize {
+    let overlap = head.tail_from.saturating_sub(start).min(count as u64) as usize;
+    overlap.min(2) + overlap / 16
+}
+
+/// ARSET key index value [value ...]
+pub(super) fn set(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, start, values) = (args.bytes()?, parse::index(args.bytes()?)?, args.rest());
+    let end = start
+        .checked_add(values.len() as u64)
+        .ok_or(CommandError::of_text("ERR array index overflow"))?;
+    reserve_leaves(ctx.txn, key, &|head| {
+        leaves_of_run(head, start, values.len())
+    })?;
+    let (before, after) = edit(ctx.txn, key, &mut |array| {
+        Ok((start..end)
+            .zip(values)
+            .try_for_each(|(index, value)| array.set(index, value))?)
+    })?;
+    ctx.txn.notify("arset", key);
+    out.integer((after.count - before.count) as i64);
+    Ok(())
+}
+
+/// ARMSET key index value [index value ...]
+pub(super) fn mset(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, (pairs, [])) = (args.bytes()?, args.rest().as_chunks()) else {
+        return Err(CommandError::arity("armset"));
+    };
+    let mut indexes = SmallVec::<[u64; 16]>::new();
+    for [index, _] in pairs {
+        indexes.push(parse::index(index)?);
+    }
+    reserve_leaves(ctx.txn, key, &|head| {
+        indexes
+            .iter()
+            .filter(|index| **index < head.tail_from)
+            .count()
+    })?;
+    let (before, after) = edit(ctx.txn, key, &mut |array| {
+        Ok(indexes
+            .iter()
+            .zip(pairs)
+            .try_for_each(|(index, [_, value])| array.set(*index, value))?)
+    })?;
+    ctx.txn.notify("armset", key);
+    out.integer((after.count - before.count) as i64);
+    Ok(())
+}
+
+/// Sets the element at the cursor, which wraps at `size`.
+fn push(array: &mut ArrayMut<'_, '_>, value: &[u8], size: u64) -> CommandResult {
+    let index = array.head.cursor % size;
+    array.head.cursor = index + 1;
+    Ok(array.set(index, value)?)
+}
+
+/// ARINSERT key value [value ...]
+pub(super) fn insert(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, values) = (args.bytes()?, args.rest());
+    let head = reserve_leaves(ctx.txn, key, &|head| {
+        leaves_of_run(head, head.cursor, values.len())
+    })?;
+    let end = head
+        .cursor
+        .checked_add(values.len() as u64)
+        .ok_or(CommandError::of_text("ERR insert index overflow"))?;
+    edit(ctx.txn, key, &mut |array| {
+        values.iter().try_for_each(|value| push(array, value, end))
+    })?;
+    ctx.txn.notify("arinsert", key);
+    reply_index(end - 1, out);
+    Ok(())
+}
+
+/// Whether a ring must be renumbered: it shrinks, or it grows after it has wrapped.
+fn is_resized(head: Head, size: u64) -> bool {
+    size < head.len || (size > head.len && (1..head.len).contains(&head.cursor))
+}
+
+/// The values that a resized ring keeps, newest first: up to `size`, and up to the first gap. Also returns the memory for the resize.
+fn kept_values(
+    array: Array<'_>,
+    size: u64,
+    budget: Budget,
+) -> CommandResult<(Vec<Vec<u8>>, usize)> {
+    let (head, mut kept, mut bytes) = (array.head, Vec::new(), array.pages.count() * REMOVED_BYTES);
+    for span in head
+        .latest(head.cursor % head.len, size.min(head.len))
+        .into_iter()
+        .flatten()
+    {
+        let mut taken = 0;
+        array.elements(span, |index, stored| {
+            if span.before(index) > taken {
+                return Ok(false);
+            }
+            bytes += 64 + 4 * stored.len();
+            budget.check(bytes)?;
+            kept.push(array.value(index, stored)?.to_vec());
+            taken += 1;
+            Ok(true)
+        })?;
+        if taken < span.len() {
+            break;
+        }
+    }
+    Ok((kept, bytes))
+}
+
+/// ARRING key size value [value ...]
+pub(super) fn ring(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, size, values) = (args.bytes()?, parse::ring_size(args.bytes()?)?, args.rest());
+    let head = reserve_leaves(ctx.txn, key, &|head| leaves_of_run(head, 0, values.len()))?;
+    let mut kept = None;
+    if is_resized(head, size) {
+        let budget = Budget::of_txn(ctx.txn);
+        let (values, bytes) = peek(&ctx.txn.view(), key, |array| {
+            kept_values(array, size, budget)
+        })?;
+        budget::reserve(ctx.txn, bytes)?;
+        kept = Some(values);
+    }
+    let (_, after) = edit(ctx.txn, key, &mut |array| {
+        if let Some(kept) = kept.take() {
+            array.remove(Span::ALL)?;
+            array.head.cursor = 0;
+            kept.into_iter()
+                .rev()
+                .try_for_each(|value| push(array, &value, size))?;
+        }
+        values.iter().try_for_each(|value| push(array, value, size))
+    })?;
+    ctx.txn.notify("arring", key);
+    out.integer((after.cursor - 1) as i64);
+    Ok(())
+}
+
+pub(super) fn ring_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let size = parse::ring_size(args[2])?;
+    peek(view, args[1], |Array { head, pages }| {
+        Ok(u64::from(is_resized(head, size))
+            * (head.count * MOVE_FUEL + pages.footprint() as u64 / 4))
+    })
+}
+
+/// ARSEEK key index
+pub(super) fn seek(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, cursor) = (args.bytes()?, parse::cursor(args.bytes()?)?);
+    // It counts as a change even if the cursor stays, as in Redis.
+    let exists = value::edit(ctx.txn, key, Kind::Array, |pages| {
+        if pages.exists() {
+            Head {
+                cursor,
+                ..Head::read(pages.read().header())
+            }
+            .write(pages.header_mut());
+        }
+        Ok(pages.exists())
+    })?;
+    if exists {
+        ctx.txn.notify("arseek", key);
+    }
+    out.integer(exists.into());
+    Ok(())
+}
+
+/// The spans of ARDEL, or with two words each those of ARDELRANGE. They ascend and do not overlap, so no page is passed many times.
+fn spans(words: &[&[u8]], each: usize) -> CommandResult<Vec<Span>> {
+    if !words.len().is_multiple_of(each) {
+        return Err(CommandError::arity("ardelrange"));
+    }
+    let mut spans = Vec::with_capacity(words.len() / each);
+    for ends in words.chunks(each) {
+        spans.push(Span {
+            backwards: false,
+            ..Span::new(parse::index(ends[0])?, parse::index(ends[each - 1])?)
+        });
+    }
+    spans.sort_unstable_by_key(|span| span.low);
+    spans.dedup_by(|next, span| {
+        let joins = next.low <= span.high + 1;
+        if joins {
+            span.high = span.high.max(next.high);
+        }
+        joins
+    });
+    Ok(spans)
+}
+
+/// The pages that a removal frees.
+#[derive(Default)]
+struct Removal {
+    /// One span has all elements. The key is then deleted in constant time, and no pages are counted.
+    is_of_all: bool,
+    pages: usize,
+}
+
+impl Removal {
+    fn of(array: Array<'_>, spans: &[Span], budget: Budget) -> CommandResult<Self> {
+        let mut pages = 0;
+        // The leaves at the ends of each span are paid for as changed.
+        for &span in spans.iter().filter(|span| span.len() > 1) {
+            if array.head.ends_in(span) && array.first(Span::ALL)? >= Some(span.low) {
+                return Ok(Self {
+                    is_of_all: true,
+                    pages: 0,
+                });
+            }
+            array.leaves(span, &mut |_, leaf, positions| {
+                pages += usize::from(positions.len() == leaf.count)
+                    + positions.filter(|at| leaf.stored(*at).is_long).count();
+                Ok(pages * REMOVED_BYTES <= budget.bytes())
+            })?;
+        }
+        Ok(Self {
+            is_of_all: false,
+            pages,
+        })
+    }
+}
+
+fn remove(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    spans: &[Span],
+    event: &'static str,
+) -> CommandResult<i64> {
+    let budget = Budget::of_txn(ctx.txn);
+    let removal = peek(&ctx.txn.view(), key, |array| {
+        Removal::of(array, spans, budget)
+    })?;
+    budget::reserve(ctx.txn, removal.pages * REMOVED_BYTES)?;
+    reserve_leaves(ctx.txn, key, &|head| {
+        spans
+            .iter()
+            .map(|span| leaves_of_run(head, span.low, span.len().min(2) as usize))
+            .sum()
+    })?;
+    let (before, after) = edit(ctx.txn, key, &mut |array| {
+        if removal.is_of_all {
+            array.head.count = 0;
+            return Ok(());
+        }
+        spans.iter().try_for_each(|span| array.remove(*span))
+    })?;
+    if after.count < before.count {
+        ctx.notify_removal(event, key, after.count == 0);
+    }
+    Ok((before.count - after.count) as i64)
+}
+
+/// ARDEL key index [index ...]
+pub(super) fn del(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    out.integer(remove(
+        ctx,
+        args.bytes()?,
+        &spans(args.rest(), 1)?,
+        "ardel",
+    )?);
+    Ok(())
+}
+
+/// ARDELRANGE key start end [start end ...]
+pub(super) fn delrange(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    out.integer(remove(
+        ctx,
+        args.bytes()?,
+        &spans(args.rest(), 2)?,
+        "ardelrange",
+    )?);
+    Ok(())
+}
+
+/// A script could repeat a removal that is refused, so counting its pages has a cost.
+pub(super) fn delrange_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let spans = spans(&args[2..], 2)?;
+    let removal = peek(view, args[1], |array| {
+        Removal::of(array, &spans, Budget::of(view))
+    })?;
+    Ok(removal.pages as u64 * PAGE_FUEL)
+}
