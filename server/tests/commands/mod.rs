@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails should stop at once")]
 
+mod array;
 mod backlogs;
 mod bloom;
 mod cluster;

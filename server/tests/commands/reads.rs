@@ -47,6 +47,7 @@ const FINISH: &str = "
     c('xreadgroup', 'group', 'group', 'busy', 'count', n - 103, 'streams', 'stream', '>')
     c('xreadgroup', 'group', 'group', 'calm', 'count', 3, 'streams', 'stream', '>')
     c('sadd', 'few', 'e1', 'e500', 'other') c('set', 'bits', ('x'):rep(1100000 + 100 * n))
+    for i = 1, n / 50 do c('arinsert', 'array', ('x'):rep(50):byte(1, -1)) end
     c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(n * 2) .. '0]')
     for i = 1, 5 do c('set', 'string' .. i, ('x'):rep(10 * n)) end
     c('bf.reserve', 'filter', 0.01, n * 20) for i = 1, n / 10 do c('bf.add', 'filter', i) end

@@ -58,6 +58,7 @@ fn scripts_answer_as_redis_does() {
     for path in scripts() {
         let script = std::fs::read_to_string(&path).unwrap();
         if name(&path).starts_with("memory_")
+            || name(&path).starts_with("array_")
             || name(&path).starts_with("bloom_")
             || name(&path).starts_with("json_")
             || name(&path).starts_with("ft_")

@@ -62,6 +62,13 @@ const READS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "ARSET k 0 a",
+        &[
+            "ARGET k 0", "ARMGET k 0", "ARGETRANGE k 0 1", "ARLASTITEMS k 1", "ARLEN k", "ARCOUNT k", "ARNEXT k", "ARINFO k",
+            "ARSCAN k 0 1", "ARGREP k - + EXACT a", "AROP k 0 1 USED",
+        ],
+    ),
+    (
         "JSON.SET k $ [1]",
         &[
             "JSON.GET k", "JSON.MGET none k $", "JSON.RESP k", "JSON.TYPE k", "JSON.STRLEN k $", "JSON.ARRLEN k", "JSON.ARRINDEX k $ 1",

@@ -91,6 +91,7 @@ const WORDS: &[&str] = &[
 ];
 
 const STRING_KEYS: &[&str] = &["s1", "s2", "s3"];
+const ARRAY_KEYS: &[&str] = &["r1", "r2"];
 const LIST_KEYS: &[&str] = &["l1", "l2"];
 const HASH_KEYS: &[&str] = &["h1", "h2"];
 const SET_KEYS: &[&str] = &["t1", "t2", "t3"];
@@ -169,6 +170,7 @@ impl Arguments {
         let argument = match kind {
             "k" => any_key(random),
             "ks" => key(STRING_KEYS, random),
+            "kr" => key(ARRAY_KEYS, random),
             "kl" => key(LIST_KEYS, random),
             "kh" => key(HASH_KEYS, random),
             "kset" => key(SET_KEYS, random),
@@ -196,6 +198,7 @@ impl Arguments {
             "number" => number(random),
             "float" => float(random),
             "index" => index(random),
+            "cell" => cell(random),
             "few" => bytes(
                 ["0", "1", "2", "2", "2", "3", "-1", "9223372036854775807"]
                     .choose(random)
@@ -439,6 +442,18 @@ fn index(random: &mut ChaCha8Rng) -> Vec<u8> {
         0..8 => integer(random, -5, 12),
         8 | 9 => integer(random, -150, 300),
         10 => integer(random, -2, 2),
+        _ => edge(random),
+    }
+}
+
+/// An index of an array.
+fn cell(random: &mut ChaCha8Rng) -> Vec<u8> {
+    match random.random_range(0..12) {
+        0..6 => integer(random, 0, 12),
+        6..10 => integer(random, 0, 700),
+        10 => (u64::MAX - random.random_range(0..4))
+            .to_string()
+            .into_bytes(),
         _ => edge(random),
     }
 }

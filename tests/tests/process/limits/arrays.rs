@@ -33,7 +33,10 @@ pub(super) const CASES: &[Case] = &[
 /// See [`super::others`].
 pub(super) const REASONS: &[(&str, &str)] = &[
     ("it stores its arguments, as ARINSERT does", "arset"),
-    ("it answers one element or a few numbers", "arget arlen arcount arnext arseek arinfo"),
+    (
+        "it answers one element or a few numbers",
+        "arget arlen arcount arnext arseek arinfo",
+    ),
 ];
 
 #[test]

@@ -3,6 +3,7 @@
 //! A case is text. `<3|a% >` stands for `a0 a1 a2 `, and may be nested. Then `;` ends a command, a space ends an argument, and `~` is a
 //! space within one. `payloads` has words for binary arguments. All commands of a text are sent as one pipeline.
 
+mod arrays;
 mod cases;
 pub(super) mod clusters;
 mod cold;
@@ -253,7 +254,7 @@ fn every_data_command_has_a_case_or_a_reason() {
     let registry = Registry::new(&node::client::commands::FAMILIES, &ops::admin::FAMILIES);
     let steps = cases::ALL
         .iter()
-        .chain([&json::CASES, &search::CASES])
+        .chain([&arrays::CASES, &json::CASES, &search::CASES])
         .copied()
         .flatten()
         .copied()
@@ -268,6 +269,7 @@ fn every_data_command_has_a_case_or_a_reason() {
     }
     let reasons = others::REASONS
         .iter()
+        .chain(arrays::REASONS)
         .chain(json::REASONS)
         .chain(search::REASONS);
     let listed: BTreeSet<_> = reasons
