@@ -150,6 +150,12 @@ impl Writer<'_> {
         string::write(self.0, value);
     }
 
+    /// A string of `len` bytes, which is read part by part.
+    pub fn long_string(&mut self, len: usize, read: &mut string::PartFn<'_>) -> crate::Result<()> {
+        self.number(STRING);
+        string::write_parts(self.0, len, read)
+    }
+
     fn number(&mut self, number: u64) {
         string::write_length(self.0, number as usize);
     }

@@ -40,6 +40,39 @@ pub fn write(out: &mut Vec<u8>, value: &[u8]) {
     out.extend_from_slice(value);
 }
 
+/// Fills a buffer with the bytes of a string from a position on.
+pub type PartFn<'a> = dyn FnMut(usize, &mut [u8]) -> crate::Result<()> + 'a;
+
+/// Like [`write`], for a string of `len` bytes that is not in memory as a whole. Compressed parts in a row are a compressed string.
+pub(super) fn write_parts(
+    out: &mut Vec<u8>,
+    len: usize,
+    read: &mut PartFn<'_>,
+) -> crate::Result<()> {
+    const PART_BYTES: usize = 256 << 10;
+    let mut part = vec![0; len.min(PART_BYTES)];
+    if len <= PART_BYTES {
+        return read(0, &mut part).map(|()| write(out, &part));
+    }
+    let (start, mut previous, mut compressed) = (out.len(), Vec::new(), Vec::new());
+    for at in (0..len).step_by(PART_BYTES) {
+        part.truncate(len - at);
+        read(at, &mut part)?;
+        // A long gap is compressed only once.
+        if part != previous {
+            compressed = lzf::compress(&part, 2 * PART_BYTES)
+                .unwrap_or_else(|| unreachable!("LZF adds one byte in 32 at most"));
+            previous.clone_from(&part);
+        }
+        out.extend_from_slice(&compressed);
+    }
+    let mut head = vec![COMPRESSED];
+    write_length(&mut head, out.len() - start);
+    write_length(&mut head, len);
+    out.splice(start..start, head);
+    Ok(())
+}
+
 fn write_int(out: &mut Vec<u8>, number: i32) {
     if let Ok(number) = i8::try_from(number) {
         out.push(INT_8);
