@@ -1,4 +1,4 @@
-//! A filter in chunks: BF.SCANDUMP BF.LOADCHUNK.
+//! A filter in chunks: BF.SCANDUMP BF.LOADCHUNK. Valkey's BF.LOAD takes a whole one.
 //!
 //! The first chunk is the header, and has the iterator 1. Each further one holds bytes of one bitmap. Its iterator is 1 more than the
 //! position of its end among all bitmaps.
@@ -8,7 +8,7 @@ use std::ops::Range;
 use resp::Writer;
 use storage::dataset::{ElementNames, Selection};
 use storage::types::Limits;
-use storage::types::bloom::{CHUNK_BYTES, Header};
+use storage::types::bloom::{CHUNK_BYTES, Header, WholeBloom};
 
 use super::{NOT_FOUND, existing, filter};
 use crate::args::Args;
@@ -86,6 +86,35 @@ pub(super) fn loadchunk(
         }
     }
     ctx.txn.notify("bloom.loadchunk", key);
+    out.ok();
+    Ok(())
+}
+
+/// BF.LOAD key dump
+pub(super) fn load(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    const DAMAGED: &str = "ERR bloom object decoding failed";
+    let (key, dump) = (args.bytes()?, args.bytes()?);
+    if filter(ctx.txn.lookup(key)?.as_ref())?.is_some() {
+        return Err(CommandError::BUSY_KEY);
+    }
+    let new = match dump {
+        [] => None,
+        [1, rest @ ..] => WholeBloom::of_valkey_load(rest),
+        _ => {
+            return Err(CommandError::reply(format!(
+                "{DAMAGED}. Unsupported version"
+            )));
+        }
+    };
+    let new = new.ok_or(CommandError::reply(DAMAGED))?;
+    ctx.txn.edit_bloom(key, |it, edit| {
+        it.replace(new.header(), new.bitmaps(), edit)
+    })?;
+    ctx.txn.notify("bloom.reserve", key);
     out.ok();
     Ok(())
 }

@@ -84,6 +84,14 @@ pub(super) const INSERT: &Doc = &Doc::new(
     ITEM.multiple(),
 ]);
 
+pub(super) const LOAD: &Doc = &Doc::new(
+    "bf.load",
+    "1.0.0",
+    "Creates a Bloom filter from its form in Valkey's append-only files.",
+)
+.complexity("O(N) for the bytes of the filter")
+.arguments(&[KEY, Argument::string("dump")]);
+
 pub(super) const LOADCHUNK: &Doc = &Doc::new(
     "bf.loadchunk",
     "1.0.0",

@@ -74,6 +74,11 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::same)
         .selecting(chunks::loaded_bytes)
         .deny_oom(),
+    DataCommand::write(docs::LOAD, 3, BLOOM, &[INSERT], chunks::load)
+        .effects(rules::same)
+        .selecting(needs::key_itself)
+        .since(storage::level::PAGED_TYPES)
+        .deny_oom(),
 ];
 
 const NOT_FOUND: &str = "ERR not found";

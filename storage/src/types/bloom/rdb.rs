@@ -98,6 +98,41 @@ fn read_valkey(reader: &mut ModuleReader<'_, '_>) -> Option<WholeBloom> {
     Some(WholeBloom { header, bitmaps })
 }
 
+impl WholeBloom {
+    /// Decodes the argument of Valkey's BF.LOAD, after its version byte. It has the items of [`VALKEY`] in another order, little endian.
+    pub fn of_valkey_load(mut input: &[u8]) -> Option<Self> {
+        fn number(input: &mut &[u8], len: usize) -> Option<u64> {
+            let bytes = input.split_off(..len)?.iter();
+            Some(bytes.rfold(0, |number, byte| number << 8 | u64::from(*byte)))
+        }
+        let (input, mut encoded) = (&mut input, Vec::new());
+        let [expansion, error_rate, tightening, is_seed_random, count] =
+            [4, 8, 8, 1, 8].map(|len| number(input, len));
+        Writer::value(VALKEY, &mut encoded, |writer| {
+            writer.unsigned(count?);
+            writer.unsigned(expansion?);
+            writer.double(f64::from_bits(error_rate?));
+            writer.double(f64::from_bits(tightening?));
+            writer.unsigned(is_seed_random?);
+            for remaining in (0..count?).rev() {
+                let len = number(input, 8)? as usize;
+                let (bitmap, items, capacity) = (
+                    input.split_off(..len)?,
+                    number(input, 8)?,
+                    number(input, 8)?,
+                );
+                writer.unsigned(capacity);
+                if remaining == 0 {
+                    writer.unsigned(items);
+                }
+                writer.string(bitmap);
+            }
+            Some(())
+        })?;
+        read(ModuleReader::new(&mut encoded.get(1..)?)?)
+    }
+}
+
 /// The number of hashes, the seed, and the bits.
 fn split_valkey_bitmap(bytes: &[u8]) -> Option<(u32, Seed, &[u8])> {
     let (&version, bytes) = bytes.split_first()?;
