@@ -8,6 +8,7 @@
 mod array;
 mod count_min;
 mod cuckoo;
+mod sketch;
 mod t_digest;
 mod timeseries;
 mod top_k;
