@@ -77,6 +77,12 @@ pub fn system_record(region: RegionId, name: &[u8]) -> Bytes {
     key.freeze()
 }
 
+/// The name in a key made by [`system_record`].
+pub fn name_of_system_record(key: &[u8]) -> Option<&[u8]> {
+    let (head, name) = key.split_first_chunk::<REGION_KEY_BYTES>()?;
+    matches!(head, [LOCAL, REGION, .., SYSTEM]).then_some(name)
+}
+
 /// All system records of the Region: `start <= key < end`.
 pub fn system_records(region: RegionId) -> (Bytes, Bytes) {
     (

@@ -16,6 +16,7 @@ pub mod error;
 mod expiry;
 pub mod glob;
 pub mod key_specs;
+pub mod links;
 pub mod long_double;
 pub mod needs;
 pub mod number;

@@ -1,5 +1,11 @@
 //! How a command runs when the slots are spread over several Regions.
 
+use resp::Writer;
+use storage::dataset::View;
+
+use crate::budget::Budget;
+use crate::error::CommandResult;
+
 /// The slots that a command needs. A column of the command table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
@@ -51,4 +57,22 @@ pub enum Cover {
     Flush,
     /// A command that reads a search index.
     Search,
+    /// A [`KeyQuery`].
+    Query,
+}
+
+/// A command's name and arguments.
+type Words<'a> = &'a [&'a [u8]];
+
+type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
+
+/// A read that finds its keys by their labels.
+#[derive(Debug)]
+pub struct KeyQuery {
+    /// Refuses the command if it would show the value of a key that its user may not read.
+    pub check_keys: fn(&View<'_>, Words<'_>, may_read: KeyTest<'_>) -> CommandResult,
+    /// The command that each Region runs. Its reply in RESP2 is an array of *rows*: keys, or arrays that begin with a key.
+    pub part: for<'a> fn(Words<'a>) -> CommandResult<Vec<&'a [u8]>>,
+    /// Writes the reply, given the encoded rows of all Regions in the order of their keys.
+    pub merge: fn(Words<'_>, rows: Words<'_>, Budget, &mut Writer<'_>) -> CommandResult,
 }

@@ -8,7 +8,7 @@ use storage::types::{Kind, Limits};
 use super::cost::Cost;
 use super::needs::{KeyNeeds, NeedsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
-use super::spread::Spread;
+use super::spread::{Cover, KeyQuery, Spread};
 use super::unchanged::Probe;
 use super::waiting::{Blocking, CountFn};
 use super::work::{StepsFn, Work};
@@ -60,6 +60,9 @@ pub struct NewerForm {
     pub is_used: fn(&[&[u8]]) -> bool,
 }
 
+/// A test of a command's arguments, the name first.
+pub type ArgsTest = fn(&[&[u8]]) -> bool;
+
 /// The special rules for running one command. "It" in the fields is the command.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
@@ -75,6 +78,10 @@ pub struct Traits {
     pub takes: Option<Taken>,
     /// It also reads keys that elements name.
     pub follows_elements: bool,
+    /// Whether it also uses the keys that its values [link](crate::links) to.
+    pub follows_links: Option<ArgsTest>,
+    /// How it finds its keys, if it names none.
+    pub query: Option<&'static KeyQuery>,
     /// It counts keys, so expired keys must be removed first.
     pub counts_keys: bool,
     /// The arguments after its subcommand are digests of scripts that it looks up.
@@ -134,6 +141,8 @@ impl Traits {
         overwrites: None,
         takes: None,
         follows_elements: false,
+        follows_links: None,
+        query: None,
         counts_keys: false,
         finds_scripts: false,
         spread: Spread::OneSlot,
@@ -209,6 +218,23 @@ impl<H: Copy> Command<H> {
     pub const fn follows_elements(mut self) -> Self {
         self.traits.follows_elements = true;
         self
+    }
+
+    /// See [`Traits::follows_links`].
+    pub const fn follows_links(self) -> Self {
+        self.follows_links_if(|_| true)
+    }
+
+    /// See [`Traits::follows_links`].
+    pub const fn follows_links_if(mut self, test: ArgsTest) -> Self {
+        self.traits.follows_links = Some(test);
+        self
+    }
+
+    /// See [`Traits::query`].
+    pub const fn query(mut self, query: &'static KeyQuery) -> Self {
+        self.traits.query = Some(query);
+        self.spread(Spread::Everywhere(Cover::Query))
     }
 
     /// See [`Traits::spread`].
@@ -413,7 +439,13 @@ impl DataCommand {
     pub fn has_one_key(&self, args: &[&[u8]]) -> bool {
         let mut keys = self.spec.keys.positions(args);
         let is_one = keys.next().is_some() && keys.next().is_none();
-        is_one && !self.traits.follows_elements
+        is_one && !self.traits.follows_elements && !self.uses_links(args)
+    }
+
+    /// See [`Traits::follows_links`].
+    #[inline]
+    pub fn uses_links(&self, args: &[&[u8]]) -> bool {
+        self.traits.follows_links.is_some_and(|test| test(args))
     }
 
     /// Whether a write may unblock clients that are blocked on its keys. A write that only pops elements does not.

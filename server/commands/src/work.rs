@@ -115,6 +115,7 @@ impl DataCommand {
     pub fn stays_within_keys(&self, args: &[&[u8]]) -> bool {
         self.spec.keys.positions(args).next().is_some()
             && !(self.traits.follows_elements && sort::key_lookups(args) > 0)
+            && !self.uses_links(args)
     }
 
     /// The positions of the keys that it reads.

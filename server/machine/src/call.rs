@@ -173,6 +173,12 @@ impl<'a> Call<'a> {
         self.command.spec.group == Group::Search
     }
 
+    /// Whether it finds its keys in an index, so that only its Region can check its user.
+    #[inline]
+    pub fn uses_index(&self) -> bool {
+        self.is_search() || self.command.traits.query.is_some()
+    }
+
     /// Whether [`Self::read`] may be enough: the command reads, or may turn out to change nothing.
     #[inline]
     pub fn may_only_read(&self) -> bool {
@@ -200,10 +206,15 @@ impl<'a> Call<'a> {
                 view.focus(needs, seed);
             }
         }
-        if self.is_search()
-            && let Err(error) = effects
-                .caller
-                .check_index(view.dataset(), view.db(), self.args)
+        if self.links_elsewhere(view.dataset(), view.db(), view.now_ms())? {
+            if self.writes() {
+                return Ok(Ran::MustWrite);
+            }
+            out.error(script::undo::LINKED);
+            return Ok(Ran::Answered);
+        }
+        if self.uses_index()
+            && let Err(error) = effects.caller.check_found_keys(&view, *self)
         {
             return answer(out, |_| Err(error)).map(|()| Ran::Answered);
         }
@@ -333,7 +344,7 @@ impl<'a> Call<'a> {
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         let mut cursor = self.cursor();
-        if self.is_search()
+        if self.uses_index()
             && let Err(error) = self.prepare_search(txn, context)
         {
             return answer(out, |_| Err(error));
@@ -417,7 +428,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Lets a search see the entry's earlier writes, and checks its user.
+    /// Lets a search or a query see the entry's earlier writes, and checks its user.
     #[cold]
     fn prepare_search(&self, txn: &mut Txn<'_>, context: &ApplyContext<'_>) -> CommandResult {
         txn.settle_indexes();
@@ -427,7 +438,7 @@ impl<'a> Call<'a> {
                 context.users,
                 &context.applied_users.load().of_request(context.user),
             )
-            .check_index(txn.dataset(), txn.db(), self.args),
+            .check_found_keys(&txn.view(), *self),
         }
     }
 

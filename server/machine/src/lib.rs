@@ -702,6 +702,9 @@ impl Execution<'_, '_> {
             let detail = format!("{} at level {}", spec.name, self.txn.level());
             return Err(storage::Error::corrupt("Raft entry", detail));
         }
+        if self.refuses_links(request, call)? {
+            return Ok(());
+        }
         let is_undoable = call.runs_script()
             && request.transaction.is_none()
             && script::undo::applies_to(self.txn.dataset());

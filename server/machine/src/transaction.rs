@@ -9,7 +9,7 @@ use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
 
 use crate::request::framing;
-use crate::{Call, Execution, RegionEvent, protocol, script};
+use crate::{Call, Execution, RegionEvent, database, protocol, script};
 
 /// Whether a request is a transaction that publishes messages. They reach subscribers only through the log.
 #[inline]
@@ -70,17 +70,22 @@ impl Execution<'_, '_> {
             Writer::new(&mut self.replies, protocol(request.protocol)).null_array();
             return Ok(());
         }
-        let is_undoable = script::undo::applies_to(self.txn.dataset())
-            && Call::any(request, |call| call.runs_script());
+        let (has_script, linked) = self.find_straying(request, transaction)?;
+        let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         let head = |execution: &mut Self, commands| {
             if !execution.leaves_out(request) {
-                if is_undoable {
+                let next = linked.get(linked.partition_point(|at| *at < executed.get()));
+                let is_linked = next.is_some_and(|at| ((at - executed.get()) as usize) < commands);
+                if has_script || is_linked {
                     execution.begin_undoable();
+                }
+                if is_linked {
+                    // No command runs: WATCH would take undone writes as changes.
+                    execution.context.abort.set(Some(script::undo::LINKED));
                 }
                 Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
             }
         };
-        let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         if transaction.suspends_expiry {
             self.txn.suspend_expiry(true);
             self.txn.set_json_module(transaction.json_module);
@@ -122,6 +127,26 @@ impl Execution<'_, '_> {
         }
         self.end_undoable()?;
         self.serve_blocked(request)
+    }
+
+    /// Whether a request has a script that may be undone, and the positions of its commands that follow links to other slots.
+    fn find_straying(
+        &self,
+        request: &Request,
+        transaction: &Transaction,
+    ) -> storage::Result<(bool, Vec<u32>)> {
+        let (dataset, mut has_script, mut linked) = (self.txn.dataset(), false, Vec::new());
+        if script::undo::applies_to(dataset) {
+            for (at, command) in (0..).zip(commands(request, transaction)) {
+                let (db, args) = command?;
+                let call = Call::of(&args)?;
+                has_script |= call.runs_script();
+                if call.links_elsewhere(dataset, database(db)?, self.txn.expiry_ms())? {
+                    linked.push(at);
+                }
+            }
+        }
+        Ok((has_script, linked))
     }
 
     /// Decides WATCH.

@@ -25,7 +25,7 @@
 //! |---|---|
 //! | `view`, `txn`, `object`, `warm` | what commands use: reads, writes, values, prefetching |
 //! | `format` | the records on disk: `position` (order of keys), `record` (keys and elements), `system` (all else) |
-//! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses` |
+//! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses`; the index of `labels` |
 //! | `capacity` | the limits of memory, disk and indexes; whether the data is a cache |
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | | the size of the data there: `disk_usage`; with `memory-only`: `fill` |
@@ -186,7 +186,7 @@ pub struct Dataset {
 
 impl Dataset {
     /// Reads RaftApplyState and the system records of the Region from the kv engine. Its cost does not depend on the
-    /// size of the data set: keys load when asked for, or by [`Self::load_next`].
+    /// size of the data set, except for the labels of keys. Keys load when asked for, or by [`Self::load_next`].
     pub fn open(
         region: RegionId,
         engine: Arc<dyn Engine>,
@@ -197,6 +197,7 @@ impl Dataset {
             Arc::clone(&engine) as Arc<dyn Reader>,
             KeyHasher::new(&options.hash_seed),
         )?;
+        dataset.load_labels()?;
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
         dataset.capacity.is_memory_only = dataset.is_memory_only();
         if dataset.applied.is_partial {

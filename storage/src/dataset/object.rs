@@ -7,6 +7,7 @@ use super::format::record::{Stored, elements_of};
 use super::memory::collection::{IsCollected, LargeValue};
 use super::memory::entry::Entry;
 use crate::types::codec::Dialect;
+use crate::types::relations::Relations;
 use crate::types::table::TableOrder;
 use crate::types::{self, Collection, DigestFn, Encoding, Kind, Size, ValueDigest, collected};
 
@@ -255,6 +256,22 @@ impl<'a> Object<'a> {
     pub(super) fn pretend_use(&self, idle_ms: Option<u64>, frequency: Option<u8>) {
         if let ObjectSource::Memory(entry) = &self.source {
             entry.access().pretend(self.now_ms, idle_ms, frequency);
+        }
+    }
+
+    /// [`Self::write_rdb`] of the value at `key`. Redis keeps links in files, and leaves them out of payloads.
+    pub(crate) fn write_rdb_at(
+        &self,
+        key: &[u8],
+        with_links: bool,
+        dialect: Dialect,
+        out: &mut Vec<u8>,
+    ) -> u16 {
+        let related = |relations| Some((relations, self.collected()?.paged()?));
+        match Relations::of(self.kind()).and_then(related) {
+            Some((Relations { write, .. }, value)) => write(value.pages(), key, with_links, out)
+                .unwrap_or_else(|error| unreachable!("a value in memory can be encoded: {error}")),
+            None => self.write_rdb(dialect, out),
         }
     }
 

@@ -46,7 +46,15 @@ pub enum PayloadError {
     NoFunction,
 }
 
-/// The payload of DUMP.
+/// The reply to DUMP. It lacks the value's links to other keys.
+pub fn dump_key(key: &[u8], object: &Object<'_>) -> Vec<u8> {
+    let mut out = Vec::new();
+    let version = object.write_rdb_at(key, false, Dialect::Redis, &mut out);
+    finish(&mut out, version);
+    out
+}
+
+/// The payload of a whole value.
 pub fn dump(object: &Object<'_>) -> Vec<u8> {
     dump_as(Dialect::Redis, object)
 }

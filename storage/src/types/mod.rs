@@ -46,6 +46,7 @@ mod murmur;
 pub mod paged;
 mod quicklist;
 mod ranked;
+pub mod relations;
 mod room;
 mod score;
 mod set;

@@ -266,6 +266,13 @@ impl Selector {
         Ok(())
     }
 
+    /// Whether the value of a key may be read.
+    pub(super) fn may_read(&self, key: &[u8]) -> bool {
+        self.keys
+            .iter()
+            .any(|(pattern, access)| access.read && glob::matches(pattern, key))
+    }
+
     /// Whether all keys that begin with `prefix` may be read, or else written.
     pub(super) fn allows_prefix(&self, prefix: &[u8], writes: bool) -> bool {
         // A pattern that ends with a star matches every continuation of what it matches.

@@ -233,6 +233,19 @@ impl User {
         self.is_unrestricted || self.selectors.iter().any(fits)
     }
 
+    /// Whether the user may read a key that a command has found by itself.
+    pub fn allows_found_key(
+        &self,
+        command: &Profile,
+        args: &[&[u8]],
+        db: DbIndex,
+        key: &[u8],
+    ) -> bool {
+        self.selectors
+            .iter()
+            .any(|it| it.may_read(key) && it.check(command, args, db).is_ok())
+    }
+
     /// Whether the user may stay subscribed to a channel or pattern.
     pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors

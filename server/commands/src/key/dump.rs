@@ -19,14 +19,15 @@ pub(super) fn dump(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    match ctx.view.lookup(args.bytes()?)? {
+    let key = args.bytes()?;
+    match ctx.view.lookup(key)? {
         Some(object) if ctx.defers(object.all_work()) => {}
         Some(object) => {
             if matches!(object.kind(), Kind::String | Kind::Bloom) {
                 let bytes = object.element_count() * object.element_bytes();
                 budget::check_copy(&ctx.view, &object, bytes as usize)?;
             }
-            out.bulk(&rdb::dump(&object));
+            out.bulk(&rdb::dump_key(key, &object));
         }
         None => out.null(),
     }

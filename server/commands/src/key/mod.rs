@@ -100,6 +100,7 @@ pub static COMMANDS: &[DataCommand] = &[
         rename::rename,
     )
     .effects(rules::same)
+    .follows_links()
     .selecting(needs::key_itself)
     .overwrites(1),
     DataCommand::write(
@@ -110,6 +111,7 @@ pub static COMMANDS: &[DataCommand] = &[
         rename::renamenx,
     )
     .effects(rules::same)
+    .follows_links()
     .selecting(needs::keys_themselves)
     .time(Time::Long)
     .fast(),

@@ -11,6 +11,7 @@ use crate::budget;
 use crate::context::WriteContext;
 use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
+use crate::links;
 
 /// RENAME key newkey
 pub(super) fn rename(
@@ -50,6 +51,7 @@ pub(super) fn renamenx(
 
 fn give(ctx: &mut WriteContext<'_, '_>, from: &[u8], to: &[u8]) -> CommandResult {
     budget::reserve_rewrite_of(ctx.txn, from)?;
+    links::prepare_rename(ctx.txn, from, to)?;
     ctx.txn.rename(from, to)?;
     ctx.txn.notify("rename_from", from);
     ctx.txn.notify("rename_to", to);
@@ -72,7 +74,11 @@ pub(super) fn copy(
     if copied {
         reserve_copy(ctx.txn, from)?;
         ctx.txn.copy(from, to, to_db)?;
-        notify_in(ctx, to_db, "copy_to", to);
+        let here = ctx.txn.db();
+        ctx.txn.select(to_db);
+        links::remove(ctx.txn, to)?;
+        ctx.txn.notify("copy_to", to);
+        ctx.txn.select(here);
     }
     out.integer(copied.into());
     Ok(())

@@ -27,6 +27,7 @@ use storage::proto::store::{Handover, LinkState, Primary};
 
 use crate::memory::bounds::is_refused;
 use crate::request::framing;
+use crate::script::undo::LINKED;
 use crate::{ApplyContext, Call, Execution, FULL_BYTES, RegionEvent, database};
 
 /// The most bytes of a key or an error that a message shows.
@@ -324,6 +325,10 @@ impl Execution<'_, '_> {
                     let shard = self.txn.dataset().shard();
                     if let Some(key) = call.keys().find(|key| !shard.serves_key(key)) {
                         failures.add_foreign(key);
+                        break;
+                    }
+                    if call.links_elsewhere(self.txn.dataset(), db, self.txn.expiry_ms())? {
+                        failures.add(&call, LINKED.as_bytes(), executed_writes.unwrap_or(0));
                         break;
                     }
                     reply.clear();

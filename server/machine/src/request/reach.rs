@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
+use commands::links::Links;
 use commands::sort;
 use commands::spread::{Cover, Join, Spread};
 use storage::dataset::{Dataset, MissingSlots, has_hash_tag, slot_of};
-use storage::ids::Slot;
+use storage::ids::{DbIndex, Slot};
 
 use crate::Call;
 
@@ -92,7 +93,7 @@ impl Reach {
     pub fn atomic(self) -> Self {
         match self {
             Self::Divided(_) => Self::Across(CROSS_SLOT),
-            Self::Everywhere(Cover::Flush | Cover::Search) | Self::Catalog => {
+            Self::Everywhere(Cover::Flush | Cover::Search | Cover::Query) | Self::Catalog => {
                 Self::Refused(NOT_ATOMIC)
             }
             Self::Everywhere(_) => Self::Across(NOT_ATOMIC),
@@ -115,6 +116,46 @@ impl Reach {
             Self::Slot(slot) => Ok(Some(slot)),
             _ => Ok(None),
         }
+    }
+}
+
+impl Call<'_> {
+    /// Whether it must run at the coordinator instead, because it follows a link to another slot.
+    #[inline]
+    pub(crate) fn links_elsewhere(
+        &self,
+        dataset: &Dataset,
+        db: DbIndex,
+        now_ms: u64,
+    ) -> storage::Result<bool> {
+        match self.command.traits.follows_links.is_some() && dataset.shard().is_sharded() {
+            true => self.has_link_across_slots(dataset, db, now_ms),
+            false => Ok(false),
+        }
+    }
+
+    /// Whether it follows a link from one slot to another.
+    pub(crate) fn has_link_across_slots(
+        &self,
+        dataset: &Dataset,
+        db: DbIndex,
+        now_ms: u64,
+    ) -> storage::Result<bool> {
+        if !self.command.uses_links(self.args) {
+            return Ok(false);
+        }
+        let view = dataset.view(db, now_ms).inspecting();
+        for key in self
+            .command
+            .sources(self.args)
+            .filter_map(|at| self.args.get(at))
+        {
+            let crosses = |links: Links| links.keys.iter().any(|it| slot_of(it) != slot_of(key));
+            if Links::of(&view, key)?.is_some_and(crosses) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

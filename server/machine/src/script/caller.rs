@@ -5,10 +5,12 @@ use std::sync::Arc;
 use base::acl::{AclRefusal, CommandContext, CommandDirectory, User};
 use commands::error::{CommandError, CommandResult};
 use commands::search;
-use storage::dataset::Dataset;
+use storage::dataset::{Dataset, View};
 use storage::ids::DbIndex;
 use storage::level::Level;
 use storage::level::SEARCH_PAGES;
+
+use crate::Call;
 
 /// Checks the commands of a script. The default allows all.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +39,21 @@ impl Caller {
         );
         let refusal = AclRefusal::of_command(denial, CommandContext::Lua, user, command, args);
         Some((CommandError::reply(text), refusal))
+    }
+
+    /// Refuses a command that [uses an index](Call::uses_index) unless the user may read its keys.
+    #[inline(never)]
+    pub(crate) fn check_found_keys(&self, view: &View<'_>, call: Call<'_>) -> CommandResult {
+        match (call.command.traits.query, &self.0) {
+            (Some(query), Some((directory, user))) => {
+                let command = directory.command_at(call.args, view.dataset().level());
+                let may_read = |key: &[u8]| {
+                    command.is_some_and(|it| user.allows_found_key(it, call.args, view.db(), key))
+                };
+                (query.check_keys)(view, call.args, &may_read)
+            }
+            _ => self.check_index(view.dataset(), view.db(), call.args),
+        }
     }
 
     /// Refuses a search command unless the user may read all keys of its index.

@@ -12,7 +12,7 @@ use storage::level::SCRIPT_WORK;
 
 use crate::call::{ApplyContext, Call};
 use crate::memory::bounds::is_refused;
-use crate::script::most_fuel;
+use crate::script::{most_fuel, undo};
 
 /// The most keys that [`FuelMeter`] remembers as read from disk. Beyond it, all are forgotten.
 const MOST_REMEMBERED: usize = 1024;
@@ -39,6 +39,20 @@ impl FuelMeter {
         txn.make_room();
         if txn.level() < SCRIPT_WORK {
             return call.apply(txn, context, out).map(|()| 0);
+        }
+        let (dataset, db, now_ms) = (txn.dataset(), txn.db(), txn.expiry_ms());
+        if call.links_elsewhere(dataset, db, now_ms)? {
+            out.error(undo::LINKED);
+            return Ok(0);
+        }
+        if let Some(missing) = dataset.missing_slots()
+            && call.has_link_across_slots(dataset, db, now_ms)?
+        {
+            missing.note_straying();
+        }
+        if call.command.traits.query.is_some() {
+            // Its cost depends on the index.
+            txn.settle_indexes();
         }
         if is_refused(reserve_arguments(call, txn), out)? {
             return Ok(0);

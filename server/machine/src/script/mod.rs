@@ -205,6 +205,9 @@ impl RunContext {
                 if ran != Ran::Answered {
                     return Ok(ran);
                 }
+                if call.command.traits.follows_links.is_some() && undo::is_undone(reply) {
+                    self.out_of_scope = Some(OutOfScope::Strays(undo::LINKED));
+                }
                 call.command.spec.name
             }
             Ok(ScriptCall::Own(ConnectionCommands::Publish(_))) if self.published.is_none() => {

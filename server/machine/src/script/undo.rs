@@ -4,16 +4,23 @@
 //! slot, its writes, events and messages are undone, and its reply is [`UNDONE`]. The client's node then sends it to the coordinator.
 //! The rest of its batch is left unexecuted, and is sent again after it.
 //! A script that has written is also undone if it fails at a command that a sharded cluster refuses.
+//!
+//! A command that follows a [link](commands::links) to another slot takes the same way. That is known before it runs.
 
 use resp::{Protocol, Writer};
 use storage::dataset::Dataset;
 use storage::level::UNDONE_SCRIPTS;
+use storage::proto::command::Request;
 
-use crate::Execution;
+use crate::{Call, Execution};
 
 /// The reply of a script or transaction that needs other slots, and has had no effect. Nodes compare it, so a change needs a level.
 pub(crate) const UNDONE: &str = "CROSSSLOT Script attempted to access a key outside the slot of its declared keys, and has had no \
     effect. The cluster is sharded: give all keys of the script one hash tag. Without cluster-enabled, it works if you send it again";
+
+/// The same for a command or transaction that follows a link to another slot.
+pub(crate) const LINKED: &str = "CROSSSLOT A compaction rule ties the key to a key of another slot, and the command has had no effect. \
+    The cluster is sharded: give both keys one hash tag, or use a node without cluster-enabled";
 
 /// Whether an encoded reply says that its script or transaction was undone, because it needs other slots.
 #[inline]
@@ -21,7 +28,7 @@ pub fn is_undone(reply: &[u8]) -> bool {
     reply
         .strip_prefix(b"-")
         .and_then(|it| it.strip_suffix(b"\r\n"))
-        == Some(UNDONE.as_bytes())
+        .is_some_and(|it| it == UNDONE.as_bytes() || it == LINKED.as_bytes())
 }
 
 /// Whether scripts run after a savepoint. In the copy of a primary they only read.
@@ -33,6 +40,22 @@ pub(crate) fn applies_to(dataset: &Dataset) -> bool {
 }
 
 impl Execution<'_, '_> {
+    /// Answers a command with [`LINKED`] if it cannot run here. Returns whether it has.
+    #[inline]
+    pub(crate) fn refuses_links(
+        &mut self,
+        request: &Request,
+        call: Call<'_>,
+    ) -> storage::Result<bool> {
+        let refuses =
+            call.links_elsewhere(self.txn.dataset(), self.txn.db(), self.txn.expiry_ms())?;
+        if refuses {
+            self.has_strayed |= request.transaction.is_none();
+            Writer::new(&mut self.replies, Protocol::Resp2).error(LINKED);
+        }
+        Ok(refuses)
+    }
+
     /// Begins a script, or a transaction that may have one.
     pub(crate) fn begin_undoable(&mut self) {
         self.context.events.gather_so_far(&mut self.txn);
@@ -53,7 +76,7 @@ impl Execution<'_, '_> {
             self.txn.release_savepoint();
             return Ok(());
         };
-        self.has_strayed |= error == UNDONE;
+        self.has_strayed |= error == UNDONE || error == LINKED;
         self.replies.truncate(start);
         Writer::new(&mut self.replies, Protocol::Resp2).error(error);
         self.txn.roll_back()

@@ -54,26 +54,31 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::ADD, -4, SERIES, &[INSERT], add::add)
         .effects(effects::add)
+        .follows_links()
         .cost(Cost::Of(demand::add_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::MADD, -4, SERIES, &[INSERT.range(1, -1, 3)], add::madd)
         .effects(effects::madd)
+        .follows_links()
         .cost(Cost::Of(demand::madd_cost))
         .time(Time::LongIf(|args| args.len() > QUICK_COUNT))
         .deny_oom(),
     DataCommand::write(docs::INCRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
+        .follows_links()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::DECRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
+        .follows_links()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::DEL, 4, SERIES, &[DELETE], write::del)
         .effects(rules::same)
+        .follows_links()
         .cost(Cost::Of(demand::del_cost)),
     DataCommand::write(
         docs::CREATERULE,
@@ -83,6 +88,7 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         write::create_rule,
     )
     .effects(rules::same)
+    .follows_links()
     .cost(Cost::Of(demand::header_cost))
     .fast(),
     DataCommand::write(
@@ -93,14 +99,20 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         write::delete_rule,
     )
     .effects(rules::same)
+    .follows_links()
     .cost(Cost::Of(demand::header_cost))
     .fast(),
     DataCommand::read(docs::RANGE, -4, SERIES, &[READ], query::range)
+        .follows_links_if(has_latest)
         .cost(Cost::Of(query::range_cost)),
     DataCommand::read(docs::REVRANGE, -4, SERIES, &[READ], query::range)
+        .follows_links_if(has_latest)
         .cost(Cost::Of(query::range_cost)),
-    DataCommand::read(docs::GET, -2, SERIES, &[READ], query::get).fast(),
+    DataCommand::read(docs::GET, -2, SERIES, &[READ], query::get)
+        .follows_links_if(has_latest)
+        .fast(),
     DataCommand::read(docs::INFO, -2, SERIES, &[READ], info::info)
+        .follows_links()
         .cost(Cost::Of(info::cost))
         .time(Time::Long)
         .fast(),
@@ -109,6 +121,10 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .cost(Cost::Of(import::cost))
         .deny_oom(),
 ];
+
+fn has_latest(args: &[&[u8]]) -> bool {
+    words::Words(args).has("LATEST")
+}
 
 /// The latest time of a sample, and the longest duration.
 const MAX_TIME: u64 = i64::MAX as u64;

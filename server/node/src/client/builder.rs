@@ -143,7 +143,7 @@ impl BatchBuilder {
         };
         session.mark(&mut request);
         let user = session.login.user.name();
-        if (self.properties.runs_script || self.properties.searches) && user != DEFAULT_USER {
+        if (self.properties.runs_script || self.properties.uses_index) && user != DEFAULT_USER {
             request.user = user.clone();
         }
         if self.properties.runs_script && self.lacks_replicas {

@@ -108,7 +108,8 @@ fn permitted(
     }
     user.check(&entry.profile, args, session.next_db())
         .map_err(|denial| denial.error(user, &entry.profile))?;
-    if (entry.runs_script() || entry.spec.group == Group::Search)
+    let is_query = matches!(entry.runs, CommandHandler::Data(it) if it.traits.query.is_some());
+    if (entry.runs_script() || entry.spec.group == Group::Search || is_query)
         && shared.store.users.version() == 0
     {
         return Err(CommandError::reply(

@@ -226,6 +226,10 @@ impl<'c> PipelineRunner<'c> {
                 }
                 return (nth, Obstacle::of(ran, read.call()));
             }
+            if machine::is_undone(&self.out[before..]) {
+                self.out.truncate(before);
+                return (nth, Some(Obstacle::Elsewhere));
+            }
             self.batch_stats
                 .push(read.entry.id, self.out.len() - before);
             if self.out[before..].starts_with(b"-") {

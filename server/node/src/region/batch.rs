@@ -42,6 +42,10 @@ pub struct BatchProperties {
     pub finds_scripts: bool,
     /// A command is about a search index.
     pub searches: bool,
+    /// A command finds its keys in an index.
+    pub uses_index: bool,
+    /// A command follows links, which may lead to other slots.
+    pub follows_links: bool,
     /// A command counts keys.
     pub counts_keys: bool,
     /// The reply to a command differs between replicas.
@@ -59,6 +63,8 @@ impl BatchProperties {
         runs_script: false,
         finds_scripts: false,
         searches: false,
+        uses_index: false,
+        follows_links: false,
         counts_keys: false,
         is_local: false,
         is_of_one_key: false,
@@ -87,6 +93,8 @@ impl BatchProperties {
             runs_script: self.runs_script || more.runs_script,
             finds_scripts: self.finds_scripts || more.finds_scripts,
             searches: self.searches || more.searches,
+            uses_index: self.uses_index || more.uses_index,
+            follows_links: self.follows_links || more.follows_links,
             counts_keys: self.counts_keys || more.counts_keys,
             is_local: self.is_local || more.is_local,
             is_of_one_key: self.commands == 0 && more.is_of_one_key,
@@ -102,6 +110,8 @@ impl BatchProperties {
         self.runs_script |= call.runs_script();
         self.finds_scripts |= call.command.traits.finds_scripts;
         self.searches |= call.is_search();
+        self.uses_index |= call.uses_index();
+        self.follows_links |= call.command.uses_links(call.args);
         self.counts_keys |= call.command.traits.counts_keys;
         self.is_local |= call.command.traits.is_local;
         self.is_of_one_key =

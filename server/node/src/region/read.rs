@@ -294,9 +294,10 @@ fn run_transaction(
         return Ok(Ok(replies.freeze()));
     }
     let budget = Budget::new(dataset.limits().replies_max_bytes);
-    let has_stopped = Cell::new(false);
+    let (has_stopped, start) = (Cell::new(false), Cell::new(0));
     let head = |(_, replies, _): &mut (&mut CommandReader<'_>, BytesMut, Option<_>), commands| {
         has_stopped.set(has_enough(request, replies));
+        start.set(replies.len());
         if !has_stopped.get() {
             Writer::new(replies, protocol).array(commands);
         }
@@ -315,7 +316,14 @@ fn run_transaction(
                 Writer::new(replies, protocol).error(&error.to_string());
             } else {
                 reader.db = machine::database(db)?;
+                let before = replies.len();
                 *unanswered = run_one(reader, dataset, args, &mut Writer::new(replies, protocol))?;
+                if machine::is_undone(&replies[before..]) {
+                    // That becomes the reply of the whole transaction, which then goes to the coordinator.
+                    replies.copy_within(before.., start.get());
+                    replies.truncate(start.get() + replies.len() - before);
+                    has_stopped.set(true);
+                }
             }
             Ok(())
         },

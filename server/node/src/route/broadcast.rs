@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
+use commands::budget::Budget;
+use commands::error::CommandError;
 use commands::scan;
 use commands::spread::Cover;
 use futures_util::future::join_all;
-use resp::Writer;
+use machine::Call;
+use resp::{Protocol, Writer};
 use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
 use storage::ids::{RegionId, Slot};
 use storage::proto::shard::SlotRange;
@@ -33,6 +36,14 @@ enum BroadcastError {
 impl From<Failure> for BroadcastError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
+    }
+}
+
+impl From<CommandError> for BroadcastError {
+    fn from(error: CommandError) -> Self {
+        let mut reply = BytesMut::new();
+        Writer::new(&mut reply, Protocol::Resp2).error(&error.to_string());
+        Self::Error(reply.freeze())
     }
 }
 
@@ -70,6 +81,7 @@ impl Regions {
         let out = &mut Writer::new(&mut reply, machine::protocol(batch.request.protocol));
         let outcome = match cover {
             Cover::Keys => broadcast.keys(out).await,
+            Cover::Query => broadcast.query(out).await,
             Cover::Scan => broadcast.scan(out).await,
             Cover::Size => broadcast
                 .sizes()
@@ -118,6 +130,39 @@ impl Broadcast<'_> {
         }
         out.array_since(start, count);
         Ok(())
+    }
+
+    /// Asks the Regions side by side, and again for the slots that have moved meanwhile.
+    async fn query(&mut self, out: &mut Writer<'_>) -> Result<(), BroadcastError> {
+        let args = first_command(&self.batch.request.commands);
+        let query = Call::find(&args).and_then(|call| call.command.traits.query);
+        let query = query.expect("the row sets both columns");
+        let mut batch = self.batch.only(&(query.part)(&args)?);
+        batch.request.protocol = 2;
+        let mut found = Vec::new();
+        loop {
+            let parts = by_region(&self.retry.owners, &self.left);
+            let ask = |(region, slots): (&RegionId, _)| self.ask(part(&batch, *region, slots));
+            let answers = join_all(parts.iter().map(ask)).await;
+            for (slots, answer) in parts.into_values().zip(answers) {
+                if let Some(reply) = answer? {
+                    self.left = self.left.without(&slots);
+                    found.push((slots, reply));
+                }
+            }
+            if self.left.is_empty() {
+                break;
+            }
+            self.regions.wait_for_slots(&mut self.retry).await?;
+        }
+        let budget = Budget::new(self.regions.root.memory().limits().command_max_bytes);
+        budget.check(found.iter().map(|(_, reply)| reply.len()).sum())?;
+        let mut rows = Vec::new();
+        for (slots, reply) in &found {
+            rows.extend(keys_among(reply, slots));
+        }
+        rows.sort_by_key(|row| key_of(row));
+        Ok((query.merge)(&args, &rows, budget, out)?)
     }
 
     /// Scans the slot ranges in order, so a cursor means the same whichever Regions have the slots.
@@ -281,9 +326,17 @@ pub(super) fn by_region(owners: &Owners, slots: &Slots) -> BTreeMap<RegionId, Sl
     regions
 }
 
-/// The encoded keys of an array that belong to these slots. A Region returns the keys of all its slots.
+/// The encoded keys or rows of an array that belong to these slots. A Region returns the keys of all its slots.
 fn keys_among<'r>(array: &'r [u8], slots: &Slots) -> impl Iterator<Item = &'r [u8]> {
-    replies::of_array(array).filter(|key| slots.has(slot_of(replies::bulk(key))))
+    replies::of_array(array).filter(|row| slots.has(slot_of(key_of(row))))
+}
+
+/// The bytes of an encoded key, or of the first element of an array.
+fn key_of(row: &[u8]) -> &[u8] {
+    replies::bulk(match row.starts_with(b"*") {
+        true => replies::of_array(row).next().unwrap_or_default(),
+        false => row,
+    })
 }
 
 /// Draws a Region at random, weighted by its number of keys.

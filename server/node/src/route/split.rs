@@ -100,8 +100,8 @@ pub struct BatchSplit {
     is_one_by_one: bool,
     /// The command that has exceeded a limit of the coordinator. It is a fan-out of its own.
     exceeding: Option<usize>,
-    /// The current fan-out has scripts that can run again at the coordinator.
-    has_scripts: bool,
+    /// The current fan-out has scripts or commands that can run again at the coordinator.
+    may_be_undone: bool,
     /// Its last command is a script in doubt.
     ends_in_doubt: bool,
     /// A Region has refused the slots of a part since the last call of [`Self::next`].
@@ -140,7 +140,7 @@ impl BatchSplit {
             is_ordered,
             is_one_by_one: false,
             exceeding: None,
-            has_scripts: false,
+            may_be_undone: false,
             ends_in_doubt: false,
             was_refused: false,
             known_batch: 0,
@@ -168,7 +168,7 @@ impl BatchSplit {
         if self.newer_batch > 0 {
             self.repeat_divided_reads(node);
         }
-        if self.has_scripts {
+        if self.may_be_undone {
             self.repeat_undone_scripts(node);
         }
         while self.items.iter().all(|item| item.reply.is_some()) {
@@ -241,9 +241,15 @@ impl BatchSplit {
         let Some(first) = first else {
             return;
         };
-        // Further calls of these scripts share their batch.
+        // Further calls of these scripts share their batch. So do further commands that follow links.
+        let is_linked = self.routed_commands[first].properties.follows_links;
         for later in first + 1..self.routed_commands.len() {
-            if self.is_in_doubt(later, node) {
+            let RoutedCommand {
+                properties, reach, ..
+            } = self.routed_commands[later];
+            if self.is_in_doubt(later, node)
+                || (is_linked && properties.follows_links && matches!(reach, Reach::Slot(_)))
+            {
                 self.routed_commands[later].reach = Reach::STRAYING_SCRIPT;
             }
         }
@@ -362,13 +368,13 @@ impl BatchSplit {
             ),
         };
         self.fan_out = start..start + len;
-        self.has_scripts = may_cross
+        self.may_be_undone = may_cross
             && self.exceeding != Some(start)
             && !matches!(self.reach(), Reach::Across(_))
             && self.routed_commands[self.fan_out.clone()]
                 .iter()
-                .any(|it| it.properties.runs_script);
-        if self.has_scripts {
+                .any(|it| it.properties.runs_script || it.properties.follows_links);
+        if self.may_be_undone {
             let in_doubt = self.fan_out.clone().find(|it| self.is_in_doubt(*it, node));
             self.ends_in_doubt = in_doubt.is_some();
             self.fan_out.end = in_doubt.map_or(self.fan_out.end, |it| it + 1);

@@ -18,6 +18,7 @@ use super::Dataset;
 use super::format::record::{self, PhysicalDb, RecordKey, detached};
 use super::format::system;
 use super::memory::databases::Databases;
+use super::memory::labels;
 use crate::cpu_cache::WARM_KEYS;
 use crate::dataset::cold::sweep::expiry_of_large;
 use crate::engine::Engine;
@@ -388,7 +389,8 @@ pub struct FlushedRecords {
 impl FlushedRecords {
     /// True when the record `key`, `value` of the kv engine, and all older values of the key, can never be seen again.
     pub fn is_obsolete(&self, key: &[u8], value: &[u8]) -> bool {
-        record::written_at(key, value).is_some_and(|(db, written)| {
+        let written = record::written_at(key, value).or_else(|| labels::written_after(key, value));
+        written.is_some_and(|(db, written)| {
             let flushed_at = self.flushed_at.get(usize::from(db.0));
             flushed_at.is_some_and(|flushed_at| written.get() < flushed_at.load(Ordering::Relaxed))
         })

@@ -12,6 +12,7 @@
 //! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `i` | IndexDefinitions; absent without any |
 //! | `v` WordChange | nothing; the name has one word of a dictionary or of a group of synonyms |
+//! | `x` db:u8 digest | a key with its labels: see [`crate::dataset::memory::labels`] |
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `t` | CommitRecord; absent until the first cross-Region transaction |
@@ -28,6 +29,7 @@ use crate::dataset::catalog::programs::{LIBRARY, SCRIPT};
 use crate::dataset::catalog::vocabulary::WORD;
 use crate::dataset::checkpoint::cleanup;
 use crate::dataset::checkpoint::uploads;
+use crate::dataset::memory::labels::LABELS;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
 use crate::ids::ALL_DB_COUNT;
@@ -106,6 +108,8 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
             put(&cleanup::name(*place), Some(Bytes::new()));
         }
         dataset.cleaning.note(dead);
+        let db = (PhysicalDb(number), database.flushed_at);
+        database.labels.take_changed(&dataset.hasher, db, &mut put);
         for (chunk, counts) in is_full
             .then(|| database.counts.take_changed())
             .into_iter()
@@ -117,12 +121,16 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     records
 }
 
-/// Loads the records that [`records`] produced. A new Region has no records.
+/// Loads the records that [`records`] produced, except the labels, which only queries need. A new Region has no records.
 pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     let engine = std::sync::Arc::clone(&dataset.engine);
     let region = dataset.region;
     let (start, end) = keys::system_records(region);
-    for record in engine.scan(&start, &end) {
+    let [labels, after] = [LABELS, LABELS + 1].map(|it| keys::system_record(region, &[it]));
+    for record in engine
+        .scan(&start, &labels)
+        .chain(engine.scan(&after, &end))
+    {
         let (key, value) = record?;
         match key.strip_prefix(&*start) {
             Some(STATE) => dataset.databases.load(&value)?,

@@ -7,12 +7,14 @@ use super::collection;
 use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
+use super::labels::LabelIndex;
 use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
 use crate::ids::{LogIndex, SLOT_COUNT};
 use crate::level::{BACKLOGS, Level};
 use crate::types::Kind;
+use crate::types::relations::Relations;
 use crate::types::table::Table;
 
 /// The hash table of one slot's entries.
@@ -33,6 +35,8 @@ pub(crate) struct Database {
     pub(crate) expiry: ExpiryIndex,
     /// Hashes in memory by when the first of their fields expires.
     pub(crate) field_expiry: ExpiryIndex,
+    /// All keys that have labels, in memory or not.
+    pub(crate) labels: LabelIndex,
     /// The index of the last flush. Records on disk that were written before it count as deleted.
     pub(crate) flushed_at: LogIndex,
     /// Flat values from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
@@ -115,6 +119,7 @@ impl Database {
             + self.counts.memory_bytes()
             + self.expiry.memory_bytes()
             + self.field_expiry.memory_bytes()
+            + self.labels.memory_bytes()
     }
 
     /// Adds an entry whose key is not in memory. The caller updates the key counts.
@@ -206,6 +211,9 @@ impl Database {
         is_flat: bool,
     ) {
         self.counts.subtract(record_key.position.slot);
+        if let Some(key) = record_key.of_key {
+            self.labels.forget(record_key.position, key);
+        }
         self.count_expiring(expire_at_ms, None);
         match is_flat && self.omits(record_key.position) {
             true => self.write_set.note_change(record_key),
@@ -304,6 +312,11 @@ impl Database {
             return;
         };
         let head = head(entry, index);
+        let related = |relations| Some((relations, entry.collected()?.1.paged()?.pages().header()));
+        match Relations::of(head.kind).and_then(related) {
+            Some((relations, header)) => self.labels.note(at, key, relations, header),
+            None => self.labels.forget(at, key),
+        }
         if let Some((place, object)) = entry.collected() {
             let mut payload = collection::payload_head(
                 place,
@@ -360,6 +373,7 @@ impl Database {
         index: LogIndex,
         is_new: bool,
     ) {
+        self.labels.forget(record_key.position, key);
         if self.omits(record_key.position) {
             return self.write_set.note_change(record_key);
         }
@@ -423,6 +437,7 @@ impl Database {
             _write_set: std::mem::take(&mut self.write_set),
             _entries: std::mem::take(&mut self.discarded),
             _indexes: Indexes::default(),
+            _labels: std::mem::take(&mut self.labels),
         }
     }
 }
@@ -470,6 +485,7 @@ pub struct Garbage {
     _write_set: WriteSet,
     _entries: Vec<Entry>,
     _indexes: Indexes,
+    _labels: LabelIndex,
 }
 
 impl Garbage {

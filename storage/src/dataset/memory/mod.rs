@@ -8,4 +8,5 @@ pub(super) mod databases;
 pub(super) mod entry;
 pub(super) mod evict;
 pub(super) mod expiry;
+pub(super) mod labels;
 pub(super) mod recent_uses;

@@ -18,6 +18,8 @@ use crate::dataset::memory::collection::{self, ElementRecords, LargeValue};
 use crate::dataset::memory::entry::{BoxedValue, Entry};
 use crate::dataset::watch::Happened;
 use crate::ids::DbIndex;
+use crate::types::paged::Paged;
+use crate::types::relations::Relations;
 use crate::types::{Edit, Encoding, Kind, Layout, Size};
 use crate::{Result, level};
 
@@ -392,6 +394,15 @@ impl Txn<'_> {
         database
             .write_set
             .put(&record_key, &[&head.encode(), &place, &outline.meta], false);
+        let related = |relations| Some((relations, Paged::part(&outline.meta).ok()?));
+        match Relations::of(outline.kind).and_then(related) {
+            Some((relations, part)) => {
+                database
+                    .labels
+                    .note(to.at, to.key, relations, part.header())
+            }
+            None => database.labels.forget(to.at, to.key),
+        }
     }
 
     /// Writes the record of a key that is counted, and not in memory.

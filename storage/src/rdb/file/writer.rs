@@ -86,7 +86,7 @@ impl<W: Write + Seek> FileWriter<W> {
                 .extend_from_slice(&self.skew.unix_ms(at_ms).to_le_bytes());
         }
         let kind_at = self.buffer.len();
-        let version = object.write_rdb(self.dialect, &mut self.buffer);
+        let version = object.write_rdb_at(key, true, self.dialect, &mut self.buffer);
         self.version = self.version.max(version);
         // The key goes between the type, which depends on the value, and the value.
         let mut encoded_key = Vec::new();

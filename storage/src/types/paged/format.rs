@@ -52,6 +52,13 @@ impl Format {
     }
 }
 
+impl Paged {
+    /// The header, also of a part.
+    pub(crate) fn header(&self) -> &[u8] {
+        &self.header.0
+    }
+}
+
 /// A paged value that belongs to no key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WholePages {

@@ -36,7 +36,7 @@ pub(crate) struct Aggregation {
     align_ms: u64,
     /// A row's time is this much after the start of its bucket.
     pub(super) offset_ms: u64,
-    pub(super) with_empty: bool,
+    pub(crate) with_empty: bool,
 }
 
 /// The first two words, as the ends of a range.
