@@ -5,8 +5,8 @@
 #
 # Prints counts for both servers. Each test runs once. One that fails on tinykv-server makes the script fail, unless it also fails on
 # redis-server or libraries/NAME.left-out excuses it. Tests that race against the clock run at the end, one at a time, and only on
-# tinykv-server. They need a machine that does nothing else. Those of JSON and Bloom filters run only on tinykv-server too: no package of
-# Redis has the modules.
+# tinykv-server. They need a machine that does nothing else. Those of modules run only on tinykv-server too: no package of Redis
+# has them all.
 #
 # With SHARDED_NODES, each tinykv-server is a node in the cluster of sharding/restless.py, which has this many nodes.
 # With MEMORY_ONLY=yes, it has that directive.

@@ -314,6 +314,7 @@ fn the_lower_crates_do_not_know_the_rest() {
         ("resp", &["storage"][..]),
         ("storage", &["resp", "tokio"][..]),
         ("server/commands", &["tokio", "raft", "libc", "rustix"][..]),
+        ("server/modules", &["tokio", "raft", "libc", "rustix"][..]),
         ("server/lua", &["storage", "tokio"][..]),
         ("server/transport", &["machine", "raftstore"][..]),
         ("server/machine", &["transport", "raft"][..]),

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from results import OF_MODULES, LeftOut, Outcome, Result, is_of_modules
+from results import LeftOut, Outcome, Result, is_of_modules
 
 JOB = json.loads(os.environ["JOB"])
 # Tests get the server through these fixtures. The others test the library alone.
@@ -20,6 +20,7 @@ SERVER_FIXTURES = {
     "client",
     "create_connection",
     "create_redis",
+    "d_client",
     "decoded_r",
     "master_connection_kwargs",
     "master_host",
@@ -45,12 +46,9 @@ def uses_server(item: pytest.Function) -> bool:
     return connects or not SERVER_FIXTURES.isdisjoint(item.fixturenames)
 
 
-def needs_other_types(item: pytest.Function) -> bool:
-    """Arrays, and the types of modules besides JSON and Bloom filters."""
-    if "::TestRedisCommands::test_ar" in item.nodeid or "_array_commands.py::" in item.nodeid:
-        return True
-    needs_modules = item.get_closest_marker("redismod") or item.nodeid.partition("::")[0] in OF_MODULES[JOB["library"]]
-    return bool(needs_modules) and not is_of_modules(JOB["library"], item.nodeid)
+def needs_modules_in_redis(item: pytest.Function) -> bool:
+    """Whether it needs a module, but lies in a file that runs on both servers."""
+    return bool(item.get_closest_marker("redismod")) and not is_of_modules(JOB["library"], item.nodeid)
 
 
 @pytest.hookimpl(trylast=True)
@@ -58,7 +56,7 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     left_out = LeftOut(JOB["library"])
     selected = []
     for item in filter(uses_server, items):
-        if left_out.isolates(item.nodeid) != JOB["alone"] or needs_other_types(item):
+        if left_out.isolates(item.nodeid) != JOB["alone"] or needs_modules_in_redis(item):
             continue
         if left_out.forbids(item.nodeid):
             save(item.nodeid, "not begun")

@@ -14,22 +14,12 @@ from typing import Literal, NamedTuple
 
 HERE = Path(__file__).parent
 
-# Files about JSON and Bloom filters, each with the beginning of the tests that count. The others are about other types.
+FAKEREDIS_MODULES = "bloomfilter cms cuckoofilter json json_arr_commands json_commands json_fpha tdigest timeseries topk vectorset"
+# Files about the types of modules. Search has a suite of its own.
 OF_MODULES = {
-    "redis-py": {
-        "tests/test_bloom.py": "test_bf_",
-        "tests/test_json.py": "",
-        "tests/test_asyncio/test_bloom.py": "test_bf_",
-        "tests/test_asyncio/test_json.py": "",
-    },
-    "fakeredis": {
-        "test/test_stack/test_bloomfilter.py": "",
-        "test/test_stack/test_json.py": "",
-        "test/test_stack/test_json_arr_commands.py": "",
-        "test/test_stack/test_json_commands.py": "",
-        "test/test_stack/test_json_fpha.py": "",
-    },
-    "redis-rs": {},
+    "redis-py": [f"{at}/test_{name}.py" for at in ("tests", "tests/test_asyncio") for name in ("bloom", "json", "timeseries", "vsets")],
+    "fakeredis": [f"test/test_stack/test_{name}.py" for name in [*FAKEREDIS_MODULES.split(), "timeseries_multi_aggregators"]],
+    "redis-rs": [],
 }
 
 Outcome = Literal["passed", "failed", "skipped", "not begun"]
@@ -59,7 +49,7 @@ def saved(folder: Path) -> list[Result]:
 
 def is_of_modules(library: str, test: str) -> bool:
     """Whether it is one of the tests that run on tinykv-server only."""
-    return test.startswith(tuple(f"{file}::{beginning}" for file, beginning in OF_MODULES[library].items()))
+    return test.partition("::")[0] in OF_MODULES[library]
 
 
 def without_parameters(test: str) -> str:

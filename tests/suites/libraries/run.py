@@ -30,7 +30,7 @@ AT_ONCE = 2
 # In a sharded cluster.
 KILL_EVERY_S = 5
 
-# The other files need no server, or else other modules, TLS, Redis Cluster, Sentinel or a cloud account.
+# The other files need no server, or else search, TLS, Redis Cluster, Sentinel or a cloud account.
 REDIS_PY_SUBJECTS = [
     "command_parser",
     "commands",
@@ -50,7 +50,7 @@ REDIS_PY_SUBJECTS = [
 REDIS_PY_FOLDERS = {"2": ["tests"], "3": ["tests", "tests/test_asyncio"]}
 REDIS_PY_SAMPLE = ["commands", "encoding", "function", "lock", "monitor", "pipeline", "scripting"]
 REDIS_PY_MARKS = "not (onlycluster or ssl or cp_integration)"
-# The other folders test fakeredis alone, other modules or other servers, or are random.
+# The other folders test fakeredis alone, newer or other servers, or are random.
 FAKEREDIS_FILES = [
     "test/test_async",
     "test/test_keyspace_notifications.py",
@@ -69,7 +69,7 @@ class Job:
 
     def files_of_modules(self, folders: list[str]) -> list[str]:
         """Those directly in these folders, if the server has the modules."""
-        files = OF_MODULES[self.library] if self.out.name == "tinykv-server" else {}
+        files = OF_MODULES[self.library] if self.out.name == "tinykv-server" else []
         return [file for file in files if file.rpartition("/")[0] in folders]
 
 

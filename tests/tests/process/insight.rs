@@ -218,6 +218,7 @@ fn keysizes_counts_keys_in_memory_and_on_disk() {
         server.client().text(&["RAFT.SNAPSHOT"]);
         server.kill();
         server.start_again();
+        server.wait_until_it_answers();
         until("the keys", || {
             (server.client().text(&["DBSIZE"]) == "3003").then_some(())
         });
