@@ -279,6 +279,13 @@ impl Cluster {
         self.check();
     }
 
+    /// The payload of a key in database 0, with the links to other keys that DUMP omits.
+    pub(crate) fn whole_payload(&self, key: &[u8]) -> Vec<u8> {
+        let dataset = self.leader.dataset.read();
+        let view = dataset.view(Default::default(), self.now_ms);
+        storage::rdb::dump(&view.peek(key).unwrap().expect("a key"))
+    }
+
     /// What happened to keys since the last call.
     pub(crate) fn take_events(&mut self) -> Vec<KeyEvent> {
         std::mem::take(&mut self.events)

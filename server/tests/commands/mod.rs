@@ -23,4 +23,5 @@ mod replica;
 mod script_work;
 mod show;
 mod suggestions;
+mod timeseries;
 mod undo;

@@ -46,6 +46,8 @@ const FINISH: &str = "
     c('xgroup', 'create', 'stream', 'group', 0) c('xgroup', 'create', 'stream', 'idle', 0)
     c('xreadgroup', 'group', 'group', 'busy', 'count', n - 103, 'streams', 'stream', '>')
     c('xreadgroup', 'group', 'group', 'calm', 'count', 3, 'streams', 'stream', '>')
+    c('ts.create', 'series', 'uncompressed', 'chunk_size', 128, 'labels', 'a', 'b') for i = 10, n, 10 do c('ts.add', 'series', i, i) end
+    c('ts.create', 'spare') c('ts.create', 'sums') c('ts.createrule', 'series', 'sums', 'aggregation', 'sum', 50)
     c('sadd', 'few', 'e1', 'e500', 'other') c('set', 'bits', ('x'):rep(1100000 + 100 * n))
     for i = 1, n / 50 do c('arinsert', 'array', ('x'):rep(50):byte(1, -1)) end
     c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(n * 2) .. '0]')
@@ -399,8 +401,8 @@ fn each_command_on_a_large_value_has_a_row() {
     let missing = all
         .filter(|it| !it.key_specs.is_empty() && !is_whole(it.group) && !named.contains(it.name));
     // These only take a value apart that the client sends.
-    let missing =
-        missing.filter(|it| !["restore", "restore-asking", "bf.loadchunk"].contains(&it.name));
+    let missing = missing
+        .filter(|it| !["restore", "restore-asking", "bf.loadchunk", "ts._load"].contains(&it.name));
     assert_eq!(Vec::from_iter(missing.map(|it| it.name)), [""; 0]);
 }
 

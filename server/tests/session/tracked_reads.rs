@@ -77,6 +77,7 @@ const READS: &[(&str, &[&str])] = &[
     ),
     ("BF.ADD k a", &["BF.EXISTS k a", "BF.MEXISTS k a b", "BF.CARD k", "BF.INFO k", "BF.DEBUG k", "BF.SCANDUMP k 0"]),
     ("FT.SUGADD k a 1", &["FT.SUGGET k a", "FT.SUGLEN k"]),
+    ("TS.INCRBY k 1", &["TS.GET k", "TS.INFO k", "TS.RANGE k - +", "TS.REVRANGE k - +"]),
     ("FT._CREATEIFNX i SCHEMA a TAG\nHSET k a 1", &["FT.GET i k", "FT.MGET i none k"]),
 ];
 

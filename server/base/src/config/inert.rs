@@ -1,4 +1,4 @@
-//! The directives of Redis 7.2, and of search in 8.8, that have no effect here. Tools read them, set them and put them back, so CONFIG
+//! The directives of Redis 7.2, and of modules in 8.8, that have no effect here. Tools read them, set them and put them back, so CONFIG
 //! keeps their values.
 //!
 //! They are about forks, the append-only file, and Redis's own replication and memory management. The log says that they have no effect,
@@ -220,6 +220,15 @@ pub static ROWS: &[Directive] = &[
     row("tls-client-key-file-pass", "", Unchanged),
     row("tls-dh-params-file", "", Text),
     row("tls-key-file-pass", "", Unchanged),
+    row("ts-chunk-size-bytes", "4096", Unchanged),
+    row("ts-compaction-policy", "", Unchanged),
+    row("ts-duplicate-policy", "block", Unchanged),
+    row("ts-encoding", "compressed", Unchanged),
+    row("ts-ignore-max-time-diff", "0", Unchanged),
+    row("ts-ignore-max-val-diff", "0", Unchanged),
+    row("ts-libmr-protocol", "internal", OneOf("gears, internal")),
+    at_start("ts-num-threads", "3"),
+    row("ts-retention-policy", "0", Unchanged),
 ];
 
 #[cfg(test)]
@@ -257,6 +266,7 @@ mod tests {
             ("repl-diskless-load", "always", "one of the following"),
             ("appendfilename", "other.aof", "immutable"),
             ("tls-key-file-pass", "secret", "not encrypted"),
+            ("ts-retention-policy", "1000", "TS.CREATE"),
         ] {
             let error = config.set(&[(name, wrong)]).expect_err(name).to_string();
             assert!(error.contains(reason), "{error}");

@@ -11,6 +11,7 @@ mod json;
 mod others;
 mod payloads;
 mod search;
+mod timeseries;
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -254,7 +255,12 @@ fn every_data_command_has_a_case_or_a_reason() {
     let registry = Registry::new(&node::client::commands::FAMILIES, &ops::admin::FAMILIES);
     let steps = cases::ALL
         .iter()
-        .chain([&arrays::CASES, &json::CASES, &search::CASES])
+        .chain([
+            &arrays::CASES,
+            &json::CASES,
+            &search::CASES,
+            &timeseries::CASES,
+        ])
         .copied()
         .flatten()
         .copied()

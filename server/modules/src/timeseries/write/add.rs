@@ -118,6 +118,10 @@ pub(crate) fn madd(
             Err(error) => return Err(error),
         }
     }
+    // As in Redis, also for the samples that were refused.
+    for [key, ..] in items {
+        ctx.txn.notify("ts.add", key);
+    }
     Ok(())
 }
 
@@ -131,7 +135,6 @@ fn add_item(txn: &mut Txn<'_>, [key, time, value]: &[&[u8]; 3]) -> CommandResult
     let Outcome::Done(time) = addition.attempt(txn, key, true)? else {
         return Err(NO_SERIES);
     };
-    txn.notify("ts.add", key);
     Ok(time)
 }
 

@@ -1,0 +1,253 @@
+//! Time series against a map of samples, and their way through Redis's encoding.
+
+use std::collections::BTreeMap;
+
+use resp::Frame;
+use storage::random;
+use storage::types::codec::module::Writer;
+use storage::types::paged::{Format, Paged};
+use storage::types::{Kind, ModuleType};
+
+use super::cluster::{Cluster, Mode};
+
+const AGGREGATORS: [&str; 8] = [
+    "sum", "avg", "range", "first", "last", "std.s", "countnan", "twa",
+];
+
+fn say(cluster: &mut Cluster, command: &str) -> Frame {
+    cluster.run(&Vec::from_iter(
+        command.split_whitespace().map(str::as_bytes),
+    ))
+}
+
+/// Times, and the bits of their values.
+fn samples(reply: &Frame) -> Vec<(u64, u64)> {
+    let sample = |row: &Frame| match row.as_slice() {
+        Some([Frame::Integer(time), value]) => (
+            *time as u64,
+            value.as_str().unwrap().parse::<f64>().unwrap().to_bits(),
+        ),
+        _ => panic!("{row:?}"),
+    };
+    reply.as_slice().expect("rows").iter().map(sample).collect()
+}
+
+/// One of the numbers of TS.INFO.
+fn info(cluster: &mut Cluster, key: &str, name: &str) -> usize {
+    let reply = say(cluster, &format!("TS.INFO {key}"));
+    match reply
+        .as_slice()
+        .unwrap()
+        .chunks(2)
+        .find(|pair| pair[0].as_str() == Some(name))
+    {
+        Some([_, Frame::Integer(number)]) => *number as usize,
+        _ => panic!("{reply:?}"),
+    }
+}
+
+fn add_all(cluster: &mut Cluster, key: &str, samples: impl Iterator<Item = (u64, f64)>) {
+    let items = Vec::from_iter(samples.map(|(time, value)| format!("{key} {time} {value:e}")));
+    say(cluster, &format!("TS.MADD {}", items.join(" ")));
+}
+
+fn add_rule(cluster: &mut Cluster, aggregator: &str) {
+    say(
+        cluster,
+        &format!("TS.CREATE {{t}}{aggregator} CHUNK_SIZE 48"),
+    );
+    let reply = say(
+        cluster,
+        &format!("TS.CREATERULE t {{t}}{aggregator} AGGREGATION {aggregator} 50 7"),
+    );
+    assert_eq!(reply.as_str(), Some("OK"));
+}
+
+#[test]
+fn a_series_and_its_rule_act_as_a_map() {
+    for (mut seed, mode, options) in [
+        (1, Mode::Direct, "48"),
+        (2, Mode::Direct, "64 UNCOMPRESSED"),
+        (3, Mode::Reopened, "256"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let (cluster, mut model) = (
+            &mut Cluster::new(mode, dir.path()),
+            BTreeMap::<u64, f64>::new(),
+        );
+        let mut below = |most: u64| random::next(&mut seed) % most;
+        say(
+            cluster,
+            &format!("TS.CREATE t DUPLICATE_POLICY LAST CHUNK_SIZE {options}"),
+        );
+        add_rule(cluster, "sum");
+        for _ in 0..60 {
+            let end = model.last_key_value().map_or(300, |(time, _)| time + 1);
+            if below(4) == 0 {
+                let (from, before) = (below(end), model.len());
+                let to = from + below(end);
+                model.retain(|time, _| !(from..=to).contains(time));
+                assert_eq!(
+                    say(cluster, &format!("TS.DEL t {from} {to}")),
+                    Frame::Integer((before - model.len()) as i64)
+                );
+            } else {
+                let mut time = end.min(below(2 * end));
+                let added = Vec::from_iter((0..=below(40)).map(|_| {
+                    time += 1 + below(9);
+                    let divisor = [1.0, -10.0, 10.0, 3.0, 1e9, 1e-200][below(6) as usize];
+                    (time, (below(1 << 50) >> below(56)) as f64 / divisor)
+                }));
+                model.extend(added.iter().copied());
+                add_all(cluster, "t", added.into_iter());
+            }
+            let from = below(end);
+            let to = from + below(end);
+            let expected = model
+                .range(from..=to)
+                .rev()
+                .map(|(time, value)| (*time, value.to_bits()));
+            assert_eq!(
+                samples(&say(cluster, &format!("TS.REVRANGE t {from} {to}"))),
+                Vec::from_iter(expected)
+            );
+            assert_eq!(info(cluster, "t", "totalSamples"), model.len());
+            assert_eq!(
+                say(cluster, "TS.RANGE {t}sum - + LATEST"),
+                say(cluster, "TS.RANGE t - + ALIGN 7 AGGREGATION sum 50")
+            );
+        }
+        let payload = say(cluster, "DUMP t");
+        cluster.run(&[b"RESTORE", b"copy", b"0", payload.as_bytes().unwrap()]);
+        let expected = model.iter().map(|(time, value)| (*time, value.to_bits()));
+        assert_eq!(
+            samples(&say(cluster, "TS.RANGE copy - +")),
+            Vec::from_iter(expected)
+        );
+    }
+}
+
+#[test]
+fn decimals_take_little_room_and_retention_frees_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Direct, dir.path());
+    let sample = |nth: u64| (nth * 1000, (213 + nth % 7) as f64 / 10.0);
+    say(cluster, "TS.CREATE t CHUNK_SIZE 256");
+    add_all(cluster, "t", (0..4000).map(sample));
+    assert!(info(cluster, "t", "memoryUsage") < 2 * 4000);
+    let chunks = info(cluster, "t", "chunkCount");
+    say(cluster, "TS.ALTER t RETENTION 9000");
+    assert_eq!(info(cluster, "t", "totalSamples"), 10);
+    add_all(cluster, "t", (4000..4064).map(sample));
+    assert!(
+        (3..chunks).contains(&info(cluster, "t", "chunkCount")),
+        "one write removes only some"
+    );
+    add_all(cluster, "t", (4064..4300).map(sample));
+    assert!(info(cluster, "t", "chunkCount") <= 2);
+}
+
+/// Decodes a value of an RDB file, and imports it as `t`. Returns the number of steps.
+fn import(cluster: &mut Cluster, encoded: &[u8]) -> Option<usize> {
+    let (format, mut value, mut steps) =
+        (Format::of(Kind::TimeSeries).unwrap(), Paged::default(), 0);
+    (format.read)(&mut &encoded[1..], &mut value.pages_mut())?;
+    say(cluster, "DEL t");
+    format.import.unwrap()(b"t", value.pages(), &mut |args| {
+        steps += 1;
+        assert_eq!(cluster.run(args).as_str(), Some("OK"));
+        Some(())
+    })?;
+    Some(steps)
+}
+
+/// A series `t` with a rule of each kind, as an RDB file has it.
+fn with_rules(cluster: &mut Cluster) -> Vec<u8> {
+    say(cluster, "TS.CREATE t CHUNK_SIZE 48 LABELS a b");
+    AGGREGATORS.iter().for_each(|it| add_rule(cluster, it));
+    let value = |nth| {
+        if nth % 5 == 3 {
+            f64::NAN
+        } else {
+            nth as f64 / 3.0
+        }
+    };
+    add_all(cluster, "t", (0..20).map(|nth| (5 * nth, value(nth))));
+    cluster.whole_payload(b"t")
+}
+
+#[test]
+fn an_imported_series_goes_on_with_its_open_buckets() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Direct, dir.path());
+    let encoded = with_rules(cluster);
+    assert_eq!(import(cluster, &encoded), Some(1));
+    say(cluster, "TS.MADD t 100 2 t 120 3");
+    for name in AGGREGATORS {
+        let expected = say(
+            cluster,
+            &format!("TS.RANGE t - + ALIGN 7 AGGREGATION {name} 50"),
+        );
+        assert_eq!(
+            say(cluster, &format!("TS.RANGE {{t}}{name} - + LATEST")),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_long_series_is_imported_in_steps() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Direct, dir.path());
+    let mut encoded = Vec::new();
+    // The oldest version has a plain list of samples.
+    Writer::value(ModuleType::new(b"TSDB-TYPE", 0), &mut encoded, |out| {
+        out.string(b"t");
+        for number in [0, 256, 0, 0, 70_000] {
+            out.unsigned(number);
+        }
+        for time in 0..70_000 {
+            out.unsigned(time);
+            out.double(2.0);
+        }
+    });
+    assert_eq!(import(cluster, &encoded), Some(2));
+    assert_eq!(
+        samples(&say(cluster, "TS.RANGE t - + AGGREGATION sum 70000")),
+        [(0, 140_000_f64.to_bits())]
+    );
+}
+
+#[test]
+fn a_damaged_value_is_refused_or_works() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, mut seed, mut accepted) = (&mut Cluster::new(Mode::Direct, dir.path()), 1, 0);
+    let encoded = with_rules(cluster);
+    for _ in 0..300 {
+        let (mut damaged, mut next) = (encoded.clone(), || random::next(&mut seed));
+        let at = next() as usize % damaged.len();
+        match next() % 3 {
+            // A number of 64 bits.
+            0 => drop(
+                damaged.splice(
+                    at..=at,
+                    [0x81]
+                        .into_iter()
+                        .chain((u64::MAX >> (next() % 2)).to_be_bytes()),
+                ),
+            ),
+            _ => damaged[at] = next() as u8,
+        }
+        if import(cluster, &damaged).is_some() {
+            accepted += 1;
+            assert_eq!(
+                samples(&say(cluster, "TS.RANGE t - +")).len(),
+                info(cluster, "t", "totalSamples")
+            );
+            say(cluster, "TS.MADD t 99 1 t 9223372036854775807 1 t 3 1");
+            say(cluster, "TS.DEL t 20 +");
+        }
+    }
+    assert!((30..270).contains(&accepted), "{accepted}");
+}

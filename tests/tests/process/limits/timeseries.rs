@@ -1,0 +1,36 @@
+//! Time series: empty buckets, and late samples.
+
+use super::Step::{Fails, Refused, Works};
+use super::{Case, run};
+
+pub(super) const CASES: &[Case] = &[
+    &[
+        Works("TS.ADD t 0 1.2345678901234567e300; TS.ADD t 9000000000000000000 1"),
+        Refused("TS.RANGE t - + AGGREGATION <15|last,>last 1 EMPTY"),
+        Works("TS.REVRANGE t - + COUNT 1000 AGGREGATION twa 1 EMPTY; TS.INFO t DEBUG"),
+        Fails("TS.ALTER t LABELS a <2000000|x>", "at most 1 MB"),
+    ],
+    &[
+        Works(
+            "TS.CREATE t; TS.CREATE sum; TS.MADD <50000|t % 1 >; TS.CREATERULE t sum AGGREGATION sum 1000000",
+        ),
+        // Each of them would compute the bucket anew.
+        Fails("TS.MADD <50000|t % 1 >", "would take too long"),
+        Works(
+            "TS.INCRBY t 1 TIMESTAMP 49999; TS.DECRBY t 1; TS.DEL t - +; TS.GET sum LATEST; TS.DELETERULE t sum",
+        ),
+        Fails("TS._LOAD t <1000|x>", "damaged"),
+    ],
+    &[
+        Works("TS.ADD t 0 1.2345678901234567e300 LABELS a b; TS.ADD t 9000000000000000000 1"),
+        Refused("TS.MRANGE - + AGGREGATION <15|last,>last 1 EMPTY FILTER a=b"),
+        Refused("TS.MREVRANGE - + AGGREGATION sum 1 EMPTY FILTER a=b GROUPBY a REDUCE sum"),
+        Works("<3|TS.CREATE l% LABELS a c long <1000000|x>;>TS.GET t; TS.QUERYINDEX a=c"),
+        Refused("TS.MGET SELECTED_LABELS <50|long >FILTER a=c"),
+    ],
+];
+
+#[test]
+fn time_series() {
+    run(CASES);
+}
