@@ -14,11 +14,14 @@ use crate::transfer::import::scratch::Scratch;
 const MAX_TRIES: usize = 4096;
 
 /// Prefixes of errors that mean only that a key, a group, an index or a path is missing.
-const OF_MISSING_DATA: [&[u8]; 8] = [
+const OF_MISSING_DATA: &[&[u8]] = &[
     b"ERR no such key",
     b"NOGROUP",
     b"SEARCH_INDEX_NOT_FOUND",
     b"ERR The XGROUP subcommand requires the key",
+    b"CMS: key does not exist",
+    b"TopK: key does not exist",
+    b"ERR T-Digest: key does not exist",
     // Errors of Bloom filters and JSON documents.
     b"ERR not found",
     b"ERR could not perform this operation on a key that doesn't exist",
