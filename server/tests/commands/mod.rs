@@ -22,6 +22,7 @@ mod redis;
 mod replica;
 mod script_work;
 mod show;
+mod sketches;
 mod suggestions;
 mod timeseries;
 mod undo;

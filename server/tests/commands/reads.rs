@@ -53,6 +53,9 @@ const FINISH: &str = "
     c('json.set', 'json', '$', '[' .. ('{\"a\":1},'):rep(n * 2) .. '0]')
     for i = 1, 5 do c('set', 'string' .. i, ('x'):rep(10 * n)) end
     c('bf.reserve', 'filter', 0.01, n * 20) for i = 1, n / 10 do c('bf.add', 'filter', i) end
+    c('cf.reserve', 'cuckoo', n * 10) c('cms.initbydim', 'counts', n, 2) c('topk.reserve', 'top', 5, n, 2, 0.9)
+    c('tdigest.create', 'digest', 'compression', 10)
+    for i = 1, n / 30 do c('cf.add', 'cuckoo', i) c('cms.incrby', 'counts', i, 1) c('topk.add', 'top', i) c('tdigest.add', 'digest', i) end
     for i = 1, n / 10 do c('ft.sugadd', 'hints', 'e' .. i, i) end
     c('ft.create', 'index', 'prefix', 1, 'hash', 'score_field', '__score', 'schema', 'e1', 'tag')";
 
@@ -401,8 +404,16 @@ fn each_command_on_a_large_value_has_a_row() {
     let missing = all
         .filter(|it| !it.key_specs.is_empty() && !is_whole(it.group) && !named.contains(it.name));
     // These only take a value apart that the client sends.
-    let missing = missing
-        .filter(|it| !["restore", "restore-asking", "bf.loadchunk", "ts._load"].contains(&it.name));
+    let missing = missing.filter(|it| {
+        ![
+            "restore",
+            "restore-asking",
+            "bf.load",
+            "bf.loadchunk",
+            "ts._load",
+        ]
+        .contains(&it.name)
+    });
     assert_eq!(Vec::from_iter(missing.map(|it| it.name)), [""; 0]);
 }
 

@@ -60,6 +60,7 @@ fn scripts_answer_as_redis_does() {
         if name(&path).starts_with("memory_")
             || name(&path).starts_with("array_")
             || name(&path).starts_with("bloom_")
+            || name(&path).starts_with("sketch_")
             || name(&path).starts_with("json_")
             || name(&path).starts_with("ft_")
             || name(&path).starts_with("timeseries_")

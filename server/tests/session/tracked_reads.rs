@@ -76,6 +76,16 @@ const READS: &[(&str, &[&str])] = &[
         ],
     ),
     ("BF.ADD k a", &["BF.EXISTS k a", "BF.MEXISTS k a b", "BF.CARD k", "BF.INFO k", "BF.DEBUG k", "BF.SCANDUMP k 0"]),
+    ("CF.ADD k a", &["CF.EXISTS k a", "CF.MEXISTS k a b", "CF.COUNT k a", "CF.INFO k", "CF.DEBUG k", "CF.SCANDUMP k 0"]),
+    ("CMS.INITBYDIM k 9 2", &["CMS.QUERY k a", "CMS.INFO k"]),
+    ("TOPK.RESERVE k 2", &["TOPK.QUERY k a", "TOPK.COUNT k a", "TOPK.LIST k", "TOPK.INFO k"]),
+    (
+        "TDIGEST.CREATE k",
+        &[
+            "TDIGEST.QUANTILE k 1", "TDIGEST.CDF k 1", "TDIGEST.RANK k 1", "TDIGEST.REVRANK k 1", "TDIGEST.BYRANK k 1",
+            "TDIGEST.BYREVRANK k 1", "TDIGEST.TRIMMED_MEAN k 0 1", "TDIGEST.MIN k", "TDIGEST.MAX k", "TDIGEST.INFO k",
+        ],
+    ),
     ("FT.SUGADD k a 1", &["FT.SUGGET k a", "FT.SUGLEN k"]),
     ("TS.INCRBY k 1", &["TS.GET k", "TS.INFO k", "TS.RANGE k - +", "TS.REVRANGE k - +"]),
     ("FT._CREATEIFNX i SCHEMA a TAG\nHSET k a 1", &["FT.GET i k", "FT.MGET i none k"]),

@@ -11,6 +11,7 @@ mod json;
 mod others;
 mod payloads;
 mod search;
+mod sketches;
 mod timeseries;
 
 use std::collections::BTreeSet;
@@ -259,6 +260,7 @@ fn every_data_command_has_a_case_or_a_reason() {
             &arrays::CASES,
             &json::CASES,
             &search::CASES,
+            &sketches::CASES,
             &timeseries::CASES,
         ])
         .copied()
@@ -277,7 +279,8 @@ fn every_data_command_has_a_case_or_a_reason() {
         .iter()
         .chain(arrays::REASONS)
         .chain(json::REASONS)
-        .chain(search::REASONS);
+        .chain(search::REASONS)
+        .chain(sketches::REASONS);
     let listed: BTreeSet<_> = reasons
         .flat_map(|(_, names)| names.split_whitespace())
         .collect();
