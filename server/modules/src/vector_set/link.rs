@@ -171,13 +171,13 @@ impl Set<'_> {
     }
 
     /// Replaces the link that each of these has lost: pairs it with the nearest other that it has no good way to. Only an element with
-    /// few links gets more, or removals would fill the graph with links.
+    /// less than half of its links gets more, or removals would fill the graph with links.
     fn mend(&mut self, neighbours: &[Id], layer: usize) -> CommandResult {
         let mut mended = Vec::new();
         for &id in neighbours {
             let mut links = self.links(id, layer)?;
             for other in self.ranked(id, neighbours)? {
-                let has_few = links.len() < self.few_links();
+                let has_few = links.len() < self.most_links(layer) / 2;
                 if links.len() >= self.most_links(layer) || (!has_few && mended.contains(&id)) {
                     break;
                 }

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 
 use commands::budget::Budget;
-use commands::error::CommandResult;
+use commands::error::{CommandError, CommandResult};
 use storage::types::paged::{MAX_NAME_BYTES, PAGE_OVERHEAD_BYTES, Page, PageKey, Pages, PagesMut};
 use storage::{Error, Result};
 
@@ -135,6 +135,8 @@ impl Deref for Slice<'_> {
 /// Counts the work of a command, which depends on the graph and the attributes.
 pub(super) struct Meter {
     pub(super) budget: Budget,
+    /// A read stops after this much fuel, to begin again without the lock.
+    pub(super) most_fuel: usize,
     fuel: Cell<usize>,
 }
 
@@ -142,7 +144,14 @@ impl Meter {
     /// Refuses the command once it has done too much.
     pub(super) fn spend(&self, fuel: usize) -> CommandResult {
         self.fuel.set(self.fuel.get().saturating_add(fuel));
-        self.budget.check_work(self.fuel.get(), 1)
+        match self.has_stopped() {
+            true => Err(CommandError::of_text("ERR the search was stopped")),
+            false => self.budget.check_work(self.fuel.get(), 1),
+        }
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        self.fuel.get() > self.most_fuel
     }
 }
 
@@ -165,6 +174,7 @@ impl<'a> Set<'a> {
             header,
             meter: Meter {
                 budget,
+                most_fuel: usize::MAX,
                 fuel: Cell::new(0),
             },
             changed: BTreeMap::new(),

@@ -90,11 +90,13 @@ impl<'a> Query<'a> {
         }
         query.count = query.count.min(set.len());
         query.ef = query.ef.max(query.count);
-        query.is_exact |= set.len() <= SCANNED_TIMES_EF * query.ef;
+        let is_cut_short =
+            query.filter.is_some() && query.filter_ef.is_some_and(|it| it < set.len());
+        query.is_exact |= set.len() <= SCANNED_TIMES_EF * query.ef && !is_cut_short;
         Ok(query)
     }
 
-    /// The most elements whose links a walk with a filter follows.
+    /// The most steps of a walk with a filter.
     fn most_steps(&self) -> Option<usize> {
         self.filter
             .as_ref()
@@ -119,6 +121,7 @@ impl<'a> Query<'a> {
 
     fn run(&self, set: &Set<'_>) -> CommandResult<Vec<Scored>> {
         let (probe, filter) = (&self.probe, self.filter.as_ref());
+        set.meter.spend(self.count * FUEL_OF_ELEMENT)?;
         if !self.is_exact {
             let (start, steps) = (
                 set.descend(probe, 0)?,
@@ -171,12 +174,17 @@ pub(super) fn vsim(
         out.array(0);
         return Ok(());
     };
-    let set = Set::open(value.pages(), Budget::of(&ctx.view))?;
+    let mut set = Set::open(value.pages(), Budget::of(&ctx.view))?;
     let query = Query::parse(&set, args)?;
-    if value.defers(ctx, (query.fuel(&set) / FUEL_OF_ELEMENT) as u64) {
-        return Ok(());
+    // Most walks with a filter end long before their limit, so only trying tells whether one is long.
+    if ctx.may_defer && !set.pages.is_cold() {
+        let elements = ctx.view.dataset().work().longest_work() as usize;
+        set.meter.most_fuel = elements.saturating_mul(FUEL_OF_ELEMENT);
     }
-    let found = query.run(&set)?;
+    let found = match query.run(&set) {
+        Err(_) if set.meter.has_stopped() && ctx.defer() => return Ok(()),
+        found => found?,
+    };
     let near = found.partition_point(|it| it.distance() / 2.0 <= query.epsilon);
     query.reply(&set, &found[..near.min(query.count)], out)
 }

@@ -145,7 +145,7 @@ impl Set<'_> {
         Ok(nearest)
     }
 
-    /// The nearest matches in one layer, in order. It follows the links of at most `most_steps` elements.
+    /// The nearest matches in one layer, in order. The first step looks at `start`, and each other follows the links of one element.
     pub(super) fn walk(
         &self,
         probe: &Probe,
@@ -158,7 +158,7 @@ impl Set<'_> {
         let (mut links, mut scored) = (Vec::with_capacity(BATCH), Vec::with_capacity(BATCH));
         visited.insert(start.id());
         nearest.offer(self, start)?;
-        for _ in 0..most_steps {
+        for _ in 1..most_steps {
             let Some(Reverse(next)) = open.pop().filter(|it| it.0.distance() <= nearest.bound)
             else {
                 break;
