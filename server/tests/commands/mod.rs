@@ -26,3 +26,4 @@ mod sketches;
 mod suggestions;
 mod timeseries;
 mod undo;
+mod vector_set;

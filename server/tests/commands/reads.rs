@@ -57,6 +57,7 @@ const FINISH: &str = "
     c('tdigest.create', 'digest', 'compression', 10)
     for i = 1, n / 30 do c('cf.add', 'cuckoo', i) c('cms.incrby', 'counts', i, 1) c('topk.add', 'top', i) c('tdigest.add', 'digest', i) end
     for i = 1, n / 10 do c('ft.sugadd', 'hints', 'e' .. i, i) end
+    for i = 1, 200 + n / 60 do c('vadd', 'vectors', 'values', 2, math.cos(i), math.sin(i), 'e' .. i, 'noquant', 'm', 4, 'ef', 4) end
     c('ft.create', 'index', 'prefix', 1, 'hash', 'score_field', '__score', 'schema', 'e1', 'tag')";
 
 /// Records and their bytes.

@@ -64,6 +64,7 @@ fn scripts_answer_as_redis_does() {
             || name(&path).starts_with("json_")
             || name(&path).starts_with("ft_")
             || name(&path).starts_with("timeseries_")
+            || name(&path).starts_with("vector_set_")
             || name(&path).ends_with("_of_7_4")
             || script.contains("\nadvance")
             || script.contains("\nclock")

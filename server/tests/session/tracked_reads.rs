@@ -69,6 +69,10 @@ const READS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "VADD k VALUES 1 1 a",
+        &["VSIM k ELE a", "VCARD k", "VDIM k", "VINFO k", "VISMEMBER k a", "VEMB k a", "VGETATTR k a", "VLINKS k a", "VRANDMEMBER k", "VRANGE k - +"],
+    ),
+    (
         "JSON.SET k $ [1]",
         &[
             "JSON.GET k", "JSON.MGET none k $", "JSON.RESP k", "JSON.TYPE k", "JSON.STRLEN k $", "JSON.ARRLEN k", "JSON.ARRINDEX k $ 1",

@@ -192,6 +192,7 @@ impl Arguments {
             ),
             "lex" => bytes("lex"),
             "v" => value(random),
+            _ if kind.starts_with('v') => return super::vector_sets::draw(kind, random, out),
             "e" => element(random),
             "wide" => return wide(random, out),
             "long" => vec![b'x'; random.random_range(60..200)],

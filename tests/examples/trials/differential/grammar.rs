@@ -394,6 +394,7 @@ pub(crate) const FAMILIES: &[Family] = &[
             "Valkey: GEOSEARCHSTORE kz kg BYPOLYGON polygon [(ASC|DESC)] [COUNT index]",
         ],
     ),
+    super::vector_sets::FAMILY,
 ];
 
 /// Words that stand for numbers, because a template's words are in upper case; and one for the word that stands for 1.

@@ -76,6 +76,9 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     })),
     // Valkey writes coordinates with 17 decimals, and Redis with as few as it needs.
     (VALKEY, "GEOPOS GEOSEARCH GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO", Rule::Allow(|_, ours, theirs| same_numbers(ours, theirs))),
+    // Each server builds its own graph, and rounds in its own way.
+    (REDIS, "VADD VSIM VRANDMEMBER", Rule::Avoid(super::vector_sets::is_avoided)),
+    (REDIS, "VADD VREM VSETATTR VSIM VCARD VDIM VINFO VISMEMBER VEMB VGETATTR VLINKS VRANDMEMBER VRANGE", Rule::Allow(super::vector_sets::same)),
 ];
 
 const HASH_EXPIRE: &str = "HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT";

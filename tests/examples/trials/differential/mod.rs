@@ -21,6 +21,7 @@ mod servers;
 mod single;
 mod state;
 mod steps;
+mod vector_sets;
 mod watched;
 
 use std::path::PathBuf;

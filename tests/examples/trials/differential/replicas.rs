@@ -225,6 +225,8 @@ fn reads(kind: &Frame, key: &[u8]) -> Vec<Command> {
     let pending = |group| words(&[b"XPENDING", key, group]);
     match kind.as_str().unwrap_or_default() {
         "list" => vec![words(&[b"LRANGE", key, b"0", b"-1"])],
+        // Redis does not send a VADD that changes an element.
+        "vectorset" => vec![words(&[b"VRANGE", key, b"-", b"+"])],
         "set" => vec![words(&[b"SMEMBERS", key])],
         "zset" => vec![words(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"])],
         "hash" => vec![words(&[b"HGETALL", key]), words(&[b"HLEN", key])],

@@ -124,6 +124,10 @@ impl Value<'_> {
         // A digest would tell the sign of a zero score, which depends on the encoding, and the millisecond at which a field expires.
         let read = |key| match self.kind {
             "zset" => Some(words(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"])),
+            "vectorset" => {
+                let query = "VALUES 5 1 2 -3 4 5 COUNT 100 WITHSCORES WITHATTRIBS".split(' ');
+                Some([words(&[b"VSIM", key]), query.map(Vec::from).collect()].concat())
+            }
             "hash" => Some(words(&[b"HGETALL", key])),
             // Valkey counts the entries that a group has read otherwise. `groups` compares the rest.
             "stream" if other() == Other::Valkey => Some(words(&[b"XRANGE", key, b"-", b"+"])),

@@ -30,6 +30,10 @@ const DISPUTED: &[&str] = &[
     "HEXPIREAT",
     "HPEXPIREAT",
     "HGETEX",
+    // The other way round: in Redis these count as changes even if they fail or find no element.
+    "VADD",
+    "VREM",
+    "VSETATTR",
 ];
 
 /// Who sends a command: one of two connections.

@@ -13,7 +13,8 @@ pub(crate) const FAMILY: Family = (
     "vectorsets",
     &[
         "(TYPE|EXISTS) vkey",
-        "Redis: VADD VQ vector vname [CAS] [Q8] [EF 50] SETATTR vjson",
+        // Redis does not count the attributes of a VADD with CAS.
+        "Redis: VADD VQ vector vname [Q8] [EF 50] (CAS|SETATTR vjson)",
         "Redis: VADD VF vector vname NOQUANT M 20 [SETATTR vjson]",
         "Redis: VADD VB vector vname BIN [SETATTR vjson]",
         "Redis: VADD VR REDUCE 3 vector vname NOQUANT SETATTR vjson",

@@ -13,6 +13,7 @@ mod payloads;
 mod search;
 mod sketches;
 mod timeseries;
+mod vector_sets;
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -262,6 +263,7 @@ fn every_data_command_has_a_case_or_a_reason() {
             &search::CASES,
             &sketches::CASES,
             &timeseries::CASES,
+            &vector_sets::CASES,
         ])
         .copied()
         .flatten()
