@@ -168,17 +168,19 @@ impl Regions {
             Some(Reach::Slot(slot)) => Some(slot),
             Some(Reach::Anywhere) => None,
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
-            _ => return Box::pin(self.run_divided(batch, reads)).await,
+            _ => return Box::pin(self.run_divided(batch, reads, false)).await,
         };
-        if let Some(write) = self.try_write_here(batch, slot)
-            && let Some(answer) = self.if_final(write.await)
-        {
-            return answer;
-        }
-        let response = Box::pin(self.send(batch, Destination::Slot(slot), reads)).await?;
+        let answer = match self.try_write_here(batch, slot) {
+            Some(write) => self.if_final(write.await),
+            None => None,
+        };
+        let response = match answer {
+            Some(answer) => answer?,
+            None => Box::pin(self.send(batch, Destination::Slot(slot), reads)).await?,
+        };
         if machine::is_undone(&response.replies) && self.may_cross_regions() {
             routed_command::note_script_runs(&batch.request.commands, true, self);
-            return Box::pin(self.run_divided(batch, reads)).await;
+            return Box::pin(self.run_divided(batch, reads, batch.properties.follows_links)).await;
         }
         Ok(response)
     }
@@ -199,9 +201,13 @@ impl Regions {
         is_taken.then(|| region.write_at_once(batch))
     }
 
-    async fn run_divided(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+    /// With `crosses`, the first command goes straight to the coordinator.
+    async fn run_divided(&self, batch: &CommandBatch, reads: Reads, crosses: bool) -> RouteResult {
         let is_ordered = self.store.config.load().ordered_pipelines;
         let mut split = BatchSplit::new(batch, is_ordered, self);
+        if crosses {
+            split.cross_first();
+        }
         // Reads after a write of their pipeline see it, as if they were in its entry.
         let reads = match reads {
             Reads::Stale(_) if !batch.reads_only() => Reads::Here,

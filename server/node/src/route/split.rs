@@ -154,6 +154,11 @@ impl BatchSplit {
         }
     }
 
+    /// Sends the first command to the coordinator, because its Region has given it back.
+    pub(super) fn cross_first(&mut self) {
+        self.routed_commands[0].reach = Reach::STRAYING_SCRIPT;
+    }
+
     /// Returns the next action. No part from the last call may still be under way.
     pub fn next(&mut self, node: &impl NodeView) -> SplitAction {
         if std::mem::take(&mut self.was_refused) {
