@@ -136,8 +136,16 @@ impl Range {
     /// The fuel for reading this range of a series, without the reply. Counting stops at about `enough`.
     pub(crate) fn work(&self, series: &Series<'_>, mut enough: u64) -> Result<u64> {
         let ((from, to), header) = (self.span(), &series.header);
-        if self.values.is_none() && self.times.is_empty() && self.aggregation.is_none() {
-            enough = enough.min(self.count as u64);
+        if self.values.is_none() && self.times.is_empty() {
+            // A bucket has at most one sample for each millisecond. Buckets with only NaNs are skipped.
+            enough = enough.min(match &self.aggregation {
+                None => self.count as u64,
+                Some(it) if it.aggregators.contains(&Aggregator::CountNan) => enough,
+                Some(it) => {
+                    let in_rows = it.duration_ms.saturating_mul(self.count as u64);
+                    in_rows.saturating_add(header.nans)
+                }
+            });
         }
         let mut samples = series.work(from.max(header.oldest_ms()), to, enough)?;
         if self.aggregators().contains(&Aggregator::Twa) {
