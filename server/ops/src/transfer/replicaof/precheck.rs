@@ -19,6 +19,7 @@ const OF_MISSING_DATA: &[&[u8]] = &[
     b"NOGROUP",
     b"SEARCH_INDEX_NOT_FOUND",
     b"ERR The XGROUP subcommand requires the key",
+    b"ERR TSDB: the key does not exist",
     b"CMS: key does not exist",
     b"TopK: key does not exist",
     b"ERR T-Digest: key does not exist",
