@@ -25,6 +25,7 @@ mod import_mode;
 mod insight;
 mod jobs;
 mod json;
+mod labels;
 mod limits;
 mod link;
 mod lockout;

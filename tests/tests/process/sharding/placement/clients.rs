@@ -5,6 +5,7 @@ use tests::process::{Client, Server, until};
 use super::super::say;
 use super::super::transactions::{add_job, whole_jobs};
 use super::{Placed, Region};
+use crate::labels;
 use crate::limits::clusters::long_replies_wait_for_their_client;
 
 fn send(client: &mut Client, line: &str) {
@@ -62,6 +63,12 @@ fn every_node_serves_every_key_and_script() {
         ["1", "2"].contains(&copies.as_str()),
         "{copies} copies besides the leader's"
     );
+    labels::fill(&mut first);
+    assert_eq!(first.lines(&["TS.QUERYINDEX", "kind=raw"]).len(), 30);
+    let answers = labels::answers(&mut first);
+    for id in cluster.nodes.keys() {
+        assert_eq!(labels::answers(&mut cluster.client(*id)), answers);
+    }
 }
 
 #[test]
