@@ -167,7 +167,8 @@ impl Fold {
         let mut result = None;
         array.elements(span, |index, stored| {
             if !stored.is_long
-                && let Some(integer) = parse_int(stored.bytes)
+                && let Some(integer) =
+                    parse::digits(stored.bytes).or_else(|| parse_int(stored.bytes))
             {
                 self.add(&mut result, Number::Integer(integer));
                 return meter.pay(if matches!(result, Some(Number::Integer(_))) {

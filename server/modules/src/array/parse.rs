@@ -9,13 +9,21 @@ use super::layout::{MAX_INDEX, Span};
 
 const INVALID_INDEX: CommandError = CommandError::of_text("ERR invalid array index");
 
+/// The value of 1 to 18 digits, which cannot overflow. `None` for any other text.
+#[inline]
+pub(super) fn digits(text: &[u8]) -> Option<i64> {
+    let mut number = (1..=18).contains(&text.len()).then_some(0)?;
+    for byte in text {
+        number = number * 10 + i64::from(char::from(*byte).to_digit(10)?);
+    }
+    Some(number)
+}
+
 /// An index, or the number after the highest one. Redis refuses a plain negative integer, and reads all else as `strtoull` does.
 #[inline]
 pub(super) fn cursor(text: &[u8]) -> CommandResult<u64> {
-    if (1..20).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
-        return Ok(text
-            .iter()
-            .fold(0, |number, digit| number * 10 + u64::from(digit - b'0')));
+    if let Some(number) = digits(text) {
+        return Ok(number as u64);
     }
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let start = text

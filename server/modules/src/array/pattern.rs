@@ -225,7 +225,7 @@ impl Translation<'_> {
                 }
                 let byte =
                     u8::try_from(code.unwrap_or(0)).map_err(|_| invalid(r"\x takes one byte"))?;
-                let _ = write!(self.out, r"(?-i:\x{byte:02x})");
+                self.literal(byte);
             }
             b'Q' => {
                 self.before_item = None;

@@ -76,8 +76,12 @@ pub(super) fn mget(
 ) -> CommandResult {
     lookup(ctx, args.bytes()?, &mut |array| {
         let (start, mut meter) = (out.mark(), Meter::new(ctx, array));
-        out.array(args.remaining());
-        for index in args.rest() {
+        let indexes = args.rest();
+        indexes
+            .iter()
+            .try_for_each(|it| parse::index(it).map(drop))?;
+        out.array(indexes.len());
+        for index in indexes {
             let fuel = reply_at(array, parse::index(index)?, out)?;
             meter.budget.check_reply(out, start)?;
             if !meter.pay(fuel)? {
