@@ -324,7 +324,12 @@ fn bloom_filters_of_redis_and_valkey_are_supported() {
         ];
         let source = Imitation::start(vec![
             ("TYPE", line(&format!("+{name}"))),
-            ("MODULE LIST", array([words("name bf")])),
+            (
+                "MODULE LIST",
+                array([words("name bf"), words("name timeseries")]),
+            ),
+            ("CONFIG GET ts-duplicate-policy", words("name last")),
+            ("CONFIG GET ts-ignore-max-val-diff", words("name 0.000000")),
             ("CONFIG GET bf-initial-size", words("name 5000")),
             ("CONFIG GET bf-error-rate", words("name 0.01")),
             ("MONITOR", monitored(&sample)),
@@ -334,6 +339,11 @@ fn bloom_filters_of_redis_and_valkey_are_supported() {
         assert_has(&report, &[&format!("ok types: {name}"), defaults]);
         assert_has(&report, &["OBSTACLE options: BF.INSERT ... (1)"]);
         assert!(report.contains("(obstacles: 1,"), "{report}");
+        assert_has(
+            &report,
+            &["warning modules: ts-duplicate-policy last (here block)"],
+        );
+        assert!(!report.contains("val-diff"), "{report}");
         assert!(!report.contains("bf-error-rate"), "{report}");
     }
 }

@@ -38,8 +38,11 @@ const SEARCH_MODULE: &str = "search";
 /// The Bloom filter module of Redis and Valkey.
 const BLOOM_MODULE: &str = "bf";
 
+/// The time series module of Redis.
+const SERIES_MODULE: &str = "timeseries";
+
 /// The modules that exist here in full from [`level::PAGED_TYPES`] on.
-const PAGED_MODULES: [&str; 3] = [BLOOM_MODULE, "timeseries", "vectorset"];
+const PAGED_MODULES: [&str; 3] = [BLOOM_MODULE, SERIES_MODULE, "vectorset"];
 
 /// Maps a reply of the source's TYPE to TinyKV's type.
 fn kind_of(name: &str) -> Option<Kind> {
@@ -184,9 +187,7 @@ fn module_names(check: &mut Check<'_>) -> SourceResult<Vec<String>> {
 pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
     let mut names = module_names(check)?;
     names.retain(|name| name != LUA_MODULE);
-    if names.iter().any(|name| name == BLOOM_MODULE) {
-        bloom_defaults(check);
-    }
+    module_defaults(check, &names);
     if names
         .iter()
         .any(|name| JSON_MODULES.contains(&name.as_str()))
@@ -248,25 +249,47 @@ fn json_rules(check: &mut Check<'_>) {
     );
 }
 
-/// Redis replicates BF.ADD verbatim, so a new filter gets the executing server's defaults.
-fn bloom_defaults(check: &mut Check<'_>) {
+/// Redis replicates BF.ADD and TS.ADD verbatim, so a new key gets the executing server's defaults.
+fn module_defaults(check: &mut Check<'_>, modules: &[String]) {
     let own = BloomPlan::DEFAULT;
-    let defaults = [
-        ("bf-error-rate", own.error_rate),
-        ("bf-initial-size", own.capacity as f64),
-        ("bf-expansion-factor", own.expansion.into()),
-    ];
-    let differing = defaults.into_iter().filter_map(|(name, own)| {
-        let reply = check.source.list(&["CONFIG", "GET", name]).ok()?;
-        let theirs: f64 = reply.get(1)?.as_str()?.parse().ok()?;
-        (theirs != own).then(|| format!("{name} {theirs} (here {own})"))
-    });
-    let differing = listed(differing);
-    if !differing.is_empty() {
-        check.report.warning(
-            format!("the source has other defaults for Bloom filters: {differing}"),
-            "Create filters with BF.RESERVE, or with BF.INSERT and all its options.",
-        );
+    let of_filters = format!(
+        "bf-error-rate={} bf-initial-size={} bf-expansion-factor={} \
+         cf-bucket-size=2 cf-initial-size=1024 cf-max-iterations=20 cf-expansion-factor=1 cf-max-expansions=32",
+        own.error_rate, own.capacity, own.expansion
+    );
+    let of_series = "ts-retention-policy=0 ts-duplicate-policy=block ts-compaction-policy= ts-ignore-max-time-diff=0 ts-ignore-max-val-diff=0";
+    for (module, what, defaults, commands) in [
+        (
+            BLOOM_MODULE,
+            "filters",
+            &*of_filters,
+            "BF.RESERVE or CF.RESERVE",
+        ),
+        (
+            SERIES_MODULE,
+            "time series",
+            of_series,
+            "TS.CREATE and TS.CREATERULE",
+        ),
+    ] {
+        if !modules.iter().any(|name| name == module) {
+            continue;
+        }
+        let differing = listed(defaults.split(' ').filter_map(|default| {
+            let (name, own) = default.split_once('=')?;
+            let reply = check.source.list(&["CONFIG", "GET", name]).ok()?;
+            let theirs = reply.get(1)?.as_str().filter(|it| !it.is_empty())?;
+            let is_same = theirs.eq_ignore_ascii_case(own)
+                || theirs.parse::<f64>().is_ok_and(|it| own.parse() == Ok(it));
+            let own = if own.is_empty() { "none" } else { own };
+            (!is_same).then(|| format!("{name} {} (here {own})", shown(theirs)))
+        }));
+        if !differing.is_empty() {
+            check.report.warning(
+                format!("the source has other defaults for {what}: {differing}"),
+                format!("Keys that rely on them differ here, also during the copy. Create {what} with {commands}, and give all options."),
+            );
+        }
     }
 }
 
