@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """CPU time of array commands beside Redis, which must be 8.8 or later (--against). The goal is a ratio of at most 1.2.
 
-Each figure includes the work that a server does after its last reply, such as checkpoints.
+The figure of a write includes the work that a server does after its last reply, such as checkpoints.
 """
 
 from contextlib import ExitStack
@@ -14,7 +14,7 @@ from comparison.tables import print_comparison, print_title
 from comparison.turns import rotations
 
 ELEMENTS = 100_000
-REQUESTS = 200_000
+REQUESTS = 100_000
 DEPTH = 16
 VALUE = "sensor-17:online"
 
@@ -32,6 +32,7 @@ ROWS = {
     "ARINSERT": (f"ARINSERT log {VALUE}", 1),
     "ARRING": (f"ARRING ring 1000 {VALUE}", 1),
 }
+WRITES = ("ARSET", "ARINSERT", "ARRING")
 
 
 def fill(server: Server, elements: int) -> None:
@@ -59,7 +60,8 @@ def main() -> None:
             benchmark = Benchmark(command.split(), DEPTH, requests // divisor, elements)
             for order in rotations(list(groups), rounds):
                 for name in order:
-                    costs[row][name].append(benchmark.run_to_rest(groups[name]).cpu_us * 1000)
+                    sample = benchmark.run_to_rest(groups[name]) if command.startswith(WRITES) else benchmark.run(groups[name].leader)
+                    costs[row][name].append(sample.cpu_us * 1000)
         print_title("Arrays", f"-P {DEPTH}, {elements:,} values of {len(VALUE)} bytes.")
         print_comparison("CPU per command, ns", costs)
 
