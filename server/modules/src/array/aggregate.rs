@@ -1,6 +1,7 @@
 //! AROP, with the digits of Redis's long doubles.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use commands::args::Args;
 use commands::context::ReadContext;
@@ -11,6 +12,7 @@ use storage::dataset::View;
 use storage::types::parse_int;
 
 use super::layout::{Array, Span};
+use super::leaf::Leaf;
 use super::meter::{self, LEAF_FUEL, Meter, value_fuel};
 use super::{double, lookup, parse};
 
@@ -157,6 +159,41 @@ impl Fold {
         }
     }
 
+    /// The result for elements that are all short unsigned integers. Their order cannot change it.
+    fn of_plain(self, leaf: &Leaf<'_>, mut positions: Range<usize>) -> Option<i64> {
+        // The length that stands for a long value has zero bytes, so it is no integer.
+        let mut result = parse::digits(leaf.stored(positions.next()?).bytes)?;
+        for at in positions {
+            result = self.of_integers(result, parse::digits(leaf.stored(at).bytes)?)?;
+        }
+        Some(result)
+    }
+
+    /// Takes whole leaves while they have only short unsigned integers. Returns the rest of the span.
+    fn run_plain(
+        self,
+        array: &Array<'_>,
+        span: Span,
+        meter: &mut Meter<'_>,
+        result: &mut Option<Number>,
+    ) -> CommandResult<Option<Span>> {
+        let mut rest = None;
+        array.leaves(span, &mut |_, leaf, positions| {
+            if matches!(result, None | Some(Number::Integer(_)))
+                && let Some(integer) = self.of_plain(leaf, positions.clone())
+            {
+                self.add(result, Number::Integer(integer));
+                return meter.pay(positions.len());
+            }
+            rest = Some(match span.backwards {
+                true => Span::new(leaf.index(positions.end - 1), span.low),
+                false => Span::new(leaf.index(positions.start), span.high),
+            });
+            Ok(false)
+        })?;
+        Ok(rest)
+    }
+
     /// `None` if the span has no numbers.
     fn run(
         self,
@@ -165,6 +202,9 @@ impl Fold {
         meter: &mut Meter<'_>,
     ) -> CommandResult<Option<Number>> {
         let mut result = None;
+        let Some(span) = self.run_plain(array, span, meter, &mut result)? else {
+            return Ok(result);
+        };
         array.elements(span, |index, stored| {
             if !stored.is_long
                 && let Some(integer) =

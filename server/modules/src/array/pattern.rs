@@ -38,6 +38,8 @@ pub(super) fn check_length(text: &[u8]) -> CommandResult {
 /// A compiled pattern.
 pub(super) struct Pattern {
     regex: Regex,
+    /// Bytes that each match has. Looking for them is far quicker than the search.
+    required: Vec<u8>,
     /// About its size. A search may visit each state at each byte.
     pub(super) states: usize,
 }
@@ -65,13 +67,22 @@ impl Pattern {
             .case_insensitive(ignores_case)
             .dot_matches_new_line(true)
             .build();
+        let may_fold = ignores_case || text.windows(2).any(|pair| pair == b"(?");
+        let mut required = translation.required;
+        required.retain(|byte| {
+            !(translation.has_alternatives || (may_fold && byte.is_ascii_alphabetic()))
+        });
         Ok(Self {
+            required,
             regex: regex.map_err(|error| invalid(&error.to_string()))?,
             states: translation.states,
         })
     }
 
     pub(super) fn is_found(&self, value: &[u8]) -> bool {
+        if !self.required.iter().all(|byte| value.contains(byte)) {
+            return false;
+        }
         match str::from_utf8(value) {
             Ok(text) if text.is_ascii() => self.regex.is_match(text),
             _ => self
@@ -90,6 +101,10 @@ struct Translation<'a> {
     before_item: Option<usize>,
     /// `states` before each open group.
     groups: Vec<usize>,
+    /// Plain bytes outside of groups and repetitions.
+    required: Vec<u8>,
+    /// There is a `|` outside of groups.
+    has_alternatives: bool,
 }
 
 impl Translation<'_> {
@@ -128,10 +143,12 @@ impl Translation<'_> {
 
     fn item(&mut self, byte: u8) -> CommandResult {
         if b"*+?{".contains(&byte) {
+            self.required.pop();
             return self.repetition(byte);
         }
         self.before_item = (!b"(|".contains(&byte)).then_some(self.states);
         self.states += 1;
+        self.has_alternatives |= byte == b'|' && self.groups.is_empty();
         match byte {
             b'(' => self.group()?,
             b')' if !self.groups.is_empty() => {
@@ -141,7 +158,10 @@ impl Translation<'_> {
             b'[' => self.brackets()?,
             b'\\' => self.escape()?,
             b'.' | b'^' | b'$' | b'|' => self.out.push(byte.into()),
-            _ => self.literal(byte),
+            _ => {
+                self.required.extend(self.groups.is_empty().then_some(byte));
+                self.literal(byte);
+            }
         }
         Ok(())
     }
