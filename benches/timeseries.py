@@ -19,7 +19,7 @@ from comparison.turns import rotations
 from comparison.wire import Word, encode
 
 KEYS = 10_000
-REQUESTS = 500_000
+REQUESTS = 200_000
 DEPTH = 16
 
 SERIES = 1_000
