@@ -222,7 +222,7 @@ impl<'a> Set<'a> {
     }
 
     /// [`Self::page`] for the inner loops.
-    #[inline]
+    #[inline(always)]
     fn numbered(&self, number: u64) -> Result<Page<'_>> {
         match self.changed.is_empty() {
             true => Ok(self.pages.get(number)?.unwrap_or(Page::Held(&[]))),
@@ -243,7 +243,7 @@ impl<'a> Set<'a> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn record(&self, id: Id) -> Result<Slice<'_>> {
         let (page, nth) = self.place(id);
         Ok(Slice(

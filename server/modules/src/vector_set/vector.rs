@@ -203,7 +203,7 @@ impl Probe {
     }
 
     /// 0 for the same direction, and 2 for the opposite one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn distance(&self, record: &[u8]) -> f32 {
         let code = &record[HEAD_BYTES..];
         let distance = match self.shape.quantisation {

@@ -61,7 +61,7 @@ impl<'f> Nearest<'f> {
     }
 
     /// Keeps an element if it is near enough and matches. Returns whether it is near enough.
-    #[inline]
+    #[inline(always)]
     fn offer(&mut self, set: &Set<'_>, element: Scored) -> CommandResult<bool> {
         if element.distance() >= self.bound {
             return Ok(false);

@@ -93,7 +93,8 @@ pub(crate) fn draw(kind: &str, random: &mut ChaCha8Rng, out: &mut Command) {
 pub(crate) fn is_avoided(command: &Command) -> bool {
     let is_extreme = |arg: &Vec<u8>| {
         let number = String::from_utf8_lossy(arg).parse::<f64>();
-        arg.is_empty() || number.is_ok_and(|it| it.abs() > 500.0)
+        let has_signed_exponent = arg.windows(2).any(|it| matches!(it, b"e-" | b"e+"));
+        arg.is_empty() || has_signed_exponent || number.is_ok_and(|it| it.abs() > 500.0)
     };
     let is_own = |key: &Vec<u8>| KEYS.split(' ').any(|it| it.as_bytes() == key);
     let shrinks_set =
