@@ -73,5 +73,6 @@ mod uploads;
 mod users;
 mod uses;
 mod valkey_users;
+mod vector_sets;
 
 use modules as _;
