@@ -163,6 +163,11 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// Whether it is a large collection whose elements were not read.
+    pub(crate) fn lacks_elements(&self) -> bool {
+        !self.encoding().is_flat() && self.collected().is_none()
+    }
+
     /// The work of going through up to `elements` of its elements, or bytes of a string. A small element counts 1, and a long one more.
     /// Only large values in memory count: all others are bounded by their limits.
     #[inline]

@@ -716,14 +716,15 @@ impl<'a> View<'a> {
     }
 
     /// Calls `visit` with every key and its whole value, in the order of [`Self::scan`], until it breaks. This reads the elements of cold
-    /// collections too. The value is `None` for a key that has expired but is still counted.
+    /// collections too, up to `most_bytes`. The value is `None` for a key that has expired but is still counted.
     pub fn for_each_value(
         &self,
+        most_bytes: u64,
         mut visit: impl FnMut(&[u8], Option<&Object<'a>>) -> ControlFlow<()>,
     ) -> Result<()> {
         for slot in self.dataset.owned_slots(self.physical, 0) {
             let mut range = self.range(Position { slot, hash: 0 }, u32::MAX);
-            (range.elements, range.strings) = (true, true);
+            (range.elements, range.strings, range.most_bytes) = (true, true, most_bytes);
             let flow = walk::walk_slot(self.dataset, range, |_, group| {
                 group.iter().try_for_each(|found| {
                     visit(&found.key, self.finds(found).then_some(&found.object))

@@ -158,6 +158,7 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
         with_keys: true,
         skew: shared.store.time.skew_at(now_ms),
         memory_bytes: dataset.memory_used(),
+        machine_bytes: dataset.limits().machine_bytes,
         writer: shared.store.birth,
     };
     if dataset.has_indexes() {

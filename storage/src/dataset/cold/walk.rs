@@ -50,6 +50,8 @@ pub(crate) struct Range {
     pub(crate) now_ms: u64,
     /// Whether the elements of large collections that are only on disk are wanted.
     pub(crate) elements: bool,
+    /// A collection whose elements have more bytes comes without them.
+    pub(crate) most_bytes: u64,
     /// Whether the bytes of strings are wanted.
     pub(crate) strings: bool,
 }
@@ -63,6 +65,7 @@ impl Range {
             last_hash,
             now_ms: 0,
             elements: false,
+            most_bytes: u64::MAX,
             strings: true,
         }
     }
@@ -247,7 +250,12 @@ impl<'a> SlotOnDisk<'a> {
 
     fn object(&self, at: Position, stored: Stored) -> Result<Object<'a>> {
         let mut object = None;
-        if self.range.elements && !stored.encoding.is_flat() {
+        if self.range.elements
+            && !stored.encoding.is_flat()
+            && stored
+                .size()
+                .is_none_or(|size| size.bytes <= self.range.most_bytes)
+        {
             let (_, elements) = self
                 .dataset
                 .read_elements(self.range.db, at.slot, &stored)?;

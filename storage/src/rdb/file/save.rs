@@ -25,6 +25,8 @@ pub struct SaveFacts {
     pub skew: ClockSkew,
     /// Memory in use.
     pub memory_bytes: u64,
+    /// The memory of the machine or container. 0 sets no limit for values.
+    pub machine_bytes: u64,
     /// Lets the server recognise its own files: see [`FileHead::is_written_by`](super::FileHead::is_written_by).
     pub writer: u64,
 }
@@ -89,19 +91,25 @@ pub fn save_all<W: Write + Seek>(
         if keys > 0 {
             writer.database(db.get(), keys, views().map(|view| view.expires_len()).sum())?;
         }
-        views().try_for_each(|view| save_keys(&view, &mut writer, &mut saved))?;
+        views().try_for_each(|view| save_keys(&view, facts, &mut writer, &mut saved))?;
     }
     Ok((writer.finish()?, saved))
 }
 
 fn save_keys<W: Write + Seek>(
     view: &View<'_>,
+    facts: &SaveFacts,
     writer: &mut FileWriter<W>,
     saved: &mut SavedFile,
 ) -> Result<(), FileError> {
     let mut found = 0;
     let mut failure = None;
-    view.for_each_value(|key, object| {
+    // A value and its encoding are in memory together.
+    let most_bytes = match facts.machine_bytes {
+        0 => u64::MAX,
+        bytes => bytes / 2,
+    };
+    view.for_each_value(most_bytes, |key, object| {
         found += 1;
         let Some(object) = object else {
             saved.expired += 1;

@@ -311,6 +311,7 @@ fn lengths_are_not_trusted() {
 
 fn facts(now_ms: u64) -> SaveFacts {
     SaveFacts {
+        machine_bytes: 0,
         skew: ClockSkew::default(),
         redis_version: "7.2.0".into(),
         now_ms,
@@ -328,6 +329,7 @@ fn dataset_of(keys: &[(u8, Vec<u8>, Value, Option<u64>)]) -> Dataset {
     let mut dataset =
         Dataset::open(FIRST_REGION, Arc::clone(&engine), DatasetOptions::default()).unwrap();
     let mut txn = dataset.begin(LogIndex(1), Term(1), 1000, 7);
+    txn.raise_level(crate::level::NEWEST).unwrap();
     for (db, key, value, expire_at_ms) in keys {
         txn.select(DbIndex(*db));
         value.store(&mut txn, key, *expire_at_ms).unwrap();
@@ -420,6 +422,29 @@ fn a_saved_file_reads_back() {
         }
     );
     assert_eq!(read_all(&file.into_inner()).unwrap().0.len(), 27);
+}
+
+#[test]
+fn a_value_that_would_exhaust_the_memory_fails_the_file() {
+    let dataset = dataset_of(&[(
+        0,
+        b"jobs".to_vec(),
+        Value::List(vec![vec![b'x'; 1000]; 1000]),
+        None,
+    )]);
+    let save_with = |machine_bytes| {
+        save(
+            &dataset,
+            &SaveFacts {
+                machine_bytes,
+                ..facts(1000)
+            },
+            Cursor::new(Vec::new()),
+        )
+    };
+    assert_eq!(save_with(3 << 20).unwrap().1.keys, 1);
+    let error = save_with(1 << 20).unwrap_err().to_string();
+    assert!(error.contains("\"jobs\" takes more than half"), "{error}");
 }
 
 /// Fields that expire need a reader of 7.4: the head says so, and the checksum is still right.

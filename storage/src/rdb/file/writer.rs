@@ -72,11 +72,17 @@ impl<W: Write + Seek> FileWriter<W> {
         self.put()
     }
 
-    /// A key. Fails if the dialect has no encoding for its type.
+    /// A key. Fails if the dialect has no encoding for its type, or if its elements were too large to be read.
     pub fn key(&mut self, key: &[u8], object: &Object<'_>) -> io::Result<()> {
         if (self.dialect, object.kind()) == (Dialect::Valkey, Kind::Array) {
             return Err(io::Error::other(format!(
                 "key \"{}\" holds an array, which Valkey cannot read. Delete the arrays, or use Redis 8.8 or later",
+                key.escape_ascii()
+            )));
+        }
+        if object.lacks_elements() {
+            return Err(io::Error::other(format!(
+                "key \"{}\" takes more than half of the machine's memory, and an RDB file needs each value whole. Use backups instead",
                 key.escape_ascii()
             )));
         }
@@ -91,10 +97,8 @@ impl<W: Write + Seek> FileWriter<W> {
         // The key goes between the type, which depends on the value, and the value.
         let mut encoded_key = Vec::new();
         string::write(&mut encoded_key, key);
-        let value = self.buffer.split_off(kind_at + 1);
-        self.put()?;
-        self.put_bytes(&encoded_key)?;
-        self.put_bytes(&value)
+        self.buffer.splice(kind_at + 1..kind_at + 1, encoded_key);
+        self.put()
     }
 
     /// Ends the file, and returns the flushed output.
@@ -119,16 +123,10 @@ impl<W: Write + Seek> FileWriter<W> {
     }
 
     fn put(&mut self) -> io::Result<()> {
-        let buffer = std::mem::take(&mut self.buffer);
-        self.put_bytes(&buffer)?;
-        self.buffer = buffer;
+        self.body.0.update(&self.buffer);
+        self.body.1 += self.buffer.len() as u64;
+        self.out.write_all(&self.buffer)?;
         self.buffer.clear();
         Ok(())
-    }
-
-    fn put_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.body.0.update(bytes);
-        self.body.1 += bytes.len() as u64;
-        self.out.write_all(bytes)
     }
 }

@@ -215,6 +215,7 @@ fn export(target: &Path, settings: &Settings, registry: &Registry) -> anyhow::Re
                 with_keys: true,
                 skew: ClockSkew::default(),
                 memory_bytes: 0,
+                machine_bytes: 0,
                 // So that no server mistakes the file for its own and replaces it.
                 writer: u64::MAX,
             };

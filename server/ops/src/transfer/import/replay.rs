@@ -212,7 +212,7 @@ impl Replay {
         let mut done = 0;
         for (db, view) in views.iter().filter(|(_, view)| !view.is_empty()) {
             let mut taken = Ok(Some(()));
-            view.for_each_value(|key, object| {
+            view.for_each_value(u64::MAX, |key, object| {
                 done += 1;
                 feed.reach(size * done / all);
                 taken = match object {
