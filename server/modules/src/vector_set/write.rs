@@ -160,10 +160,13 @@ fn change_element(
             changes = Some(set.into_changes());
         }
     }
-    let stored = changes
-        .map(|changes| store(txn, key, changes))
-        .transpose()?;
-    out.boolean(stored.is_some());
+    let exists = changes.is_some();
+    match changes {
+        Some(changes) => store(txn, key, changes)?,
+        // This removes an expired key. A Redis replica would still find it.
+        None => value::edit(txn, key, KIND, |_| Ok(()))?,
+    }
+    out.boolean(exists);
     Ok(())
 }
 
