@@ -63,6 +63,9 @@ pub struct NewerForm {
 /// A test of a command's arguments, the name first.
 pub type ArgsTest = fn(&[&[u8]]) -> bool;
 
+/// See [`Traits::adds_labels`].
+pub type LabelsTest = fn(&[&[u8]], has_labels: bool) -> bool;
+
 /// The special rules for running one command. "It" in the fields is the command.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
@@ -80,6 +83,8 @@ pub struct Traits {
     pub follows_elements: bool,
     /// Whether it also uses the keys that its values [link](crate::links) to.
     pub follows_links: Option<ArgsTest>,
+    /// Whether it may add to the index of labels, given whether its first key has labels.
+    pub adds_labels: Option<LabelsTest>,
     /// How it finds its keys, if it names none.
     pub query: Option<&'static KeyQuery>,
     /// It counts keys, so expired keys must be removed first.
@@ -142,6 +147,7 @@ impl Traits {
         takes: None,
         follows_elements: false,
         follows_links: None,
+        adds_labels: None,
         query: None,
         counts_keys: false,
         finds_scripts: false,
@@ -228,6 +234,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::follows_links`].
     pub const fn follows_links_if(mut self, test: ArgsTest) -> Self {
         self.traits.follows_links = Some(test);
+        self
+    }
+
+    /// See [`Traits::adds_labels`].
+    pub const fn adds_labels(mut self, test: LabelsTest) -> Self {
+        self.traits.adds_labels = Some(test);
         self
     }
 

@@ -31,7 +31,7 @@ mod request;
 mod script;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -125,6 +125,8 @@ pub struct Machine {
     primary_changed: Arc<Notify>,
     indexed_fields: Arc<AtomicUsize>,
     indexes_changed: Arc<Notify>,
+    /// The memory of the labels after the last entry.
+    label_bytes: Arc<AtomicU64>,
     backlog: Arc<Backlog>,
     memory_only: Arc<MemoryOnly>,
 }
@@ -156,6 +158,7 @@ impl Machine {
             primary_changed: Arc::default(),
             indexed_fields: Arc::new(indexed_fields.into()),
             indexes_changed: Arc::default(),
+            label_bytes: Arc::default(),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
             large_slots,
@@ -393,6 +396,11 @@ impl Machine {
         self.most_indexed_fields() > 0
     }
 
+    /// Whether the Region has a search index or labels. Takes no lock.
+    pub fn has_index_memory(&self) -> bool {
+        self.has_indexes() || self.label_bytes.load(Ordering::Relaxed) > 0
+    }
+
     /// At least the number of fields in all search indexes. Takes no lock.
     #[inline]
     pub fn most_indexed_fields(&self) -> usize {
@@ -401,6 +409,12 @@ impl Machine {
 
     #[inline]
     fn note_indexes(&self, dataset: &Dataset) {
+        let label_bytes = dataset.label_bytes();
+        if label_bytes != self.label_bytes.load(Ordering::Relaxed) {
+            self.label_bytes.store(label_bytes, Ordering::Relaxed);
+            dataset.report_memory();
+            self.indexes_changed.notify_one();
+        }
         // Also the last index leaves something to clear away.
         if dataset.has_indexes() || self.has_indexes() {
             self.indexed_fields

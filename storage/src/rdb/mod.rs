@@ -130,18 +130,20 @@ pub fn longest_string(payload: &[u8]) -> usize {
 
 /// The level that the type of a payload's value needs.
 pub fn level_of(payload: &[u8]) -> Level {
-    let mut value = match payload.split_first() {
-        Some((&codec::MODULE, value)) => value,
-        Some((&codec::ARRAY, _)) => return Kind::Array.level(),
-        _ => return level::FIRST,
-    };
-    let module_type =
-        ModuleReader::begin(codec::MODULE, &mut value, level::MODULES).map(|it| it.module_type);
-    let is_its = |kind: &Kind| module_type.is_some_and(|it| kind.module_types().contains(&it));
+    match payload.first() {
+        Some(&codec::MODULE) => module_kind_of(payload).map_or(level::MODULES, Kind::level),
+        Some(&codec::ARRAY) => Kind::Array.level(),
+        _ => level::FIRST,
+    }
+}
+
+/// The type of a payload's value, if that is a module's in Redis.
+pub fn module_kind_of(payload: &[u8]) -> Option<Kind> {
+    let (&code, mut value) = payload.split_first()?;
+    let module_type = ModuleReader::begin(code, &mut value, level::MODULES)?.module_type;
     Kind::ALL
         .into_iter()
-        .find(is_its)
-        .map_or(level::MODULES, Kind::level)
+        .find(|kind| kind.module_types().contains(&module_type))
 }
 
 /// The value in a payload of RESTORE. All replicas must agree on it, so the versions that are read depend on the level in force.

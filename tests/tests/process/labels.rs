@@ -195,3 +195,57 @@ fn a_rule_works_across_regions() {
         "[[{d}sum [] [80 10]]]"
     );
 }
+
+/// 12 MB of labels, or as many as are accepted. Returns the refusal.
+fn add_long_labels(client: &mut Client) -> Option<String> {
+    let long = "x".repeat(8000);
+    let mut replies = (0..1500).map(|n| {
+        call(
+            client,
+            &format!("TS.CREATE s{n} LABELS kind long own {n}{long}"),
+        )
+    });
+    replies.find(|reply| reply != "OK")
+}
+
+#[test]
+fn a_store_refuses_labels_beyond_half_of_its_memory() {
+    let (server, _dir) = start(&["--maxmemory", "8mb"]);
+    let client = &mut server.client();
+    assert!(add_long_labels(client).is_some_and(|it| it.starts_with("OOM")));
+    for command in [
+        "TS.ADD new 1 1 LABELS a b",
+        "TS.ALTER s0 LABELS a b",
+        "COPY s0 new",
+        "EVAL redis.call('copy','s0','new') 0",
+    ] {
+        assert!(call(client, command).starts_with("OOM"), "{command}");
+    }
+    last(
+        client,
+        "TS.ADD s0 1 1 LABELS a b; TS.ADD plain 1 1; TS.ALTER s1 LABELS; SET k v; FLUSHALL",
+    );
+    until("room", || {
+        (call(client, "TS.CREATE new LABELS a b") == "OK").then_some(())
+    });
+}
+
+#[test]
+fn a_cache_on_disk_evicts_series_for_their_labels() {
+    let (server, _dir) = start(&[
+        "--maxmemory",
+        "8mb",
+        "--maxdisk",
+        "1gb",
+        "--maxmemory-policy",
+        "allkeys-lru",
+    ]);
+    let client = &mut server.client();
+    // On a busy machine a write may give up its wait for the eviction.
+    add_long_labels(client);
+    until("less than 3.5 MB of labels", || {
+        (1..450)
+            .contains(&client.lines(&["TS.QUERYINDEX", "kind=long"]).len())
+            .then_some(())
+    });
+}

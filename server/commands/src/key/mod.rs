@@ -117,6 +117,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .fast(),
     DataCommand::write(docs::COPY, -3, KEY, &[READ, OVERWRITE.at(2)], rename::copy)
         .effects(rename::copy_effects)
+        .adds_labels(|_, has_labels| has_labels)
         .cost(Cost::Of(cost::copy))
         .selecting(needs::key_itself)
         .overwrites(1)

@@ -59,7 +59,7 @@ impl Eviction {
         };
         if resource == Resource::Indexes {
             let asked = std::mem::take(&mut pressure.asked().index_bytes);
-            let dataset = machine.has_indexes().then(lock).flatten();
+            let dataset = machine.has_index_memory().then(lock).flatten();
             let own = dataset.map_or(0, |it| it.limit(resource).bytes_to_evict(0));
             (due.bytes, due.is_asked) = (own.max(asked), asked > 0);
             return Some(due);
@@ -181,7 +181,7 @@ impl Evictor {
         Ok((!has_none).then_some(due))
     }
 
-    /// The worst keys of a sample from one index, until their removal frees about `bytes` there.
+    /// The worst keys of a sample from one search index or from the labels, until their removal frees about `bytes` there.
     fn indexed_victims(
         &mut self,
         machine: &Machine,
@@ -192,12 +192,25 @@ impl Evictor {
         let (db, index, is_volatile) = {
             let dataset = lock();
             // An index's chance is its share of the memory.
-            let (drawn, mut sum) = (for_index % dataset.databases().index_bytes().max(1), 0);
+            let (drawn, mut sum) = (
+                for_index % dataset.limit(Resource::Indexes).used_bytes().max(1),
+                0,
+            );
             let Some((db, index)) = dataset.all_indexes().find(|(_, it)| {
                 sum += it.bytes();
                 drawn < sum
             }) else {
-                return Ok(Vec::new());
+                let Some((db, keys, bytes_per_key)) = dataset.sample_labelled(SAMPLE_KEYS, random)
+                else {
+                    return Ok(Vec::new());
+                };
+                drop(dataset);
+                return self.on_disk.victims_among(
+                    lock,
+                    (db, keys),
+                    bytes.div_ceil(bytes_per_key) as usize,
+                    random,
+                );
             };
             (db, Arc::clone(index), dataset.limits().policy.is_volatile())
         };

@@ -44,16 +44,19 @@ const SERIES: Group = Group::Paged(KIND);
 pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::CREATE, -2, SERIES, &[INSERT], write::create)
         .effects(rules::same)
+        .adds_labels(creates_labels)
         .cost(Cost::Fixed(200))
         .deny_oom()
         .fast(),
     DataCommand::write(docs::ALTER, -2, SERIES, &[UPDATE], write::alter)
         .effects(rules::same)
+        .adds_labels(|args, _| creates_labels(args, false))
         .cost(Cost::Of(demand::header_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::ADD, -4, SERIES, &[INSERT], add::add)
         .effects(effects::add)
+        .adds_labels(creates_labels)
         .follows_links()
         .cost(Cost::Of(demand::add_cost))
         .time(Time::Quick)
@@ -66,12 +69,14 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::INCRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
+        .adds_labels(creates_labels)
         .follows_links()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::DECRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
+        .adds_labels(creates_labels)
         .follows_links()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
@@ -121,6 +126,17 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .cost(Cost::Of(import::cost))
         .deny_oom(),
 ];
+
+/// Many programs repeat the labels with each sample. They have no effect on a series that exists.
+fn creates_labels(args: &[&[u8]], has_labels: bool) -> bool {
+    !has_labels
+        && args
+            .iter()
+            .skip(2)
+            .rev()
+            .skip(2)
+            .any(|arg| arg.eq_ignore_ascii_case(b"LABELS"))
+}
 
 fn has_latest(args: &[&[u8]]) -> bool {
     words::Words(args).has("LATEST")

@@ -106,7 +106,7 @@ impl Region {
     /// The memory that the leader should free in this follower's indexes. `None` without indexes, and while the lock is busy.
     fn index_excess(&self) -> Option<u64> {
         let lock = || self.try_memory(LOCK_TIMEOUT);
-        let dataset = self.machine.has_indexes().then(lock)??;
+        let dataset = self.machine.has_index_memory().then(lock)??;
         let limit = dataset.limit(Resource::Indexes);
         let maxmemory = dataset.limits().maxmemory_bytes;
         let bytes = limit.bytes_to_evict(maxmemory / INDEX_SLACK_PARTS);

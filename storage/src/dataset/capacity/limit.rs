@@ -19,7 +19,7 @@ pub enum Resource {
     Memory,
     /// The data on disk.
     Disk,
-    /// The memory of search indexes, in a cache with `maxdisk`.
+    /// The memory of search indexes and labels, in a cache with `maxdisk`.
     Indexes,
 }
 
@@ -66,7 +66,9 @@ impl Limit<'_> {
             Resource::Memory => capacity.is_memory_cache(),
             Resource::Disk => has_maxdisk,
             Resource::Indexes => {
-                has_maxdisk && limits.maxmemory_bytes > 0 && self.dataset.has_indexes()
+                has_maxdisk
+                    && limits.maxmemory_bytes > 0
+                    && (self.dataset.has_indexes() || self.dataset.label_bytes() > 0)
             }
         };
         is_in_force.then(|| self.configured_bytes())
@@ -82,7 +84,7 @@ impl Limit<'_> {
             }
             Resource::Memory => self.dataset.data_bytes(),
             Resource::Disk => self.dataset.used_disk(),
-            Resource::Indexes => self.dataset.databases.index_bytes(),
+            Resource::Indexes => self.dataset.databases.index_bytes() + self.dataset.label_bytes(),
         }
     }
 

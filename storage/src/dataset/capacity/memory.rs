@@ -33,7 +33,7 @@ pub(super) struct MemoryShare {
     pub(super) weight: SumShare,
     /// The last reported value of [`Dataset::used_disk`].
     pub(super) used_disk: SumShare,
-    /// The last reported memory of the search indexes.
+    /// The last reported memory of the search indexes and labels.
     pub(super) indexes: SumShare,
     headroom: Sum,
 }
@@ -117,7 +117,9 @@ impl Dataset {
         let share = &self.capacity.share;
         share.weight.set(self.bytes_to_weigh());
         share.used_disk.set(self.used_disk());
-        share.indexes.set(self.databases.index_bytes());
+        share
+            .indexes
+            .set(self.limit(Resource::Indexes).used_bytes());
     }
 
     /// Sets how much of the memory limit the data may take. The process needs the rest: for the engines' caches, the log, buffers and the

@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, put_varint, take_varint};
-use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex};
+use crate::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex, LogIndex};
 use crate::types::relations::Relations;
 use crate::types::{KeyHasher, Kind};
 use crate::{Error, Result, keys};
@@ -193,6 +193,41 @@ impl Dataset {
                 .insert(self.hasher.position(key), key, kind, labels);
         }
         Some(())
+    }
+
+    /// The memory of the indexes of labels. It counts with that of the search indexes, because it cannot go to the disk either.
+    pub fn label_bytes(&self) -> u64 {
+        self.databases
+            .iter()
+            .map(|it| it.labels.memory_bytes() as u64)
+            .sum()
+    }
+
+    /// Whether `key` has labels.
+    pub fn has_labels(&self, db: DbIndex, key: &[u8]) -> bool {
+        self.database(self.physical(db))
+            .labels
+            .find(self.hasher.position(key), key)
+            .is_some()
+    }
+
+    /// For eviction: the database with the largest index, up to `count` of its keys, and the mean memory of one there.
+    pub fn sample_labelled(
+        &self,
+        count: usize,
+        random: u64,
+    ) -> Option<(DbIndex, Vec<Box<[u8]>>, u64)> {
+        let all = (0..DB_COUNT)
+            .map(DbIndex)
+            .map(|db| (db, &self.database(self.physical(db)).labels));
+        let (db, index) = all.max_by_key(|(_, index)| index.memory_bytes())?;
+        let (len, buckets) = (index.keys.len(), index.keys.num_buckets());
+        let first = (random as usize).checked_rem(buckets)?;
+        let found = (first..buckets)
+            .chain(0..first)
+            .filter_map(|at| index.keys.get_bucket(at));
+        let keys = found.take(count).map(|it| it.key.clone()).collect();
+        Some((db, keys, index.memory_bytes().checked_div(len)? as u64))
     }
 
     fn labelled_set(

@@ -30,7 +30,7 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     }
     if shared.regions.index_status().lacks_room {
         found.push(finding(
-            "Search indexes take too much of maxmemory, so writes to their keys are refused.",
+            "Search indexes or labels of time series take too much of maxmemory, so writes that add to them are refused.",
             "Raise maxmemory, delete keys, or drop an index. FT.INFO shows the size of each.",
         ));
     }

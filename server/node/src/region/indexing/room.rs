@@ -1,4 +1,4 @@
-//! Keeps the indexes within their part of `maxmemory`, which they cannot leave for the disk as keys can.
+//! Keeps search indexes and labels within their part of `maxmemory`, which they cannot leave for the disk as keys can.
 //!
 //! A cache with `maxdisk` evicts their keys. Admission slows the writers of an index that lags, and refuses them when nothing makes room.
 
@@ -14,6 +14,8 @@ use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
 use storage::ids::DbIndex;
 use storage::proto::command::{Lack, Request};
+use storage::rdb;
+use storage::types::relations::Relations;
 use tokio::time::sleep;
 
 use super::{LOCK_TIMEOUT, PAUSE, ROUND};
@@ -30,7 +32,7 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Growth {
     None,
-    /// A script names one of their keys. It may also only read or delete it.
+    /// A script names one of their keys, or labels take most of the room. It may also only read or delete.
     ByScript,
     ByCommand,
 }
@@ -41,12 +43,39 @@ impl Growth {
         let commands =
             transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
         let each = commands.filter_map(|(db, args)| {
-            Some(Self::of_call(
-                dataset.indexes(machine::database(db).ok()?).all(),
-                &args,
-            ))
+            let db = machine::database(db).ok()?;
+            Some(
+                Self::of_call(dataset.indexes(db).all(), &args).max(Self::of_labels(
+                    dataset,
+                    db,
+                    Call::find(&args)?,
+                )),
+            )
         });
         each.max().unwrap_or(Self::None)
+    }
+
+    fn of_labels(dataset: &Dataset, db: DbIndex, call: Call<'_>) -> Self {
+        let (traits, args) = (&call.command.traits, call.args);
+        let has_labels = || {
+            call.keys()
+                .next()
+                .is_some_and(|key| dataset.has_labels(db, key))
+        };
+        let restored = traits
+            .payload
+            .and_then(|at| rdb::module_kind_of(args.get(at)?));
+        if traits
+            .adds_labels
+            .is_some_and(|test| test(args, has_labels()))
+            || restored.and_then(Relations::of).is_some()
+        {
+            Self::ByCommand
+        } else if call.runs_script() && dataset.label_bytes() > dataset.databases().index_bytes() {
+            Self::ByScript
+        } else {
+            Self::None
+        }
     }
 
     fn of_call(indexes: &[Arc<SearchIndex>], args: &[&[u8]]) -> Self {
