@@ -13,7 +13,7 @@
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)
-if short_form "fakeredis, redis-rs, and redis-py's tests of RESP2, asyncio, Pub/Sub, connections and timing"; then
+if short_form "fakeredis, redis-rs, and redis-py's tests of RESP2, asyncio, Pub/Sub, connections, timing, time series and vector sets"; then
     NAMES=(redis-py)
 fi
 [ $# -eq 0 ] || NAMES=("$@")

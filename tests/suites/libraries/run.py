@@ -70,6 +70,8 @@ class Job:
     def files_of_modules(self, folders: list[str]) -> list[str]:
         """Those directly in these folders, if the server has the modules."""
         files = OF_MODULES[self.library] if self.out.name == "tinykv-server" else []
+        if self.sample:
+            files = [file for file in files if not file.endswith(("timeseries.py", "vsets.py"))]
         return [file for file in files if file.rpartition("/")[0] in folders]
 
 

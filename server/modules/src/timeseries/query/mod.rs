@@ -44,6 +44,9 @@ pub(super) fn range(
             return Ok(());
         }
     }
+    if !series.pages.is_cold() && value.defers(ctx, range.filled_rows(&series)?) {
+        return Ok(());
+    }
     if series.header.count > MANY_SAMPLES {
         budget.check_work(range.work(&series, u32::MAX.into())? as usize, 1)?;
     }

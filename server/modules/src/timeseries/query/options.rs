@@ -154,6 +154,23 @@ impl Range {
         }
         Ok(samples * (1 + self.aggregators().len() as u64))
     }
+
+    /// About the rows of a range with EMPTY, which may be many even for two samples. 0 for any other range.
+    pub(super) fn filled_rows(&self, series: &Series<'_>) -> Result<u64> {
+        let Some(aggregation) = self.aggregation.as_ref().filter(|it| it.with_empty) else {
+            return Ok(0);
+        };
+        let ends = series
+            .samples(0, MAX_TIME, false)?
+            .next()?
+            .zip(series.header.last());
+        let span_ms = ends.map_or(0, |(first, last)| {
+            last.time
+                .min(self.to)
+                .saturating_sub(first.time.max(self.from))
+        });
+        Ok((span_ms / aggregation.duration_ms).min(self.count as u64))
+    }
 }
 
 /// COUNT is also the name of an aggregator.
