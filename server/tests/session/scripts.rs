@@ -477,7 +477,8 @@ fn hello_info_and_module_list_name_the_same_version_and_modules() {
         eval(&mut client, "return redis.REDIS_VERSION", &[], &[]),
         "8.8.0"
     );
-    let modules = "name bf ver 80800 path  args  name ReJSON ver 80800 path  args  name search ver 80800 path  args ";
+    let modules = "name bf ver 80800 path  args  name ReJSON ver 80800 path  args  name search ver 80800 path  args  \
+                   name timeseries ver 80800 path  args  name vectorset ver 1 path  args ";
     assert_eq!(client.text("MODULE LIST"), modules);
     let hello = client.text("HELLO");
     assert!(

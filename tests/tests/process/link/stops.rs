@@ -60,7 +60,7 @@ fn nothing_of_a_transaction_is_executed_if_a_part_does_not_exist_here() {
         ("ZUNIONSTORE u 1 z AGGREGATE MEAN", "ZUNIONSTORE of"),
         ("RESTORE r 0 damaged", "RESTORE of"),
         ("FUNCTION LOAD nonsense", "FUNCTION LOAD fails"),
-        ("VREM a b", "VREM, which does not exist"),
+        ("TFCALL a b", "TFCALL, which does not exist"),
         ("INCR a b", "INCR with 2 arguments"),
         ("SELECT 16", "database above 15"),
     ] {
@@ -81,7 +81,10 @@ fn commands_that_need_their_keys_pass_in_a_transaction() {
         "MULTI; XADD s 1-1 f 1; XGROUP CREATE s g 0; XCLAIM s g c 0 1-1 FORCE JUSTID; XGROUP SETID s g 1-1; XSETID s 2-2; \
          GEOADD p 1 1 m; GEORADIUSBYMEMBER p m 1 km STORE q; GEOSEARCHSTORE q p FROMMEMBER m BYRADIUS 1 km; \
          HSET h f 1; HPEXPIREAT h 9999999999999 FIELDS 1 f; SORT q STORE l BY nosort; LSET l 0 x; RENAME l k; \
-         BF.RESERVE f 0.01 10; BF.INSERT f NOCREATE ITEMS a; \
+         BF.RESERVE f 0.01 10; BF.INSERT f NOCREATE ITEMS a; CF.ADD c a; CF.INSERT c NOCREATE ITEMS b; CF.COMPACT c; \
+         TS.CREATE t; TS.CREATE u; TS.ALTER t RETENTION 9; TS.CREATERULE t u AGGREGATION sum 5; TS.MADD t 1 1; \
+         CMS.INITBYDIM m 9 2; CMS.INCRBY m a 1; CMS.MERGE m 1 m; TOPK.RESERVE o 1; TOPK.ADD o a; \
+         TDIGEST.CREATE d; TDIGEST.ADD d 1; TDIGEST.MERGE e 1 d; \
          SELECT 1; SET last 1; COPY last last DB 0; EXEC",
     );
     becomes(copy, "GET last", "1");
