@@ -32,6 +32,9 @@ const KEY_BYTES: usize = 96;
 const MEMBER_BYTES: usize = 18;
 const SET_BYTES: usize = 150;
 
+/// A database, some of its keys, and the mean memory of one in the index.
+type Sample = (DbIndex, Vec<Box<[u8]>>, u64);
+
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct LabelledKey {
     key: Box<[u8]>,
@@ -211,12 +214,8 @@ impl Dataset {
             .is_some()
     }
 
-    /// For eviction: the database with the largest index, up to `count` of its keys, and the mean memory of one there.
-    pub fn sample_labelled(
-        &self,
-        count: usize,
-        random: u64,
-    ) -> Option<(DbIndex, Vec<Box<[u8]>>, u64)> {
+    /// For eviction: up to `count` keys of the largest index.
+    pub fn sample_labelled(&self, count: usize, random: u64) -> Option<Sample> {
         let all = (0..DB_COUNT)
             .map(DbIndex)
             .map(|db| (db, &self.database(self.physical(db)).labels));
