@@ -90,7 +90,9 @@ def with_policy(rows):
 def test_no_command_is_left_out(masters):
     tested = {name for name, *_ in TO_EACH + SUMMED + DIVIDED}.union(TESTED_APART)
     # Valkey's COMMANDLOG is SLOWLOG under another name.
-    assert {name.replace("COMMANDLOG", "SLOWLOG") for name in with_policy(masters.nodes[0].call("COMMAND"))} == tested
+    named = {name.replace("COMMANDLOG", "SLOWLOG") for name in with_policy(masters.nodes[0].call("COMMAND"))}
+    # Redis has no CLUSTERSCAN to compare with. The process tests of sharding cover it.
+    assert named - {"CLUSTERSCAN"} == tested
 
 
 def fits(reply, expected):
