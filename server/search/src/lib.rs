@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `schema`, `request`, `query` | the parsers: of FT.CREATE, of the commands that search, and of their queries |
 //! | `index` | documents, words, tags and numbers; plans, matching, scoring and loading |
-//! | `vector` | 8-bit codes of vectors, their scan, the graph and its saved form |
+//! | `vector` | 8-bit codes of vectors, their scan, the graph and its saved form; [`hnsw`], which vector sets share |
 //! | `aggregate` | the steps of FT.AGGREGATE, and their expressions |
 //! | `text`, `excerpt`, `point`, `shape` | words, stems and sounds; highlights and summaries; the values of GEO and GEOSHAPE |
 //! | `source`, `settings`, `value`, `part`, `profile` | what goes in, and what comes out |
@@ -53,4 +53,4 @@ pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Word
 pub use summary::{FieldSummary, Summary};
 pub use text::lower_case;
 pub use value::{Value, number_text};
-pub use vector::{Visited, differing_bits, float_product, product, warm_all, warm_cache};
+pub use vector::{differing_bits, float_product, hnsw, product, warm_all, warm_cache};

@@ -4,10 +4,11 @@
 //! But an element that drops a link takes it from its neighbour too, so neighbours with few links are spared.
 
 use commands::error::CommandResult;
+use search::hnsw;
 
 use super::set::{Id, MAX_HEIGHT, Set};
 use super::vector::{HEAD_BYTES, Probe};
-use super::walk::{Nearest, Scored};
+use super::walk::Scored;
 
 /// A larger `M` acts like this one. The work of a change may grow with its cube.
 const MAX_M: usize = 128;
@@ -28,11 +29,9 @@ impl Set<'_> {
         Ok(self.replace_link(b, layer, Some(a), Some(a))?)
     }
 
-    /// One element in `M` reaches the next layer.
     fn draw_height(&mut self) -> usize {
         self.header.insertions = self.header.insertions.wrapping_add(1);
-        let draw = storage::random::next(&mut self.header.insertions.into());
-        ((u64::MAX / draw.max(1)).ilog(self.most_links(1) as u64) as usize).min(MAX_HEIGHT)
+        hnsw::height(self.header.insertions.into(), self.most_links(1)).min(MAX_HEIGHT)
     }
 
     /// Adds an element, or gives `old` another vector. Its neighbours are chosen among the `ef` nearest.
@@ -49,6 +48,7 @@ impl Set<'_> {
             Some(id) => self.unlink(id)?,
             None => {}
         }
+        let ef = ef.max(self.most_links(1));
         // Walks are quicker before pages have changed.
         let candidates = match self.len() > usize::from(old.is_some()) {
             true => self.candidates(&Probe::new(self.header.shape, record), height, ef)?,
@@ -59,30 +59,13 @@ impl Set<'_> {
             None => self.push(name, record)?,
         };
         self.set_layers(id, &vec![Vec::new(); height + 1]);
-        for (layer, near) in candidates.iter().rev().enumerate() {
+        for (layer, near) in candidates.iter().enumerate() {
             self.link(id, layer, near)?;
         }
         if candidates.len() <= height {
             self.header.entry = id;
         }
         Ok(id)
-    }
-
-    /// The nearest elements of each layer that exists, from `height` downwards.
-    fn candidates(
-        &self,
-        probe: &Probe,
-        height: usize,
-        ef: usize,
-    ) -> CommandResult<Vec<Vec<Scored>>> {
-        let (mut start, mut candidates) = (self.descend(probe, height)?, Vec::new());
-        for layer in (0..=height.min(self.height(self.header.entry)?)).rev() {
-            let nearest = Nearest::new(ef.max(self.most_links(1)), None);
-            let near = self.walk(probe, (start, layer), nearest, usize::MAX)?;
-            start = near.first().copied().unwrap_or(start);
-            candidates.push(near);
-        }
-        Ok(candidates)
     }
 
     /// Whether one of `others` is a better way to `target` than a direct link. Equal vectors need only one link among them.

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `set` | the layout of the header and the pages |
 //! | `vector`, `projection` | quantisation and distances; `REDUCE` |
-//! | `walk`, `link` | searches of the graph; changes of it |
+//! | `walk`, `link` | searches of the graph, by [`search::hnsw`]; changes of it |
 //! | `filter` | the expressions of `FILTER` |
 //! | `write`, `similar`, `read` | the commands. As in Redis, they send no keyspace events |
 //! | `rdb` | the way to and from Redis |

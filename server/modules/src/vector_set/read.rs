@@ -8,7 +8,7 @@ use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::sample::{self, Draw};
 use resp::Writer;
-use search::Visited;
+use search::hnsw::Visited;
 use storage::dataset::View;
 
 use super::KIND;

@@ -35,7 +35,7 @@ pub(super) const M_RANGE: (i64, i64) = (4, 4096);
 /// The highest layer that Redis loads.
 pub(super) const MAX_HEIGHT: usize = 16;
 
-pub(super) type Id = u32;
+pub(super) type Id = search::hnsw::NodeId;
 /// The neighbours of an element in each of its layers, the lowest first.
 pub(super) type Layers = Vec<Vec<Id>>;
 

@@ -11,7 +11,7 @@ use storage::dataset::View;
 use super::filter::Filter;
 use super::set::Set;
 use super::vector::{self, Probe};
-use super::walk::{Nearest, Scored};
+use super::walk::Scored;
 use super::{EF_RANGE, KIND, option, projection, read};
 use crate::value;
 
@@ -123,17 +123,14 @@ impl<'a> Query<'a> {
         let (probe, filter) = (&self.probe, self.filter.as_ref());
         set.meter.spend(self.count * FUEL_OF_ELEMENT)?;
         if !self.is_exact {
-            let (start, steps) = (
-                set.descend(probe, 0)?,
-                self.most_steps().unwrap_or(usize::MAX),
-            );
-            let found = set.walk(probe, (start, 0), Nearest::new(self.ef, filter), steps)?;
+            let steps = self.most_steps().unwrap_or(usize::MAX);
+            let found = set.walk(probe, self.ef, filter, steps)?;
             // Otherwise the walk began in a small part that is cut off from the graph.
             if found.len() == self.ef || filter.is_some() {
                 return Ok(found);
             }
         }
-        set.compare_all(probe, Nearest::new(self.count, filter))
+        set.compare_all(probe, self.count, filter)
     }
 
     fn reply(&self, set: &Set<'_>, found: &[Scored], out: &mut Writer<'_>) -> CommandResult {

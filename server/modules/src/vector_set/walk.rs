@@ -1,10 +1,7 @@
-//! Searches of the graph, a hierarchical navigable small world after Malkov and Yashunin (2016).
+//! Shows a set to the [walks](search::hnsw) of search, and counts their work.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-
-use commands::error::CommandResult;
-use search::Visited;
+use commands::error::{CommandError, CommandResult};
+use search::hnsw::{Graph, Nearest, Neighbour, Visited};
 use smallvec::SmallVec;
 
 use super::filter::Filter;
@@ -41,51 +38,46 @@ impl Scored {
     }
 }
 
-/// The nearest matches so far.
-pub(super) struct Nearest<'f> {
-    found: BinaryHeap<Scored>,
-    most: usize,
-    filter: Option<&'f Filter<'f>>,
-    /// Only nearer elements are of interest.
-    bound: f32,
+impl Neighbour for Scored {
+    #[inline]
+    fn node(self) -> Id {
+        self.id()
+    }
+
+    #[inline]
+    fn distance(self) -> f64 {
+        Self::distance(self).into()
+    }
 }
 
-impl<'f> Nearest<'f> {
-    pub(super) fn new(most: usize, filter: Option<&'f Filter<'f>>) -> Self {
-        Self {
-            found: BinaryHeap::with_capacity(most.min(256)),
-            most,
-            filter,
-            bound: f32::INFINITY,
-        }
+/// A set with a vector to look for.
+struct Query<'q, 'a>(&'q Set<'a>, &'q Probe);
+
+impl Graph for Query<'_, '_> {
+    type Neighbour = Scored;
+    type Error = CommandError;
+
+    fn entry(&self) -> CommandResult<(Id, usize)> {
+        Ok((self.0.header.entry, self.0.height(self.0.header.entry)?))
     }
 
-    /// Keeps an element if it is near enough and matches. Returns whether it is near enough.
-    #[inline(always)]
-    fn offer(&mut self, set: &Set<'_>, element: Scored) -> CommandResult<bool> {
-        if element.distance() >= self.bound {
-            return Ok(false);
-        }
-        if let Some(filter) = self.filter
-            && !filter.matches(&set.attributes(element.id())?, &set.meter)?
-        {
-            return Ok(true);
-        }
-        if self.found.len() < self.most {
-            self.found.push(element);
-        } else if let Some(mut worst) = self.found.peek_mut() {
-            *worst = element;
-        }
-        if let Some(worst) = self.found.peek().filter(|_| self.found.len() == self.most) {
-            self.bound = worst.distance();
-        }
-        Ok(true)
+    fn visited(&self, ef: usize) -> Visited {
+        Visited::for_search(self.0.len(), self.0.visits(ef))
     }
 
-    fn into_sorted(self) -> Vec<Scored> {
-        let mut found = self.found.into_vec();
-        found.sort_unstable();
-        found
+    #[inline]
+    fn read_links(&self, id: Id, layer: usize, out: &mut Vec<Id>) -> CommandResult {
+        Ok(self.0.read_links(id, layer, out)?)
+    }
+
+    #[inline]
+    fn warm_links(&self, id: Id) {
+        self.0.warm_links(id);
+    }
+
+    #[inline]
+    fn compare(&self, ids: &[Id], out: &mut Vec<Scored>) -> CommandResult {
+        self.0.compare(self.1, ids, out)
     }
 }
 
@@ -130,75 +122,61 @@ impl Set<'_> {
             .min(self.len())
     }
 
-    /// Goes greedily through the layers above `layer`, and returns the nearest element found.
-    pub(super) fn descend(&self, probe: &Probe, layer: usize) -> CommandResult<Scored> {
-        let (entry, mut links, mut scored) = (self.header.entry, Vec::new(), Vec::new());
-        let mut nearest = Scored::new(probe.distance(&self.record(entry)?), entry);
-        for layer in (layer + 1..=self.height(entry)?).rev() {
-            let mut from = None;
-            while from.replace(nearest) != Some(nearest) {
-                self.read_links(nearest.id(), layer, &mut links)?;
-                self.compare(probe, &links, &mut scored)?;
-                nearest = scored.iter().copied().fold(nearest, Scored::min);
-            }
+    #[inline]
+    fn is_match(&self, id: Id, filter: Option<&Filter<'_>>) -> CommandResult<bool> {
+        match filter {
+            Some(filter) => filter.matches(&self.attributes(id)?, &self.meter),
+            None => Ok(true),
         }
-        Ok(nearest)
     }
 
-    /// The nearest matches in one layer, in order. The first step looks at `start`, and each other follows the links of one element.
+    /// Pays for each step of a walk, and ends it after `most_steps`. The first step is the look at its start.
+    fn steps(&self, most_steps: usize) -> impl FnMut(usize, usize) -> CommandResult<bool> {
+        let (mut steps, mut visits) = (1, 0);
+        move |links, new| {
+            (steps, visits) = (steps + 1, visits + new);
+            self.meter.spend(links)?;
+            self.meter.budget.check(visits * BYTES_OF_VISIT)?;
+            Ok(steps <= most_steps)
+        }
+    }
+
+    /// The `ef` nearest matches that a walk finds, in order.
     pub(super) fn walk(
         &self,
         probe: &Probe,
-        (start, layer): (Scored, usize),
-        mut nearest: Nearest<'_>,
+        ef: usize,
+        filter: Option<&Filter<'_>>,
         most_steps: usize,
     ) -> CommandResult<Vec<Scored>> {
-        let mut visited = Visited::for_search(self.len(), self.visits(nearest.most));
-        let (mut open, mut visits) = (BinaryHeap::from([Reverse(start)]), 0);
-        let (mut links, mut scored) = (Vec::with_capacity(BATCH), Vec::with_capacity(BATCH));
-        visited.insert(start.id());
-        nearest.offer(self, start)?;
-        for _ in 1..most_steps {
-            let Some(Reverse(next)) = open.pop().filter(|it| it.0.distance() <= nearest.bound)
-            else {
-                break;
-            };
-            self.read_links(next.id(), layer, &mut links)?;
-            // `retain` has a branch here that the processor cannot predict.
-            let mut new = 0;
-            for nth in 0..links.len() {
-                links[new] = links[nth];
-                new += usize::from(visited.insert(links[nth]));
-            }
-            visits += new;
-            self.meter.spend(links.len())?;
-            self.meter.budget.check(visits * BYTES_OF_VISIT)?;
-            if let Some(Reverse(likely)) = open.peek() {
-                self.warm_links(likely.id());
-            }
-            self.compare(probe, &links[..new], &mut scored)?;
-            for element in &scored {
-                if nearest.offer(self, *element)? {
-                    open.push(Reverse(*element));
-                }
-            }
-        }
-        Ok(nearest.into_sorted())
+        let (query, is_match) = (Query(self, probe), |id| self.is_match(id, filter));
+        query.walk((query.descend(0)?, 0), ef, is_match, self.steps(most_steps))
     }
 
-    /// The nearest matches of all, in order.
+    /// The `ef` nearest elements of each layer that exists, up to `height`.
+    pub(super) fn candidates(
+        &self,
+        probe: &Probe,
+        height: usize,
+        ef: usize,
+    ) -> CommandResult<Vec<Vec<Scored>>> {
+        Query(self, probe).candidates(height, ef, |_| Ok(true), self.steps(usize::MAX))
+    }
+
+    /// The `count` nearest matches of all, in order.
     pub(super) fn compare_all(
         &self,
         probe: &Probe,
-        mut nearest: Nearest<'_>,
+        count: usize,
+        filter: Option<&Filter<'_>>,
     ) -> CommandResult<Vec<Scored>> {
         self.meter.spend(self.len() * self.header.shape.fuel())?;
-        self.meter
-            .budget
-            .check(nearest.most.min(self.len()) * BYTES_OF_VISIT)?;
+        self.meter.budget.check(count * BYTES_OF_VISIT)?;
+        let mut nearest = Nearest::new(count);
         self.scan(&mut |id, record| {
+            let element = Scored::new(probe.distance(record), id);
             nearest
-                .offer(self, Scored::new(probe.distance(record), id))
+                .offer(element, |id| self.is_match(id, filter))
                 .map(drop)
         })?;
         Ok(nearest.into_sorted())

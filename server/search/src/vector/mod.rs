@@ -6,6 +6,7 @@
 mod code;
 mod exact;
 mod graph;
+pub mod hnsw;
 mod nodes;
 mod processor;
 
@@ -15,17 +16,14 @@ use roaring::RoaringBitmap;
 
 use self::code::{Code, Probe};
 pub(crate) use self::graph::SavedGraph;
-pub use self::graph::Visited;
 use self::graph::{Hnsw, Scored};
+pub(crate) use self::hnsw::NodeId;
 use self::nodes::{Node, Nodes};
 pub use self::processor::{differing_bits, float_product, product, warm_all, warm_cache};
 use crate::error::Result;
 use crate::index::DocId;
 use crate::schema::VectorSpec;
 use crate::source::Meter;
-
-/// The number of a vector.
-pub(crate) type NodeId = u32;
 
 /// A scan reports its work after this many vectors.
 const SCAN_STEP: usize = 128;

@@ -1,4 +1,4 @@
-//! A hierarchical navigable small world, after Malkov and Yashunin (2016), over the codes of vectors.
+//! The links of an index's [HNSW graph](super::hnsw), over the codes of vectors.
 //!
 //! **Adding** puts a node into the *tail*, which every search scans. [`Hnsw::upkeep`] links it later, so no writer waits for the graph.
 //!
@@ -7,20 +7,19 @@
 
 mod saved;
 
-use std::cmp::{Ordering, Reverse};
-use std::collections::BinaryHeap;
+use std::cmp::Ordering;
 use std::sync::atomic::{self, AtomicU64};
 
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use roaring::RoaringBitmap;
-use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::saved::SavedGraph;
 use super::NodeId;
 use super::code::Probe;
+use super::hnsw::{self, Graph as _, Neighbour, Visited};
 use super::nodes::{Node, Nodes};
 use super::processor::warm_all;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::schema::{Graph, Metric};
 
 /// A pass begins when one node in this many is dead.
@@ -44,6 +43,69 @@ impl Ord for Scored {
 impl PartialOrd for Scored {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+impl Neighbour for Scored {
+    fn node(self) -> NodeId {
+        self.1
+    }
+
+    fn distance(self) -> f64 {
+        self.0
+    }
+}
+
+/// The graph with a vector to look for.
+struct Query<'q> {
+    graph: &'q Hnsw,
+    nodes: &'q Nodes,
+    probe: &'q Probe,
+    entry: NodeId,
+}
+
+impl hnsw::Graph for Query<'_> {
+    type Neighbour = Scored;
+    type Error = Error;
+
+    fn entry(&self) -> Result<(NodeId, usize)> {
+        Ok((self.entry, self.graph.height(self.entry)))
+    }
+
+    fn visited(&self, ef: usize) -> Visited {
+        let graph = self.graph;
+        Visited::for_search(graph.base.len() / graph.stride(), graph.visits(ef))
+    }
+
+    #[inline]
+    fn read_links(&self, node: NodeId, layer: usize, out: &mut Vec<NodeId>) -> Result {
+        self.graph.links(node, layer).clone_into(out);
+        Ok(())
+    }
+
+    #[inline]
+    fn warm_links(&self, node: NodeId) {
+        let stride = self.graph.stride();
+        warm_all(&self.graph.base[node as usize * stride..][..stride]);
+    }
+
+    #[inline]
+    fn compare(&self, nodes: &[NodeId], out: &mut Vec<Scored>) -> Result {
+        out.clear();
+        self.nodes
+            .compare(self.probe, self.graph.metric, nodes, |id, _, estimate| {
+                out.push(Scored(estimate, id))
+            });
+        Ok(())
+    }
+}
+
+impl Query<'_> {
+    /// Whether a walk may keep a near node. The walk is likely to follow its links, so their loading begins.
+    #[inline]
+    fn is_live(&self, node: NodeId) -> bool {
+        self.warm_links(node);
+        !self.graph.dead.contains(node)
     }
 }
 
@@ -160,80 +222,30 @@ impl Hnsw {
         most_visits: usize,
         mut spend: impl FnMut(usize) -> Result,
     ) -> Result<Option<Vec<Scored>>> {
-        let Some(start) = self.descend(nodes, probe, 0) else {
+        let Some(query) = self.query(nodes, probe) else {
             return Ok(None);
         };
-        let (mut visits, mut spent) = (0, Ok(()));
-        let goes_on = |more| {
-            (visits, spent) = (visits + more, spend(more));
-            visits <= most_visits && spent.is_ok()
-        };
-        let found = self.search_layer(nodes, probe, (start, 0), ef, is_match, goes_on);
-        spent.map(|()| (visits <= most_visits).then_some(found))
+        let mut visits = 0;
+        let found = query.walk(
+            (query.descend(0)?, 0),
+            ef,
+            |node| Ok(query.is_live(node) && is_match(nodes.get(node))),
+            |_, new| {
+                visits += new;
+                spend(new).map(|()| visits <= most_visits)
+            },
+        )?;
+        Ok((visits <= most_visits).then_some(found))
     }
 
-    /// Goes greedily through the layers above `layer`, and returns the nearest node found.
-    fn descend(&self, nodes: &Nodes, probe: &Probe, layer: usize) -> Option<Scored> {
-        let entry = self.entry?;
-        let mut nearest = Scored(probe.estimate(nodes.get(entry).code, self.metric), entry);
-        for layer in (layer + 1..=self.height(entry)).rev() {
-            let mut from = None;
-            while from.replace(nearest.1) != Some(nearest.1) {
-                nodes.compare(
-                    probe,
-                    self.metric,
-                    self.links(nearest.1, layer),
-                    |id, _, estimate| nearest = nearest.min(Scored(estimate, id)),
-                );
-            }
-        }
-        Some(nearest)
-    }
-
-    /// The `ef` nearest live nodes of one layer that match, the nearest first.
-    fn search_layer(
-        &self,
-        nodes: &Nodes,
-        probe: &Probe,
-        (start, layer): (Scored, usize),
-        ef: usize,
-        is_match: impl Fn(Node<'_>) -> bool,
-        mut goes_on: impl FnMut(usize) -> bool,
-    ) -> Vec<Scored> {
-        let is_kept = |id, node: Node<'_>| is_match(node) && !self.dead.contains(id);
-        let mut visited = Visited::for_search(self.base.len() / self.stride(), self.visits(ef));
-        visited.insert(start.1);
-        let (mut open, mut best) = (
-            BinaryHeap::from([Reverse(start)]),
-            BinaryHeap::from_iter(is_kept(start.1, nodes.get(start.1)).then_some(start)),
-        );
-        let is_beyond = |best: &BinaryHeap<Scored>, it: Scored| {
-            best.len() >= ef && best.peek().is_some_and(|worst| it.0 > worst.0)
-        };
-        let mut new = Vec::with_capacity(self.most_links(layer));
-        while let Some(Reverse(next)) = open
-            .pop()
-            .filter(|it| !is_beyond(&best, it.0) && goes_on(new.len()))
-        {
-            new.clear();
-            new.extend(
-                self.links(next.1, layer)
-                    .iter()
-                    .filter(|it| visited.insert(**it)),
-            );
-            nodes.compare(probe, self.metric, &new, |id, node, estimate| {
-                // Equal vectors must not keep the walk going.
-                if best.len() < ef || best.peek().is_some_and(|worst| estimate < worst.0) {
-                    warm_all(&self.base[id as usize * self.stride()..][..self.stride()]);
-                    open.push(Reverse(Scored(estimate, id)));
-                    best.extend(is_kept(id, node).then_some(Scored(estimate, id)));
-                    if best.len() > ef {
-                        best.pop();
-                    }
-                }
-            });
-        }
-        best.into_sorted_vec()
+    /// `None` if the graph is empty.
+    fn query<'q>(&'q self, nodes: &'q Nodes, probe: &'q Probe) -> Option<Query<'q>> {
+        self.entry.map(|entry| Query {
+            graph: self,
+            nodes,
+            probe,
+            entry,
+        })
     }
 
     pub(super) fn needs_upkeep(&self) -> bool {
@@ -285,41 +297,28 @@ impl Hnsw {
     }
 
     fn link(&mut self, node: NodeId, nodes: &Nodes) {
-        let height = self.draw_height();
+        self.insertions += 1;
+        let height = hnsw::height(self.insertions, self.options.links);
         self.make_room(node, height);
-        let (probe, top) = (
-            nodes.get(node).code.to_probe(),
-            self.entry.map(|it| self.height(it)),
-        );
-        if let Some((mut start, top)) = self.descend(nodes, &probe, height).zip(top) {
-            for layer in (0..=height.min(top)).rev() {
-                let ef = self.options.ef_construction.max(self.options.links);
-                let near = self.search_layer(nodes, &probe, (start, layer), ef, |_| true, |_| true);
-                start = near.first().copied().unwrap_or(start);
-                let links = self.choose(nodes, Vec::new(), &near, self.options.links);
-                self.set_links(node, layer, &links);
-                links
-                    .iter()
-                    .for_each(|it| self.add_link(nodes, *it, layer, node));
-            }
+        let probe = nodes.get(node).code.to_probe();
+        let ef = self.options.ef_construction.max(self.options.links);
+        let candidates = self.query(nodes, &probe).map_or(Vec::new(), |query| {
+            query
+                .candidates(height, ef, |it| Ok(query.is_live(it)), |_, _| Ok(true))
+                .expect("nothing limits this walk")
+        });
+        for (layer, near) in candidates.iter().enumerate() {
+            let links = self.choose(nodes, Vec::new(), near, self.options.links);
+            self.set_links(node, layer, &links);
+            links
+                .iter()
+                .for_each(|it| self.add_link(nodes, *it, layer, node));
         }
-        if Some(height) > top {
+        if candidates.len() <= height {
             self.entry = Some(node);
         }
         self.linked.insert(node);
         *self.unsaved.get_mut() += 1;
-    }
-
-    /// One node in `M` reaches the next layer.
-    fn draw_height(&mut self) -> usize {
-        self.insertions += 1;
-        let (draw, links) = (
-            xxh3_64(&self.insertions.to_le_bytes()),
-            self.options.links as u64,
-        );
-        std::iter::successors(Some(draw), |it| Some(it / links))
-            .take_while(|it| *it > 0 && it % links == 0)
-            .count()
     }
 
     /// Adds `candidates` to `chosen`, the nearest first, up to `most`. One is left out if a chosen node is nearer to it: that node leads there.
@@ -463,35 +462,5 @@ impl Hnsw {
             .map(|(node, layers)| (layers.len(), *node))
             .max();
         self.entry = highest.map(|(_, node)| node).or(self.linked.min());
-    }
-}
-
-/// The nodes that a search has seen: a bit for each node, unless clearing these would take longer than the search.
-pub enum Visited {
-    /// A bit for each node.
-    Bits(Vec<u64>),
-    /// Only the nodes that were seen.
-    Set(HashSet<NodeId>),
-}
-
-impl Visited {
-    /// For about `visits` of the nodes below `nodes`.
-    pub fn for_search(nodes: usize, visits: usize) -> Self {
-        match nodes / 1024 < visits {
-            true => Self::Bits(vec![0; nodes.div_ceil(64)]),
-            false => Self::Set(HashSet::with_capacity(2 * visits)),
-        }
-    }
-
-    /// Returns whether the node is new.
-    #[inline]
-    pub fn insert(&mut self, node: NodeId) -> bool {
-        match self {
-            Self::Bits(words) => {
-                let (word, bit) = (&mut words[node as usize / 64], 1 << (node % 64));
-                std::mem::replace(word, *word | bit) & bit == 0
-            }
-            Self::Set(set) => set.insert(node),
-        }
     }
 }
