@@ -23,10 +23,15 @@ ROWS = {
     "ARGET": (f"ARGET dense {NUMBER}", 1),
     "ARGET, sparse": (f"ARGET sparse {NUMBER}00000", 1),
     "ARGETRANGE of 100": ("ARGETRANGE dense 100 199", 10),
+    "ARGETRANGE of 100 numbers": ("ARGETRANGE times 100 199", 10),
     "ARSCAN of 100, sparse": (f"ARSCAN sparse {NUMBER}00000 {10**15} LIMIT 100", 10),
     "AROP SUM of 1,000": ("AROP numbers 0 999 SUM", 10),
+    "AROP SUM of 1,000 large numbers": ("AROP times 0 999 SUM", 10),
+    "AROP MAX of 1,000": ("AROP numbers 0 999 MAX", 10),
+    "AROP SUM of 100 decimals": ("AROP decimals 0 99 SUM", 10),
     "ARGREP MATCH in 1,000": ("ARGREP dense 0 999 MATCH offline", 40),
     "ARGREP RE in 100": ("ARGREP dense 0 99 RE [0-9]+:off", 100),
+    "ARGREP RE in 100 near misses": ("ARGREP dense 0 99 RE [a-z]+-[0-9]{3}:on", 100),
     "ARSET": (f"ARSET dense {NUMBER} {VALUE}", 1),
     "ARSET, sparse": (f"ARSET sparse {NUMBER}00000 {VALUE}", 1),
     "ARINSERT": (f"ARINSERT log {VALUE}", 1),
@@ -39,6 +44,8 @@ def fill(server: Server, elements: int) -> None:
     """Writes the arrays that the commands read and overwrite."""
     with server.connect() as client:
         client.call("ARSET", "numbers", "0", *map(str, range(1000)))
+        client.call("ARSET", "times", "0", *(str(1_800_000_000_000 + 997 * nth) for nth in range(1000)))
+        client.call("ARSET", "decimals", "0", *(str(nth * 37 / 100) for nth in range(100)))
         for first in range(0, elements, 1000):
             client.call("ARINSERT", "dense", *[VALUE] * 1000)
             client.call("ARMSET", "sparse", *(word for nth in range(first, first + 1000) for word in (f"{nth}00000", VALUE)))

@@ -113,17 +113,23 @@ impl LongDouble {
                 _ => return None,
             }
         }
+        Some(Self::of_fraction(number, divisor))
+    }
+
+    /// `number / divisor`, rounded. The divisor is at most 10^18, and 0 stands for 1.
+    #[inline]
+    pub fn of_fraction(number: u64, divisor: u64) -> Self {
         if number == 0 || divisor <= 1 {
-            return Some(Self::round_short(number.into(), 0));
+            return Self::round_short(number.into(), 0);
         }
         // The quotient has at least 67 bits, so its last one can stand for the remainder.
         let shift = number.leading_zeros() + 63;
         let (scaled, divisor) = (i128::from(number) << shift, i128::from(divisor));
         let quotient = scaled / divisor;
-        Some(Self::round_short(
+        Self::round_short(
             quotient | i128::from(quotient * divisor != scaled),
             -i64::from(shift),
-        ))
+        )
     }
 
     fn parse_decimal(text: &str) -> Option<Self> {
@@ -220,6 +226,11 @@ impl LongDouble {
         (self.top() > MIN_EXPONENT).then_some(self)
     }
 
+    /// The value with the other sign.
+    pub fn negated(self) -> Self {
+        self.signed(Sign::Minus)
+    }
+
     /// The rounded sum; `None` if it is out of range.
     pub fn add(&self, other: &Self) -> Option<Self> {
         if let Some((left, right, exponent)) = self.aligned_short(other) {
@@ -234,7 +245,7 @@ impl LongDouble {
 
     /// The rounded difference; `None` if it is out of range.
     pub fn subtract(&self, other: &Self) -> Option<Self> {
-        self.add(&other.clone().signed(Sign::Minus))
+        self.add(&other.clone().negated())
     }
 
     /// The least and the greatest value.
@@ -243,7 +254,7 @@ impl LongDouble {
             mantissa: u64::MAX.into(),
             exponent: MAX_EXPONENT - MANTISSA_BITS as i64,
         };
-        (greatest.clone().signed(Sign::Minus), greatest)
+        (greatest.clone().negated(), greatest)
     }
 
     /// Both mantissas at one exponent, and that exponent.

@@ -37,7 +37,7 @@ pub(crate) trait Records {
     /// An element's record. Its engine key is the incarnation, `hash` (big endian), `rest`. With `is_new`, it certainly does not exist.
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool);
     /// Prefetches records: see [`Edit::warm`].
-    fn warm(&self, _hashes: &[u32]) {}
+    fn warm(&self, _keys: &mut dyn Iterator<Item = (u32, &[u8])>) {}
     /// See [`Edit::overwrites`].
     fn overwrites(&mut self, _string: &[u8], _range: Range<usize>) {}
     /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
@@ -141,10 +141,10 @@ impl<'e> Edit<'e> {
         self.records.put_shared(hash, value);
     }
 
-    /// Prefetches the records that are about to be put with these hashes and an empty `rest`.
+    /// Prefetches the records that are about to be put with these hashes and rests.
     #[inline]
-    pub(crate) fn warm(&self, hashes: &[u32]) {
-        self.records.warm(hashes);
+    pub(crate) fn warm<'k>(&self, mut keys: impl Iterator<Item = (u32, &'k [u8])>) {
+        self.records.warm(&mut keys);
     }
 
     /// Deletes the record of an element.

@@ -323,7 +323,7 @@ fn digest(bytes: &[u8]) -> u64 {
 }
 
 /// Combines the digests of different elements, whatever their order.
-fn unordered(digests: impl Iterator<Item = ValueDigest>) -> ValueDigest {
+pub fn unordered(digests: impl Iterator<Item = ValueDigest>) -> ValueDigest {
     digests.fold(ValueDigest::default(), |mut all, one| {
         all.iter_mut().zip(one).for_each(|(all, one)| *all ^= one);
         all

@@ -4,13 +4,13 @@
 //! database, which commands on it may use. Both are in its header.
 
 use super::Kind;
-use super::paged::{Pages, PagesMut};
+use super::paged::{Format, Pages, PagesMut};
 use crate::Result;
 
 /// Takes the name and the value of a label.
 pub type LabelSink<'a> = dyn FnMut(&[u8], &[u8]) + 'a;
 
-/// The labels and links of a type. The crate of the type submits this to [`inventory`].
+/// The labels and links of a type.
 pub struct Relations {
     /// The type.
     pub kind: Kind,
@@ -26,21 +26,17 @@ pub struct Relations {
     pub relink: fn(&mut PagesMut<'_>, from: &[u8], to: &[u8]),
     /// Removes all links.
     pub unlink: fn(&mut PagesMut<'_>),
-    /// [`Format::write`](super::paged::Format::write) for a value whose key is known.
+    /// [`Format::write`] for a value whose key is known.
     pub write: WriteFn,
 }
 
 type WriteFn = fn(Pages<'_>, key: &[u8], with_links: bool, &mut Vec<u8>) -> Result<u16>;
 
-inventory::collect!(Relations);
-
 impl Relations {
     /// `None` if values of this type have neither labels nor links.
     #[inline]
     pub fn of(kind: Kind) -> Option<&'static Self> {
-        let mut all = kind
-            .is_paged()
-            .then(|| inventory::iter::<Self>.into_iter())?;
-        all.find(|it| it.kind == kind)
+        let format = kind.is_paged().then(|| Format::of(kind))??;
+        format.relations.as_ref()
     }
 }

@@ -7,12 +7,12 @@ use commands::args::Args;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::long_double::{LongDouble, Parsed};
+use itoa::Buffer;
 use resp::Writer;
 use storage::dataset::View;
-use storage::types::parse_int;
 
 use super::layout::{Array, Span};
-use super::leaf::Leaf;
+use super::leaf::{Leaf, MAX_ELEMENTS};
 use super::meter::{self, LEAF_FUEL, Meter, value_fuel};
 use super::{double, lookup, parse};
 
@@ -147,6 +147,13 @@ impl Fold {
             *left = both;
             return;
         }
+        if let (Self::Sum, Some(Number::Real(Parsed::Finite(sum)))) = (self, &mut *result)
+            && let Number::Real(Parsed::Finite(next)) = &next
+            && let Some(both) = sum.add(next)
+        {
+            *sum = both;
+            return;
+        }
         let better = Some(if matches!(self, Self::Min) {
             Ordering::Less
         } else {
@@ -159,17 +166,25 @@ impl Fold {
         }
     }
 
-    /// The result for elements that are all short unsigned integers. Their order cannot change it.
-    fn of_plain(self, leaf: &Leaf<'_>, mut positions: Range<usize>) -> Option<i64> {
-        // The length that stands for a long value has zero bytes, so it is no integer.
-        let mut result = parse::digits(leaf.stored(positions.next()?).bytes)?;
-        for at in positions {
-            result = self.of_integers(result, parse::digits(leaf.stored(at).bytes)?)?;
+    /// The result for elements that are all integers, if no order of them can overflow.
+    fn of_leaf(self, leaf: &Leaf<'_>, positions: Range<usize>) -> Option<i64> {
+        match self {
+            Self::Sum => {
+                let add = |(sum, all): (i64, i64), it: i64| {
+                    (sum.wrapping_add(it), all | (it ^ (it >> 63)))
+                };
+                let (sum, all) = leaf.fold_integers(positions, (0, 0), add)?;
+                (all < i64::MAX / MAX_ELEMENTS as i64).then_some(sum)
+            }
+            Self::Min => leaf.fold_integers(positions, i64::MAX, i64::min),
+            Self::Max => leaf.fold_integers(positions, i64::MIN, i64::max),
+            Self::And => leaf.fold_integers(positions, -1, |all, it| all & it),
+            Self::Or => leaf.fold_integers(positions, 0, |all, it| all | it),
+            Self::Xor => leaf.fold_integers(positions, 0, |all, it| all ^ it),
         }
-        Some(result)
     }
 
-    /// Takes whole leaves while they have only short unsigned integers. Returns the rest of the span.
+    /// Takes whole leaves while they have only integers. Returns the rest of the span.
     fn run_plain(
         self,
         array: &Array<'_>,
@@ -180,7 +195,7 @@ impl Fold {
         let mut rest = None;
         array.leaves(span, &mut |_, leaf, positions| {
             if matches!(result, None | Some(Number::Integer(_)))
-                && let Some(integer) = self.of_plain(leaf, positions.clone())
+                && let Some(integer) = self.of_leaf(leaf, positions.clone())
             {
                 self.add(result, Number::Integer(integer));
                 return meter.pay(positions.len());
@@ -206,10 +221,7 @@ impl Fold {
             return Ok(result);
         };
         array.elements(span, |index, stored| {
-            if !stored.is_long
-                && let Some(integer) =
-                    parse::digits(stored.bytes).or_else(|| parse_int(stored.bytes))
-            {
+            if let Some(integer) = stored.integer() {
                 self.add(&mut result, Number::Integer(integer));
                 return meter.pay(if matches!(result, Some(Number::Integer(_))) {
                     1
@@ -217,10 +229,18 @@ impl Fold {
                     10
                 });
             }
+            if !self.is_bitwise()
+                && !stored.is_long()
+                && let Some(real) = double::of_short_decimal(stored.bytes)
+            {
+                self.add(&mut result, Number::Real(Parsed::Finite(real)));
+                return meter.pay(10);
+            }
             if stored.len() > MAX_NUMBER_BYTES {
                 return meter.pay(1);
             }
-            let text = array.value(index, stored)?;
+            let digits = &mut Buffer::new();
+            let text = array.value(index, stored, digits)?;
             let number = Number::parse(&text).and_then(|it| {
                 if self.is_bitwise() {
                     it.truncated()
@@ -270,7 +290,8 @@ impl<'a> Operation<'a> {
             Self::Fold(fold) => return fold.run(array, span, meter),
             Self::Match(value) => array.elements(span, |index, stored| {
                 count += i64::from(
-                    stored.len() == value.len() && *array.value(index, stored)? == *value,
+                    stored.len() == value.len()
+                        && *array.value(index, stored, &mut Buffer::new())? == *value,
                 );
                 meter.pay(value_fuel(stored))
             })?,
@@ -308,4 +329,23 @@ pub(super) fn cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     Ok(2 * meter::cost(view, key, &|array, meter| {
         operation.run(&array, span, meter).map(drop)
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{prop_assert, proptest};
+
+    use super::{Number, Parsed, double};
+
+    proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(5000))]
+
+        #[test]
+        fn a_short_decimal_has_the_value_of_the_full_parser(text in r"-?(0|[0-9]{1,11})\.0{0,5}[0-9]{0,4}") {
+            if let Some(real) = double::of_short_decimal(text.as_bytes()) {
+                let full = Number::parse(text.as_bytes()).and_then(|it| it.real());
+                prop_assert!(full == Some(Parsed::Finite(real)));
+            }
+        }
+    }
 }

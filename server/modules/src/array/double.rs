@@ -1,5 +1,6 @@
 //! The values that Redis keeps as doubles. A payload has only their bits, and AROP computes with these bits.
 
+use commands::long_double::LongDouble;
 use resp::DoubleBuffer;
 
 /// The double that Redis keeps in place of a text: one that prints as that text, and whose two lowest bits are 0.
@@ -20,6 +21,40 @@ pub(super) fn of_text(text: &[u8]) -> Option<f64> {
         .filter(|it| it.to_bits().is_multiple_of(4))?;
     (DoubleBuffer::new().format(double) == text.strip_suffix(".0").unwrap_or(text))
         .then_some(double)
+}
+
+/// The number that AROP takes for a usual decimal, in one pass. `None` for other texts, which need [`of_text`] and a full parser.
+///
+/// Such a decimal is not zero, has up to 15 digits and 6 places, and no needless 0 in front. So a double prints as it, less any last zeros.
+#[inline]
+pub(super) fn of_short_decimal(text: &[u8]) -> Option<LongDouble> {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    if unsigned.len() > 16 || !matches!(unsigned, [b'0', b'.', ..] | [b'1'..=b'9', ..]) {
+        return None;
+    }
+    // The divisor is 0 up to the point.
+    let (mut number, mut divisor) = (0_u64, 0_u64);
+    for byte in unsigned {
+        match byte {
+            b'0'..=b'9' => (number, divisor) = (number * 10 + u64::from(byte - b'0'), divisor * 10),
+            b'.' if divisor == 0 => divisor = 1,
+            _ => return None,
+        }
+    }
+    if number == 0 || !(10..=1_000_000).contains(&divisor) {
+        return None;
+    }
+    // Both are exact as doubles, so their quotient is the double nearest to the text.
+    let double = number as f64 / divisor as f64;
+    let magnitude = match double.to_bits().is_multiple_of(4) && !text.ends_with(b"0") {
+        true => LongDouble::of_double(double),
+        // With ".0" it is an integer, which has the same value either way.
+        false => LongDouble::of_fraction(number, divisor),
+    };
+    Some(match text[0] {
+        b'-' => magnitude.negated(),
+        _ => magnitude,
+    })
 }
 
 /// The text that a client gave to Redis. Its last digits are not always those of [`DoubleBuffer`], and an import must change no byte.

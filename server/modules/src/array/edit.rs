@@ -6,7 +6,7 @@ use storage::Result;
 use storage::types::paged::PagesMut;
 
 use super::layout::{Array, Head, Span, TAIL_AT, key_of_long};
-use super::leaf::{LeafMut, MAX_VALUE_BYTES, Stored};
+use super::leaf::{LeafMut, Stored};
 
 /// An array to change. [`Self::finish`] must follow.
 pub(super) struct ArrayMut<'p, 'a> {
@@ -54,14 +54,11 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
             Some((low, number)) if (low..=number).contains(&index) => Some(number),
             _ => self.read().page_of(index)?.map(|(number, _)| number),
         };
-        let (is_long, length) = (
-            value.len() > MAX_VALUE_BYTES,
-            (value.len() as u64).to_le_bytes(),
-        );
-        let bytes = if is_long { &length } else { value };
+        let mut room = [0; 8];
+        let stored = Stored::of(value, &mut room);
         let (mut was_long, mut lower) = (None, Vec::new());
         self.change(page, &mut |mut leaf| {
-            was_long = leaf.set(index, Stored { bytes, is_long });
+            was_long = leaf.set(index, stored);
             lower = leaf.split(was_long.is_none().then_some(index));
         })?;
         self.recent = page
@@ -75,7 +72,7 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
         for (last, leaf) in lower {
             self.pages.put(last, leaf)?;
         }
-        if is_long {
+        if stored.is_long() {
             self.pages.put(key_of_long(index), value.to_vec())?;
             self.head.long_values += u64::from(was_long != Some(true));
         } else if was_long == Some(true) {
@@ -95,7 +92,7 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
     pub(super) fn remove(&mut self, span: Span) -> CommandResult {
         let (mut found, mut long) = (SmallVec::<[_; 1]>::new(), Vec::new());
         self.read().leaves(span, &mut |page, leaf, positions| {
-            for at in positions.clone().filter(|at| leaf.stored(*at).is_long) {
+            for at in positions.clone().filter(|at| leaf.stored(*at).is_long()) {
                 long.push(leaf.index(at));
             }
             found.push((page, positions));

@@ -148,20 +148,24 @@ impl<'a> Array<'a> {
         if index >= self.head.tail_from {
             return Ok(None);
         }
-        let found = self
-            .pages
-            .range(index, self.head.tail_from - 1, false)
-            .next();
-        Ok(found.transpose()?.map(|(key, page)| (key.number(), page)))
+        self.pages.first(index, self.head.tail_from - 1)
     }
 
-    /// The value of an element.
+    /// The value of an element. An integer is written into `digits`.
     #[inline]
-    pub(super) fn value(&self, index: u64, stored: Stored<'a>) -> Result<Page<'a>> {
-        if stored.is_long {
-            self.long_value(index)
-        } else {
-            Ok(Page::Held(stored.bytes))
+    pub(super) fn value<'v>(
+        &self,
+        index: u64,
+        stored: Stored<'v>,
+        digits: &'v mut itoa::Buffer,
+    ) -> Result<Page<'v>>
+    where
+        'a: 'v,
+    {
+        match stored.integer() {
+            Some(integer) => Ok(Page::Held(digits.format(integer).as_bytes())),
+            None if stored.is_long() => self.long_value(index),
+            None => Ok(Page::Held(stored.bytes)),
         }
     }
 

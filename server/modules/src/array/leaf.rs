@@ -5,23 +5,37 @@
 //! | 8 | the base: no index is lower |
 //! | 1 | the number of elements |
 //! | 1 | the width of an offset, 1 to 8 |
-//! | 2 + width, for each element | its slot: where its value ends among the values, plus [`LONG`] for a long one; its index less the base |
-//! | the rest | the values. A long value has only its length here, in 8 bytes |
+//! | 2 + width, for each element | its slot: where its value ends among the values, plus its [`Form`]; its index less the base |
+//! | the rest | the values |
 
 use std::ops::Range;
+
+use storage::types::parse_int;
 
 /// A longer leaf is split. Each write copies its leaf to the disk.
 pub(super) const MAX_BYTES: usize = 512;
 /// A leaf with more elements is split.
 pub(super) const MAX_ELEMENTS: usize = 128;
 /// A longer value gets its own page. Two of this length fit into a leaf.
-pub(super) const MAX_VALUE_BYTES: usize = 240;
+const MAX_VALUE_BYTES: usize = 240;
 
 const COUNT_AT: usize = 8;
 const WIDTH_AT: usize = 9;
 const HEAD_BYTES: usize = 10;
 const END_BYTES: usize = 2;
-const LONG: usize = 1 << 15;
+/// The bits of a slot's first two bytes that hold the end.
+const END_MASK: usize = (1 << 14) - 1;
+
+/// What a leaf has of a value.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Form {
+    /// The value itself.
+    Text = 0,
+    /// The number of which it is the canonical text, in as few bytes as its two's complement needs.
+    Integer = 1 << 14,
+    /// Only its length, in 8 bytes.
+    Long = 1 << 15,
+}
 
 #[inline]
 fn number(bytes: &[u8]) -> u64 {
@@ -41,17 +55,47 @@ fn width_of(offset: u64) -> usize {
 #[derive(Clone, Copy)]
 pub(super) struct Stored<'a> {
     pub(super) bytes: &'a [u8],
-    pub(super) is_long: bool,
+    pub(super) form: Form,
 }
 
-impl Stored<'_> {
+impl<'a> Stored<'a> {
+    /// The form for a value. Its bytes may lie in `room`.
+    pub(super) fn of(value: &'a [u8], room: &'a mut [u8; 8]) -> Self {
+        let (bytes, form) = if let Some(integer) = parse_int(value) {
+            *room = integer.to_le_bytes();
+            let magnitude = (integer ^ (integer >> 63)) as u64;
+            (&room[..width_of(magnitude << 1)], Form::Integer)
+        } else if value.len() > MAX_VALUE_BYTES {
+            *room = (value.len() as u64).to_le_bytes();
+            (&room[..], Form::Long)
+        } else {
+            (value, Form::Text)
+        };
+        Self { bytes, form }
+    }
+
+    #[inline]
+    pub(super) fn is_long(self) -> bool {
+        self.form == Form::Long
+    }
+
+    #[inline]
+    pub(super) fn integer(self) -> Option<i64> {
+        (self.form == Form::Integer).then(|| {
+            let unused = 64 - 8 * self.bytes.len();
+            (number(self.bytes) as i64) << unused >> unused
+        })
+    }
+
     /// The length of the value.
     #[inline]
     pub(super) fn len(self) -> usize {
-        if self.is_long {
-            number(self.bytes) as usize
-        } else {
-            self.bytes.len()
+        match self.integer() {
+            Some(integer) => {
+                usize::from(integer < 0) + integer.unsigned_abs().max(1).ilog10() as usize + 1
+            }
+            None if self.is_long() => number(self.bytes) as usize,
+            None => self.bytes.len(),
         }
     }
 }
@@ -64,6 +108,7 @@ pub(super) struct Leaf<'a> {
     slot_bytes: usize,
     slots: &'a [u8],
     values: &'a [u8],
+    bytes: &'a [u8],
 }
 
 impl<'a> Leaf<'a> {
@@ -81,6 +126,7 @@ impl<'a> Leaf<'a> {
             slot_bytes,
             slots,
             values,
+            bytes,
         }
     }
 
@@ -98,16 +144,46 @@ impl<'a> Leaf<'a> {
     #[inline]
     fn start(&self, at: usize) -> usize {
         at.checked_sub(1)
-            .map_or(0, |before| self.flagged_end(before) % LONG)
+            .map_or(0, |before| self.flagged_end(before) & END_MASK)
     }
 
     #[inline]
     pub(super) fn stored(&self, at: usize) -> Stored<'a> {
         let end = self.flagged_end(at);
         Stored {
-            bytes: &self.values[self.start(at)..end % LONG],
-            is_long: end >= LONG,
+            bytes: &self.values[self.start(at)..end & END_MASK],
+            form: match end & !END_MASK {
+                0 => Form::Text,
+                form if form == Form::Integer as usize => Form::Integer,
+                _ => Form::Long,
+            },
         }
+    }
+
+    /// Combines some elements, from `first` on. `None` unless all are integers.
+    #[inline(always)]
+    pub(super) fn fold_integers<T>(
+        &self,
+        positions: Range<usize>,
+        first: T,
+        combine: impl Fn(T, i64) -> T,
+    ) -> Option<T> {
+        // The 8 bytes up to the end of a value have its sign at the top, and begin within the leaf.
+        let words = &self.bytes[self.bytes.len() - self.values.len() - 8..];
+        let slots = &self.slots[positions.start * self.slot_bytes..positions.end * self.slot_bytes];
+        let (mut start, mut result) = (self.start(positions.start), first);
+        for slot in slots.chunks_exact(self.slot_bytes) {
+            // Any other form gives an end outside the leaf.
+            let end =
+                usize::from(u16::from_le_bytes(*slot.first_chunk()?)) ^ Form::Integer as usize;
+            let word = i64::from_le_bytes(words.get(end..end + 8)?.try_into().ok()?);
+            result = combine(
+                result,
+                word.wrapping_shr(start.wrapping_sub(end).wrapping_mul(8) as u32),
+            );
+            start = end;
+        }
+        Some(result)
     }
 
     /// The number of elements below `index`.
@@ -132,7 +208,11 @@ impl<'a> Leaf<'a> {
     /// The positions of the elements from `low` to `high`.
     #[inline]
     pub(super) fn positions(&self, low: u64, high: u64) -> Range<usize> {
-        self.rank(low)..self.rank(high + 1)
+        let start = self.rank(low);
+        match low == high {
+            true => start..start + usize::from(start < self.count && self.index(start) == low),
+            false => start..self.rank(high + 1),
+        }
     }
 
     /// A new leaf of some elements, whose slots can hold the indexes from `low` to `high`.
@@ -185,9 +265,8 @@ impl LeafMut<'_> {
         self.widen_for(index);
         let leaf = self.read();
         let positions = leaf.positions(index, index);
-        let was_long = (!positions.is_empty()).then(|| leaf.stored(positions.start).is_long);
-        let end =
-            leaf.start(positions.start) + value.bytes.len() + usize::from(value.is_long) * LONG;
+        let was_long = (!positions.is_empty()).then(|| leaf.stored(positions.start).is_long());
+        let end = leaf.start(positions.start) + value.bytes.len() + value.form as usize;
         let slot = (u128::from(index - leaf.base) << u16::BITS | end as u128).to_le_bytes();
         self.replace(positions, &slot[..leaf.slot_bytes], value.bytes);
         was_long

@@ -20,7 +20,7 @@ pub(super) const LEAF_FUEL: usize = 8;
 /// The fuel for reading a value.
 #[inline]
 pub(super) fn value_fuel(stored: Stored<'_>) -> usize {
-    if stored.is_long {
+    if stored.is_long() {
         32 + stored.len() / 32
     } else {
         2

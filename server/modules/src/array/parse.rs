@@ -11,7 +11,7 @@ const INVALID_INDEX: CommandError = CommandError::of_text("ERR invalid array ind
 
 /// The value of 1 to 18 digits, which cannot overflow. `None` for any other text.
 #[inline]
-pub(super) fn digits(text: &[u8]) -> Option<i64> {
+fn digits(text: &[u8]) -> Option<i64> {
     let mut number = (1..=18).contains(&text.len()).then_some(0)?;
     for byte in text {
         number = number * 10 + i64::from(char::from(*byte).to_digit(10)?);

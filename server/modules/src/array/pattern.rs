@@ -1,26 +1,36 @@
 //! The regular expressions of ARGREP: POSIX extended ones on bytes, with the usual escapes.
 //!
-//! They are translated for `regex_lite`, whose syntax differs in brackets and escapes. It works on characters, so each byte becomes the
-//! character with its number.
+//! They are translated for `regex_automata`, whose syntax differs in brackets and escapes.
 
+use std::cell::RefCell;
 use std::fmt::Write as _;
 
 use commands::error::{CommandError, CommandResult};
-use regex_lite::{Regex, RegexBuilder};
+use regex_automata::Input;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::{self, WhichCaptures};
+use regex_automata::util::syntax;
 
 /// Redis's limits for a pattern and for a counted repetition.
 pub(super) const MAX_BYTES: usize = 2048;
 const MAX_REPEATS: usize = 255;
 /// The most states of a pattern whose repetitions are written out.
 const MAX_STATES: usize = 1 << 15;
-/// The memory of a state during a search, and the fuel for compiling it.
-pub(super) const BYTES_OF_STATE: usize = 128;
-pub(super) const FUEL_OF_STATE: u64 = 32;
+/// The most groups within each other. Compiling them takes room on the stack.
+const MAX_DEPTH: usize = 50;
+/// The memory of a state during a search.
+const BYTES_OF_STATE: usize = 256;
+/// The memory for the transitions that a search remembers. It forgets them when that is full.
+const TRANSITIONS_BYTES: usize = 32 << 10;
+/// The fuel for compiling a state.
+pub(super) const FUEL_OF_STATE: u64 = 64;
 
 const CLASSES: [&str; 12] = [
     "alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
     "upper", "xdigit",
 ];
+
+const TOO_DEEP: &str = "it is nested too deeply";
 
 fn invalid(why: &str) -> CommandError {
     CommandError::reply(format!("ERR invalid regular expression: {why}"))
@@ -37,9 +47,8 @@ pub(super) fn check_length(text: &[u8]) -> CommandResult {
 
 /// A compiled pattern.
 pub(super) struct Pattern {
-    regex: Regex,
-    /// Bytes that each match has. Looking for them is far quicker than the search.
-    required: Vec<u8>,
+    automaton: DFA,
+    transitions: RefCell<Cache>,
     /// About its size. A search may visit each state at each byte.
     pub(super) states: usize,
 }
@@ -56,6 +65,9 @@ impl Pattern {
         };
         while let Some(byte) = translation.take() {
             translation.item(byte)?;
+            if translation.groups.len() > MAX_DEPTH {
+                return Err(invalid(TOO_DEEP));
+            }
             if translation.states > MAX_STATES {
                 return Err(invalid("it is too large. Use smaller counts in {}"));
             }
@@ -63,32 +75,42 @@ impl Pattern {
         if !translation.groups.is_empty() {
             return Err(invalid("Missing ')'"));
         }
-        let regex = RegexBuilder::new(&translation.out)
+        let syntax = syntax::Config::new()
+            .unicode(false)
+            .utf8(false)
             .case_insensitive(ignores_case)
-            .dot_matches_new_line(true)
-            .build();
-        let may_fold = ignores_case || text.windows(2).any(|pair| pair == b"(?");
-        let mut required = translation.required;
-        required.retain(|byte| {
-            !(translation.has_alternatives || (may_fold && byte.is_ascii_alphabetic()))
-        });
+            .dot_matches_new_line(true);
+        let states = thompson::Config::new()
+            .utf8(false)
+            .which_captures(WhichCaptures::None);
+        let search = DFA::config()
+            .cache_capacity(TRANSITIONS_BYTES)
+            .skip_cache_capacity_check(true);
+        // A translation is valid, so only a long chain of repetitions can be refused.
+        let automaton = DFA::builder()
+            .syntax(syntax)
+            .thompson(states)
+            .configure(search)
+            .build(&translation.out)
+            .map_err(|_| invalid(TOO_DEEP))?;
         Ok(Self {
-            required,
-            regex: regex.map_err(|error| invalid(&error.to_string()))?,
+            transitions: automaton.create_cache().into(),
+            automaton,
             states: translation.states,
         })
     }
 
+    /// About the most memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        TRANSITIONS_BYTES + self.states * BYTES_OF_STATE
+    }
+
     pub(super) fn is_found(&self, value: &[u8]) -> bool {
-        if !self.required.iter().all(|byte| value.contains(byte)) {
-            return false;
-        }
-        match str::from_utf8(value) {
-            Ok(text) if text.is_ascii() => self.regex.is_match(text),
-            _ => self
-                .regex
-                .is_match(&value.iter().copied().map(char::from).collect::<String>()),
-        }
+        let input = Input::new(value).earliest(true);
+        self.automaton
+            .try_search_fwd(&mut self.transitions.borrow_mut(), &input)
+            .expect("nothing lets the search give up")
+            .is_some()
     }
 }
 
@@ -101,10 +123,6 @@ struct Translation<'a> {
     before_item: Option<usize>,
     /// `states` before each open group.
     groups: Vec<usize>,
-    /// Plain bytes outside of groups and repetitions.
-    required: Vec<u8>,
-    /// There is a `|` outside of groups.
-    has_alternatives: bool,
 }
 
 impl Translation<'_> {
@@ -135,20 +153,19 @@ impl Translation<'_> {
     }
 
     fn literal(&mut self, byte: u8) {
-        if byte.is_ascii_punctuation() && !b"<>".contains(&byte) {
-            self.out.push('\\');
+        if byte.is_ascii_alphanumeric() {
+            self.out.push(byte.into());
+        } else {
+            let _ = write!(self.out, r"\x{byte:02x}");
         }
-        self.out.push(byte.into());
     }
 
     fn item(&mut self, byte: u8) -> CommandResult {
         if b"*+?{".contains(&byte) {
-            self.required.pop();
             return self.repetition(byte);
         }
         self.before_item = (!b"(|".contains(&byte)).then_some(self.states);
         self.states += 1;
-        self.has_alternatives |= byte == b'|' && self.groups.is_empty();
         match byte {
             b'(' => self.group()?,
             b')' if !self.groups.is_empty() => {
@@ -158,15 +175,11 @@ impl Translation<'_> {
             b'[' => self.brackets()?,
             b'\\' => self.escape()?,
             b'.' | b'^' | b'$' | b'|' => self.out.push(byte.into()),
-            _ => {
-                self.required.extend(self.groups.is_empty().then_some(byte));
-                self.literal(byte);
-            }
+            _ => self.literal(byte),
         }
         Ok(())
     }
 
-    /// No group captures, because each state would need room for all captures.
     fn group(&mut self) -> CommandResult {
         let opening = match ["?:", "?i:", "?-i:", "?i)", "?-i)"]
             .into_iter()

@@ -3,6 +3,7 @@
 //! All but the values are lengths. A value is a string, or a number of 8 bytes in little endian.
 
 use commands::error::CommandError;
+use itoa::Buffer;
 use storage::Result;
 use storage::types::codec::{ARRAY, string};
 use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
@@ -18,6 +19,8 @@ pub(crate) static FORMAT: Format = Format {
     write,
     read,
     import: Some(import),
+    digest: None,
+    relations: None,
 };
 
 /// The RDB version of Redis 8.8.
@@ -63,7 +66,7 @@ fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
     }
     let written = array.elements(Span::ALL, |index, stored| {
         string::write_length(out, index as usize);
-        write_value(&array.value(index, stored)?, out);
+        write_value(&array.value(index, stored, &mut Buffer::new())?, out);
         Ok(true)
     });
     match written {
@@ -82,7 +85,7 @@ fn read_value(input: &mut &[u8]) -> Option<Vec<u8>> {
         STRING => string::read(input),
         SHORT_STRING => string::read(input).filter(|value| value.len() <= SHORT_BYTES),
         INTEGER => Some(
-            itoa::Buffer::new()
+            Buffer::new()
                 .format(i64::from_le_bytes(number(input)?))
                 .into(),
         ),
@@ -112,7 +115,7 @@ fn import(key: &[u8], pages: Pages<'_>, send: &mut CommandSink<'_>) -> Option<()
     let walked = array.elements(Span::ALL, |index, stored| {
         pairs.extend([
             index.to_string().into_bytes(),
-            array.value(index, stored)?.to_vec(),
+            array.value(index, stored, &mut Buffer::new())?.to_vec(),
         ]);
         bytes += stored.len();
         if bytes >= IMPORT_BYTES || pairs.len() >= IMPORT_ARGUMENTS || index + 1 == array.head.len {

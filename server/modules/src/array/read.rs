@@ -3,6 +3,7 @@
 use commands::args::Args;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
+use itoa::Buffer;
 use resp::{Mark, Writer};
 use storage::dataset::View;
 
@@ -25,7 +26,7 @@ fn reply_at(array: &Array<'_>, index: u64, out: &mut Writer<'_>) -> CommandResul
         .next()
         .map(|at| leaf.stored(at));
     match stored {
-        Some(stored) => out.bulk(&array.value(index, stored)?),
+        Some(stored) => out.bulk(&array.value(index, stored, &mut Buffer::new())?),
         None => out.null(),
     }
     Ok(SEARCH_FUEL as usize + stored.map_or(0, value_fuel))
@@ -49,7 +50,7 @@ fn reply_span(
     array.elements(span, |index, stored| {
         (written..span.before(index)).for_each(|_| out.null());
         written = span.before(index) + 1;
-        out.bulk(&array.value(index, stored)?);
+        out.bulk(&array.value(index, stored, &mut Buffer::new())?);
         meter.budget.check_reply(out, start)?;
         meter.pay(value_fuel(stored))
     })?;

@@ -40,7 +40,7 @@ enum Predicate<'a> {
     Exact(Cow<'a, [u8]>),
     Match(Cow<'a, [u8]>),
     Glob(Cow<'a, [u8]>),
-    Regex(Pattern),
+    Regex(Box<Pattern>),
 }
 
 impl Predicate<'_> {
@@ -77,8 +77,9 @@ struct Search<'a> {
     /// The first and the last index. `None` is that of the last element.
     ends: [Option<u64>; 2],
     predicates: Vec<Predicate<'a>>,
-    /// The states of all regular expressions so far.
+    /// The states of all regular expressions so far, and their memory.
     states: usize,
+    bytes: usize,
     needs_all: bool,
     ignores_case: bool,
     with_values: bool,
@@ -140,8 +141,9 @@ impl<'a> Search<'a> {
             Operator::Regex => {
                 let pattern = Pattern::compile(text, self.ignores_case)?;
                 self.states += pattern.states;
-                budget.check(self.states * pattern::BYTES_OF_STATE)?;
-                Predicate::Regex(pattern)
+                self.bytes += pattern.bytes();
+                budget.check(self.bytes)?;
+                Predicate::Regex(pattern.into())
             }
         });
         Ok(())
@@ -173,7 +175,7 @@ impl<'a> Search<'a> {
             .map(|end| end.unwrap_or(array.head.len.saturating_sub(1)));
         let steps = 1 + self.predicates.iter().map(Predicate::steps).sum::<usize>();
         let mut out = out.map(|out| (out.mark(), out));
-        let (mut found, mut buffer) = (0, Vec::new());
+        let (mut found, mut buffer, mut digits) = (0, Vec::new(), itoa::Buffer::new());
         array.elements(Span::new(first, last), |index, stored| {
             if !meter
                 .pay(value_fuel(stored) + steps.saturating_mul(stored.len() + 2) / STEPS_OF_FUEL)?
@@ -184,7 +186,7 @@ impl<'a> Search<'a> {
             if out.is_none() && self.limit.is_none() {
                 return Ok(true);
             }
-            let value = array.value(index, stored)?;
+            let value = array.value(index, stored, &mut digits)?;
             if !self.accepts(&value, &mut buffer) {
                 return Ok(true);
             }

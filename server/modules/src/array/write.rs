@@ -4,6 +4,7 @@ use commands::args::Args;
 use commands::budget::{self, Budget};
 use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
+use itoa::Buffer;
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::{Txn, View};
@@ -166,7 +167,7 @@ fn kept_values(
             }
             bytes += 64 + 4 * stored.len();
             budget.check(bytes)?;
-            kept.push(array.value(index, stored)?.to_vec());
+            kept.push(array.value(index, stored, &mut Buffer::new())?.to_vec());
             taken += 1;
             Ok(true)
         })?;
@@ -286,7 +287,7 @@ impl Removal {
             }
             array.leaves(span, &mut |_, leaf, positions| {
                 pages += usize::from(positions.len() == leaf.count)
-                    + positions.filter(|at| leaf.stored(*at).is_long).count();
+                    + positions.filter(|at| leaf.stored(*at).is_long()).count();
                 Ok(pages * REMOVED_BYTES <= budget.bytes())
             })?;
         }

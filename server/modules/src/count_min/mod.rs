@@ -77,6 +77,8 @@ pub(crate) static FORMAT: Format = Format {
     write: |value, out| rdb::encode(MODULE_TYPE, value, out, save),
     read: |input, value| rdb::decode(input, value, load),
     import: None,
+    digest: None,
+    relations: None,
 };
 
 fn grid([width, depth, ..]: Fields) -> Grid {

@@ -20,6 +20,8 @@ pub(crate) static FORMAT: Format = Format {
     write: |value, out| rdb::encode(MODULE_TYPE, value, out, save),
     read: |input, value| rdb::decode(input, value, load),
     import: None,
+    digest: None,
+    relations: None,
 };
 
 fn save(draft: &mut Draft<'_>, writer: &mut Writer<'_>) -> CommandResult {

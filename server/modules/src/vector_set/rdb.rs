@@ -9,9 +9,9 @@
 
 use commands::budget::Budget;
 use storage::Result;
-use storage::types::ModuleType;
 use storage::types::codec::module::{ModuleReader, Writer};
 use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
+use storage::types::{DigestFn, ModuleType, ValueDigest, unordered};
 
 use super::set::{Header, Id, Layers, M_RANGE, MAX_HEIGHT, Set};
 use super::vector::{self, HEAD_BYTES, MAX_DIMENSIONS, Quantisation, Shape};
@@ -29,6 +29,8 @@ pub(crate) static FORMAT: Format = Format {
     write,
     read,
     import: Some(import),
+    digest: Some(digest),
+    relations: None,
 };
 
 fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
@@ -79,6 +81,22 @@ fn write_element(set: &Set<'_>, id: Id, out: &mut Writer<'_>) -> Result<()> {
     out.unsigned(numbers.len() as u64);
     numbers.iter().for_each(|it| out.unsigned(*it));
     Ok(())
+}
+
+/// Leaves out the links, because they depend on the order of the writes.
+fn digest(pages: Pages<'_>, hash: DigestFn) -> Result<ValueDigest> {
+    let set = Set::open(pages, Budget::new(usize::MAX))?;
+    let Header {
+        shape, inputs, m, ..
+    } = set.header;
+    let options =
+        [shape.quantisation as usize, shape.dimensions, inputs, m].map(usize::to_le_bytes);
+    let mut all = hash(&[options.as_flattened()]);
+    for id in 0..set.header.len {
+        let element = hash(&[&set.name(id)?, &set.record(id)?, &set.attributes(id)?]);
+        all = unordered([all, element].into_iter());
+    }
+    Ok(all)
 }
 
 /// An element with the ids of its payload.

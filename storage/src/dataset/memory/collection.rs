@@ -330,11 +330,10 @@ impl Records for ElementRecords<'_> {
         }
     }
 
-    fn warm(&self, hashes: &[u32]) {
+    fn warm(&self, keys: &mut dyn Iterator<Item = (u32, &[u8])>) {
         if let Some(place) = self.place {
-            let key = |hash: &u32| RecordKey::element(self.hasher, place, *hash, &[]);
-            self.write_set
-                .warm(hashes.iter().map(|hash| key(hash).position.hash));
+            let keys = keys.map(|(hash, rest)| RecordKey::element(self.hasher, place, hash, rest));
+            self.write_set.warm(keys.map(|key| key.position.hash));
         }
     }
 

@@ -125,7 +125,7 @@ impl Blocks {
             for number in &numbers {
                 cpu_cache::object(self.block(*number as usize));
             }
-            edit.warm(&numbers);
+            edit.warm(numbers.iter().map(|number| (*number, &[][..])));
             bits.iter().for_each(|bit| self.set(*bit, edit));
         }
     }

@@ -5,6 +5,7 @@ use crate::Result;
 use crate::level::Level;
 use crate::types::codec::module::ModuleReader;
 use crate::types::codec::{self, Dialect};
+use crate::types::relations::Relations;
 use crate::types::{
     Collection, DigestFn, Encoding, Kind, Large, Layout, ModuleType, Parts, ValueDigest,
 };
@@ -15,7 +16,7 @@ pub type CommandSink<'a> = dyn FnMut(&[&[u8]]) -> Option<()> + 'a;
 /// Builds a value at a key that does not exist, by commands of about a megabyte each.
 type ImportFn = fn(&[u8], Pages<'_>, &mut CommandSink<'_>) -> Option<()>;
 
-/// How a paged type travels to and from Redis.
+/// How a paged type travels to and from Redis, and what commands on keys of any type must know about it.
 pub struct Format {
     /// The type.
     pub kind: Kind,
@@ -28,6 +29,10 @@ pub struct Format {
     pub read: fn(&mut &[u8], &mut PagesMut<'_>) -> Option<()>,
     /// Imports a large value. `None`: one RESTORE does.
     pub import: Option<ImportFn>,
+    /// For DEBUG DIGEST-VALUE. `None`: it hashes the RDB encoding, which is then the same for the same content.
+    pub digest: Option<fn(Pages<'_>, DigestFn) -> Result<ValueDigest>>,
+    /// `None` if its values have neither labels nor links.
+    pub relations: Option<Relations>,
 }
 
 /// The formats of a crate above this one, which submits them to [`inventory`]. So they are known from the start of each program that
@@ -125,8 +130,13 @@ impl<const CODE: u8> Collection for PagedAs<CODE> {
         ELEMENT_BYTES
     }
 
-    /// The bounds of pages depend on the order of writes, so this hashes the RDB encoding.
+    /// The bounds of pages depend on the order of writes, so they are not hashed.
     fn value_digest(value: &Paged, hash: DigestFn) -> ValueDigest {
+        let format = Kind::from_code(CODE).and_then(Format::of);
+        if let Some(digest) = format.and_then(|it| it.digest) {
+            return digest(value.pages(), hash)
+                .unwrap_or_else(|error| unreachable!("a value in memory can be read: {error}"));
+        }
         let mut encoded = Vec::new();
         write_rdb(CODE, value, &mut encoded);
         hash(&[&encoded])

@@ -98,6 +98,13 @@ impl HeldPages {
         self.with_table(0..self.table.len(), self.tree.range(..))
     }
 
+    /// The first page from a key on, unless the table is long enough to have that key.
+    #[inline]
+    pub(super) fn first_in_tree(&self, from: &PageKey) -> Option<(&PageKey, &HeldPage)> {
+        let is_after_table = from.number() >= self.table.len() as u64;
+        is_after_table.then(|| self.tree.range(from..).next())?
+    }
+
     /// `first` must not be after `last`.
     pub(super) fn range(&self, first: &PageKey, last: &PageKey) -> HeldRange<'_> {
         let start = (first.number() as usize).saturating_add(first.name().len().min(1));

@@ -33,6 +33,7 @@ pub(crate) use self::read::PageSource;
 pub use self::read::{Page, PageIter, Pages};
 pub use self::write::PagesMut;
 use super::{Edit, Elements, Encoding, Large, Missing, Size, digest, room};
+use crate::cpu_cache::WARM_KEYS;
 use crate::{Error, Result};
 
 /// The memory of a page besides its name and its bytes.
@@ -210,12 +211,17 @@ impl Large for Paged {
                 edit.delete(hash, &rest);
             }
         }
-        for key in std::mem::take(&mut self.changed) {
-            if let Some(page) = self.pages.get_mut(&key)
-                && std::mem::take(&mut page.is_changed)
-            {
-                let (hash, rest) = key.split();
-                edit.put(hash, &rest, &[&page.bytes.0]);
+        for keys in std::mem::take(&mut self.changed).chunks(WARM_KEYS) {
+            let records: SmallVec<[_; WARM_KEYS]> = keys.iter().map(PageKey::split).collect();
+            if keys.len() > 1 {
+                edit.warm(records.iter().map(|(hash, rest)| (*hash, &rest[..])));
+            }
+            for (key, (hash, rest)) in keys.iter().zip(&records) {
+                if let Some(page) = self.pages.get_mut(key)
+                    && std::mem::take(&mut page.is_changed)
+                {
+                    edit.put(*hash, rest, &[&page.bytes.0]);
+                }
             }
         }
     }

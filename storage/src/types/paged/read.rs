@@ -109,6 +109,18 @@ impl<'a> Pages<'a> {
         })
     }
 
+    /// The first page of [`Self::range`], with its number. In memory, it saves the search for `last`.
+    #[inline]
+    pub fn first(self, first: u64, last: u64) -> Result<Option<(u64, Page<'a>)>> {
+        if self.disk.is_none()
+            && let Some((key, page)) = self.value.pages.first_in_tree(&first.into())
+        {
+            return Ok((*key <= last.into()).then(|| (key.number(), Page::Held(&page.bytes.0))));
+        }
+        let found = self.range(first, last, false).next().transpose()?;
+        Ok(found.map(|(key, page)| (key.number(), page)))
+    }
+
     /// The pages from `first` to `last`, both included, in order or in opposite order. They are read one by one.
     ///
     /// On disk this passes the records of removed pages until a compaction drops them. So begin at a page that exists, if one is known.

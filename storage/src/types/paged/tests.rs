@@ -50,6 +50,13 @@ fn assert_shows(
         pages.get(first.clone()).unwrap().as_deref(),
         model.get(first).map(Vec::as_slice)
     );
+    let numbers = PageKey::from(first.number())..=last.number().into();
+    let lowest = model.iter().find(|(key, _)| numbers.contains(key));
+    let found = pages.first(first.number(), last.number()).unwrap();
+    assert_eq!(
+        found.map(|(number, page)| (number, page.to_vec())),
+        lowest.map(|(key, page)| (key.number(), page.clone()))
+    );
     let mut expected = Vec::from_iter(model.clone());
     expected.retain(|(key, _)| (first..=last).contains(&key));
     for backwards in [false, true] {

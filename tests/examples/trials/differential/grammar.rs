@@ -117,6 +117,7 @@ pub(crate) const FAMILIES: &[Family] = &[
         &[
             "Redis: ARSET kr cell (e|v|long)+",
             "Redis: ARSET kr cell (number|float)+",
+            "Redis: ARSET kr cell number+",
             "Redis: ARSET kr cell wide",
             "Redis: ARMSET kr (cell e)+",
             "Redis: ARINSERT kr (e+|long+|wide)",

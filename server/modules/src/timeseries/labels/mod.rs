@@ -14,7 +14,7 @@ mod docs;
 mod filter;
 mod merge;
 mod options;
-mod relations;
+pub(super) mod relations;
 
 use commands::args::Args;
 use commands::budget::Budget;

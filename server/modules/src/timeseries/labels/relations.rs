@@ -12,17 +12,18 @@ use crate::timeseries::{KIND, rdb};
 /// A longer name may need longer varints too.
 const LENGTHS_BYTES: usize = 4;
 
-inventory::submit!(Relations {
+pub(in crate::timeseries) const RELATIONS: Relations = Relations {
     kind: KIND,
     labels: label_bytes,
     each_label: |labels, visit| Labels(labels).for_each(|(name, value)| visit(name, value)),
     links: linked_keys,
-    link_room: |header| (MAX_SECTION_BYTES - LENGTHS_BYTES)
-        .saturating_sub(links(header).encoded_len()),
+    link_room: |header| {
+        (MAX_SECTION_BYTES - LENGTHS_BYTES).saturating_sub(links(header).encoded_len())
+    },
     relink,
     unlink: |pages| SeriesMut::new(pages).set_links(&Links::default()),
     write: rdb::write,
-});
+};
 
 /// The commands on the series report a damaged header.
 fn links(header: &[u8]) -> Links {

@@ -20,6 +20,7 @@ use storage::types::codec::COMMON;
 use storage::types::codec::module::{ModuleReader, Writer};
 use storage::types::paged::{Format, Pages, PagesMut};
 
+use super::labels::relations::RELATIONS;
 use super::store::{Header, Labels, Links, MAX_SECTION_BYTES, Samples, Series, SeriesMut};
 use super::write::options::{Policy, nearest_chunk_size};
 use super::{KIND, MAX_TIME};
@@ -47,6 +48,8 @@ pub(crate) static FORMAT: Format = Format {
     write: |pages, out| write(pages, b"", true, out),
     read,
     import: Some(import::steps),
+    digest: None,
+    relations: Some(RELATIONS),
 };
 
 /// Appends the series that has the key `name`.
