@@ -3,16 +3,17 @@
 //! | record | content |
 //! |---|---|
 //! | header | version 1; the eight [`Fields`] as LEB128; the first 512 bytes of the array |
-//! | page `n`, from 1 on | the 512 bytes from `512 * n` on |
+//! | page `n` | the 512 bytes from `512 * (n + 1)` on |
 //!
-//! Zeros at the end of each 512 bytes are left out, so a page of zeros has no record.
+//! The records are numbered from 0, so that [`Pages::get`] needs no search. Zeros at the end of each 512 bytes are left out, so a page of
+//! zeros has no record.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use commands::budget::Budget;
 use commands::error::CommandResult;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use storage::types::paged::{Page, Pages, PagesMut};
 
 const VERSION: u8 = 1;
@@ -119,7 +120,7 @@ impl<'a> Draft<'a> {
             return Ok(self.first_page);
         };
         if self.recent.0 != number {
-            self.recent = (number, stored.get(number)?);
+            self.recent = (number, stored.get(number - 1)?);
         }
         Ok(self.recent.1.as_deref().unwrap_or_default())
     }
@@ -187,16 +188,14 @@ impl<'a> Draft<'a> {
 
     pub(super) fn finish(mut self) -> Changes {
         let first_page = self.changed.remove(&0);
-        let mut numbers = Vec::with_capacity(size_of::<Fields>());
-        self.fields
-            .iter()
-            .for_each(|field| encode_varint(*field, &mut numbers));
-        let header = [
-            &[VERSION][..],
-            &numbers,
-            first_page.as_deref().map_or(self.first_page, trimmed),
-        ]
-        .concat();
+        let first_page = first_page.as_deref().map_or(self.first_page, trimmed);
+        let field_bytes: usize = self.fields.map(encoded_len_varint).iter().sum();
+        let mut header = Vec::with_capacity(1 + field_bytes + first_page.len());
+        header.push(VERSION);
+        for field in self.fields {
+            encode_varint(field, &mut header);
+        }
+        header.extend_from_slice(first_page);
         let is_new = self.stored.is_none_or(|stored| stored.header() != header);
         Changes {
             header: is_new.then_some(header),
@@ -216,7 +215,7 @@ impl Changes {
         }
         for (number, mut page) in self.pages {
             page.truncate(trimmed(&page).len());
-            value.put(number, page)?;
+            value.put(number - 1, page)?;
         }
         Ok(())
     }
