@@ -211,6 +211,9 @@ pub const SEARCH_PAGES: Level = Level(16);
 /// From here on keys may hold time series, Cuckoo filters, Count-Min sketches, Top-K lists, t-digests, vector sets and arrays.
 pub const PAGED_TYPES: Level = Level(16);
 
+/// From here on BF.LOADCHUNK refuses a header whose number of items is not the sum of its sub-filters'.
+pub const CHECKED_BLOOM_ITEMS: Level = Level(16);
+
 /// From here on the cluster's settings may have `import-mode`, and a request may come from an import source.
 pub const IMPORT_MODE: Level = Level(16);
 

@@ -10,7 +10,7 @@ use resp::Frame;
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::level::{Level, MODULES, SAFEGUARDS};
+use storage::level::{CHECKED_BLOOM_ITEMS, Level, MODULES, SAFEGUARDS};
 use storage::proto::command::{RaftCmdRequest, Request};
 use storage::random;
 
@@ -143,4 +143,21 @@ fn filters_wait_for_their_level() {
         assert!(reply(SAFEGUARDS).contains(before), "{}", reply(SAFEGUARDS));
         assert_eq!(reply(MODULES).trim_end(), after);
     }
+}
+
+#[test]
+fn a_header_with_a_false_number_of_items_is_refused_from_its_level_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::new(Mode::Direct, dir.path());
+    cluster.run(&[b"BF.RESERVE", b"f", b"0.01", b"1"]);
+    cluster.run(&[b"BF.MADD", b"f", b"a", b"b", b"c"]);
+    let chunk = cluster.run(&[b"BF.SCANDUMP", b"f", b"0"]);
+    let mut header = chunk.as_slice().unwrap()[1].as_bytes().unwrap().to_vec();
+    let load = |level, header: &[u8]| replies_at(level, &[b"BF.LOADCHUNK", b"f", b"1", header]);
+    assert_eq!(load(CHECKED_BLOOM_ITEMS, &header).unwrap(), "+OK\r\n");
+    header[0] += 1;
+    let before = Level(CHECKED_BLOOM_ITEMS.0 - 1);
+    assert_eq!(load(before, &header).unwrap(), "+OK\r\n");
+    let refusal = load(CHECKED_BLOOM_ITEMS, &header).unwrap();
+    assert_eq!(refusal, "-ERR received bad data\r\n");
 }

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use resp::Writer;
 use storage::dataset::{ElementNames, Selection};
+use storage::level::CHECKED_BLOOM_ITEMS;
 use storage::types::Limits;
 use storage::types::bloom::{CHUNK_BYTES, Header, WholeBloom};
 
@@ -80,7 +81,9 @@ pub(super) fn loadchunk(
             .txn
             .edit_bloom(key, |it, edit| it.write(at, data, edit))?,
         None => {
-            let header = Header::parse(data).ok_or(CommandError::reply(BAD_DATA))?;
+            let header = Header::parse(data)
+                .filter(|it| ctx.txn.level() < CHECKED_BLOOM_ITEMS || items_add_up(*it))
+                .ok_or(CommandError::reply(BAD_DATA))?;
             ctx.txn
                 .edit_bloom(key, |it, edit| it.replace(header, &[], edit))?;
         }
@@ -88,6 +91,11 @@ pub(super) fn loadchunk(
     ctx.txn.notify("bloom.loadchunk", key);
     out.ok();
     Ok(())
+}
+
+fn items_add_up(header: Header<'_>) -> bool {
+    let items = header.sub_filters().map(|it| u128::from(it.items));
+    items.sum::<u128>() == header.items().into()
 }
 
 /// BF.LOAD key dump
