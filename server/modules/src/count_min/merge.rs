@@ -8,7 +8,7 @@ use storage::dataset::View;
 
 use super::{COUNTER_BYTES, SUM, TYPE, grid};
 use crate::sketch::{
-    Draft, PAGE_BYTES, PAGE_FUEL, WRITE_FACTOR, fields, integer, is_zero, require,
+    Draft, LOOKUP_STEPS, PAGE_BYTES, PAGE_FUEL, WRITE_FACTOR, fields, integer, is_zero, require,
 };
 
 /// The memory of an open source: a cold one holds its header, and the block of its last page.
@@ -72,7 +72,7 @@ fn source_count(text: &[u8], rest: &[&[u8]]) -> CommandResult<usize> {
 /// A weight may be negative, but no result.
 fn set_to_sum(draft: &mut Draft<'_>, sources: &mut [(Draft<'_>, i64)]) -> CommandResult {
     let bytes = grid(draft.fields).bytes();
-    draft.spend(sources.len() * (bytes as usize).div_ceil(PAGE_BYTES))?;
+    draft.spend(sources.len() * (bytes as usize).div_ceil(PAGE_BYTES) * (1 + LOOKUP_STEPS))?;
     let mut total = 0;
     for (source, weight) in &*sources {
         total = add_product(total, source.fields[SUM], *weight).ok_or(OVERFLOW)?;

@@ -24,8 +24,11 @@ pub(crate) const PAGE_BYTES: usize = 512;
 /// A changed page and its copy in the write set, with their overhead.
 const CHANGED_PAGE_BYTES: usize = 3 * PAGE_BYTES;
 
-/// The work of one step, such as a visit of a page. On any replica, that page may be on disk.
+/// The work of one step, such as a visit of a page.
 const STEP_WORK: usize = 100;
+
+/// Looking up a stored page counts as this many more steps. On any replica, that page may be on disk.
+pub(crate) const LOOKUP_STEPS: usize = 7;
 
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
@@ -43,6 +46,7 @@ pub(crate) struct Draft<'a> {
     changed: BTreeMap<u64, Vec<u8>>,
     budget: Budget,
     steps: usize,
+    lookups: usize,
 }
 
 /// The records that a [`Draft`] has changed.
@@ -67,6 +71,7 @@ impl<'a> Draft<'a> {
             changed: BTreeMap::new(),
             budget,
             steps: 0,
+            lookups: 0,
         }
     }
 
@@ -84,7 +89,7 @@ impl<'a> Draft<'a> {
         self.budget
     }
 
-    /// The steps so far.
+    /// The steps so far, without those of lookups.
     pub(crate) fn steps(&self) -> usize {
         self.steps
     }
@@ -101,8 +106,9 @@ impl<'a> Draft<'a> {
 
     /// Refuses the command at once if it cannot afford this many more steps.
     pub(crate) fn expect_steps(&self, steps: usize) -> CommandResult {
+        let spent = self.steps + self.lookups * LOOKUP_STEPS;
         self.budget
-            .check_work(self.steps.saturating_add(steps), STEP_WORK)
+            .check_work(spent.saturating_add(steps), STEP_WORK)
     }
 
     /// Counts steps of up to a microsecond each. Reads and writes count their own.
@@ -120,12 +126,13 @@ impl<'a> Draft<'a> {
             return Ok(self.first_page);
         };
         if self.recent.0 != number {
+            self.lookups += 1;
             self.recent = (number, stored.get(number - 1)?);
         }
         Ok(self.recent.1.as_deref().unwrap_or_default())
     }
 
-    /// Fills `into` with the bytes from `at` on. This counts no work.
+    /// Fills `into` with the bytes from `at` on. The budget never refuses this.
     pub(crate) fn copy(&mut self, at: u64, into: &mut [u8]) -> storage::Result<()> {
         for (number, offset, part) in pieces(at, into.len()) {
             let held = within(self.page(number)?, offset, part.len());
@@ -252,4 +259,28 @@ fn trimmed(page: &[u8]) -> &[u8] {
 /// Whether all bytes are zero.
 pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(PAGE_BYTES).all(|part| ZEROS.starts_with(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::types::paged::Paged;
+
+    use super::*;
+
+    #[test]
+    fn visits_of_scattered_pages_reach_the_limit_of_work_sooner() {
+        let (mut value, mut new) = (Paged::default(), Draft::unlimited(None));
+        new.write(0, &[1; 3 * PAGE_BYTES]).unwrap();
+        new.finish().apply(&mut value.pages_mut()).unwrap();
+        let visits = |pages: &[u64]| {
+            let mut draft = Draft::new(Some(value.pages()), Budget::new(1 << 20));
+            draft.spend(30_000_000 - 800).unwrap();
+            let all = pages.iter().cycle().map(|it| it * PAGE_BYTES as u64);
+            all.take_while(|at| draft.array::<1>(*at).is_ok()).count()
+        };
+        assert_eq!(
+            [visits(&[0]), visits(&[1]), visits(&[1, 2])],
+            [800, 793, 100]
+        );
+    }
 }

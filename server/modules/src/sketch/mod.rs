@@ -15,7 +15,7 @@ use resp::Writer;
 use storage::dataset::{Txn, View};
 use storage::types::Kind;
 
-pub(crate) use self::draft::{Draft, Fields, PAGE_BYTES, is_zero};
+pub(crate) use self::draft::{Draft, Fields, LOOKUP_STEPS, PAGE_BYTES, is_zero};
 pub(crate) use self::grid::{Grid, murmur2};
 use crate::value::{self, Value};
 

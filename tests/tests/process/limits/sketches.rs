@@ -13,7 +13,7 @@ pub(super) const CASES: &[Case] = &[
         ),
         Refused("CF.INSERT f ITEMS <50000|% >; CF.INSERTNX f ITEMS <50000|% >"),
         Refused("CMS.INCRBY c <1000|% 1 >; TOPK.ADD k <1000|% >; CMS.MERGE c 10000 <10000|c >"),
-        Fails("CMS.MERGE c 100 <100|c >", WORK),
+        Fails("CMS.MERGE c 5 <5|c >", WORK),
         Works("CMS.INCRBY c <350|% 1 >"),
         Fails(
             "EVAL for~i=1,1000~do~redis.call('topk.add','k',i)~end 0",
