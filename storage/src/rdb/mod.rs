@@ -14,7 +14,7 @@ use crate::level::{self, FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8};
 use crate::types::codec::module::ModuleReader;
 use crate::types::codec::{self, COMMON, VALKEY_VERSION, string};
 use crate::types::stream::{self, StreamRef};
-use crate::types::{Kind, read_valkey_hash};
+use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 pub use crate::types::codec::{Dialect, ExpiringField};
 pub use file::size::{Size, size};
@@ -139,11 +139,16 @@ pub fn level_of(payload: &[u8]) -> Level {
 
 /// The type of a payload's value, if that is a module's in Redis.
 pub fn module_kind_of(payload: &[u8]) -> Option<Kind> {
-    let (&code, mut value) = payload.split_first()?;
-    let module_type = ModuleReader::begin(code, &mut value, level::MODULES)?.module_type;
+    let module_type = module_type_of(payload)?;
     Kind::ALL
         .into_iter()
         .find(|kind| kind.module_types().contains(&module_type))
+}
+
+/// The encoding of a payload, if it is a module's.
+pub fn module_type_of(payload: &[u8]) -> Option<ModuleType> {
+    let (&code, mut value) = payload.split_first()?;
+    Some(ModuleReader::begin(code, &mut value, level::MODULES)?.module_type)
 }
 
 /// The value in a payload of RESTORE. All replicas must agree on it, so the versions that are read depend on the level in force.

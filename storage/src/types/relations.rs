@@ -3,8 +3,8 @@
 //! Its *labels* are pairs of a name and a value, by which queries find its key. Its *links* are the names of other keys of its type and
 //! database, which commands on it may use. Both are in its header.
 
-use super::Kind;
 use super::paged::{Format, Pages, PagesMut};
+use super::{Kind, ModuleType};
 use crate::Result;
 
 /// Takes the name and the value of a label.
@@ -26,6 +26,8 @@ pub struct Relations {
     pub relink: fn(&mut PagesMut<'_>, from: &[u8], to: &[u8]),
     /// Removes all links.
     pub unlink: fn(&mut PagesMut<'_>),
+    /// From this version of the RDB encoding on, Redis's DUMP leaves the links out.
+    pub unlinked_dumps_since: u64,
     /// [`Format::write`] for a value whose key is known.
     pub write: WriteFn,
 }
@@ -38,5 +40,13 @@ impl Relations {
     pub fn of(kind: Kind) -> Option<&'static Self> {
         let format = kind.is_paged().then(|| Format::of(kind))??;
         format.relations.as_ref()
+    }
+
+    /// The type of this RDB encoding, if RESTORE drops its links.
+    pub fn unlinked_by_restore(id: ModuleType) -> Option<&'static Self> {
+        let mut all = Kind::ALL.into_iter().filter_map(Self::of);
+        all.find(|it| {
+            id.version() < it.unlinked_dumps_since && it.kind.module_types().contains(&id)
+        })
     }
 }

@@ -4,6 +4,7 @@ use resp::Writer;
 use storage::dataset::{SpeculativeEffect, Txn};
 use storage::rdb;
 use storage::types::Kind;
+use storage::types::relations::Relations;
 
 use crate::args::Args;
 use crate::budget::{self, Budget};
@@ -80,7 +81,15 @@ enum Restored {
 fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
     let budget = Budget::of_txn(txn);
     let restore = |level| {
-        rdb::restore(payload, level).map_err(|error| CommandError::reply(error.to_string()))
+        let mut value =
+            rdb::restore(payload, level).map_err(|error| CommandError::reply(error.to_string()))?;
+        if let rdb::Value::Paged(whole) = &mut value
+            && let Some(relations) =
+                rdb::module_type_of(payload).and_then(Relations::unlinked_by_restore)
+        {
+            (relations.unlink)(&mut whole.value.pages_mut());
+        }
+        Ok(value)
     };
     if !budget.is_limited() {
         return restore(txn.level());

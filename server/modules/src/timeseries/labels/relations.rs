@@ -22,6 +22,7 @@ pub(in crate::timeseries) const RELATIONS: Relations = Relations {
     },
     relink,
     unlink: |pages| SeriesMut::new(pages).set_links(&Links::default()),
+    unlinked_dumps_since: 5,
     write: rdb::write,
 };
 

@@ -17,6 +17,7 @@ use storage::types::Kind;
 use storage::types::bloom::WholeBloom;
 use storage::types::json::ALTERED;
 use storage::types::paged::Format;
+use storage::types::relations::Relations;
 use storage::types::stream::{StreamId, StreamRef};
 use storage::types::suggestions::DecodedSuggestion;
 use tokio::sync::mpsc;
@@ -227,7 +228,11 @@ impl ImportReader {
             }
             _ => {}
         }
-        if is_small && key.has_payload() && !self.is_damaged(key) {
+        let loses_links = key
+            .module_type()
+            .and_then(Relations::unlinked_by_restore)
+            .is_some();
+        if is_small && key.has_payload() && !loses_links && !self.is_damaged(key) {
             self.restore(key);
             return Ok(self.hand_over_if_full(false));
         }
