@@ -156,7 +156,7 @@ impl Region {
         );
         let mut run = self
             .machine
-            .private_run(source, entry.header.expect("a header"))
+            .private_run(source, entry.header.clone().expect("a header"))
             .expect("the Region can be read");
         for request in &entry.requests {
             let outcome = run.execute(request).expect("the Region can be read");

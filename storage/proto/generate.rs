@@ -21,6 +21,7 @@ fn main() -> anyhow::Result<()> {
         .bytes(["."])
         .btree_map(["."])
         // What few requests have: a request is moved several times on its way into an entry.
+        .boxed(".tinykv.command.RequestHeader.series")
         .boxed(".tinykv.command.Request.membership")
         .boxed(".tinykv.command.Request.transaction")
         .boxed(".tinykv.command.Request.pause_change")

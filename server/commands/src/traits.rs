@@ -83,6 +83,8 @@ pub struct Traits {
     pub follows_elements: bool,
     /// Whether it also uses the keys that its values [link](crate::links) to.
     pub follows_links: Option<ArgsTest>,
+    /// It creates a missing time series with the rules of `ts-compaction-policy`.
+    pub takes_default_rules: bool,
     /// Whether it may add to the index of labels, given whether its first key has labels.
     pub adds_labels: Option<LabelsTest>,
     /// How it finds its keys, if it names none.
@@ -147,6 +149,7 @@ impl Traits {
         takes: None,
         follows_elements: false,
         follows_links: None,
+        takes_default_rules: false,
         adds_labels: None,
         query: None,
         counts_keys: false,
@@ -235,6 +238,12 @@ impl<H: Copy> Command<H> {
     pub const fn follows_links_if(mut self, test: ArgsTest) -> Self {
         self.traits.follows_links = Some(test);
         self
+    }
+
+    /// See [`Traits::takes_default_rules`].
+    pub const fn takes_default_rules(mut self) -> Self {
+        self.traits.takes_default_rules = true;
+        self.follows_links()
     }
 
     /// See [`Traits::adds_labels`].

@@ -206,7 +206,7 @@ impl<'a> Call<'a> {
                 view.focus(needs, seed);
             }
         }
-        if self.links_elsewhere(view.dataset(), view.db(), view.now_ms())? {
+        if self.links_elsewhere(view.dataset(), view.db(), view.now_ms(), None)? {
             if self.writes() {
                 return Ok(Ran::MustWrite);
             }

@@ -9,7 +9,7 @@ use prost::Message;
 use storage::dataset::{Dataset, Txn};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
-use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse};
+use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, RequestHeader};
 use storage::skew::ClockSkew;
 use storage::types::Limits;
 
@@ -78,7 +78,12 @@ impl Machine {
             return Ok(());
         };
         if entry.resets {
-            return self.reset(dataset, index, term, entry.header.map_or(0, |it| it.now_ms));
+            return self.reset(
+                dataset,
+                index,
+                term,
+                entry.header.as_ref().map_or(0, |it| it.now_ms),
+            );
         }
         if dataset.is_witness() {
             return self.skip(dataset, index, term, Some(entry));
@@ -99,16 +104,18 @@ impl Machine {
         entry: &RaftCmdRequest,
         answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
     ) -> storage::Result<()> {
-        let header = entry.header.unwrap_or_default();
+        let none = RequestHeader::default();
+        let header = entry.header.as_ref().unwrap_or(&none);
         let mut txn = dataset.begin(index, term, header.now_ms, header.seed);
-        txn.set_limits(Limits::of(&header));
+        txn.set_limits(Limits::of(header));
+        txn.set_series_defaults(header.series.as_deref());
         txn.raise_level(Level(entry.raise_level))?;
         let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
         if effects.is_some() {
             txn.record_removals();
         }
         remove_keys(&mut txn, entry)?;
-        self.events.follow(&header, &entry.requests);
+        self.events.follow(header, &entry.requests);
         let invalidations = Invalidations::of_nobody(&self.tracking, self.events.history());
         invalidations.notify(&mut txn);
         invalidations.announce();
@@ -121,7 +128,7 @@ impl Machine {
                 .any(|it| with_forward_session(it).is_some());
         Execution {
             machine: self,
-            header: &header,
+            header,
             context: ApplyContext {
                 skew: ClockSkew::new(header.now_ms, header.ahead_ms),
                 makes_replies: is_answered || keeps_replies,

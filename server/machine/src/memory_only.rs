@@ -187,7 +187,12 @@ impl Machine {
         // The entry may hold requests that this node has forwarded.
         self.pending_requests.forget();
         let mut has_changed = !dataset.is_witness();
-        let mut txn = dataset.begin(index, term, entry.header.map_or(0, |it| it.now_ms), 0);
+        let mut txn = dataset.begin(
+            index,
+            term,
+            entry.header.as_ref().map_or(0, |it| it.now_ms),
+            0,
+        );
         txn.raise_level(Level(entry.raise_level))?;
         for request in &entry.requests {
             match RequestKind::of(request) {

@@ -122,7 +122,7 @@ impl Machine {
     /// Computes the results for the next entry.
     pub fn prepare_entry(&self, entry: &RaftCmdRequest) -> storage::Result<Prepared> {
         let mut prepared = Prepared::default();
-        let header = entry.header.unwrap_or_default();
+        let header = entry.header.clone().unwrap_or_default();
         for request in entry.requests.iter().filter(|it| self.may_prepare(it)) {
             self.prepare(request, (Limits::of(&header), header.seed), &mut prepared)?;
         }

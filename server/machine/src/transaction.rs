@@ -5,6 +5,7 @@ use std::cell::Cell;
 use base::notify::pubsub::Space;
 use commands::spec::DataHandler;
 use resp::Writer;
+use storage::dataset::has_hash_tag;
 use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
 
@@ -70,13 +71,13 @@ impl Execution<'_, '_> {
             Writer::new(&mut self.replies, protocol(request.protocol)).null_array();
             return Ok(());
         }
-        let (has_script, linked) = self.find_straying(request, transaction)?;
+        let (may_stray, linked) = self.find_straying(request, transaction)?;
         let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         let head = |execution: &mut Self, commands| {
             if !execution.leaves_out(request) {
                 let next = linked.get(linked.partition_point(|at| *at < executed.get()));
                 let is_linked = next.is_some_and(|at| ((at - executed.get()) as usize) < commands);
-                if has_script || is_linked {
+                if may_stray || is_linked {
                     execution.begin_undoable();
                 }
                 if is_linked {
@@ -129,24 +130,31 @@ impl Execution<'_, '_> {
         self.serve_blocked(request)
     }
 
-    /// Whether a request has a script that may be undone, and the positions of its commands that follow links to other slots.
+    /// Whether a request has a command that may turn out to need other slots, and the positions of its commands that follow links to other slots.
     fn find_straying(
         &self,
         request: &Request,
         transaction: &Transaction,
     ) -> storage::Result<(bool, Vec<u32>)> {
-        let (dataset, mut has_script, mut linked) = (self.txn.dataset(), false, Vec::new());
+        let (dataset, mut may_stray, mut linked) = (self.txn.dataset(), false, Vec::new());
         if script::undo::applies_to(dataset) {
             for (at, command) in (0..).zip(commands(request, transaction)) {
                 let (db, args) = command?;
                 let call = Call::of(&args)?;
-                has_script |= call.runs_script();
-                if call.links_elsewhere(dataset, database(db)?, self.txn.expiry_ms())? {
+                // An earlier command may delete the series, which the policy then creates anew.
+                let source = call.source_of_default_rules(self.txn.series_defaults());
+                may_stray |= call.runs_script() || source.is_some_and(|it| !has_hash_tag(it));
+                if call.links_elsewhere(
+                    dataset,
+                    database(db)?,
+                    self.txn.expiry_ms(),
+                    self.txn.series_defaults(),
+                )? {
                     linked.push(at);
                 }
             }
         }
-        Ok((has_script, linked))
+        Ok((may_stray, linked))
     }
 
     /// Decides WATCH.

@@ -70,22 +70,28 @@ pub struct PeerConfig {
 
 /// The size limits, such as when flat collections become large, as the operator last set them. Clones share the value.
 #[derive(Clone, Debug, Default)]
-pub struct SharedLimits(Arc<RwLock<Limits>>);
+pub struct SharedLimits(Arc<RwLock<(Limits, Option<Box<pb::SeriesDefaults>>)>>);
 
 impl SharedLimits {
     /// Creates the shared value.
     pub fn new(limits: Limits) -> Self {
-        Self(Arc::new(RwLock::new(limits)))
+        Self(Arc::new(RwLock::new((limits, None))))
     }
 
     /// Sets the limits. They apply from the next entry on.
     pub fn set(&self, limits: Limits) {
-        *self.0.write() = limits;
+        self.0.write().0 = limits;
+    }
+
+    /// Sets the directives `ts-*`, which travel with the limits.
+    pub fn set_series(&self, defaults: &pb::SeriesDefaults) {
+        self.0.write().1 = defaults.for_entry();
     }
 
     /// A header with nothing but these limits: see [`Limits::of`].
     pub(crate) fn header(&self) -> pb::RequestHeader {
-        let mut limits = bounded(*self.0.read());
+        let (limits, series) = self.0.read().clone();
+        let mut limits = bounded(limits);
         // These three are usually set, so they have their own fields. The others are left out while they have their defaults.
         let [command_max_bytes, load_max_bytes, stream_load_max_bytes] = [
             &mut limits.command_max_bytes,
@@ -101,6 +107,7 @@ impl SharedLimits {
             command_max_bytes,
             load_max_bytes,
             stream_load_max_bytes,
+            series,
             ..pb::RequestHeader::default()
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::config::directives::Directive;
-use base::config::{Settings, collections, insight, search, tls};
+use base::config::{Settings, collections, insight, search, series, tls};
 use node::client::closing;
 use node::region::Region;
 use node::services::Shared;
@@ -63,9 +63,10 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         "import-mode",
         "command-max-memory",
     ];
-    let in_entries = [&names(collections::ROWS)[..], &memory].concat();
+    let in_entries = [&names(collections::ROWS)[..], &names(series::ROWS), &memory].concat();
     follow(shared, &in_entries, move |_, new| {
-        limits.set(new.entry_limits())
+        limits.set(new.entry_limits());
+        limits.set_series(&new.series);
     });
     on_set(shared, &memory, |shared, new| {
         let limit = |region: &Region| region.tune(|dataset| limit_memory(dataset, new));

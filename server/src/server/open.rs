@@ -266,7 +266,7 @@ impl Opener {
             )?,
             links,
             active_expire: Arc::new(AtomicBool::new(true)),
-            limits: SharedLimits::new(settings.entry_limits()),
+            limits: entry_limits(settings),
             priority: SharedPriority::new(settings.priority()),
             read_leases: ReadLeases::default(),
             reserve,
@@ -314,4 +314,10 @@ impl Opener {
         self.links.add(region, threads.router());
         Ok(threads)
     }
+}
+
+fn entry_limits(settings: &Settings) -> SharedLimits {
+    let limits = SharedLimits::new(settings.entry_limits());
+    limits.set_series(&settings.series);
+    limits
 }

@@ -16,7 +16,9 @@ use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level;
-use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHeader};
+use storage::proto::command::{
+    DeleteExpired, RaftCmdRequest, Request, RequestHeader, SeriesDefaults,
+};
 use storage::proto::shard::ChangeSet;
 use storage::skew::ClockSkew;
 
@@ -51,7 +53,12 @@ struct Replica {
 
 impl Replica {
     fn open(engine: Arc<dyn Engine>) -> Self {
+        Self::open_with(engine, 0)
+    }
+
+    fn open_with(engine: Arc<dyn Engine>, longest_work: u64) -> Self {
         let options = DatasetOptions {
+            longest_work,
             hash_seed: *b"0123456789abcdef",
             ..DatasetOptions::default()
         };
@@ -136,6 +143,8 @@ pub(crate) struct Cluster {
     pub(crate) db: u32,
     /// 2 or 3.
     pub(crate) protocol: u32,
+    /// The leader's directives `ts-*`.
+    pub(crate) series: SeriesDefaults,
 }
 
 impl Cluster {
@@ -154,7 +163,13 @@ impl Cluster {
             now_ms: 1_700_000_000_000,
             db: 0,
             protocol: 2,
+            series: SeriesDefaults::default(),
         }
+    }
+
+    /// Replaces the empty leader with one whose reads may do this much work under the lock.
+    pub(crate) fn allow_work(&mut self, longest_work: u64) {
+        self.leader = Replica::open_with(MemoryEngine::new(), longest_work);
     }
 
     /// Executes a command and answers its reply.
@@ -202,6 +217,22 @@ impl Cluster {
         only_frame(&replies)
     }
 
+    /// Whether a read leaves the lock, and goes on with a read snapshot.
+    pub(crate) fn takes_long(&self, args: &[&[u8]]) -> bool {
+        let (dataset, mut out) = (self.leader.dataset.read(), BytesMut::new());
+        let mut effects = ReadEffects {
+            may_defer: true,
+            ..ReadEffects::default()
+        };
+        let view = dataset.view(DbIndex(self.db as u8), self.now_ms);
+        let mut out = Writer::new(&mut out, protocol(self.protocol));
+        let ran =
+            Call::of(args)
+                .unwrap()
+                .read(view, 0, ClockSkew::default(), &mut effects, &mut out);
+        ran.unwrap() == Ran::TakesLong
+    }
+
     /// If the command's probe says that it would change nothing: the answer that it tells, and the digest of the state.
     fn probe(&self, command: &DataCommand, args: &[&[u8]]) -> Option<(Bytes, u64)> {
         let probe = command.traits.probe.filter(|probe| probe.is_for(args))?;
@@ -238,6 +269,7 @@ impl Cluster {
         entry.header = Some(RequestHeader {
             now_ms: self.now_ms,
             seed,
+            series: self.series.for_entry(),
             ..Default::default()
         });
         let is_private = matches!(self.mode, Mode::Private { .. }) && !entry.requests.is_empty();

@@ -11,10 +11,13 @@
 //! | `hello 3` | the connection's protocol |
 //! | `expire` | one round of active expiry |
 //! | `events` | what happened to keys since the last time |
+//!
+//! `CONFIG SET` changes the leader's directives `ts-*`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
+use base::config::Config;
 use goldenscript::{Argument, Command, Context};
 use resp::{Limits, Request, RequestParser};
 
@@ -23,6 +26,7 @@ use super::show::show;
 
 struct Script {
     cluster: Cluster,
+    config: Config,
     _dir: tempfile::TempDir,
 }
 
@@ -31,6 +35,7 @@ impl Script {
         let dir = tempfile::tempdir().unwrap();
         Self {
             cluster: Cluster::new(mode, dir.path()),
+            config: Config::default(),
             _dir: dir,
         }
     }
@@ -73,6 +78,17 @@ impl goldenscript::Runner for Script {
                 None => 0,
             };
             return self.direct(word, number);
+        }
+        if let Some(pairs) = word.strip_prefix("CONFIG SET ") {
+            let pairs = Vec::from_iter(pairs.split(' '));
+            let pairs = pairs
+                .as_chunks()
+                .0
+                .iter()
+                .map(|[name, value]| (*name, *value));
+            self.config.set(&Vec::from_iter(pairs))?;
+            self.cluster.series = self.config.load().series.clone();
+            return Ok(format!("{word} → OK\n"));
         }
         let args = words(word)?;
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();

@@ -147,6 +147,20 @@ fn decimals_take_little_room_and_retention_frees_it() {
     assert!(info(cluster, "t", "chunkCount") <= 2);
 }
 
+#[test]
+fn a_range_with_many_empty_buckets_leaves_the_lock() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Direct, dir.path());
+    cluster.allow_work(1000);
+    say(cluster, "TS.ADD t 0 1");
+    say(cluster, "TS.ADD t 1000000 1");
+    for (options, is_long) in [("EMPTY", true), ("EMPTY COUNT 10", false), ("", false)] {
+        let command = format!("TS.RANGE t - + AGGREGATION sum 1 {options}");
+        let args = Vec::from_iter(command.split_whitespace().map(str::as_bytes));
+        assert_eq!(cluster.takes_long(&args), is_long, "{command}");
+    }
+}
+
 /// Decodes a value of an RDB file, and imports it as `t`. Returns the number of steps.
 fn import(cluster: &mut Cluster, encoded: &[u8]) -> Option<usize> {
     let (format, mut value, mut steps) =

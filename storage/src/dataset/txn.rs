@@ -36,6 +36,7 @@ use super::watch::{Happened, KeyFingerprint};
 use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::level::{self, Level};
+use crate::proto::command::SeriesDefaults;
 use crate::proto::command::WatchedKey;
 use crate::proto::store::JsonModule;
 use crate::random;
@@ -96,6 +97,7 @@ pub struct Txn<'a> {
     /// Whether WATCH ignores the current edit.
     quiet: bool,
     limits: Limits,
+    series_defaults: Option<&'a SeriesDefaults>,
     reserved: reserved::Reserved,
     loaded: loaded::LoadedKeys,
     /// The memory of the collections that this entry has copied.
@@ -141,6 +143,7 @@ impl<'a> Txn<'a> {
             touches: true,
             quiet: false,
             limits: Limits::default(),
+            series_defaults: None,
             reserved: reserved::Reserved::default(),
             loaded: loaded::LoadedKeys::default(),
             copied_bytes: 0,
@@ -156,6 +159,16 @@ impl<'a> Txn<'a> {
         txn.set_limits(Limits::default());
         txn.set_touching(true);
         txn
+    }
+
+    /// The entry's directives `ts-*`. `None` if all have their defaults.
+    pub fn series_defaults(&self) -> Option<&'a SeriesDefaults> {
+        self.series_defaults
+    }
+
+    /// Sets [`Self::series_defaults`].
+    pub fn set_series_defaults(&mut self, defaults: Option<&'a SeriesDefaults>) {
+        self.series_defaults = defaults;
     }
 
     /// Works on another database from now on.

@@ -88,7 +88,7 @@ pub struct Lineage {
     pub found: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A RaftCmdRequest without its requests.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryStamp {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::command::RequestHeader>,

@@ -23,7 +23,7 @@ pub fn apply_to_slots(shard: &mut Shard, entry: &Entry) -> Result<()> {
     }
     let entry = RaftCmdRequest::decode(entry.data.clone())
         .map_err(|error| Error::corrupt("Raft entry", error.to_string()))?;
-    let now_ms = entry.header.map_or(0, |header| header.now_ms);
+    let now_ms = entry.header.as_ref().map_or(0, |header| header.now_ms);
     for command in entry
         .requests
         .iter()

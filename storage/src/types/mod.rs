@@ -23,6 +23,7 @@
 //! | `murmur` | Redis's hash for sketches |
 //! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`], [`suggestions`] | the types; each implements `Collection` |
 //! | [`paged`] | the values of the types in the crate `modules` |
+//! | [`series`] | the directives of time series |
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in chunks |
 
@@ -49,6 +50,7 @@ mod ranked;
 pub mod relations;
 mod room;
 mod score;
+pub mod series;
 mod set;
 mod size;
 pub mod stream;

@@ -16,13 +16,13 @@ const QUERIES: [&str; 7] = [
     "TS.MGET FILTER kind=none",
 ];
 
-fn start(options: &[&str]) -> (Server, TempDir) {
+pub(super) fn start(options: &[&str]) -> (Server, TempDir) {
     let dir = tempfile::tempdir().expect("a directory");
     (Server::start(dir.path(), options), dir)
 }
 
 /// Sends commands that are separated by semicolons as one pipeline. None may fail.
-fn frames(client: &mut Client, commands: &str) -> Vec<Frame> {
+pub(super) fn frames(client: &mut Client, commands: &str) -> Vec<Frame> {
     client
         .send(format!("{}\r\n", commands.replace(';', "\r\n")).as_bytes())
         .expect("sent");
@@ -35,7 +35,7 @@ fn frames(client: &mut Client, commands: &str) -> Vec<Frame> {
 }
 
 /// The last reply of [`frames`].
-fn last(client: &mut Client, commands: &str) -> String {
+pub(super) fn last(client: &mut Client, commands: &str) -> String {
     show(frames(client, commands).last().expect("a command"))
 }
 
@@ -62,7 +62,7 @@ pub(super) fn answers(client: &mut Client) -> [Vec<Frame>; 2] {
     })
 }
 
-fn shard(client: &mut Client, order: &str, state: &str) {
+pub(super) fn shard(client: &mut Client, order: &str, state: &str) {
     assert_eq!(call(client, &format!("RAFT.SHARD {order}")), "OK");
     until(state, || {
         (client.info("raft", "raft_sharding") == state).then_some(())
@@ -223,7 +223,12 @@ fn a_store_refuses_labels_beyond_half_of_its_memory() {
     }
     last(
         client,
-        "TS.ADD s0 1 1 LABELS a b; TS.ADD plain 1 1; TS.ALTER s1 LABELS; SET k v; FLUSHALL",
+        "TS.ADD plain 1 1; CONFIG SET ts-compaction-policy max:1s:0",
+    );
+    assert!(call(client, "TS.ADD new 1 1").starts_with("OOM"));
+    last(
+        client,
+        "TS.ADD s0 1 1 LABELS a b; TS.ADD plain 2 1; TS.ALTER s1 LABELS; SET k v; FLUSHALL",
     );
     until("room", || {
         (call(client, "TS.CREATE new LABELS a b") == "OK").then_some(())

@@ -60,6 +60,7 @@ mod scripts;
 mod search;
 mod secrets;
 mod sentinel;
+mod series_defaults;
 mod settings;
 mod sharding;
 mod source_check;

@@ -329,6 +329,7 @@ fn bloom_filters_of_redis_and_valkey_are_supported() {
                 array([words("name bf"), words("name timeseries")]),
             ),
             ("CONFIG GET ts-duplicate-policy", words("name last")),
+            ("CONFIG GET ts-compaction-policy", words("name max:1M:1d")),
             ("CONFIG GET ts-ignore-max-val-diff", words("name 0.000000")),
             ("CONFIG GET bf-initial-size", words("name 5000")),
             ("CONFIG GET bf-error-rate", words("name 0.01")),
@@ -345,6 +346,27 @@ fn bloom_filters_of_redis_and_valkey_are_supported() {
         );
         assert!(!report.contains("val-diff"), "{report}");
         assert!(!report.contains("bf-error-rate"), "{report}");
+        assert!(report.contains("max:1M:1d (here none)"), "{report}");
+        let alike = [
+            "CONFIG",
+            "SET",
+            "ts-duplicate-policy",
+            "last",
+            "ts-compaction-policy",
+            "max:60s:1d",
+        ];
+        assert_eq!(server.client().text(&alike), "OK");
+        let report = check(&server, source.port, "1");
+        assert!(!report.contains("defaults for time series"), "{report}");
+        let defaults = [
+            "CONFIG",
+            "SET",
+            "ts-duplicate-policy",
+            "block",
+            "ts-compaction-policy",
+            "",
+        ];
+        assert_eq!(server.client().text(&defaults), "OK");
     }
 }
 

@@ -397,34 +397,34 @@ fn propose_the_outdated(sabotage: Sabotage) {
         term: world.term(leader).get(),
         ..RequestHeader::default()
     };
-    let written = world.write_made_for(leader, 1, 1, current);
+    let written = world.write_made_for(leader, 1, 1, current.clone());
     assert_eq!(written, Outcome::Written);
     let outdated = [
         RequestHeader {
             region_id: 2,
-            ..current
+            ..current.clone()
         },
         RequestHeader {
             epoch: Some(RegionEpoch {
                 conf_ver: 1,
                 version: 2,
             }),
-            ..current
+            ..current.clone()
         },
         RequestHeader {
             epoch: Some(RegionEpoch {
                 conf_ver: 2,
                 version: 1,
             }),
-            ..current
+            ..current.clone()
         },
         RequestHeader {
             term: current.term - 1,
-            ..current
+            ..current.clone()
         },
     ];
     for header in outdated {
-        let outcome = world.write_made_for(leader, 1, 2, header);
+        let outcome = world.write_made_for(leader, 1, 2, header.clone());
         assert_eq!(outcome, Outcome::Refused, "not refused: {header:?}");
         assert_eq!(world.read(leader, 1), Some(Some(1)));
     }

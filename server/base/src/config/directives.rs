@@ -156,6 +156,7 @@ pub const SECTIONS: &[DirectiveSection] = &[
     DirectiveSection::new("Memory", memory::ROWS),
     DirectiveSection::new("Collections and scripts", collections::ROWS),
     DirectiveSection::new("Search", super::search::ROWS),
+    DirectiveSection::new("Time series", super::series::ROWS),
     DirectiveSection::new("Slow log and latency", insight::ROWS),
     DirectiveSection::new("Cluster", cluster::ROWS),
     DirectiveSection::new("Sharding", super::sharding::ROWS),

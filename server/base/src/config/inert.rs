@@ -220,15 +220,8 @@ pub static ROWS: &[Directive] = &[
     row("tls-client-key-file-pass", "", Unchanged),
     row("tls-dh-params-file", "", Text),
     row("tls-key-file-pass", "", Unchanged),
-    row("ts-chunk-size-bytes", "4096", Unchanged),
-    row("ts-compaction-policy", "", Unchanged),
-    row("ts-duplicate-policy", "block", Unchanged),
-    row("ts-encoding", "compressed", Unchanged),
-    row("ts-ignore-max-time-diff", "0", Unchanged),
-    row("ts-ignore-max-val-diff", "0", Unchanged),
     row("ts-libmr-protocol", "internal", OneOf("gears, internal")),
-    at_start("ts-num-threads", "3"),
-    row("ts-retention-policy", "0", Unchanged),
+    row("ts-num-threads", "3", Int(1, 16)),
 ];
 
 #[cfg(test)]
@@ -266,7 +259,6 @@ mod tests {
             ("repl-diskless-load", "always", "one of the following"),
             ("appendfilename", "other.aof", "immutable"),
             ("tls-key-file-pass", "secret", "not encrypted"),
-            ("ts-retention-policy", "1000", "TS.CREATE"),
         ] {
             let error = config.set(&[(name, wrong)]).expect_err(name).to_string();
             assert!(error.contains(reason), "{error}");

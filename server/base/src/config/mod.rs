@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`search`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`search`], [`series`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
 //! | `users` | the rows about users; `user` lines |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows that have no effect |
@@ -53,6 +53,7 @@ pub mod redis_only;
 pub mod replication;
 pub mod rewrite;
 pub mod search;
+pub mod series;
 pub mod settings;
 mod settle;
 pub mod sharding;

@@ -234,21 +234,12 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "off",
         "a certificate selects no user here; remove this line, and have clients send AUTH",
     ),
-    ("ts-chunk-size-bytes", "4096", SERIES_DEFAULTS),
-    ("ts-compaction-policy", "", SERIES_DEFAULTS),
-    ("ts-duplicate-policy", "block", SERIES_DEFAULTS),
-    ("ts-encoding", "compressed", SERIES_DEFAULTS),
-    ("ts-ignore-max-time-diff", "0", SERIES_DEFAULTS),
-    ("ts-ignore-max-val-diff", "0", SERIES_DEFAULTS),
-    ("ts-retention-policy", "0", SERIES_DEFAULTS),
     (
         "unixsocketgroup",
         "",
         "the socket gets the group of the process; set Group in the unit of systemd instead",
     ),
 ];
-
-const SERIES_DEFAULTS: &str = "the defaults of time series are fixed; give the options to TS.CREATE or TS.ADD, and make rules with TS.CREATERULE";
 
 const ANNOUNCE: &str = "clients are told cluster-announce-ip and cluster-announce-port; use these";
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use storage::dataset::EvictionPolicy;
 use storage::ids::StoreId;
+use storage::proto::command::SeriesDefaults;
 use storage::proto::store::StoreAddress;
 use storage::types::Limits;
 
@@ -117,6 +118,7 @@ pub struct Settings {
     pub block_cache_size_bytes: u64,
     pub limits: Limits,
     pub search: search::Settings,
+    pub series: SeriesDefaults,
     pub accepted: AcceptedValues,
     pub insight: InsightSettings,
     pub backup: BackupSettings,
@@ -429,6 +431,7 @@ impl Settings {
             block_cache_size_bytes: 0,
             limits: Limits::default(),
             search: search::Settings::DEFAULT,
+            series: SeriesDefaults::default(),
             accepted: AcceptedValues::default(),
             insight: InsightSettings::default(),
             backup: BackupSettings::default(),

@@ -327,7 +327,12 @@ impl Execution<'_, '_> {
                         failures.add_foreign(key);
                         break;
                     }
-                    if call.links_elsewhere(self.txn.dataset(), db, self.txn.expiry_ms())? {
+                    if call.links_elsewhere(
+                        self.txn.dataset(),
+                        db,
+                        self.txn.expiry_ms(),
+                        self.txn.series_defaults(),
+                    )? {
                         failures.add(&call, LINKED.as_bytes(), executed_writes.unwrap_or(0));
                         break;
                     }

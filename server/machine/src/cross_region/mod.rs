@@ -138,7 +138,7 @@ impl Execution<'_, '_> {
         };
         let header = RequestHeader {
             now_ms: self.txn.now_ms(),
-            ..*self.header
+            ..self.header.clone()
         };
         StepResult {
             took_effect,

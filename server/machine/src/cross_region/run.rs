@@ -106,11 +106,11 @@ impl PrivateRun {
     pub fn execute(&mut self, request: &Request) -> storage::Result<PrivateOutcome> {
         let header = RequestHeader {
             seed: random::next(&mut self.header.seed),
-            ..self.header
+            ..self.header.clone()
         };
         let entry = RaftCmdRequest {
-            header: Some(header),
             requests: vec![for_entry(request, &header)],
+            header: Some(header),
             ..RaftCmdRequest::default()
         };
         let (before, mut response) = (

@@ -9,6 +9,7 @@ use commands::sort;
 use commands::spread::{Cover, Join, Spread};
 use storage::dataset::{Dataset, MissingSlots, has_hash_tag, slot_of};
 use storage::ids::{DbIndex, Slot};
+use storage::proto::command::SeriesDefaults;
 
 use crate::Call;
 
@@ -127,24 +128,41 @@ impl Call<'_> {
         dataset: &Dataset,
         db: DbIndex,
         now_ms: u64,
+        defaults: Option<&SeriesDefaults>,
     ) -> storage::Result<bool> {
         match self.command.traits.follows_links.is_some() && dataset.shard().is_sharded() {
-            true => self.has_link_across_slots(dataset, db, now_ms),
+            true => self.has_link_across_slots(dataset, db, now_ms, defaults),
             false => Ok(false),
         }
     }
 
-    /// Whether it follows a link from one slot to another.
+    /// The key for which it would create the destinations of `ts-compaction-policy`, unless that key exists.
+    pub fn source_of_default_rules(&self, defaults: Option<&SeriesDefaults>) -> Option<&[u8]> {
+        let has_rules =
+            self.command.traits.takes_default_rules && !defaults?.compaction_policy.is_empty();
+        self.keys().next().filter(|_| has_rules)
+    }
+
+    /// Whether it follows or creates a link from one slot to another.
     pub(crate) fn has_link_across_slots(
         &self,
         dataset: &Dataset,
         db: DbIndex,
         now_ms: u64,
+        defaults: Option<&SeriesDefaults>,
     ) -> storage::Result<bool> {
         if !self.command.uses_links(self.args) {
             return Ok(false);
         }
         let view = dataset.view(db, now_ms).inspecting();
+        // The names of the destinations begin with the key, and so have its hash tag.
+        if let Some(key) = self.source_of_default_rules(defaults)
+            && !has_hash_tag(key)
+            && !view.exists(key)?
+        {
+            view.forget_lookups();
+            return Ok(true);
+        }
         for key in self
             .command
             .sources(self.args)

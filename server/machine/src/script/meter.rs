@@ -41,12 +41,12 @@ impl FuelMeter {
             return call.apply(txn, context, out).map(|()| 0);
         }
         let (dataset, db, now_ms) = (txn.dataset(), txn.db(), txn.expiry_ms());
-        if call.links_elsewhere(dataset, db, now_ms)? {
+        if call.links_elsewhere(dataset, db, now_ms, txn.series_defaults())? {
             out.error(undo::LINKED);
             return Ok(0);
         }
         if let Some(missing) = dataset.missing_slots()
-            && call.has_link_across_slots(dataset, db, now_ms)?
+            && call.has_link_across_slots(dataset, db, now_ms, txn.series_defaults())?
         {
             missing.note_straying();
         }

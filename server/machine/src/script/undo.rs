@@ -19,8 +19,8 @@ pub(crate) const UNDONE: &str = "CROSSSLOT Script attempted to access a key outs
     effect. The cluster is sharded: give all keys of the script one hash tag. Without cluster-enabled, it works if you send it again";
 
 /// The same for a command or transaction that follows a link to another slot.
-pub(crate) const LINKED: &str = "CROSSSLOT A compaction rule ties the key to a key of another slot, and the command has had no effect. \
-    The cluster is sharded: give both keys one hash tag, or use a node without cluster-enabled";
+pub(crate) const LINKED: &str = "CROSSSLOT A compaction rule or ts-compaction-policy ties the key to a key of another slot, and the \
+    command has had no effect. The cluster is sharded: give both keys one hash tag, or use a node without cluster-enabled";
 
 /// Whether an encoded reply says that its script or transaction was undone, because it needs other slots.
 #[inline]
@@ -47,10 +47,17 @@ impl Execution<'_, '_> {
         request: &Request,
         call: Call<'_>,
     ) -> storage::Result<bool> {
-        let refuses =
-            call.links_elsewhere(self.txn.dataset(), self.txn.db(), self.txn.expiry_ms())?;
+        let refuses = call.links_elsewhere(
+            self.txn.dataset(),
+            self.txn.db(),
+            self.txn.expiry_ms(),
+            self.txn.series_defaults(),
+        )?;
         if refuses {
             self.has_strayed |= request.transaction.is_none();
+            if self.undoable_from.is_some() {
+                self.context.abort.set(Some(LINKED));
+            }
             Writer::new(&mut self.replies, Protocol::Resp2).error(LINKED);
         }
         Ok(refuses)

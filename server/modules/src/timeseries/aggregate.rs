@@ -2,6 +2,8 @@
 //!
 //! Sums are formed in Redis's order, so that a Redis replica computes the same digits.
 
+use storage::types::series::AGGREGATORS;
+
 use super::{Sample, without_payload};
 
 /// A function of the samples in a bucket. The numbers are those of RDB files.
@@ -25,14 +27,9 @@ pub(crate) enum Aggregator {
     CountAll = 15,
 }
 
-const NAMES: [&str; 15] = [
-    "min", "max", "sum", "avg", "count", "first", "last", "range", "std.p", "std.s", "var.p",
-    "var.s", "twa", "countnan", "countall",
-];
-
 impl Aggregator {
     pub(crate) fn parse(word: &[u8]) -> Option<Self> {
-        let nth = NAMES
+        let nth = AGGREGATORS
             .iter()
             .position(|name| word.eq_ignore_ascii_case(name.as_bytes()))?;
         Self::try_from(nth as i32 + 1).ok()
@@ -40,7 +37,7 @@ impl Aggregator {
 
     /// In lower case.
     pub(crate) fn name(self) -> &'static str {
-        NAMES[self as usize - 1]
+        AGGREGATORS[self as usize - 1]
     }
 
     /// The value of a bucket without samples.

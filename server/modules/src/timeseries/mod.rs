@@ -43,7 +43,7 @@ const SERIES: Group = Group::Paged(KIND);
 
 pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::CREATE, -2, SERIES, &[INSERT], write::create)
-        .effects(rules::same)
+        .effects(effects::create)
         .adds_labels(creates_labels)
         .cost(Cost::Fixed(200))
         .deny_oom()
@@ -57,7 +57,7 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::ADD, -4, SERIES, &[INSERT], add::add)
         .effects(effects::add)
         .adds_labels(creates_labels)
-        .follows_links()
+        .takes_default_rules()
         .cost(Cost::Of(demand::add_cost))
         .time(Time::Quick)
         .deny_oom(),
@@ -70,14 +70,14 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::INCRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
         .adds_labels(creates_labels)
-        .follows_links()
+        .takes_default_rules()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::DECRBY, -3, SERIES, &[UPDATE], add::increment)
         .effects(effects::increment)
         .adds_labels(creates_labels)
-        .follows_links()
+        .takes_default_rules()
         .cost(Cost::Of(demand::increment_cost))
         .time(Time::Quick)
         .deny_oom(),
@@ -123,6 +123,7 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::write(docs::LOAD, 3, SERIES, &[INSERT], import::load)
         .effects(import::effects)
+        .adds_labels(|_, has_labels| !has_labels)
         .cost(Cost::Of(import::cost))
         .deny_oom(),
 ];

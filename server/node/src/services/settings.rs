@@ -22,7 +22,8 @@ use parking_lot::Mutex;
 use storage::dataset::EvictionPolicy;
 use storage::ids::StoreId;
 use storage::level::{
-    IMPORT_MODE, LRM_POLICIES, MAXDISK, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES, SETTINGS,
+    IMPORT_MODE, LRM_POLICIES, MAXDISK, PAGED_TYPES, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES,
+    SETTINGS,
 };
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
@@ -116,7 +117,10 @@ pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<
     let of_search = base::config::search::ROWS
         .iter()
         .map(|row| (row.name, SEARCH_PAGES));
-    for (name, level) in of_search.chain([
+    let of_series = base::config::series::ROWS
+        .iter()
+        .map(|row| (row.name, PAGED_TYPES));
+    for (name, level) in of_search.chain(of_series).chain([
         ("maxdisk", MAXDISK),
         ("import-mode", IMPORT_MODE),
         ("read-leases", READS_WITHOUT_LEASES),

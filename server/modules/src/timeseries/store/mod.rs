@@ -20,6 +20,7 @@ mod samples;
 
 use prost::Message;
 use storage::types::paged::Pages;
+use storage::types::series;
 use storage::{Error, Result};
 
 pub(crate) use self::chunk::Head;
@@ -114,7 +115,7 @@ pub(crate) struct Links {
 /// The numbers of the header.
 #[derive(Clone, Copy)]
 pub(crate) struct Header {
-    /// `None` in series from old versions of Redis. It acts as BLOCK.
+    /// `None` follows `ts-duplicate-policy`: in series from old versions of Redis, and in those of `ts-compaction-policy`.
     pub(crate) policy: Option<Policy>,
     pub(crate) has_rules: bool,
     pub(crate) has_source: bool,
@@ -140,7 +141,7 @@ impl Header {
             policy: Some(Policy::Block),
             has_rules: false,
             has_source: false,
-            chunk_size: 4096,
+            chunk_size: series::CHUNK_BYTES,
             retention_ms: 0,
             ignore_ms: 0,
             ignore_value: 0.0,

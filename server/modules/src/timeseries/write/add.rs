@@ -7,7 +7,7 @@ use commands::number::parse_i64;
 use resp::Writer;
 use storage::dataset::Txn;
 
-use super::create_with;
+use super::create;
 use super::demand::Demand;
 use super::options::{Options, Policy};
 use crate::timeseries::links::{self, Changes};
@@ -70,7 +70,7 @@ pub(crate) fn add(
         policy,
         is_increment: false,
     };
-    out.integer(addition.run(ctx.txn, args)?.ok_or(NO_SERIES)? as i64);
+    out.integer(addition.run(ctx, args)?.ok_or(NO_SERIES)? as i64);
     ctx.txn.notify("ts.add", args[1]);
     Ok(())
 }
@@ -93,7 +93,7 @@ pub(crate) fn increment(
         policy: Some(Policy::Last),
         is_increment: true,
     };
-    out.integer(addition.run(ctx.txn, args)?.ok_or(WRONG_TYPE)? as i64);
+    out.integer(addition.run(ctx, args)?.ok_or(WRONG_TYPE)? as i64);
     ctx.txn.notify(event, args[1]);
     Ok(())
 }
@@ -166,16 +166,16 @@ enum Outcome {
 
 impl Addition {
     /// Adds to the series that a command names, which it may create. Returns `None` for a key of another type.
-    fn run(&self, txn: &mut Txn<'_>, args: &[&[u8]]) -> CommandResult<Option<u64>> {
+    fn run(&self, ctx: &mut WriteContext<'_, '_>, args: &[&[u8]]) -> CommandResult<Option<u64>> {
         let (key, mut has_budget) = (args[1], false);
         loop {
-            match self.attempt(txn, key, has_budget)? {
+            match self.attempt(ctx.txn, key, has_budget)? {
                 Outcome::Done(time) => return Ok(Some(time)),
                 Outcome::WrongType => return Ok(None),
-                Outcome::NoKey => create_with(txn, key, Options::parse(args)?)?,
+                Outcome::NoKey => create::series(ctx, key, Options::parse(args)?, true)?,
                 Outcome::NeedsBudget => {
-                    let demand = Demand::of_sample(&txn.view(), key, self.sample.time)?;
-                    demand.reserve(txn)?;
+                    let demand = Demand::of_sample(&ctx.txn.view(), key, self.sample.time)?;
+                    demand.reserve(ctx.txn)?;
                 }
             }
             has_budget = true;
@@ -183,14 +183,16 @@ impl Addition {
     }
 
     fn attempt(&self, txn: &mut Txn<'_>, key: &[u8], has_budget: bool) -> CommandResult<Outcome> {
-        let mut changes = Changes::new();
+        let (mut changes, default) = (Changes::new(), Policy::of_entry(txn));
         let outcome = txn.edit_pages(key, KIND, |pages| {
             if !pages.exists() {
                 return Ok(Outcome::NoKey);
             }
             let mut series = SeriesMut::new(pages);
             match has_budget || Demand::is_none(&series.read(), self.sample.time) {
-                true => self.apply(&mut series, &mut changes).map(Outcome::Done),
+                true => self
+                    .apply(&mut series, default, &mut changes)
+                    .map(Outcome::Done),
                 false => Ok(Outcome::NeedsBudget),
             }
         })?;
@@ -200,7 +202,12 @@ impl Addition {
         outcome.unwrap_or(Ok(Outcome::WrongType))
     }
 
-    fn apply(&self, series: &mut SeriesMut<'_, '_>, changes: &mut Changes) -> CommandResult<u64> {
+    fn apply(
+        &self,
+        series: &mut SeriesMut<'_, '_>,
+        default: Policy,
+        changes: &mut Changes,
+    ) -> CommandResult<u64> {
         let (mut sample, header) = (self.sample, &series.header);
         let last = header.tail.last();
         if self.is_increment {
@@ -216,7 +223,7 @@ impl Addition {
             sample.time >= header.oldest_ms(),
             "Timestamp is older than retention",
         )?;
-        let policy = self.policy.or(header.policy).unwrap_or(Policy::Block);
+        let policy = self.policy.or(header.policy).unwrap_or(default);
         if policy == Policy::Last && is_ignored(header, sample) {
             return Ok(last.time);
         }

@@ -1,12 +1,12 @@
 //! TS.CREATE TS.ALTER TS.DEL TS.CREATERULE TS.DELETERULE. New samples are in `add`.
 
 pub(super) mod add;
+mod create;
 pub(super) mod demand;
 pub(super) mod effects;
 pub(super) mod options;
 
 use commands::args::Args;
-use commands::budget;
 use commands::context::WriteContext;
 use commands::error::CommandResult;
 use prost::Message;
@@ -17,13 +17,9 @@ use self::demand::Demand;
 use self::options::Options;
 use super::query::options::{Aggregation, bounds};
 use super::rule::Rule;
-use super::store::{Header, Links, MAX_SECTION_BYTES, Series, SeriesMut};
+use super::store::{Links, MAX_SECTION_BYTES, Series};
 use super::words::{Words, arity, check, need};
-use super::{KIND, edit, links, peek};
-use crate::value;
-
-/// The memory of an empty series, with its records.
-const SERIES_BYTES: usize = 640;
+use super::{edit, links, peek};
 
 /// TS.CREATE key [option ...]
 pub(super) fn create(
@@ -33,20 +29,10 @@ pub(super) fn create(
 ) -> CommandResult {
     let (key, options) = (args.bytes()?, Options::parse(args.all())?);
     check(!ctx.txn.exists(key)?, "key already exists")?;
-    create_with(ctx.txn, key, options)?;
+    create::series(ctx, key, options, false)?;
     ctx.txn.notify("ts.create", key);
     out.ok();
     Ok(())
-}
-
-fn create_with(txn: &mut Txn<'_>, key: &[u8], options: Options) -> CommandResult {
-    let mut header = Header::new(options.is_uncompressed);
-    options.apply(&mut header);
-    budget::reserve(txn, SERIES_BYTES)?;
-    value::edit(txn, key, KIND, |pages| {
-        SeriesMut::create(pages, header, &options.labels.unwrap_or_default());
-        Ok(())
-    })
 }
 
 /// TS.ALTER key [option ...]

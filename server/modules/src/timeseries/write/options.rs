@@ -1,6 +1,9 @@
 //! The options with which a series is created or altered.
 
 use commands::error::{CommandError, CommandResult};
+use storage::dataset::Txn;
+use storage::proto::command::SeriesDefaults;
+use storage::types::series::DUPLICATE_POLICIES;
 
 use crate::timeseries::store::{Header, Labels, MAX_SECTION_BYTES};
 use crate::timeseries::words::{Words, arity, check, need};
@@ -16,22 +19,28 @@ pub(crate) enum Policy {
     Sum,
 }
 
-const POLICIES: [(&str, Policy); 6] = [
-    ("block", Policy::Block),
-    ("last", Policy::Last),
-    ("first", Policy::First),
-    ("min", Policy::Min),
-    ("max", Policy::Max),
-    ("sum", Policy::Sum),
+const POLICIES: [Policy; 6] = [
+    Policy::Block,
+    Policy::Last,
+    Policy::First,
+    Policy::Min,
+    Policy::Max,
+    Policy::Sum,
 ];
 
 impl Policy {
     pub(crate) fn of_code(code: u64) -> Option<Self> {
-        Some(POLICIES.get(code.checked_sub(1)? as usize)?.1)
+        POLICIES.get(code.checked_sub(1)? as usize).copied()
+    }
+
+    /// `ts-duplicate-policy`.
+    pub(super) fn of_entry(txn: &Txn<'_>) -> Self {
+        let named = |it: &SeriesDefaults| POLICIES.get(it.duplicate_policy as usize).copied();
+        txn.series_defaults().and_then(named).unwrap_or(Self::Block)
     }
 
     pub(crate) fn name(self) -> &'static str {
-        POLICIES[self as usize - 1].0
+        DUPLICATE_POLICIES[self as usize - 1]
     }
 
     /// The policy after the word `option`.
@@ -40,8 +49,8 @@ impl Policy {
             return Ok(None);
         };
         need(rest.get(0), "Couldn't parse DUPLICATE_POLICY")?;
-        let found = POLICIES.iter().find(|(name, _)| rest.is(0, name));
-        Ok(Some(need(found, "Unknown DUPLICATE_POLICY")?.1))
+        let found = POLICIES.into_iter().find(|it| rest.is(0, it.name()));
+        need(found, "Unknown DUPLICATE_POLICY").map(Some)
     }
 
     /// The value that stays. `None` refuses the new one.

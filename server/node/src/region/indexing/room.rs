@@ -13,7 +13,7 @@ use machine::{Call, transaction};
 use raftstore::{Error, Result};
 use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
 use storage::ids::DbIndex;
-use storage::proto::command::{Lack, Request};
+use storage::proto::command::{Lack, Request, SeriesDefaults};
 use storage::rdb;
 use storage::types::relations::Relations;
 use tokio::time::sleep;
@@ -38,7 +38,7 @@ enum Growth {
 }
 
 impl Growth {
-    fn of(dataset: &Dataset, request: &Request) -> Self {
+    fn of(dataset: &Dataset, request: &Request, defaults: &SeriesDefaults) -> Self {
         let none = Box::default();
         let commands =
             transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
@@ -49,13 +49,19 @@ impl Growth {
                     dataset,
                     db,
                     Call::find(&args)?,
+                    defaults,
                 )),
             )
         });
         each.max().unwrap_or(Self::None)
     }
 
-    fn of_labels(dataset: &Dataset, db: DbIndex, call: Call<'_>) -> Self {
+    fn of_labels(
+        dataset: &Dataset,
+        db: DbIndex,
+        call: Call<'_>,
+        defaults: &SeriesDefaults,
+    ) -> Self {
         let (traits, args) = (&call.command.traits, call.args);
         let has_labels = || {
             call.keys()
@@ -65,9 +71,20 @@ impl Growth {
         let restored = traits
             .payload
             .and_then(|at| rdb::module_kind_of(args.get(at)?));
+        // The destinations of the policy have labels, even if their source has none.
+        let is_new = |key| {
+            dataset
+                .view(db, dataset.now_ms())
+                .inspecting()
+                .exists(key)
+                .is_ok_and(|it| !it)
+        };
         if traits
             .adds_labels
             .is_some_and(|test| test(args, has_labels()))
+            || call
+                .source_of_default_rules(Some(defaults))
+                .is_some_and(is_new)
             || restored.and_then(Relations::of).is_some()
         {
             Self::ByCommand
@@ -152,7 +169,7 @@ pub(in crate::region) async fn check_growth(
 impl Region {
     /// Delays or refuses a write that makes an index grow.
     pub(in crate::region) async fn admit_to_indexes(&self, request: &mut Request) -> Result<()> {
-        let growth = Growth::of(&self.memory(), request);
+        let growth = Growth::of(&self.memory(), request, &self.store.config.load().series);
         if growth == Growth::None {
             return Ok(());
         }

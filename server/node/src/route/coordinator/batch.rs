@@ -237,9 +237,9 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 || needs_later_time
                 || self.members.iter().any(|it| it.needs_all)
             {
-                (self.header, self.held_later) = (self.latest, Slots::default());
+                (self.header, self.held_later) = (self.latest.clone(), Slots::default());
             }
-            let header = self.header.filter(|_| !self.members.is_empty());
+            let header = self.header.clone().filter(|_| !self.members.is_empty());
             let (outcomes, effects) = match self.run(header?).await {
                 Ok(ran) => ran,
                 Err(error) => {
@@ -317,7 +317,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                     .zip(result.changed)
                     .filter_map(|(at, is)| is.then_some(at)),
             );
-            let known = self.latest.get_or_insert(header);
+            let known = self.latest.get_or_insert_with(|| header.clone());
             if header.now_ms > known.now_ms {
                 *known = RequestHeader {
                     seed: known.seed,
@@ -405,7 +405,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             self.coordinator.state.lock().silent.insert(region);
             return StepResult::default();
         };
-        match result.header.filter(|_| result.took_effect) {
+        match result.header.as_ref().filter(|_| result.took_effect) {
             Some(header) if self.node.machine(region).is_some() => {
                 self.node
                     .catch_up(region, LogIndex(result.index), Term(header.term))
@@ -614,7 +614,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 batch: self.id,
                 region: region.get(),
             }),
-            at_ms: self.header.map_or(0, |it| it.now_ms),
+            at_ms: self.header.as_ref().map_or(0, |it| it.now_ms),
             ..changes
         }
     }

@@ -236,6 +236,7 @@ async fn replayed(
         maxmemory_bytes: settings.maxmemory_bytes,
         skip_unreadable,
         now_ms: shared.store.time.unix_now_ms(),
+        series: settings.series.clone(),
     };
     let shared_progress = Arc::clone(&progress);
     std::thread::Builder::new()

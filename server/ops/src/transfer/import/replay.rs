@@ -16,6 +16,7 @@ use machine::{Call, framing};
 use node::services::imports::ImportTotals;
 use resp::{Frame, FrameDecoder};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
+use storage::proto::command::SeriesDefaults;
 use storage::rdb::file::{FileHead, FileReader};
 use tokio::sync::mpsc;
 
@@ -40,6 +41,8 @@ pub(super) struct Options {
     pub(super) skip_unreadable: bool,
     /// Unix time at the start.
     pub(super) now_ms: u64,
+    /// The directives `ts-*`.
+    pub(super) series: SeriesDefaults,
 }
 
 /// Executes the files of an append-only file in order. Writes the number of executed bytes to `progress`.
@@ -84,8 +87,11 @@ pub(super) struct Replay {
 impl Replay {
     fn open(place: &Path, circumstances: &Options) -> anyhow::Result<Self> {
         let engine = Offline::engine(place, circumstances.maxmemory_bytes)?;
+        let mut scratch =
+            Scratch::open(engine, circumstances.maxmemory_bytes, circumstances.now_ms)?;
+        scratch.series = circumstances.series.for_entry();
         Ok(Self {
-            scratch: Scratch::open(engine, circumstances.maxmemory_bytes, circumstances.now_ms)?,
+            scratch,
             skip_unreadable: circumstances.skip_unreadable,
             failed_scripts: None,
         })

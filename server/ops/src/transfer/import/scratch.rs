@@ -11,7 +11,9 @@ use prost::Message;
 use storage::engine::Engine;
 use storage::ids::FIRST_REGION;
 use storage::level;
-use storage::proto::command::{RaftCmdRequest, Request, RequestHeader, Transaction};
+use storage::proto::command::{
+    RaftCmdRequest, Request, RequestHeader, SeriesDefaults, Transaction,
+};
 use storage::proto::store::JsonModule;
 
 use crate::transfer::offline::Offline;
@@ -21,6 +23,8 @@ pub(crate) struct Scratch {
     pub(super) data: Offline,
     /// The module whose rules JSON commands follow.
     pub(super) json_module: Option<JsonModule>,
+    /// The directives `ts-*`, which the commands of an AOF do not contain.
+    pub(super) series: Option<Box<SeriesDefaults>>,
     /// When it was opened, and the Unix time of that moment in milliseconds.
     opened: (Instant, u64),
 }
@@ -45,6 +49,7 @@ impl Scratch {
         let scratch = Self {
             data: Offline::open(FIRST_REGION, engine, [0; 16], maxmemory_bytes)?,
             json_module: None,
+            series: None,
             opened: (Instant::now(), unix_now_ms),
         };
         scratch.apply(RaftCmdRequest {
@@ -83,6 +88,7 @@ impl Scratch {
             header: Some(RequestHeader {
                 now_ms: opened_ms + opened.elapsed().as_millis() as u64,
                 seed: self.data.index().next().get(),
+                series: self.series.clone(),
                 ..RequestHeader::default()
             }),
             ..entry

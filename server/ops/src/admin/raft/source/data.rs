@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use base::config::series;
 use resp::Frame;
 use storage::ids::DB_COUNT;
 use storage::proto::store::JsonModule;
@@ -257,19 +258,23 @@ fn module_defaults(check: &mut Check<'_>, modules: &[String]) {
          cf-bucket-size=2 cf-initial-size=1024 cf-max-iterations=20 cf-expansion-factor=1 cf-max-expansions=32",
         own.error_rate, own.capacity, own.expansion
     );
-    let of_series = "ts-retention-policy=0 ts-duplicate-policy=block ts-compaction-policy= ts-ignore-max-time-diff=0 ts-ignore-max-val-diff=0";
-    for (module, what, defaults, commands) in [
+    let settings = check.shared.store.config.snapshot();
+    let of_series = series::ROWS
+        .iter()
+        .map(|row| format!("{}={}", row.name, row.kind.get(&settings)));
+    let of_series = Vec::from_iter(of_series).join(" ");
+    for (module, what, defaults, advice) in [
         (
             BLOOM_MODULE,
             "filters",
             &*of_filters,
-            "BF.RESERVE or CF.RESERVE",
+            "Create filters with BF.RESERVE or CF.RESERVE, and give all options",
         ),
         (
             SERIES_MODULE,
             "time series",
-            of_series,
-            "TS.CREATE and TS.CREATERULE",
+            &of_series,
+            "Set these directives here before the copy begins",
         ),
     ] {
         if !modules.iter().any(|name| name == module) {
@@ -278,16 +283,17 @@ fn module_defaults(check: &mut Check<'_>, modules: &[String]) {
         let differing = listed(defaults.split(' ').filter_map(|default| {
             let (name, own) = default.split_once('=')?;
             let reply = check.source.list(&["CONFIG", "GET", name]).ok()?;
-            let theirs = reply.get(1)?.as_str().filter(|it| !it.is_empty())?;
-            let is_same = theirs.eq_ignore_ascii_case(own)
-                || theirs.parse::<f64>().is_ok_and(|it| own.parse() == Ok(it));
-            let own = if own.is_empty() { "none" } else { own };
+            let theirs = reply.get(1)?.as_str();
+            let theirs = theirs.filter(|it| !it.is_empty() || name == "ts-compaction-policy")?;
+            let is_same =
+                theirs == own || theirs.parse::<f64>().is_ok_and(|it| own.parse() == Ok(it));
+            let [theirs, own] = [theirs, own].map(|it| if it.is_empty() { "none" } else { it });
             (!is_same).then(|| format!("{name} {} (here {own})", shown(theirs)))
         }));
         if !differing.is_empty() {
             check.report.warning(
                 format!("the source has other defaults for {what}: {differing}"),
-                format!("Keys that rely on them differ here, also during the copy. Create {what} with {commands}, and give all options."),
+                format!("Keys that rely on them differ here, also during the copy. {advice}."),
             );
         }
     }
