@@ -36,8 +36,10 @@ ROWS = {
     "ARSET, sparse": (f"ARSET sparse {NUMBER}00000 {VALUE}", 1),
     "ARINSERT": (f"ARINSERT log {VALUE}", 1),
     "ARRING": (f"ARRING ring 1000 {VALUE}", 1),
+    "for comparison, HSET": (f"HSET hash {NUMBER} {VALUE}", 1),
+    "for comparison, RPUSH": (f"RPUSH list {VALUE}", 1),
 }
-WRITES = ("ARSET", "ARINSERT", "ARRING")
+WRITES = ("ARSET", "ARINSERT", "ARRING", "HSET", "RPUSH")
 
 
 def fill(server: Server, elements: int) -> None:
