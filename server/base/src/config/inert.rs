@@ -109,9 +109,17 @@ pub static ROWS: &[Directive] = &[
     at_start("appendfilename", "appendonly.aof"),
     row("auto-aof-rewrite-min-size", "67108864", Memory),
     row("auto-aof-rewrite-percentage", "100", Int(0, INT)),
+    row("bf-error-rate", "0.01", Unchanged),
+    row("bf-expansion-factor", "2", Unchanged),
+    row("bf-initial-size", "100", Unchanged),
     at_start("bgsave_cpulist", ""),
     row("bind-source-addr", "", Unchanged),
     at_start("bio_cpulist", ""),
+    row("cf-bucket-size", "2", Unchanged),
+    row("cf-expansion-factor", "1", Unchanged),
+    row("cf-initial-size", "1024", Unchanged),
+    row("cf-max-expansions", "32", Unchanged),
+    row("cf-max-iterations", "20", Unchanged),
     row("cluster-allow-pubsubshard-when-down", "yes", Bool),
     row("cluster-allow-reads-when-down", "no", Bool),
     row("cluster-allow-replica-migration", "yes", Bool),
@@ -259,6 +267,7 @@ mod tests {
             ("repl-diskless-load", "always", "one of the following"),
             ("appendfilename", "other.aof", "immutable"),
             ("tls-key-file-pass", "secret", "not encrypted"),
+            ("cf-bucket-size", "4", "CF.RESERVE"),
         ] {
             let error = config.set(&[(name, wrong)]).expect_err(name).to_string();
             assert!(error.contains(reason), "{error}");

@@ -202,11 +202,19 @@ const NO_FAILOVER: &str = "use replica-priority 0 instead";
 
 /// Directives that are ignored only when switched off: the name, the value that means off, and advice for any other value.
 const SWITCHED_OFF: &[(&str, &str, &str)] = &[
+    ("bf-error-rate", "0.01", FILTER_DEFAULTS),
+    ("bf-expansion-factor", "2", FILTER_DEFAULTS),
+    ("bf-initial-size", "100", FILTER_DEFAULTS),
     (
         "bind-source-addr",
         "",
         "connections to other nodes leave from the address that the system chooses; remove this line",
     ),
+    ("cf-bucket-size", "2", FILTER_DEFAULTS),
+    ("cf-expansion-factor", "1", FILTER_DEFAULTS),
+    ("cf-initial-size", "1024", FILTER_DEFAULTS),
+    ("cf-max-expansions", "32", FILTER_DEFAULTS),
+    ("cf-max-iterations", "20", FILTER_DEFAULTS),
     ("cluster-replica-no-failover", "no", NO_FAILOVER),
     ("cluster-slave-no-failover", "no", NO_FAILOVER),
     (
@@ -240,6 +248,8 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "the socket gets the group of the process; set Group in the unit of systemd instead",
     ),
 ];
+
+const FILTER_DEFAULTS: &str = "the defaults of filters are fixed; remove this line, and create each filter with BF.RESERVE or CF.RESERVE";
 
 const ANNOUNCE: &str = "clients are told cluster-announce-ip and cluster-announce-port; use these";
 
