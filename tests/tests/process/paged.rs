@@ -182,3 +182,13 @@ fn a_cache_evicts_them_from_memory_and_from_disk() {
         });
     }
 }
+
+#[test]
+fn many_changes_of_an_array_need_no_more_memory_than_all_its_leaves() {
+    let (server, _dir) = start(&["--command-max-memory", "8mb"]);
+    let client = &mut server.client();
+    say(client, &format!("ARINSERT a{}", " x".repeat(1000)));
+    let changes = format!("ARMSET a{} 1000 z", " 0 y".repeat(20_000));
+    assert_eq!(say(client, &changes), "1");
+    assert_eq!(say(client, "ARMGET a 0 1 1000"), "[y x z]");
+}

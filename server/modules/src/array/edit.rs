@@ -11,6 +11,8 @@ use super::leaf::{LeafMut, Stored};
 /// An array to change. [`Self::finish`] must follow.
 pub(super) struct ArrayMut<'p, 'a> {
     pub(super) head: Head,
+    /// The head that is in the header.
+    stored: Head,
     pages: &'p mut PagesMut<'a>,
     /// An index and the number of its page. It saves the search for the next indexes.
     recent: Option<(u64, u64)>,
@@ -18,8 +20,10 @@ pub(super) struct ArrayMut<'p, 'a> {
 
 impl<'p, 'a> ArrayMut<'p, 'a> {
     pub(super) fn new(pages: &'p mut PagesMut<'a>) -> Self {
+        let head = Head::read(pages.read().header());
         Self {
-            head: Head::read(pages.read().header()),
+            head,
+            stored: head,
             pages,
             recent: None,
         }
@@ -33,7 +37,8 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
     }
 
     /// Changes the leaf in a page, or the tail.
-    fn change(&mut self, page: Option<u64>, change: &mut dyn FnMut(LeafMut<'_>)) -> Result<()> {
+    #[inline]
+    fn change(&mut self, page: Option<u64>, change: impl FnOnce(LeafMut<'_>)) -> Result<()> {
         if let Some(number) = page {
             return self
                 .pages
@@ -52,14 +57,20 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
     pub(super) fn set(&mut self, index: u64, value: &[u8]) -> Result<()> {
         let page = match self.recent {
             Some((low, number)) if (low..=number).contains(&index) => Some(number),
-            _ => self.read().page_of(index)?.map(|(number, _)| number),
+            _ => self.read().page_of(index)?.map(|(number, leaf)| {
+                // All of it will be copied, and its parts would otherwise be awaited one by one.
+                search::warm_all(&leaf);
+                number
+            }),
         };
         let mut room = [0; 8];
         let stored = Stored::of(value, &mut room);
         let (mut was_long, mut lower) = (None, Vec::new());
-        self.change(page, &mut |mut leaf| {
+        self.change(page, |mut leaf| {
             was_long = leaf.set(index, stored);
-            lower = leaf.split(was_long.is_none().then_some(index));
+            if leaf.is_overfull() {
+                lower = leaf.split(was_long.is_none().then_some(index));
+            }
         })?;
         self.recent = page
             .filter(|_| lower.is_empty())
@@ -100,7 +111,7 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
         })?;
         for (page, positions) in found {
             self.head.count -= positions.len() as u64;
-            self.change(page, &mut |mut leaf| leaf.remove(positions.clone()))?;
+            self.change(page, |mut leaf| leaf.remove(positions))?;
         }
         long.into_iter()
             .try_for_each(|index| self.remove_long(index))?;
@@ -134,7 +145,7 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
     /// Writes the header. An array whose count is 0 is deleted with all its pages.
     pub(super) fn finish(self) {
         match self.head.count {
-            _ if self.head == Head::read(self.pages.read().header()) => {}
+            _ if self.head == self.stored => {}
             0 => self.pages.header_mut().clear(),
             _ => self.head.write(self.pages.header_mut()),
         }

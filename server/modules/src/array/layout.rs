@@ -144,6 +144,7 @@ impl<'a> Array<'a> {
     }
 
     /// The page to which an index belongs, with its number. `None` for an index above all pages.
+    #[inline]
     pub(super) fn page_of(&self, index: u64) -> Result<Option<(u64, Page<'a>)>> {
         if index >= self.head.tail_from {
             return Ok(None);

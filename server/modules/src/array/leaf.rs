@@ -260,7 +260,7 @@ impl LeafMut<'_> {
         Leaf::new(&self.bytes[self.start..])
     }
 
-    /// Sets an element. If it existed, returns whether its value was long. [`Self::split`] must follow.
+    /// Sets an element. If it existed, returns whether its value was long. The leaf may then be [overfull](Self::is_overfull).
     pub(super) fn set(&mut self, index: u64, value: Stored<'_>) -> Option<bool> {
         self.widen_for(index);
         let leaf = self.read();
@@ -279,20 +279,24 @@ impl LeafMut<'_> {
         }
     }
 
-    /// Keeps only the last elements if the leaf exceeds a limit. Returns leaves of the others, each with its last index.
+    /// Whether it exceeds a limit, and must be [split](Self::split).
+    #[inline]
+    pub(super) fn is_overfull(&self) -> bool {
+        !fits(&self.bytes[self.start..])
+    }
+
+    /// Keeps only the last elements. Returns leaves of the others, each with its last index.
+    #[cold]
     pub(super) fn split(&mut self, added: Option<u64>) -> Vec<(u64, Vec<u8>)> {
-        let mut leaves = Vec::new();
-        if !fits(&self.bytes[self.start..]) {
-            let leaf = self.read();
-            // An array that grows at one end leaves full leaves behind.
-            let cut = match added {
-                Some(index) if index == leaf.index(leaf.count - 1) => leaf.count - 1,
-                Some(index) if index + 1 == leaf.index(1) => 1,
-                _ => leaf.count / 2,
-            };
-            leaf.divide(0..leaf.count, cut, &mut leaves);
-            self.assign(&leaves.pop().unwrap_or_default().1);
-        }
+        let (leaf, mut leaves) = (self.read(), Vec::new());
+        // An array that grows at one end leaves full leaves behind.
+        let cut = match added {
+            Some(index) if index == leaf.index(leaf.count - 1) => leaf.count - 1,
+            Some(index) if index + 1 == leaf.index(1) => 1,
+            _ => leaf.count / 2,
+        };
+        leaf.divide(0..leaf.count, cut, &mut leaves);
+        self.assign(&leaves.pop().unwrap_or_default().1);
         leaves
     }
 
@@ -310,6 +314,7 @@ impl LeafMut<'_> {
     }
 
     /// Replaces elements by one, or by none if `slot` is empty.
+    #[inline(always)]
     fn replace(&mut self, positions: Range<usize>, slot: &[u8], value: &[u8]) {
         let leaf = self.read();
         let Leaf {
@@ -336,12 +341,16 @@ impl LeafMut<'_> {
     }
 
     /// Unlike `Vec::splice`, it keeps the capacity near the length.
+    #[inline(always)]
     fn splice(&mut self, old: Range<usize>, new: &[u8]) {
         let (bytes, end) = (&mut *self.bytes, old.start + new.len());
         if end != old.end {
             let (before, after) = (bytes.len(), bytes.len() - old.end + end);
             if after > bytes.capacity() {
                 bytes.reserve_exact(after + after / 4 - before);
+            }
+            if old.start == before {
+                return bytes.extend_from_slice(new);
             }
             bytes.resize(before.max(after), 0);
             bytes.copy_within(old.end..before, end);

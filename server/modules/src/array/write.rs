@@ -24,35 +24,49 @@ const REMOVED_BYTES: usize = 256;
 const PAGE_FUEL: u64 = 100;
 const MOVE_FUEL: u64 = 20;
 
-/// Changes the array at `key`. Returns its head before and after.
-fn edit(
+/// Changes the array at `key`. Reserves the memory for the existing leaves that change, which `leaves` counts. The arguments pay for new ones.
+fn edit<R>(
     txn: &mut Txn<'_>,
     key: &[u8],
-    change: &mut dyn FnMut(&mut ArrayMut<'_, '_>) -> CommandResult,
-) -> CommandResult<(Head, Head)> {
-    value::edit(txn, key, Kind::Array, |pages| {
-        let mut array = ArrayMut::new(pages);
-        let before = array.head;
-        change(&mut array)?;
-        let after = array.head;
-        array.finish();
-        Ok((before, after))
-    })
+    leaves: impl Fn(Head) -> usize,
+    mut change: impl FnMut(&mut ArrayMut<'_, '_>) -> CommandResult<R>,
+) -> CommandResult<R> {
+    // A reservation that is sure to fit may follow the change, which saves a lookup. Any other comes between two attempts.
+    let (room, mut is_reserved) = (txn.room_bytes(), false);
+    loop {
+        let (mut bytes, mut footprint, mut result) = (0, 0, None);
+        value::edit(txn, key, Kind::Array, |pages| {
+            footprint = pages.read().footprint();
+            let mut array = ArrayMut::new(pages);
+            if !is_reserved {
+                bytes = leaves(array.head) * CHANGED_BYTES;
+            }
+            if bytes <= room {
+                result = Some(change(&mut array)?);
+                array.finish();
+            }
+            Ok(())
+        })?;
+        if bytes > 0 {
+            budget::reserve_in(txn, key, bytes, 2 * footprint)?;
+        }
+        match result {
+            Some(result) => return Ok(result),
+            None => is_reserved = true,
+        }
+    }
 }
 
-/// Reserves the memory for the existing leaves that a write changes, which `count` counts. Its arguments pay for new ones.
-fn reserve_leaves(
-    txn: &mut Txn<'_>,
-    key: &[u8],
-    count: &dyn Fn(Head) -> usize,
-) -> CommandResult<Head> {
-    let (head, footprint) = peek(&txn.view(), key, |array| {
-        Ok((array.head, array.pages.footprint()))
-    })?;
-    if let leaves @ 1.. = count(head) {
-        budget::reserve_in(txn, key, leaves * CHANGED_BYTES, 2 * footprint)?;
+/// Sets elements. Returns how many are new.
+fn set_all<'v>(
+    array: &mut ArrayMut<'_, '_>,
+    elements: impl Iterator<Item = (u64, &'v [u8])>,
+) -> CommandResult<i64> {
+    let before = array.head.count;
+    for (index, value) in elements {
+        array.set(index, value)?;
     }
-    Ok(head)
+    Ok((array.head.count - before) as i64)
 }
 
 /// Counts for consecutive indexes. Only the leaves at both ends keep old values.
@@ -71,16 +85,11 @@ pub(super) fn set(
     let end = start
         .checked_add(values.len() as u64)
         .ok_or(CommandError::of_text("ERR array index overflow"))?;
-    reserve_leaves(ctx.txn, key, &|head| {
-        leaves_of_run(head, start, values.len())
-    })?;
-    let (before, after) = edit(ctx.txn, key, &mut |array| {
-        Ok((start..end)
-            .zip(values)
-            .try_for_each(|(index, value)| array.set(index, value))?)
-    })?;
+    let leaves = |head| leaves_of_run(head, start, values.len());
+    out.integer(edit(ctx.txn, key, leaves, |array| {
+        set_all(array, (start..end).zip(values.iter().copied()))
+    })?);
     ctx.txn.notify("arset", key);
-    out.integer((after.count - before.count) as i64);
     Ok(())
 }
 
@@ -97,28 +106,23 @@ pub(super) fn mset(
     for [index, _] in pairs {
         indexes.push(parse::index(index)?);
     }
-    reserve_leaves(ctx.txn, key, &|head| {
-        indexes
-            .iter()
-            .filter(|index| **index < head.tail_from)
-            .count()
-    })?;
-    let (before, after) = edit(ctx.txn, key, &mut |array| {
-        Ok(indexes
-            .iter()
-            .zip(pairs)
-            .try_for_each(|(index, [_, value])| array.set(*index, value))?)
-    })?;
+    let leaves = |head: Head| indexes.iter().filter(|it| **it < head.tail_from).count();
+    out.integer(edit(ctx.txn, key, leaves, |array| {
+        let values = pairs.iter().map(|[_, value]| *value);
+        set_all(array, indexes.iter().copied().zip(values))
+    })?);
     ctx.txn.notify("armset", key);
-    out.integer((after.count - before.count) as i64);
     Ok(())
 }
 
-/// Sets the element at the cursor, which wraps at `size`.
-fn push(array: &mut ArrayMut<'_, '_>, value: &[u8], size: u64) -> CommandResult {
-    let index = array.head.cursor % size;
-    array.head.cursor = index + 1;
-    Ok(array.set(index, value)?)
+/// Sets elements from the cursor on, which wraps at `size`. Returns the new cursor.
+fn push(array: &mut ArrayMut<'_, '_>, values: &[&[u8]], size: u64) -> CommandResult<u64> {
+    for value in values {
+        let index = array.head.cursor % size;
+        array.head.cursor = index + 1;
+        array.set(index, value)?;
+    }
+    Ok(array.head.cursor)
 }
 
 /// ARINSERT key value [value ...]
@@ -128,15 +132,12 @@ pub(super) fn insert(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, values) = (args.bytes()?, args.rest());
-    let head = reserve_leaves(ctx.txn, key, &|head| {
-        leaves_of_run(head, head.cursor, values.len())
-    })?;
-    let end = head
-        .cursor
-        .checked_add(values.len() as u64)
-        .ok_or(CommandError::of_text("ERR insert index overflow"))?;
-    edit(ctx.txn, key, &mut |array| {
-        values.iter().try_for_each(|value| push(array, value, end))
+    let leaves = |head: Head| leaves_of_run(head, head.cursor, values.len());
+    let end = edit(ctx.txn, key, leaves, |array| {
+        match array.head.cursor.checked_add(values.len() as u64) {
+            Some(end) => push(array, values, end),
+            None => Err(CommandError::of_text("ERR insert index overflow")),
+        }
     })?;
     ctx.txn.notify("arinsert", key);
     reply_index(end - 1, out);
@@ -185,29 +186,40 @@ pub(super) fn ring(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, size, values) = (args.bytes()?, parse::ring_size(args.bytes()?)?, args.rest());
-    let head = reserve_leaves(ctx.txn, key, &|head| leaves_of_run(head, 0, values.len()))?;
-    let mut kept = None;
-    if is_resized(head, size) {
-        let budget = Budget::of_txn(ctx.txn);
-        let (values, bytes) = peek(&ctx.txn.view(), key, |array| {
-            kept_values(array, size, budget)
-        })?;
-        budget::reserve(ctx.txn, bytes)?;
-        kept = Some(values);
-    }
-    let (_, after) = edit(ctx.txn, key, &mut |array| {
-        if let Some(kept) = kept.take() {
-            array.remove(Span::ALL)?;
-            array.head.cursor = 0;
-            kept.into_iter()
-                .rev()
-                .try_for_each(|value| push(array, &value, size))?;
-        }
-        values.iter().try_for_each(|value| push(array, value, size))
+    let leaves = |head| leaves_of_run(head, 0, values.len());
+    let pushed = edit(ctx.txn, key, leaves, |array| {
+        (!is_resized(array.head, size))
+            .then(|| push(array, values, size))
+            .transpose()
     })?;
+    let cursor = match pushed {
+        Some(cursor) => cursor,
+        None => resize_and_push(ctx.txn, key, values, size)?,
+    };
     ctx.txn.notify("arring", key);
-    out.integer((after.cursor - 1) as i64);
+    out.integer((cursor - 1) as i64);
     Ok(())
+}
+
+/// Renumbers a ring before [`push`].
+fn resize_and_push(
+    txn: &mut Txn<'_>,
+    key: &[u8],
+    values: &[&[u8]],
+    size: u64,
+) -> CommandResult<u64> {
+    let budget = Budget::of_txn(txn);
+    let (mut kept, bytes) = peek(&txn.view(), key, |array| kept_values(array, size, budget))?;
+    budget::reserve(txn, bytes)?;
+    let no_old_leaves = |_| 0;
+    edit(txn, key, no_old_leaves, |array| {
+        array.remove(Span::ALL)?;
+        array.head.cursor = 0;
+        while let Some(value) = kept.pop() {
+            push(array, &[&value], size)?;
+        }
+        push(array, values, size)
+    })
 }
 
 pub(super) fn ring_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
@@ -309,23 +321,22 @@ fn remove(
         Removal::of(array, spans, budget)
     })?;
     budget::reserve(ctx.txn, removal.pages * REMOVED_BYTES)?;
-    reserve_leaves(ctx.txn, key, &|head| {
-        spans
-            .iter()
-            .map(|span| leaves_of_run(head, span.low, span.len().min(2) as usize))
-            .sum()
-    })?;
-    let (before, after) = edit(ctx.txn, key, &mut |array| {
-        if removal.is_of_all {
-            array.head.count = 0;
-            return Ok(());
+    let leaves = |head| {
+        let of_span = |span: &Span| leaves_of_run(head, span.low, span.len().min(2) as usize);
+        spans.iter().map(of_span).sum()
+    };
+    let (before, after) = edit(ctx.txn, key, leaves, |array| {
+        let before = array.head.count;
+        match removal.is_of_all {
+            true => array.head.count = 0,
+            false => spans.iter().try_for_each(|span| array.remove(*span))?,
         }
-        spans.iter().try_for_each(|span| array.remove(*span))
+        Ok((before, array.head.count))
     })?;
-    if after.count < before.count {
-        ctx.notify_removal(event, key, after.count == 0);
+    if after < before {
+        ctx.notify_removal(event, key, after == 0);
     }
-    Ok((before.count - after.count) as i64)
+    Ok((before - after) as i64)
 }
 
 /// ARDEL key index [index ...]

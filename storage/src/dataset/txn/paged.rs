@@ -4,9 +4,11 @@ use super::Txn;
 use super::collections::wrong_type;
 use crate::Result;
 use crate::dataset::cold::part::KeyNeed;
+use crate::dataset::format::position::Position;
 use crate::dataset::memory::collection::IsCollected;
-use crate::types::Kind;
+use crate::dataset::object::is_expired;
 use crate::types::paged::{PagedAs, PagesMut};
+use crate::types::{Edit, Kind};
 
 type Change<'c> = &'c mut dyn FnMut(&mut PagesMut<'_>);
 
@@ -29,36 +31,55 @@ impl Txn<'_> {
     }
 
     fn change_pages(&mut self, key: &[u8], kind: Kind, change: Change<'_>) -> Result<()> {
-        self.focus((!self.is_complete()).then(|| KeyNeed::new(key, [])));
-        if self.lookup(key)?.is_none_or(|object| object.kind() == kind) {
-            match kind.code() {
-                9 => self.change_pages_as::<9>(key, change),
-                10 => self.change_pages_as::<10>(key, change),
-                11 => self.change_pages_as::<11>(key, change),
-                12 => self.change_pages_as::<12>(key, change),
-                13 => self.change_pages_as::<13>(key, change),
-                14 => self.change_pages_as::<14>(key, change),
-                15 => self.change_pages_as::<15>(key, change),
-                _ => Err(wrong_type(key)),
-            }?;
-        }
+        self.unfocus();
+        match kind.code() {
+            9 => self.change_pages_as::<9>(key, kind, change),
+            10 => self.change_pages_as::<10>(key, kind, change),
+            11 => self.change_pages_as::<11>(key, kind, change),
+            12 => self.change_pages_as::<12>(key, kind, change),
+            13 => self.change_pages_as::<13>(key, kind, change),
+            14 => self.change_pages_as::<14>(key, kind, change),
+            15 => self.change_pages_as::<15>(key, kind, change),
+            _ => Err(wrong_type(key)),
+        }?;
         self.unfocus();
         Ok(())
     }
 
-    fn change_pages_as<const CODE: u8>(&mut self, key: &[u8], change: Change<'_>) -> Result<()>
+    /// Whether the key is in memory with this type, has not expired, and is in no read snapshot.
+    fn is_ready_to_edit(&self, at: Position, key: &[u8], kind: Kind) -> bool {
+        let entry = self.dataset.database(self.physical).find(at, key);
+        entry.is_some_and(|it| it.kind() == kind && !is_expired(it.expire_at_ms(), self.expiry_ms))
+            && !self.dataset.has_read_snapshots()
+    }
+
+    fn change_pages_as<const CODE: u8>(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        change: Change<'_>,
+    ) -> Result<()>
     where
         PagedAs<CODE>: IsCollected,
     {
         let at = self.position(key);
+        let change_whole = |value: &mut PagedAs<CODE>, edit: &mut Edit<'_>| {
+            let mut pages = value.0.pages_mut();
+            change(&mut pages);
+            if pages.is_changed() {
+                edit.changed();
+            }
+        };
+        if self.is_ready_to_edit(at, key, kind) {
+            self.note_use(at, key);
+            return self.edit_present(self.physical, at, key, change_whole);
+        }
+        self.focus([KeyNeed::new(key, [])]);
+        if self.lookup(key)?.is_some_and(|it| it.kind() != kind) {
+            return Ok(());
+        }
         let Some(part) = self.part_to_edit(at, key)? else {
-            return self.edit_whole(at, key, |value: &mut PagedAs<CODE>, edit| {
-                let mut pages = value.0.pages_mut();
-                change(&mut pages);
-                if pages.is_changed() {
-                    edit.changed();
-                }
-            });
+            return self.edit_whole(at, key, change_whole);
         };
         // The change reads through the write set, so its records go there only afterwards.
         let disk = self.dataset.reader(part.place, &part.stored);

@@ -21,7 +21,7 @@ pub(super) struct Reserved {
     unit: usize,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct InValue {
     by_entry: usize,
     by_unit: usize,
@@ -65,25 +65,18 @@ impl Txn<'_> {
     /// Like [`Self::reserve`], for scattered changes of the value at `key`. Together they reserve at most `most_bytes`.
     pub fn reserve_in(&mut self, key: &[u8], bytes: usize, most_bytes: usize) -> bool {
         let (name, unit) = ((self.db, self.position(key).hash), self.reserved.unit);
-        let mut value = self
-            .reserved
-            .in_values
-            .get(&name)
-            .copied()
-            .unwrap_or_default();
+        let room = self.room_bytes();
+        let value = self.reserved.in_values.entry(name).or_default();
         if value.unit != unit {
             (value.unit, value.by_unit) = (unit, 0);
         }
-        let [by_unit, by_entry] = [&mut value.by_unit, &mut value.by_entry].map(|sum| {
-            let more = bytes.min(most_bytes.saturating_sub(*sum));
-            *sum += more;
-            more
-        });
-        let fits = self.add_reserved(by_unit, by_entry);
-        if fits {
-            self.reserved.in_values.insert(name, value);
+        let [by_unit, by_entry] =
+            [value.by_unit, value.by_entry].map(|sum| bytes.min(most_bytes.saturating_sub(sum)));
+        if by_unit <= room {
+            value.by_unit += by_unit;
+            value.by_entry += by_entry;
         }
-        fits
+        self.add_reserved(by_unit, by_entry)
     }
 
     /// Counts `bytes` only for the entry, because the atomic unit may need far less. This never causes a refusal.

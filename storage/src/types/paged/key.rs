@@ -1,5 +1,7 @@
 //! The key of a page.
 
+use std::cmp::Ordering;
+
 use smallvec::SmallVec;
 
 use crate::{Error, Result};
@@ -8,11 +10,32 @@ use crate::{Error, Result};
 pub const MAX_NAME_BYTES: usize = 1000;
 
 /// Pages are ordered by a number, and then by a name. Most have no name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageKey {
     number: u64,
     /// Never empty, so that keys without names compare quickly.
     name: Option<Box<[u8]>>,
+}
+
+impl Ord for PageKey {
+    /// A tree's search mostly passes lower keys. Testing for that first takes fewer instructions than the derived order.
+    #[inline(always)]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if self.number > other.number {
+            return Ordering::Greater;
+        }
+        match self.number == other.number {
+            true => self.name.cmp(&other.name),
+            false => Ordering::Less,
+        }
+    }
+}
+
+impl PartialOrd for PageKey {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl From<u64> for PageKey {
@@ -48,9 +71,12 @@ impl PageKey {
     }
 
     /// [`Self::to_record`] as hash and rest.
+    #[inline]
     pub(super) fn split(&self) -> (u32, SmallVec<[u8; 32]>) {
         let mut rest = SmallVec::from_slice(&(self.number as u32).to_be_bytes());
-        rest.extend_from_slice(self.name());
+        if let Some(name) = &self.name {
+            rest.extend_from_slice(name);
+        }
         ((self.number >> u32::BITS) as u32, rest)
     }
 
