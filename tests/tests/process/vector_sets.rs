@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use tests::process::{Cluster, Server, until};
 
+use super::labels::{frames, start};
+
 /// With this `EF`, even a small set is walked.
 const SEARCH: [&str; 8] = ["VSIM", "s", "ELE", "e1", "COUNT", "3", "EF", "3"];
 
@@ -66,4 +68,23 @@ fn the_graph_is_the_same_after_a_failover_and_a_restart() {
         node.wait_until_it_answers();
         assert_eq!(graph(node), before);
     }
+}
+
+#[test]
+fn the_digest_covers_the_elements_but_not_the_links() {
+    let (server, _dir) = start(&[]);
+    let client = &mut server.client();
+    for (up, down) in (1..=20).zip((1..=20).rev()) {
+        frames(
+            client,
+            &format!("VADD up VALUES 2 {up} 5 {up} M 4; VADD down VALUES 2 {down} 5 {down} M 4"),
+        );
+    }
+    let replies = frames(
+        client,
+        "DUMP up; DUMP down; DEBUG DIGEST-VALUE up; DEBUG DIGEST-VALUE down; VSETATTR down 3 {}; DEBUG DIGEST-VALUE down",
+    );
+    assert_ne!(replies[0], replies[1]);
+    assert_eq!(replies[2], replies[3]);
+    assert_ne!(replies[2], replies[5]);
 }
