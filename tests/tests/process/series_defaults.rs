@@ -16,12 +16,13 @@ const DIRECTIVES: [&str; 6] = [
 ];
 
 /// Creates series in all ways, and writes to a destination that follows `ts-duplicate-policy`.
-const WRITES: [&str; 5] = [
+const WRITES: [&str; 6] = [
     "TS.ADD a 1 1; TS.ADD a 1 2; TS.ADD a 11 4; TS.CREATE plain",
     "TS.INCRBY {b} 1 TIMESTAMP 1 LABELS room hall; TS.ADD {b} 21 5",
     "TS.CREATE c; MULTI; INCR {c}n; DEL c; TS.ADD c 1 1; TS.ADD c 31 6; EXEC",
     r#"EVAL "redis.call('incr', KEYS[2]) return redis.call('ts.add', KEYS[1], 1, 1)" 2 d {d}n; TS.ADD d 41 7"#,
     "TS.ADD a_SUM_10 0 10; TS.MADD a 21 1 a_SUM_10 10 100",
+    "TS.ADD e 1 1 ON_DUPLICATE; TS.ADD f 1 1 LABELS on_duplicate skip",
 ];
 
 fn state(client: &mut Client) -> Vec<resp::Frame> {
@@ -101,6 +102,10 @@ fn regions_and_a_replica_with_other_directives_get_the_same_series() {
 fn with_cluster_enabled_a_new_series_needs_a_hash_tag() {
     let (server, _dir) = start(&[&DIRECTIVES[..], &["--cluster-enabled", "yes"]].concat());
     let client = &mut server.client();
+    last(client, "TS.ADD a 1 1; FLUSHALL");
+    assert!(
+        call(client, "RAFT.SHARD ON DRYRUN SAMPLE 1").contains("would fail if a compaction rule")
+    );
     shard(client, "ON", "balanced");
     assert!(call(client, "TS.ADD a 1 1").contains("ts-compaction-policy"));
     assert_eq!(

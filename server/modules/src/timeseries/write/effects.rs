@@ -69,6 +69,11 @@ fn on_duplicate(key: &[u8], txn: &Txn<'_>) -> Result<Option<[&'static [u8]; 2]>>
 pub(crate) fn add(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let (now, mut args) = (txn.now_ms().to_string(), write.args.to_vec());
     args[2] = resolve(args[2], &now);
+    // A new series ignores a wrong ON_DUPLICATE. After `created`, the replica would not.
+    if txn.series_defaults().is_some() && Policy::parse(Words(&args[4..]), "ON_DUPLICATE").is_err()
+    {
+        args.truncate(4);
+    }
     // The first ON_DUPLICATE counts.
     args.extend(on_duplicate(args[1], txn)?.into_iter().flatten());
     effects.push(txn.db(), &args);

@@ -38,6 +38,9 @@ const REFUSED: &[&str] = &[
     "sync",
 ];
 
+/// These also write to the destinations of compaction rules, which their arguments do not show.
+const RUN_RULES: &[&str] = &["ts.add", "ts.decrby", "ts.del", "ts.incrby", "ts.madd"];
+
 /// Takes `SAMPLE seconds`.
 pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<i64> {
     if !args.flag("SAMPLE") {
@@ -87,7 +90,7 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
     }
     let traffic = SurveyedTraffic::watch(shared, seconds).await;
     traffic.report_sample(seconds, &mut report);
-    traffic.report_counts(&mut report);
+    traffic.report_counts(shared.store.cluster_enabled, &mut report);
     report.turn_to("pipelines");
     if shared.store.config.load().ordered_pipelines {
         report.fine("their commands keep their order");
@@ -175,7 +178,7 @@ impl SurveyedTraffic {
     }
 
     /// The counters reach further back than the sample, but know no keys.
-    fn report_counts(&self, report: &mut CheckReport) {
+    fn report_counts(&self, cluster_enabled: bool, report: &mut CheckReport) {
         let mut calls = BTreeMap::<&str, u64>::new();
         for (name, count) in self.last.values().flat_map(|survey| &survey.calls) {
             *calls.entry(name).or_default() += count;
@@ -200,6 +203,17 @@ impl SurveyedTraffic {
                     "used since the nodes started, and are slower if their keys are in several slots: {list}"
                 ),
                 "Check the code that did not run during the sample, such as nightly jobs.",
+            );
+        }
+        if let Some(list) = named(|name| RUN_RULES.contains(&name)) {
+            let effect = if cluster_enabled {
+                "would fail"
+            } else {
+                "are slower"
+            };
+            report.warning(
+                format!("used since the nodes started, and {effect} if a compaction rule leads to another slot: {list}"),
+                "TS.INFO shows the rules, also those of ts-compaction-policy. Give the keys of each one hash tag: RENAME keeps the rule.",
             );
         }
         report.otherwise_fine("no command that could fail was used since the nodes started");
