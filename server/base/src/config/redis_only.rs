@@ -25,8 +25,15 @@ pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
             false => LineHandling::Refused(advice),
         });
     }
-    if loads_built_in_module(&name, words) {
-        return Some(LineHandling::Ignored);
+    match built_in_module(&name, words) {
+        // Ignoring a retention or a compaction policy would change the data.
+        Some("timeseries") if words.len() > 1 => {
+            return Some(LineHandling::Refused(
+                "time series are built in; replace this line by the directives ts-*, such as ts-retention-policy for RETENTION_POLICY",
+            ));
+        }
+        Some(_) => return Some(LineHandling::Ignored),
+        None => {}
     }
     let refused = REFUSED.iter().find(|(prefix, _)| name.starts_with(prefix));
     let is_known = || IGNORED.contains(&name.as_str()) || inert::lookup(&name).is_some();
@@ -37,7 +44,7 @@ pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
 
 /// Why a line has no effect here. `None` if it asks for nothing that an operator would miss.
 pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
-    if loads_built_in_module(name, words) {
+    if built_in_module(name, words).is_some() {
         return Some("the modules of Redis 8 are built in, and take no arguments");
     }
     let value = words.join(" ");
@@ -50,13 +57,12 @@ pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
 }
 
 /// Judges by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so`, `libvalkey_bloom.so` or `redisearch.so`.
-fn loads_built_in_module(name: &str, words: &[String]) -> bool {
+fn built_in_module(name: &str, words: &[String]) -> Option<&'static str> {
     let file = words.first().and_then(|path| path.rsplit('/').next());
     let file = file.unwrap_or_default().to_ascii_lowercase();
-    name.eq_ignore_ascii_case("loadmodule")
-        && ["json", "bloom", "search", "timeseries"]
-            .iter()
-            .any(|it| file.contains(it))
+    ["json", "bloom", "search", "timeseries"]
+        .into_iter()
+        .find(|it| name.eq_ignore_ascii_case("loadmodule") && file.contains(it))
 }
 
 /// What to do instead of a value that CONFIG SET refuses.

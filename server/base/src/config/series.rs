@@ -32,7 +32,7 @@ pub const ROWS: &[Directive] = &[
                 Ok(())
             },
         },
-        "The `DUPLICATE_POLICY` of a new time series, and of each series that has none.",
+        "The `DUPLICATE_POLICY` of a new time series, and of the destinations of `ts-compaction-policy`.",
     )
     .of_leader(),
     Directive::new(

@@ -669,6 +669,9 @@ fn only_modules_that_are_built_in_may_be_named() {
     for module in ["redisgears.so", "/opt/json/redisgraph.so"] {
         assert!(refusal(&["--loadmodule", module]).contains("cannot load"));
     }
+    let (_dir, path) =
+        file("loadmodule redistimeseries.so RETENTION_POLICY 30\nloadmodule rejson.so\n");
+    assert!(refusal(&[&path]).contains("ts-retention-policy"));
 }
 
 #[test]
