@@ -24,6 +24,8 @@ pub enum Time {
     Quick,
     /// It may take long.
     Long,
+    /// It takes long only in rare calls. A single node treats it as quick, because no other node waits for its heartbeats.
+    SeldomLong,
     /// It may take long if the function returns true for its arguments, the name first.
     LongIf(fn(&[&[u8]]) -> bool),
 }
@@ -499,7 +501,7 @@ impl DataCommand {
         match self.traits.time {
             Time::AsFlagged => !self.spec.flags.has(Flags::FAST),
             Time::Quick => false,
-            Time::Long => true,
+            Time::Long | Time::SeldomLong => true,
             Time::LongIf(takes_long) => takes_long(args),
         }
     }

@@ -61,6 +61,7 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::RING, -4, ARRAY, &[UPDATE], write::ring)
         .effects(rules::same)
         .cost(Cost::Of(write::ring_cost))
+        .time(Time::SeldomLong)
         .deny_oom(),
     DataCommand::write(docs::SEEK, 3, ARRAY, &[UPDATE], write::seek)
         .effects(rules::same)

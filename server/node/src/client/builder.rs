@@ -10,6 +10,7 @@ use bytes::BytesMut;
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{Flags, Group};
+use commands::traits::Time;
 use machine::{Call, framing};
 use storage::ids::DbIndex;
 use storage::level::{self, Level};
@@ -106,8 +107,12 @@ impl BatchBuilder {
         self.arguments += args.len();
         self.in_window += usize::from(self.counts_for_window(call));
         self.sends_databases |= !self.databases.is_all() && may_name_database(call);
-        let is_quick = call.runs_script() && self.is_alone && self.expected <= QUICK_SCRIPTS;
-        self.takes_long |= command.takes_long(args) && !is_quick;
+        let is_quick = || {
+            self.is_alone
+                && (matches!(command.traits.time, Time::SeldomLong)
+                    || (call.runs_script() && self.expected <= QUICK_SCRIPTS))
+        };
+        self.takes_long |= command.takes_long(args) && !is_quick();
         self.needs_level = self.needs_level.max(command.needs_level(args));
     }
 
