@@ -14,7 +14,7 @@ use tests::process::{Client, Server, free_port, until};
 use crate::differential::arguments::Arguments;
 use crate::differential::compare::{same, show};
 use crate::differential::grammar::{Command, Grammar, has_word};
-use crate::differential::servers::{Redis, call, run};
+use crate::differential::servers::{Other, Redis, call, other, run};
 use crate::differential::state::{DATABASES, expiries_of, keys, words};
 use crate::differential::steps::{By, arrange};
 use crate::differential::{Done, Options, text};
@@ -89,6 +89,12 @@ pub(crate) fn fuzz(options: &Options) -> Done {
                 commands.retain(|command| {
                     let has = |words| has_word(command, words);
                     !(has("DELREF ACKED") && (has("XDELEX") || has("MINID") && has("~")))
+                });
+                // Valkey's COPY of a hash whose fields have all expired leaves an empty hash for ever.
+                let mut may_expire = false;
+                commands.retain(|command| {
+                    may_expire |= other() == Other::Valkey && has_word(command, "FIELDS");
+                    !(may_expire && has_word(command, "COPY"))
                 });
             }
             if let Some((key, difference)) =
