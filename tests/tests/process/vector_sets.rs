@@ -72,7 +72,7 @@ fn the_graph_is_the_same_after_a_failover_and_a_restart() {
 
 #[test]
 fn the_digest_covers_the_elements_but_not_the_links() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = start(&["--enable-debug-command", "local"]);
     let client = &mut server.client();
     for (up, down) in (1..=20).zip((1..=20).rev()) {
         frames(
