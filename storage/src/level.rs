@@ -27,6 +27,7 @@
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
 //! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
+//! | 17 | the corrections and limits whose constants below have this level |
 
 use std::fmt;
 
@@ -38,7 +39,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(16);
+pub const NEWEST: Level = Level(17);
 
 /// From here on entries hold transactions, and checkpoints hold the state that decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -219,6 +220,33 @@ pub const IMPORT_MODE: Level = Level(16);
 
 /// From here on the cluster's policy may evict the least recently modified keys.
 pub const LRM_POLICIES: Level = Level(16);
+
+/// From here on serializing a value in an entry is charged to the memory budget of its command, whatever the type.
+pub const BUDGETED_DUMPS: Level = Level(17);
+
+/// From here on a TTL that overflows the time of expiry never deletes the key.
+pub const LONGEST_TTLS: Level = Level(17);
+
+/// From here on a write of a Redis primary that fails in part stops the link, whatever the shape of its reply.
+pub const PARTIAL_FAILURES: Level = Level(17);
+
+/// From here on scripts, functions, users, dictionaries and aliases have limits.
+pub const BOUNDED_CATALOG: Level = Level(17);
+
+/// From here on range deletes of paged values read only the pages at the ends of the range.
+pub const PAGED_RANGE_DELETES: Level = Level(17);
+
+/// From here on ARLASTITEMS skips deleted elements.
+pub const EXACT_LAST_ITEMS: Level = Level(17);
+
+/// From here on the times that commands store or return follow the leader's wall clock, even if the time of expiry is ahead of it.
+pub const WALL_CLOCK_TIMES: Level = Level(17);
+
+/// From here on a blocked `XREAD +` returns the last entry, a group's lag is never negative, and trims remove all references they should.
+pub const EXACT_STREAMS: Level = Level(17);
+
+/// From here on geospatial searches find places on the antimeridian.
+pub const ANTIMERIDIAN: Level = Level(17);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

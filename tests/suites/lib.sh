@@ -213,8 +213,8 @@ unpack_redis_source() {
 
 # ---- Our programs ----
 
-# The last release: version 0.11.0.
-RELEASE=a28f153b4d5009e3c79418dd6e1d6b7c78248a7b
+# The last release: version 0.12.0.
+RELEASE=6adc78a7a6997591f39e642b267f1b4ea348c653
 
 # build_release PROGRAM: without optimisation, which would take longer than the tests. Only the program is kept.
 build_release() {
