@@ -305,6 +305,7 @@ impl Node {
             peer: PeerId(1),
             store: StoreId(1),
             executes: storage::level::NEWEST,
+            upgrade_hold: Default::default(),
             memory_only: false,
             tick_ms: 10,
             heartbeat_ticks: 5,

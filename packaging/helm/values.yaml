@@ -5,6 +5,9 @@ image:
   tag: local
   pullPolicy: IfNotPresent
 
+# Keeps the feature level after an upgrade of the image, so that you can return to the previous release. false finalizes the upgrade.
+holdUpgrade: false
+
 # The number of nodes: 1, or 3 and more. A single node stays single.
 replicas: 3
 

@@ -4,7 +4,7 @@
 //! differently raises [`NEWEST`], and the new behaviour depends on the level in force. Members report their greatest level in heartbeat
 //! responses. When all support a greater level than the one in force, the leader proposes an entry that raises it. The new level is in
 //! force from that entry on, so at the same log index on every replica. It is stored with the applied index, travels with snapshots and
-//! never falls.
+//! never falls. A node with `hold-upgrade yes` reports only the level in force: see [`supported`].
 //!
 //! Only the levels of releases come into force, and none lies between 0 and 6. So code that only scripts reach need not test a level up to 6.
 //!
@@ -40,6 +40,21 @@ pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
 pub const NEWEST: Level = Level(17);
+
+/// The level of the previous release. Up to this level, that release must be able to open everything that this version writes.
+pub const PREVIOUS: Level = Level(16);
+
+/// The greatest level that a node accepts, if its version executes `newest`.
+///
+/// A node that holds the upgrade accepts no level above the one in force. A new cluster begins at [`FIRST`], where it lacks even
+/// transactions, so it may rise to [`PREVIOUS`].
+pub fn supported(newest: Level, in_force: Level, holds_upgrade: bool) -> Level {
+    match (holds_upgrade, in_force) {
+        (false, _) => newest,
+        (true, FIRST) => newest.min(PREVIOUS),
+        (true, _) => newest.min(in_force),
+    }
+}
 
 /// From here on entries hold transactions, and checkpoints hold the state that decides them.
 pub const TRANSACTIONS: Level = Level(2);

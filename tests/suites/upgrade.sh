@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Clusters of the last release are upgraded node by node, while clients write: see sharding/upgrade.py.
+# Clusters of the last release are upgraded, rolled back and upgraded again, while clients write: see sharding/upgrade.py.
 #
 #   [TINYKV_RELEASED_BIN=PROGRAM] tests/suites/upgrade.sh
 #
@@ -11,8 +11,8 @@ need_release
 begin_tests
 
 LEVEL=$(sed -n 's/^pub const NEWEST: Level = Level(\([0-9]*\));$/\1/p' "$ROOT/storage/src/level.rs")
-scenes=(plain sharded)
-short_form "snapshots between the versions, and a placed cluster" || scenes+=(snapshots placed)
+scenes=(single plain sharded)
+short_form "memory-only, snapshots between the versions, and a placed cluster" || scenes+=(memory-only snapshots placed)
 for scene in "${scenes[@]}"; do
     rm -rf "$WORK"/node-*
     fourth=()

@@ -56,8 +56,9 @@ check_nodes() {
     running=${BASH_REMATCH[1]}
     wanted=$(tinykv-server --version | sed -E 's/.* v=([0-9]+\.[0-9]+).*/\1/')
     api GET "$PODS?labelSelector=app.kubernetes.io/name=$NAME"
-    # While a node with the old image is left, the cluster's level has not risen.
-    printf '%s\n' "$running" "$wanted" | sort --version-sort --check=quiet || grep -qxF "      image: $IMAGE" <<<"$answer" ||
+    # A downgrade is safe until the cluster's level has risen. It cannot rise while a node with the old image is left.
+    printf '%s\n' "$running" "$wanted" | sort --version-sort --check=quiet || [[ $info == *"raft_rollback_version:$wanted."* ]] ||
+        grep -qxF "      image: $IMAGE" <<<"$answer" ||
         refuse "All nodes run $running, and $wanted cannot open their data. Keep the newer image."
     [[ ! $info =~ raft_shard_replicas:[1-9] ]] || mode=placed
     [[ $info != *raft_sharding:off* ]] || mode=unsharded

@@ -11,6 +11,7 @@ use storage::types::Limits;
 use crate::election::MAX_GROWTH;
 use crate::election::priority::SharedPriority;
 use crate::peer::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
+use crate::peer::levels::UpgradeHold;
 use crate::peer::mix;
 
 /// The size limit of a coalesced entry. Further requests go into the next entry. This keeps the exclusive lock short during apply.
@@ -64,6 +65,8 @@ pub struct PeerConfig {
     pub limits: SharedLimits,
     /// The newest level that this version can execute.
     pub executes: Level,
+    /// Whether this node keeps the level from rising.
+    pub upgrade_hold: UpgradeHold,
     /// The directive `memory-only`.
     pub memory_only: bool,
 }

@@ -82,6 +82,7 @@ pub use membership::{Configuration, Member, Members};
 pub use peer::compact::LogPin;
 pub use peer::cut;
 pub use peer::lease::{Lease, ReadLeases};
+pub use peer::levels::UpgradeHold;
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
 pub use peer::propose::{Proposal, Upkeep};
 pub use peer::ready::{Outbox, handle_raft_readies};

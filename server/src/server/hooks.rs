@@ -7,10 +7,15 @@ use base::config::{Settings, collections, insight, search, series, tls};
 use node::client::closing;
 use node::region::Region;
 use node::services::Shared;
-use raftstore::{SharedLimits, SharedPriority};
+use raftstore::{SharedLimits, SharedPriority, UpgradeHold};
 use storage::dataset::Dataset;
 
-pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: SharedPriority) {
+pub(super) fn install(
+    shared: &Arc<Shared>,
+    limits: SharedLimits,
+    priority: SharedPriority,
+    upgrade_hold: UpgradeHold,
+) {
     let names = |rows: &[Directive]| rows.iter().map(|row| row.name).collect::<Vec<_>>();
     follow(
         shared,
@@ -30,6 +35,9 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     });
     follow(shared, &["read-leases"], |shared, new| {
         shared.store.read_leases.set(new.read_leases)
+    });
+    follow(shared, &["hold-upgrade"], move |_, new| {
+        upgrade_hold.set(new.hold_upgrade)
     });
     follow(shared, &["acllog-max-len"], |shared, new| {
         shared.store.users.log.set_max_len(new.acllog_max_len)

@@ -138,13 +138,14 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
         regions.note_restart();
     }
     let shared = Arc::new(Shared::new(store, regions, registry, crate::COMMIT));
-    let (links, limits, priority) = (
+    let (links, limits, priority, upgrade_hold) = (
         Arc::clone(&opener.links),
         opener.limits.clone(),
         opener.priority.clone(),
+        opener.upgrade_hold.clone(),
     );
     let region_manager = RegionManager::open(&shared, opener, kv, engines)?;
-    hooks::install(&shared, limits, priority);
+    hooks::install(&shared, limits, priority, upgrade_hold);
     settings::adopt(&shared);
     open_files::enforce_maxclients(&config);
     let io_threads = IoThreads::start(&shared, settings.io_thread_count())?;
@@ -273,8 +274,13 @@ async fn serve(
 async fn until_level_is_in_force(shared: &Shared) {
     /// A full disk, or a long log to replay, keeps clients out no longer than this.
     const LIMIT: Duration = Duration::from_secs(3);
+    let will_rise = || {
+        let in_force = shared.regions.root().level();
+        let holds_upgrade = shared.store.config.load().hold_upgrade;
+        in_force < level::supported(level::NEWEST, in_force, holds_upgrade)
+    };
     let raised = async {
-        while shared.store.transport().is_none() && shared.regions.root().level() < level::NEWEST {
+        while shared.store.transport().is_none() && will_rise() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };

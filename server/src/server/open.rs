@@ -16,7 +16,7 @@ use node::services::cache;
 use ops::cluster::identity;
 use raftstore::{
     LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedLimits, SharedPriority,
-    StoreOptions, StoreThread, boot,
+    StoreOptions, StoreThread, UpgradeHold, boot,
 };
 use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
@@ -221,6 +221,7 @@ pub(super) struct Opener {
     pub(super) limits: SharedLimits,
     pub(super) priority: SharedPriority,
     pub(super) read_leases: ReadLeases,
+    pub(super) upgrade_hold: UpgradeHold,
     pub(super) reserve: Arc<Reserve>,
 }
 
@@ -269,6 +270,7 @@ impl Opener {
             limits: entry_limits(settings),
             priority: SharedPriority::new(settings.priority()),
             read_leases: ReadLeases::default(),
+            upgrade_hold: UpgradeHold::new(settings.hold_upgrade),
             reserve,
         })
     }
@@ -297,6 +299,7 @@ impl Opener {
             log_retention_bytes: settings.raft_log_retention_bytes,
             limits: self.limits.clone(),
             executes: level::NEWEST,
+            upgrade_hold: self.upgrade_hold.clone(),
             memory_only: settings.memory_only,
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),

@@ -279,4 +279,7 @@ pub struct Report {
     /// the progress of the one that has done least
     #[prost(uint64, tag = "21")]
     pub indexed_percent: u64,
+    /// the directive hold-upgrade
+    #[prost(bool, tag = "22")]
+    pub holds_upgrade: bool,
 }

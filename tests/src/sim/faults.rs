@@ -91,6 +91,11 @@ impl World {
         self.node(store).executes = executes;
     }
 
+    /// Sets the node's `hold-upgrade`. It takes effect immediately, and survives restarts.
+    pub fn hold_upgrade(&mut self, store: u64, is_on: bool) {
+        self.node(store).upgrade_hold.set(is_on);
+    }
+
     /// The level that is in force on this node.
     pub fn level(&self, store: u64) -> Level {
         let running = self.nodes[&StoreId(store)].running.as_ref();

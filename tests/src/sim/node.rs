@@ -14,6 +14,7 @@ use raft::eraftpb::EntryType;
 use raftstore::clock::Now;
 use raftstore::{
     ApplyTask, Lease, Outbox, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
+    UpgradeHold,
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -220,6 +221,7 @@ pub(super) struct Node {
     pub(super) read_leases: ReadLeases,
     /// The level that the installed version supports.
     pub(super) executes: Level,
+    pub(super) upgrade_hold: UpgradeHold,
     /// The directive `memory-only`.
     pub(super) memory_only: bool,
     /// The duration of a disk operation.
@@ -267,6 +269,7 @@ impl Node {
             priority: SharedPriority::default(),
             read_leases: ReadLeases::default(),
             executes: level::NEWEST,
+            upgrade_hold: UpgradeHold::default(),
             memory_only: false,
             disk_ns: 100_000,
             is_wrong: false,
@@ -406,6 +409,7 @@ impl Node {
             log_retention_bytes: self.log_retention_bytes,
             limits: SharedLimits::new(limits()),
             executes: self.executes,
+            upgrade_hold: self.upgrade_hold.clone(),
             memory_only: self.memory_only,
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),

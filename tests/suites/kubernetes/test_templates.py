@@ -55,6 +55,7 @@ def test_it_can_be_a_subchart(tmp_path: Path) -> None:
         ("{kind: queue, memory: 3Gi}", "--maxmemory 1536mb"),
         ("{kind: sessions, mode: placed}", "--appendfsync everysec --maxmemory 512mb --shard-replicas 3 --sharding yes"),
         ("{kind: cache, memory: 1200Mi}", "--maxmemory 800mb --maxmemory-policy allkeys-lru --memory-only yes"),
+        ("holdUpgrade: true", "--hold-upgrade yes --maxmemory 512mb"),
         ("config: {maxmemory: 100000000, read-leases: no, timeout: 0, hz: null}", "--maxmemory 100000000 --read-leases no --timeout 0"),
     ],
 )

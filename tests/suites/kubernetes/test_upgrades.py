@@ -61,6 +61,19 @@ def test_helm_3_changes_the_image_and_stops_at_a_pod_that_crashes(release: Relea
             assert "Keep the newer image" in release.helm("rollback", "1", fails=True)
 
 
+def test_a_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(release: Release) -> None:
+    release.install(image={"tag": "released"})
+    old = release.info("tinykv_version")
+    with checked_load(release):
+        release.upgrade(image={"tag": "local"}, holdUpgrade=True)
+        assert release.info("raft_rollback_version") == old
+        release.upgrade(image={"tag": "released"}, holdUpgrade=False)
+        assert release.info("tinykv_version") == old
+        release.upgrade(image={"tag": "local"})
+        until("the level rises", lambda: release.info("raft_rollback_version") == ["none"] * 3)
+        release.refuses("Keep the newer image", image={"tag": "released"})
+
+
 def test_an_upgrade_mends_pods_that_all_crash(release: Release) -> None:
     release.helm("install", PACKAGING / "helm", "--set", "config.logfile=/missing/log")
     until("they crash", lambda: release.kubectl("get pods").count(" ago)") == 3)

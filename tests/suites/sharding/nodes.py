@@ -54,7 +54,7 @@ class Node:
         self.id, self.port, self.log = number, given.ports[number - 1], given.work / f"node-{number}.log"
         peers = ",".join(f"{peer}@127.0.0.1:{port}" for peer, port in enumerate(given.ports, 1))
         self.command = [given.server, "--port", self.port, "--dir", given.work / f"node-{number}", "--node-id", number]
-        self.command += ["--cluster-peers", peers, *DIRECTIVES, *options]
+        self.command += [*(["--cluster-peers", peers] if len(given.ports) > 1 else []), *DIRECTIVES, *options]
         self.client = redis.Redis("127.0.0.1", self.port, socket_timeout=600, retry=Retry(NoBackoff(), 0), protocol=2)
         self.start()
 

@@ -47,6 +47,14 @@ def repeated(counts):
     return [number for number, times in counts for _ in range(int(times))]
 
 
+def read_array(client, key):
+    return client.execute_command("ARGETRANGE", key, 0, client.execute_command("ARLEN", key) - 1)
+
+
+def read_series(client, key):
+    return repeated((number, float(times)) for number, times in client.execute_command("TS.RANGE", key, "-", "+"))
+
+
 # How a client `c` adds an id to a key, and how it reads all ids.
 KINDS = {
     "string": (lambda c, key, n: c.append(key, f"{n} "), lambda c, key: c.get(key).split()),
@@ -55,6 +63,8 @@ KINDS = {
     "zset": (lambda c, key, n: c.zincrby(key, 1, n), lambda c, key: repeated(c.zrange(key, 0, -1, withscores=True))),
     "stream": (lambda c, key, n: c.xadd(key, {"id": n}), lambda c, key: [fields[b"id"] for _, fields in c.xrange(key)]),
     "json": (add_to_document, lambda c, key: json.loads(c.execute_command("JSON.GET", key))),
+    "array": (lambda c, key, n: c.execute_command("ARINSERT", key, n), read_array),
+    "series": (lambda c, key, n: c.execute_command("TS.ADD", key, n, 1, "ON_DUPLICATE", "SUM"), read_series),
     "script": (lambda c, key, n: c.eval(SCRIPT, 3, key, f"{key}2", f"{key}3", n), lambda c, key: equal_lists(c, key, f"{key}2")),
     "multi": (in_transaction, lambda c, key: equal_lists(c, key, twin(key))),
 }

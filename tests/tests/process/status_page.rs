@@ -1,9 +1,11 @@
 //! The figures of the status page. tests/suites/monitoring.sh looks at the page itself.
 
 use serde_json::{Value, json};
+use storage::level;
 use tests::process::{Client, Server, free_port, until};
 
 use super::metrics::{exchange, start_alone, start_cluster};
+use super::settings::{ok, restart, say, shows};
 
 /// Makes the user as which [`figures`] logs in.
 pub(super) fn add_watcher(node: &Server) {
@@ -195,4 +197,35 @@ fn one_slow_command_is_only_for_the_doctor_and_many_are_a_warning() {
         client.text(&["GET", "key"]);
     }
     assert_eq!(until("a finding", tone), "warn");
+}
+
+#[test]
+fn a_held_upgrade_is_shown_and_lasts_until_config_set_ends_it() {
+    let (dir, port) = (tempfile::tempdir().expect("a directory"), free_port());
+    let options = ["--hold-upgrade", "yes", "--metrics-port", &port.to_string()];
+    let mut server = Server::start(dir.path(), &options);
+    add_watcher(&server);
+    restart(&mut server, &[]);
+    ok(&server, "SET key value");
+    let state = || {
+        ["raft_level", "raft_hold_upgrade", "raft_rollback_version"]
+            .map(|field| server.client().info("raft", field))
+    };
+    let notices = || {
+        let problems = column(&figures(port)["findings"], "problem");
+        let is_notice = |it: &&Value| it.to_string().contains("The upgrade is held by node 1.");
+        problems.iter().filter(is_notice).count()
+    };
+    assert_eq!(state(), [&level::PREVIOUS.to_string(), "1", "0.12.0"]);
+    assert_eq!(notices(), 1);
+    // The previous release could not read the directive in the log.
+    let refusal = say(&server, "RAFT.CLUSTER SET hold-upgrade no");
+    assert!(refusal.contains("ERR"), "{refusal}");
+
+    ok(&server, "CONFIG SET hold-upgrade no");
+    shows(&server, "INFO raft", "raft_rollback_version:none");
+    // The level never falls, so a new hold applies only to the next upgrade.
+    ok(&server, "CONFIG SET hold-upgrade yes");
+    assert_eq!(state(), [&level::NEWEST.to_string(), "1", "none"]);
+    assert_eq!(notices(), 0);
 }

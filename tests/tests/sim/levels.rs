@@ -107,6 +107,56 @@ fn a_node_that_is_down_keeps_the_next_level_waiting() {
 }
 
 #[test]
+fn one_node_holds_the_upgrade_under_every_leader() {
+    for old in RELEASED.into_iter().filter(|old| *old > level::FIRST) {
+        let mut world = released(7, old);
+        world.hold_upgrade(2, true);
+        for store in 1..=3 {
+            upgrade(&mut world, store);
+            world.elect();
+        }
+        for preferred in 1..=3 {
+            world.prefer(preferred, preferred as i64);
+            world.run_until(30_000, "the preferred leader", |world| {
+                world.leader() == Some(preferred)
+            });
+            world.run_ms(1_000);
+            assert_eq!(world.level(preferred), old);
+            assert!(!executes_the_newest(&mut world, preferred));
+        }
+        world.hold_upgrade(2, false);
+        world.run_ms(1_000);
+        assert!(executes_the_newest(&mut world, 4));
+        world.converge();
+    }
+}
+
+#[test]
+fn a_held_upgrade_can_be_rolled_back() {
+    let mut world = released(8, level::PREVIOUS);
+    for (round, version) in (0..).zip([level::NEWEST, level::PREVIOUS]) {
+        for store in 1..=3 {
+            world.crash(store);
+            world.install(store, version);
+            // The previous release has no such directive.
+            world.hold_upgrade(store, version == level::NEWEST);
+            world.restart(store);
+            let leader = world.elect();
+            world.write(leader, 1, 10 * round + store);
+            world.run_ms(1_000);
+        }
+        assert!((1..=3).all(|store| world.level(store) == level::PREVIOUS));
+    }
+    world.converge();
+    world.assert_linearizable();
+}
+
+#[test]
+fn the_previous_level_is_that_of_the_last_release() {
+    assert_eq!(RELEASED.last(), Some(&level::PREVIOUS));
+}
+
+#[test]
 fn an_upgrade_survives_random_faults() {
     for (seed, old) in (0..).zip(RELEASED.into_iter().flat_map(|old| [old; 2])) {
         let summary = swarm::run_upgrade(seed, old);

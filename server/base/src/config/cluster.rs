@@ -247,4 +247,14 @@ pub(super) const ROWS: &[Directive] = &[
     )
     .of_leader()
     .own(),
+    Directive::new(
+        "hold-upgrade",
+        "no",
+        bool_of!(hold_upgrade),
+        "Keeps the cluster at its feature level after an upgrade, so that every node can be rolled back to the previous release. New \
+         commands, and fixes that change the result of a write, stay off. One node with `yes` holds the whole cluster. Set `no` on all \
+         nodes to finalize the upgrade, which cannot be undone. See docs/operating.md#roll-back.",
+    )
+    .run_time()
+    .own(),
 ];

@@ -172,6 +172,7 @@ pub struct Settings {
     pub election_hold_ms: u64,
     pub follower_reads: bool,
     pub read_leases: bool,
+    pub hold_upgrade: bool,
 }
 
 /// When the raft log is made durable.
@@ -470,6 +471,7 @@ impl Settings {
             election_hold_ms: 0,
             follower_reads: false,
             read_leases: false,
+            hold_upgrade: false,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The versions that this server reports.
 
 use resp::Writer;
-use storage::level::{Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH};
+use storage::level::{Level, MODULES, PAGED_TYPES, PREVIOUS, SAFEGUARDS, SEARCH};
 
 /// The version of Redis that INFO, HELLO and RDB files report at this level. Clients choose commands by it, so it rises only when all
 /// members support those commands: see `docs/design/clients.md`. Scripts see the same version.
@@ -39,3 +39,11 @@ pub fn write_modules(level: Level, out: &mut Writer<'_>) {
 
 /// The version of TinyKV.
 pub const TINYKV_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The release whose level is [`PREVIOUS`].
+const PREVIOUS_VERSION: &str = "0.12.0";
+
+/// The release to which a node can be rolled back while this level is in force.
+pub fn rollback_version(level: Level) -> Option<&'static str> {
+    (level <= PREVIOUS).then_some(PREVIOUS_VERSION)
+}

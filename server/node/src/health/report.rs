@@ -247,6 +247,7 @@ fn health(shared: &Shared) -> Report {
         building_indexes: indexes.backfills,
         indexed_percent: indexes.percent,
         version: TINYKV_VERSION.to_owned(),
+        holds_upgrade: shared.store.config.load().hold_upgrade,
         role: status.role.name().to_owned(),
         clients: shared.clients.len() as u64,
         lag: status

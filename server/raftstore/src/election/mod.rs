@@ -313,6 +313,7 @@ mod tests {
             priority: SharedPriority::default(),
             read_leases: Default::default(),
             executes: storage::level::NEWEST,
+            upgrade_hold: Default::default(),
             memory_only: false,
         }
     }

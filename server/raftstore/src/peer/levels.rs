@@ -3,12 +3,17 @@
 //! The leader activates a level once all members, including learners, have reported in its term that they support it. A member that is down
 //! delays the next level, but does not affect the current one. While the leader collects the reports, callers retry requests that need a
 //! higher level. After that, such requests are refused with the names of the nodes that block the level.
+//!
+//! A node with `hold-upgrade yes` reports the level in force, as the previous release would. So the hold needs no entry in the log, one
+//! node is enough to hold the whole cluster, and a leader of any version respects it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::os::logging::list;
 use storage::ids::{LogIndex, PeerId};
-use storage::level::Level;
+use storage::level::{self, Level};
 use storage::proto::command::Request;
 
 use crate::error::{Error, Result};
@@ -16,11 +21,33 @@ use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
 
+/// The directive `hold-upgrade`. Clones share the value.
+#[derive(Clone, Debug, Default)]
+pub struct UpgradeHold(Arc<AtomicBool>);
+
+impl UpgradeHold {
+    /// Creates the shared value.
+    pub fn new(is_on: bool) -> Self {
+        Self(Arc::new(AtomicBool::new(is_on)))
+    }
+
+    /// Begins or ends the hold. The leader learns of it with the next heartbeat response.
+    pub fn set(&self, is_on: bool) {
+        self.0.store(is_on, Ordering::Relaxed);
+    }
+
+    fn is_on(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// A Peer's state about levels.
 #[derive(Debug, Default)]
 pub(crate) struct Levels {
     /// The level as of the last executed entry.
     pub(crate) in_force: Level,
+    /// Whether an entry was executed since the start. Until then, `in_force` is the lowest level, whatever the checkpoint says.
+    is_known: bool,
     /// The levels that members have reported to this leader in its term.
     reported: BTreeMap<PeerId, Level>,
     /// The last entry proposed to raise the level.
@@ -34,16 +61,30 @@ impl Levels {
         self.proposed = LogIndex(0);
     }
 
+    pub(crate) fn on_applied(&mut self, in_force: Level) {
+        self.in_force = in_force;
+        self.is_known = true;
+    }
+
     pub(crate) fn record(&mut self, member: PeerId, executes: u32) {
         self.reported.insert(member, Level(executes));
     }
 }
 
 impl Peer {
+    /// The newest level that this node supports, which it reports to the leader.
+    pub(crate) fn supported_level(&self) -> Level {
+        let holds_upgrade = self.config.upgrade_hold.is_on();
+        if holds_upgrade && !self.levels.is_known {
+            return level::FIRST;
+        }
+        level::supported(self.config.executes, self.levels.in_force, holds_upgrade)
+    }
+
     /// The newest level that a member supports; `None` if it has not reported yet.
     fn executes(&self, member: u64) -> Option<Level> {
         if member == self.config.peer.get() {
-            return Some(self.config.executes);
+            return Some(self.supported_level());
         }
         self.levels.reported.get(&PeerId(member)).copied()
     }
@@ -51,7 +92,7 @@ impl Peer {
     /// Called once a tick: the Root's leader raises the level when all members support it. Other Regions get it with the catalog.
     pub(crate) fn tick_level(&mut self, now: Now) {
         if !self.is_root()
-            || self.levels.in_force >= self.config.executes
+            || self.levels.in_force >= self.supported_level()
             || !self.is_leader_and_applied()
             || self.levels.proposed > self.applied
             || self.is_changing()
@@ -93,7 +134,7 @@ impl Peer {
         older.sort_unstable();
         Err(Error::Refused {
             reason: format!(
-                "a command needs a version that not all nodes run yet: update node {}, or remove it if it is gone",
+                "a command needs a version that not all nodes run yet: update node {}, turn its hold-upgrade off, or remove it if it is gone",
                 list(older)
             ),
         })

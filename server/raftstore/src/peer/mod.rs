@@ -639,7 +639,7 @@ impl Peer {
         }
         self.applied = index;
         self.checked = checked;
-        self.levels.in_force = level;
+        self.levels.on_applied(level);
         self.has_slots = has_slots;
         self.time.observe(now_ms, now);
         self.raw.advance_apply_to(index.get());

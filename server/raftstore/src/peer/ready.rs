@@ -401,7 +401,7 @@ impl Peer {
             leader_priority: self.priority_to_send(),
             checked_index,
             checked_digest,
-            executes_level: if answers { self.config.executes.0 } else { 0 },
+            executes_level: if answers { self.supported_level().0 } else { 0 },
             persist_us: if answers { self.disks.own_us } else { 0 },
             has_listeners: answers && self.notices.has_listeners,
             accepts_batches: acknowledges && self.accepts_batches(now),

@@ -59,6 +59,10 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
     let found = [
         ("bad", findings::of_cluster(shared, reports)),
         ("warn", findings::of_frequent_slow_commands(shared, reports)),
+        (
+            "warn",
+            Vec::from_iter(findings::of_held_upgrade(shared, reports)),
+        ),
     ];
     let found = found.iter().flat_map(|(tone, all)| {
         all.iter()

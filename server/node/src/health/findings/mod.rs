@@ -14,6 +14,7 @@ mod safeguards;
 mod settings;
 mod sharding;
 mod slow;
+mod upgrade;
 
 use base::os::logging::printable;
 use storage::proto::insight::Finding;
@@ -22,6 +23,7 @@ pub use self::holds::reported_holds;
 pub use self::memory::of_memory;
 pub use self::sharding::{missing_copies, of_moves, of_placement, of_size};
 pub use self::slow::{of_frequent_slow_commands, of_slowest_commands};
+pub use self::upgrade::of_held_upgrade;
 use super::report::Reports;
 use crate::rpc::NoAnswer;
 use crate::services::Shared;

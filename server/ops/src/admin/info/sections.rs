@@ -498,6 +498,12 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
     text.field("raft_waiting_clients", facts.waiting_clients);
     text.flag("raft_is_cache", facts.is_cache);
     text.field("raft_settings_differ", facts.differing.join(","));
+    text.field("raft_level", facts.level);
+    text.flag("raft_hold_upgrade", facts.settings.hold_upgrade);
+    text.field(
+        "raft_rollback_version",
+        version::rollback_version(facts.level).unwrap_or("none"),
+    );
     text.field("raft_first_index", raft.first_index);
     text.field("raft_last_index", raft.last_index);
     text.field("raft_commit_index", raft.commit_index);

@@ -71,6 +71,8 @@ const PLAIN: &[Plain] = &[
     ("raft_has_lease", "1 if this node may answer reads on its own.", |f| (f.lease_ns > 0).into()),
     ("raft_term", "The Raft term. It rises with each election.", |f| f.raft.term.get()),
     ("raft_voters", "Members that vote.", |f| f.raft.voters as u64),
+    ("raft_level", "The feature level in force.", |f| f.level.0.into()),
+    ("raft_hold_upgrade", "1 while this node keeps the feature level from rising.", |f| f.settings.hold_upgrade.into()),
     ("raft_writes_slowed", "1 while this leader slows writes for a member that catches up.",
         |f| f.rafts().any(|it| it.slowed_to.is_some()).into()),
     ("raft_log_bytes", "Size of the log's entries.", InfoFacts::log_bytes),

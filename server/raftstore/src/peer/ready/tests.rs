@@ -95,6 +95,7 @@ impl Node {
                 priority: Default::default(),
                 limits: Default::default(),
                 executes: level::NEWEST,
+                upgrade_hold: Default::default(),
                 memory_only: false,
                 read_leases: Default::default(),
             };
