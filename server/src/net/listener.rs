@@ -17,6 +17,8 @@ use base::os::logging::Recurring;
 use base::os::{allocator, beat, tls};
 use base::session::clients::{OpenSocket, is_loopback};
 use base::session::{Client, ClientAddress};
+use node::client::connection::{self, ClientStream};
+use node::client::registered::Registered;
 use node::region::gather;
 use node::services::Shared;
 use node::store::StopMode;
@@ -28,9 +30,8 @@ use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
-use super::connection;
 use super::http::{HttpContext, HttpServer};
-use super::registered::Registered;
+use super::replica;
 use super::sentinel::Sentinel;
 
 /// The most connections that may wait for one I/O thread to take them over.
@@ -342,20 +343,21 @@ fn begin(accepted: AcceptedConnection, connections: &mut JoinSet<()>) -> io::Res
     let client = accepted.client;
     match accepted.stream {
         AcceptedStream::Tcp(stream) if !client.client().address.is_tls => {
-            let stream = tcp_stream(&client, stream)?;
-            connections.spawn_local(connection::serve(client, stream));
+            let stream = ClientStream::Tcp(tcp_stream(&client, stream)?);
+            connections.spawn_local(connection::serve(client, stream, replica::serve));
         }
         AcceptedStream::Tcp(stream) => {
             let stream = tcp_stream(&client, stream)?;
             connections.spawn_local(async move {
                 if let Some(stream) = tls_stream(&client, stream).await {
-                    connection::serve(client, stream).await;
+                    let stream = ClientStream::Tls(Box::new(stream));
+                    connection::serve(client, stream, replica::serve).await;
                 }
             });
         }
         AcceptedStream::Unix(stream) => {
-            let stream = UnixStream::from_std(stream)?;
-            connections.spawn_local(connection::serve(client, stream));
+            let stream = ClientStream::Unix(UnixStream::from_std(stream)?);
+            connections.spawn_local(connection::serve(client, stream, replica::serve));
         }
     }
     Ok(())

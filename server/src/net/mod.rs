@@ -1,13 +1,11 @@
-//! Sockets: where the requests of clients and of other nodes arrive. [`node::client`] runs a connection's commands.
+//! Sockets: where the requests of clients and of other nodes arrive. [`node::client`] serves each connection.
 //!
 //! A few I/O threads (`io-threads`) each run their own single-threaded runtime. A connection stays on its first I/O thread. So its state
 //! never crosses threads, and there is no work stealing.
 
-pub mod connection;
 pub mod forwarded;
 mod http;
 pub mod listener;
-mod registered;
 mod replica;
 mod sentinel;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use base::session::Client;
 use bytes::{Buf, BytesMut};
 use commands::number::parse_i64;
+use futures_util::future::LocalBoxFuture;
 use machine::backlog::BacklogReader;
 use node::client::read_ahead::Socket;
 use node::client::runner::{note_received, note_sent};
@@ -23,10 +24,18 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Serves a replica until it has what it asked for, or the link ends.
-pub(super) async fn serve(
+pub(super) fn serve<'a>(
+    shared: &'a Arc<Shared>,
+    client: &'a Client,
+    socket: &'a mut dyn Socket,
+) -> LocalBoxFuture<'a, io::Result<()>> {
+    Box::pin(replicate(shared, client, socket))
+}
+
+async fn replicate(
     shared: &Arc<Shared>,
     client: &Client,
-    socket: &mut impl Socket,
+    socket: &mut dyn Socket,
 ) -> io::Result<()> {
     let mut beginning = pin!(sync::begin(shared, client));
     let transfer = loop {
@@ -78,7 +87,7 @@ fn replica_timeout(shared: &Shared) -> Duration {
 async fn send(
     shared: &Shared,
     client: &Client,
-    output: &mut (impl AsyncWrite + Unpin),
+    output: &mut (impl AsyncWrite + Unpin + ?Sized),
     bytes: &[u8],
 ) -> io::Result<()> {
     note_sent(shared, client, bytes.len());

@@ -5,6 +5,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | [`connection`], [`registered`] | the loop that reads requests and writes replies; the entry in the client registry |
 //! | `pipeline`, `read_ahead` | the parsed requests; reads input while a command waits |
 //! | `runner`, `dispatch`, `reads`, `builder` | the pipeline runner; finds the way of each request; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
@@ -14,11 +15,13 @@
 //! | `batch_stats`, `monitored` | counts the commands that have run; shows them to monitors |
 //! | [`closing`] | closes clients that are idle, or use too much memory |
 
+pub mod batch_stats;
 mod blocking;
 pub mod browser;
 mod builder;
 pub mod closing;
 pub mod commands;
+pub mod connection;
 mod dispatch;
 pub mod gates;
 mod monitored;
@@ -30,8 +33,7 @@ mod publish;
 pub mod read_ahead;
 mod reads;
 mod redirect;
-
-pub mod batch_stats;
+pub mod registered;
 pub mod runner;
 mod transaction;
 mod upload;

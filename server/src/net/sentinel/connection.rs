@@ -9,6 +9,7 @@ use base::session::{ReplyMode, Session};
 use bytes::BytesMut;
 use node::client::pipeline::Pipeline;
 use node::client::read_ahead::ReadAhead;
+use node::client::registered::Registered;
 use node::services::users;
 use node::store::unreadable;
 use resp::{Limits, Protocol, Writer};
@@ -17,7 +18,6 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::subscriptions::SentinelSubscriptions;
 use super::{ClusterChange, Sentinel, commands};
-use crate::net::registered::Registered;
 
 /// Serves a connection until either side closes it.
 pub(super) async fn serve(

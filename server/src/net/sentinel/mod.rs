@@ -31,6 +31,7 @@ use std::time::Duration;
 use base::os::tls;
 use base::session::ClientAddress;
 use base::session::clients::OpenSocket;
+use node::client::registered::Registered;
 use node::services::Shared;
 use node::services::members::Topology;
 use parking_lot::RwLock;
@@ -40,7 +41,6 @@ use tokio::time::timeout;
 
 use self::events::{ClusterView, SentinelEvent};
 use super::listener;
-use super::registered::Registered;
 
 /// The most cluster changes that a subscriber may lag by. Beyond it the subscriber is disconnected.
 const MAX_CHANGES: usize = 64;

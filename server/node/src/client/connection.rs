@@ -12,21 +12,23 @@ use base::os::allocator;
 use base::session::{Client, Multi, ReplyMode, Session};
 use bytes::BytesMut;
 use futures_util::FutureExt;
-use node::client::batch_stats::BatchStats;
-use node::client::closing;
-use node::client::commands::pubsub::leave_moved_channels;
-use node::client::permissions::until_outdated;
-use node::client::pipeline::Pipeline;
-use node::client::read_ahead::{ReadAhead, Socket};
-use node::client::runner::{PipelineRunner, note_received, note_sent};
-use node::services::{Shared, request_memory, users};
-use node::store::StopMode;
+use futures_util::future::LocalBoxFuture;
 use resp::{Limits, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
+use tokio_rustls::TlsStream;
 
+use super::batch_stats::BatchStats;
+use super::closing;
+use super::commands::pubsub::leave_moved_channels;
+use super::permissions::until_outdated;
+use super::pipeline::Pipeline;
+use super::read_ahead::{ReadAhead, Socket};
 use super::registered::Registered;
-use super::replica;
+use super::runner::{PipelineRunner, note_received, note_sent};
+use crate::services::{Shared, request_memory, users};
+use crate::store::StopMode;
 
 /// A reply buffer larger than this is freed after it is sent.
 const KEEP_BYTES: usize = 64 << 10;
@@ -38,11 +40,43 @@ const LINGER: Duration = Duration::from_millis(500);
 /// The most bytes that are discarded in that time.
 const LINGER_BYTES: usize = 16 << 20;
 
+/// The byte stream of a client.
+#[derive(Debug)]
+pub enum ClientStream {
+    /// Plain TCP.
+    Tcp(TcpStream),
+    /// TCP after the TLS handshake.
+    Tls(Box<TlsStream<TcpStream>>),
+    /// A Unix socket.
+    Unix(UnixStream),
+}
+
+/// Takes over a connection after SYNC or PSYNC, until the replica has what it asked for or the connection ends.
+pub type ServeReplica = for<'a> fn(
+    &'a Arc<Shared>,
+    &'a Client,
+    &'a mut dyn Socket,
+) -> LocalBoxFuture<'a, io::Result<()>>;
+
 /// Serves a connection until either side closes it.
-pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
+///
+/// The function is not generic and its future is boxed, so that only this crate compiles the path of a request.
+pub fn serve(
+    client: Registered,
+    stream: ClientStream,
+    serve_replica: ServeReplica,
+) -> LocalBoxFuture<'static, ()> {
+    match stream {
+        ClientStream::Tcp(stream) => Box::pin(serve_socket(client, stream, serve_replica)),
+        ClientStream::Tls(stream) => Box::pin(serve_socket(client, *stream, serve_replica)),
+        ClientStream::Unix(stream) => Box::pin(serve_socket(client, stream, serve_replica)),
+    }
+}
+
+async fn serve_socket<S: Socket>(client: Registered, stream: S, serve_replica: ServeReplica) {
     let id = client.client().id;
     let _socket = client.socket();
-    let mut connection = ClientConnection::new(&client, stream);
+    let mut connection = ClientConnection::new(&client, stream, serve_replica);
     let ended = connection.run().await;
     drop(client);
     match ended {
@@ -71,10 +105,11 @@ struct ClientConnection<S> {
     pipeline: Pipeline,
     out: BytesMut,
     batch_stats: BatchStats,
+    serve_replica: ServeReplica,
 }
 
 impl<S: Socket> ClientConnection<S> {
-    fn new(client: &Registered, stream: S) -> Self {
+    fn new(client: &Registered, stream: S, serve_replica: ServeReplica) -> Self {
         let shared = Arc::clone(client.shared());
         let mut settings = shared.store.config.follow();
         let (users, requirepass) = (
@@ -89,6 +124,7 @@ impl<S: Socket> ClientConnection<S> {
             pipeline: Pipeline::new(Limits::default()),
             out: BytesMut::new(),
             batch_stats: BatchStats::default(),
+            serve_replica,
         }
     }
 
@@ -254,7 +290,7 @@ impl<S: Socket> ClientConnection<S> {
     /// Serves a Redis replica until it is done or killed, or its user is deleted.
     async fn serve_replica(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
-        let mut serving = std::pin::pin!(replica::serve(&self.shared, &client, &mut self.stream));
+        let mut serving = (self.serve_replica)(&self.shared, &client, &mut self.stream);
         while !self.session.closing {
             tokio::select! {
                 biased;

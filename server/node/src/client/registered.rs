@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use base::session::clients::OpenSocket;
 use base::session::{Client, ClientAddress};
-use node::services::Shared;
+
+use crate::services::Shared;
 
 /// Registered from accepting to closing.
-pub(super) struct Registered {
+pub struct Registered {
     socket: Arc<OpenSocket>,
     shared: Arc<Shared>,
     client: Arc<Client>,
 }
 
 impl Registered {
-    pub(super) fn new(shared: &Arc<Shared>, socket: OpenSocket, address: ClientAddress) -> Self {
+    /// Adds a client to the registry.
+    pub fn new(shared: &Arc<Shared>, socket: OpenSocket, address: ClientAddress) -> Self {
         Self {
             socket: Arc::new(socket),
             client: shared.clients.add(address),
@@ -22,16 +24,18 @@ impl Registered {
         }
     }
 
-    pub(super) fn shared(&self) -> &Arc<Shared> {
+    /// The node's services.
+    pub fn shared(&self) -> &Arc<Shared> {
         &self.shared
     }
 
     /// Returns a guard to hold until the socket is closed, if the socket outlives the registration.
-    pub(super) fn socket(&self) -> Arc<OpenSocket> {
+    pub fn socket(&self) -> Arc<OpenSocket> {
         Arc::clone(&self.socket)
     }
 
-    pub(super) fn client(&self) -> &Arc<Client> {
+    /// The registry's entry.
+    pub fn client(&self) -> &Arc<Client> {
         &self.client
     }
 }
