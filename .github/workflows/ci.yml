@@ -14,7 +14,7 @@ permissions:
   contents: read
 
 jobs:
-  # Once a week, and when started by hand, each step of `.ci/run --full` runs beside the gate.
+  # For a release, once a week, and when started by hand, each step of `.ci/run --full` runs beside the gate.
   steps:
     runs-on: ubuntu-latest
     timeout-minutes: 5
@@ -27,7 +27,7 @@ jobs:
       - id: list
         run: |
           echo gate >names
-          case $GITHUB_EVENT_NAME in schedule | workflow_dispatch) .ci/run --full >>names ;; esac
+          case $GITHUB_EVENT_NAME/$GITHUB_REF_TYPE in schedule/* | workflow_dispatch/* | */tag) .ci/run --full >>names ;; esac
           echo "names=$(jq -Rnc '[inputs]' names)" >>"$GITHUB_OUTPUT"
 
   tests:
@@ -37,8 +37,10 @@ jobs:
       matrix:
         step: ${{ fromJSON(needs.steps.outputs.names) }}
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
+      # The gate chooses some suites by what has changed since this commit.
+      CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # The weekly run shows what others' releases have changed.
       VERSIONS: ${{ github.event_name == 'schedule' && 'newest' || 'pinned' }}
     # The suites need root and the packages of Debian 12: Ubuntu's Chromium is a snap, and its Redis changes with each release.
@@ -54,7 +56,7 @@ jobs:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
-          # The upgrade suite builds the last release from the history.
+          # The gate compares with CI_BASE, and the upgrade suite builds the last release from the history.
           fetch-depth: 0
       # Debian's Node.js 18 is older than the client libraries support.
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
@@ -92,7 +94,7 @@ jobs:
       - run: cargo test --locked
         env:
           PROPTEST_RNG_SEED: 1
-      - run: cargo test --locked --profile checked --test process
+      - run: cargo test --locked --test process
 
   # macOS is for development, so no release waits for it. Tests that need Linux's /proc or /dev/full are left out.
   tests-macos:

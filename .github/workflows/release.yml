@@ -36,7 +36,7 @@ jobs:
           fi
           printf 'version=%s\nimage=ghcr.io/%s\n' "$version" "${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
 
-  # Nothing is pushed or published before the tests of this commit have passed, on both processors.
+  # Nothing is pushed or published before this commit has passed the gate, every step of `.ci/run --full`, and the tests on AArch64.
   tests:
     needs: version
     permissions:
