@@ -1,6 +1,8 @@
 //! Real servers in processes of their own, their clients, and a load whose acknowledgements are remembered.
 //!
 //! Everything is on the loopback, on free ports, in temporary directories. A server that is dropped is killed by its id.
+//!
+//! A test fails if one of its servers logs a fatal error or panics. A test that expects this calls [`Server::wait_for_crash`].
 
 pub mod bucket;
 mod certificates;
@@ -8,6 +10,7 @@ mod client;
 mod digests;
 mod load;
 mod node;
+mod output;
 mod program;
 
 use std::time::{Duration, Instant};

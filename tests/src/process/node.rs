@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Once;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
+use super::output::{self, Output};
 use super::program::program;
 use super::{Client, until};
 
@@ -69,9 +71,13 @@ fn is_free(port: u16) -> bool {
     socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }
 
-/// A server process.
+/// A server process. Whatever ends it or waits for its end panics if it has crashed, and so does dropping it.
 pub struct Server {
     child: Child,
+    /// `None` once the process has ended and its output is checked.
+    output: Option<Output>,
+    /// A directory that must outlive the process.
+    temporary: Option<Arc<TempDir>>,
     port: u16,
     dir: PathBuf,
     options: Vec<String>,
@@ -82,6 +88,19 @@ impl Server {
     /// Starts a server on a free port, its data in `dir`, and waits until it answers.
     pub fn start(dir: &Path, options: &[&str]) -> Self {
         Self::start_on(free_port(), dir, options)
+    }
+
+    /// Like [`Self::start`], in a new temporary directory. See [`Self::keep_alive`].
+    pub fn start_temporary(options: &[&str]) -> (Self, Arc<TempDir>) {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut server = Self::start(dir.path(), options);
+        let dir = server.keep_alive(dir);
+        (server, dir)
+    }
+
+    /// Keeps `dir` until both this server and the result are dropped, in either order.
+    pub fn keep_alive(&mut self, dir: TempDir) -> Arc<TempDir> {
+        Arc::clone(self.temporary.insert(Arc::new(dir)))
     }
 
     /// Starts a server on `port`, its data in `dir`, and waits until it answers.
@@ -113,13 +132,16 @@ impl Server {
     ) -> Self {
         end_all_before_an_abort();
         let variables = environment.iter().map(|(name, value)| (name, value));
-        let child = command(port, &dir, &options)
+        let mut child = command(port, &dir, &options)
             .envs(variables)
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("the server starts");
         RUNNING.lock().insert(child.id());
         Self {
+            output: Some(Output::of(&mut child)),
+            temporary: None,
             child,
             port,
             dir,
@@ -131,11 +153,7 @@ impl Server {
     /// Runs a server that must refuse to start. Returns its standard error.
     pub fn refused(dir: &Path, options: &[&str]) -> String {
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
-        let output = command(free_port(), dir, &options)
-            .output()
-            .expect("it starts");
-        assert!(!output.status.success(), "{options:?} was accepted");
-        String::from_utf8_lossy(&output.stderr).into_owned()
+        refusal(command(free_port(), dir, &options))
     }
 
     /// The port of clients.
@@ -174,8 +192,8 @@ impl Server {
     pub fn kill(&mut self) {
         // An error means that it has ended already.
         let _ = self.child.kill();
-        let _ = self.child.wait();
-        RUNNING.lock().remove(&self.child.id());
+        let status = self.child.wait().expect("it can be waited for");
+        self.assert_no_crash(status);
     }
 
     /// Sends a signal.
@@ -204,11 +222,41 @@ impl Server {
 
     /// Waits for the end.
     pub fn wait(&mut self) -> ExitStatus {
-        let status = until("the server ends", || {
-            self.child.try_wait().expect("it can be asked")
-        });
-        RUNNING.lock().remove(&self.child.id());
+        let status = self.wait_for_status();
+        self.assert_no_crash(status);
         status
+    }
+
+    /// Waits until the server stops with a fatal error or a panic. Returns its report.
+    ///
+    /// # Panics
+    /// When it ends in another way.
+    pub fn wait_for_crash(&mut self) -> String {
+        let status = self.wait_for_status();
+        let report = self.take_crash(status);
+        report.unwrap_or_else(|| panic!("the server has ended without a crash: {status}"))
+    }
+
+    fn wait_for_status(&mut self) -> ExitStatus {
+        until("the server ends", || {
+            self.child.try_wait().expect("it can be asked")
+        })
+    }
+
+    /// The crash report of the process, which has ended with `status`. It is returned only once.
+    fn take_crash(&mut self, status: ExitStatus) -> Option<String> {
+        RUNNING.lock().remove(&self.child.id());
+        self.output.take()?.crash(status)
+    }
+
+    fn assert_no_crash(&mut self, status: ExitStatus) {
+        let Some(report) = self.take_crash(status) else {
+            return;
+        };
+        let message = format!("the server on port {} has crashed: {report}", self.port);
+        // A second panic would abort all tests. The crash is probably the cause of the first one.
+        assert!(std::thread::panicking(), "{message}");
+        eprintln!("{message}");
     }
 
     /// From the next start on, an option has another value.
@@ -238,12 +286,14 @@ impl Server {
             self.child.try_wait().expect("it can be asked").is_some(),
             "it still runs"
         );
-        *self = Self::spawn(
+        let mut next = Self::spawn(
             self.port,
             self.dir.clone(),
             self.options.clone(),
             self.environment.clone(),
         );
+        next.temporary = self.temporary.take();
+        *self = next;
     }
 }
 
@@ -256,12 +306,7 @@ impl Server {
 
     /// Restarts the server in the same way, and waits until it exits by itself. Returns its standard error.
     pub fn refuses_to_start_again(&self) -> String {
-        let output = command(self.port, &self.dir, &self.options)
-            .stdout(Stdio::null())
-            .output()
-            .expect("it starts");
-        assert!(!output.status.success(), "it served, and ended well");
-        String::from_utf8_lossy(&output.stderr).into_owned()
+        refusal(command(self.port, &self.dir, &self.options))
     }
 }
 
@@ -280,6 +325,16 @@ fn command(port: u16, dir: &Path, options: &[String]) -> Command {
     command
 }
 
+/// Runs a server that must exit with an error, and without a crash. Returns its standard error.
+fn refusal(mut command: Command) -> String {
+    let output = command.output().expect("it starts");
+    assert!(!output.status.success(), "{command:?} was accepted");
+    if let Some(report) = output::crash_in(&output) {
+        panic!("{command:?} has crashed: {report}");
+    }
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
 /// The secret with which the nodes of a [`Cluster`] authenticate each other.
 pub const CLUSTER_SECRET: &str = "secret of the tests";
 
@@ -287,7 +342,7 @@ pub const CLUSTER_SECRET: &str = "secret of the tests";
 pub struct Cluster {
     /// In the order of their ids.
     pub nodes: Vec<Server>,
-    _dir: tempfile::TempDir,
+    _dir: TempDir,
 }
 
 impl Cluster {

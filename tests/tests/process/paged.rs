@@ -1,5 +1,7 @@
 //! Time series, sketches, vector sets and arrays on their way between servers, Regions, backups and the disk.
 
+use std::sync::Arc;
+
 use tempfile::TempDir;
 use tests::process::{Client, Server, until};
 
@@ -53,12 +55,11 @@ fn add(server: &Server, first: &str, last: &str) {
     assert_eq!(server.client().text(&script), "added");
 }
 
-fn start(options: &[&str]) -> (Server, TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
-    (Server::start(dir.path(), options), dir)
+fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
+    Server::start_temporary(options)
 }
 
-fn filled(options: &[&str]) -> (Server, TempDir) {
+fn filled(options: &[&str]) -> (Server, Arc<TempDir>) {
     let (server, dir) = start(options);
     for command in CREATE {
         say(&mut server.client(), command);

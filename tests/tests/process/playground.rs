@@ -190,6 +190,10 @@ impl Drop for Playground {
         let _ = self.child.wait();
         if std::thread::panicking() {
             eprintln!("{}", self.output());
+        } else {
+            // The playground restarts a node that has crashed, so a test may not notice.
+            let output = self.output();
+            assert!(!output.contains("has failed ("), "{output}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Directives of Redis that protect something take effect or are refused, and Sentinels of Redis do not decide about a copy.
 
+use std::sync::Arc;
+
 use tests::process::{Client, Cluster, Server, free_port, until};
 
 fn say(client: &mut Client, line: &str) -> String {
@@ -16,9 +18,8 @@ fn becomes(client: &mut Client, line: &str, part: &str) {
     until(line, || say(client, line).contains(part).then_some(()));
 }
 
-fn single(options: &[&str]) -> (Server, tempfile::TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
-    (Server::start(dir.path(), options), dir)
+fn single(options: &[&str]) -> (Server, Arc<tempfile::TempDir>) {
+    Server::start_temporary(options)
 }
 
 const WRITING_SCRIPT: &str = "EVAL return(redis.call('del','key')) 0";

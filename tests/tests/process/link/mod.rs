@@ -7,6 +7,8 @@ mod stops;
 mod streams;
 mod switch;
 
+use std::sync::Arc;
+
 use tests::process::{Client, Server, until};
 
 use primary::Primary;
@@ -23,9 +25,8 @@ fn becomes(client: &mut Client, command: &str, part: &str) -> String {
 }
 
 /// A node that has no primary yet, and its directory.
-fn node() -> (Server, tempfile::TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
-    (Server::start(dir.path(), &[]), dir)
+fn node() -> (Server, Arc<tempfile::TempDir>) {
+    Server::start_temporary(&[])
 }
 
 fn begin_copy(client: &mut Client, primary: &Primary) {
