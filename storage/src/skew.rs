@@ -30,6 +30,11 @@ impl ClockSkew {
         self.ahead_ms > 0
     }
 
+    /// How far the Region's time is ahead at this moment.
+    pub fn ahead_ms(self) -> u64 {
+        self.ahead_ms
+    }
+
     /// This moment in Unix time.
     pub fn unix_now_ms(self) -> u64 {
         self.now_ms.saturating_sub(self.ahead_ms)

@@ -110,6 +110,7 @@ impl Machine {
         txn.set_limits(Limits::of(header));
         txn.set_series_defaults(header.series.as_deref());
         txn.raise_level(Level(entry.raise_level))?;
+        txn.set_skew_ms(header.ahead_ms);
         let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
         if effects.is_some() {
             txn.record_removals();

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
+use resp::FrameDecoder;
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
@@ -14,6 +15,8 @@ use storage::proto::command::{
     DeleteExpired, EvictedKey, ExpiredKey, RaftCmdRequest, Request, RequestHeader, SettingChange,
 };
 use storage::types::Limits;
+
+use super::show::show;
 
 fn machine() -> Machine {
     let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), DatasetOptions::default());
@@ -294,4 +297,119 @@ fn an_eviction_that_follows_config_set_noeviction_is_void() {
             "{name} {policy}"
         );
     }
+}
+
+const UNIX_MS: u64 = 1_700_000_000_000;
+const HOUR_MS: u64 = 3_600_000;
+
+/// A replica whose wall clock was an hour ahead, and has been corrected.
+struct Skewed {
+    machine: Machine,
+    level: Level,
+    index: u64,
+    unix_ms: u64,
+}
+
+impl Skewed {
+    fn at(level: Level) -> Self {
+        Self {
+            machine: machine(),
+            level,
+            index: 0,
+            unix_ms: UNIX_MS,
+        }
+    }
+
+    fn run(&mut self, command: &str) -> String {
+        let args = Vec::from_iter(command.split(' ').map(str::as_bytes));
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                now_ms: self.unix_ms + HOUR_MS,
+                ahead_ms: HOUR_MS,
+                ..RequestHeader::default()
+            }),
+            raise_level: self.level.0,
+            requests: vec![request(0, &[&args])],
+            ..RaftCmdRequest::default()
+        };
+        self.index += 1;
+        let mut decoder = FrameDecoder::new();
+        decoder.push(&apply(&self.machine, self.index, &entry.encode_to_vec().into()).unwrap()[0]);
+        show(&decoder.next_frame().unwrap().unwrap())
+    }
+
+    #[track_caller]
+    fn expect(&mut self, command: &str, part: impl ToString) {
+        let (reply, part) = (self.run(command), part.to_string());
+        assert!(reply.contains(&part), "{command}: {reply} lacks {part}");
+    }
+}
+
+#[test]
+fn timestamps_follow_the_corrected_clock_from_their_level_on() {
+    for (level, now_ms) in [
+        (level::PAGED_TYPES, UNIX_MS + HOUR_MS),
+        (level::WALL_CLOCK_TIMES, UNIX_MS),
+    ] {
+        let mut replica = Skewed::at(level);
+        replica.run("TS.CREATE many");
+        for command in [
+            "TS.ADD one * 1",
+            "TS.MADD many * 1",
+            "TS.INCRBY up 1",
+            "TS.DECRBY down 1 TIMESTAMP * RETENTION 0",
+            "XADD s * f v",
+            "EVAL return(redis.call('XADD','t','*','f','v')) 0",
+        ] {
+            replica.expect(command, now_ms);
+        }
+        replica.run("XGROUP CREATE s g 0");
+        replica.run("XGROUP CREATECONSUMER s g idle");
+        replica.run("XREADGROUP GROUP g c STREAMS s >");
+        // Two pending lists, two seen-times and one active-time. Ids have a suffix.
+        let full = replica.run("XINFO STREAM s FULL");
+        let count = |text: String| full.matches(&text).count();
+        assert_eq!(
+            count(format!("{now_ms}")) - count(format!("{now_ms}-")),
+            5,
+            "{full}"
+        );
+        let earlier_ms = now_ms - 4321;
+        replica.run(&format!("XCLAIM s g c 0 {now_ms}-0 TIME {earlier_ms}"));
+        replica.expect("XPENDING s g - + 1", 4321);
+        replica.expect("XINFO STREAM s FULL", earlier_ms);
+    }
+}
+
+#[test]
+fn expiry_and_idempotent_messages_keep_their_durations_under_skew() {
+    let mut replica = Skewed::at(level::WALL_CLOCK_TIMES);
+    replica.run("SET lock v PX 100000");
+    replica.expect("XADD s IDMP p m * f v", UNIX_MS);
+    replica.unix_ms += 98_766;
+    // Adding another message sweeps the expired ones.
+    replica.expect("XADD s IDMP p other * f v", UNIX_MS + 98_766);
+    replica.expect("XADD s IDMP p m * f v", UNIX_MS);
+    replica.expect("PTTL lock", 1234);
+    replica.unix_ms += 1235;
+    replica.expect("XADD s IDMP p m * f v", UNIX_MS + 100_001);
+    replica.expect("PTTL lock", -2);
+}
+
+#[test]
+fn counters_and_streams_continue_after_timestamps_of_the_wrong_clock() {
+    let (mut replica, ahead_ms) = (Skewed::at(level::PAGED_TYPES), UNIX_MS + HOUR_MS);
+    replica.run("TS.INCRBY counter 4000");
+    replica.run("XADD s * f v");
+    replica.run(&format!("TS.ADD planned {} 1", ahead_ms + HOUR_MS));
+    (replica.level, replica.unix_ms) = (level::WALL_CLOCK_TIMES, UNIX_MS + 5);
+    replica.expect("TS.INCRBY counter 321", ahead_ms);
+    replica.expect("TS.GET counter", 4321);
+    replica.expect("XADD s * f v", format!("{ahead_ms}-1"));
+    replica.expect(
+        "TS.INCRBY planned 1",
+        "timestamp must be equal to or higher",
+    );
+    replica.unix_ms = ahead_ms + 1;
+    replica.expect("TS.INCRBY counter 1", ahead_ms + 1);
 }

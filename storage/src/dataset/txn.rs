@@ -82,6 +82,8 @@ pub struct Txn<'a> {
     index: LogIndex,
     now_ms: u64,
     expiry_ms: u64,
+    /// See [`Self::skew_ms`].
+    skew_ms: u64,
     /// Whether expired keys and fields stay visible: see [`Self::suspend_expiry`].
     suspends_expiry: bool,
     /// The module whose rules JSON commands follow: see [`Self::set_json_module`].
@@ -134,6 +136,7 @@ impl<'a> Txn<'a> {
             index,
             now_ms,
             expiry_ms: now_ms,
+            skew_ms: 0,
             suspends_expiry: false,
             json_module: None,
             delivery_ms: None,
@@ -221,9 +224,28 @@ impl<'a> Txn<'a> {
         self.index
     }
 
-    /// The entry's time, in milliseconds of Unix time.
+    /// The Region's time at this entry, in milliseconds. It never goes back, so expiry and idle times use it.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
+    }
+
+    /// The entry's time by the wall clock, for timestamps that clients see. It goes back if the clock is set back.
+    #[inline]
+    pub fn unix_now_ms(&self) -> u64 {
+        self.now_ms.saturating_sub(self.skew_ms)
+    }
+
+    /// How far [`Self::now_ms`] is ahead of [`Self::unix_now_ms`]. 0 below [`level::WALL_CLOCK_TIMES`].
+    pub fn skew_ms(&self) -> u64 {
+        self.skew_ms
+    }
+
+    /// Sets the entry's [clock skew](crate::skew). Call it after [`Self::raise_level`].
+    #[inline]
+    pub fn set_skew_ms(&mut self, skew_ms: u64) {
+        if self.level() >= level::WALL_CLOCK_TIMES {
+            self.skew_ms = skew_ms;
+        }
     }
 
     /// Keys and fields that expire before this time are gone. It is the entry's time, except for [`Self::suspend_expiry`].
@@ -306,8 +328,8 @@ impl<'a> Txn<'a> {
 
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
-        View::new(self.dataset, db, self.expiry_ms)
-            .in_entry(self.order(), self.limits.command_max_bytes)
+        let max_bytes = self.limits.command_max_bytes;
+        View::new(self.dataset, db, self.expiry_ms).in_entry(self.order(), max_bytes, self.skew_ms)
     }
 
     /// An entry's reads may decide its writes and replies, so all replicas must see elements in the same order.

@@ -45,6 +45,8 @@ pub struct View<'a> {
     db: DbIndex,
     physical: PhysicalDb,
     now_ms: u64,
+    /// The clock skew of the entry for which the view reads.
+    skew_ms: u64,
     touches: bool,
     order: TableOrder,
     /// The `command-max-memory` of the entry for which the view reads.
@@ -111,6 +113,7 @@ impl<'a> View<'a> {
             db,
             physical: dataset.physical(db),
             now_ms,
+            skew_ms: 0,
             touches: true,
             order: TableOrder::Any,
             entry_max_bytes: None,
@@ -204,6 +207,7 @@ impl<'a> View<'a> {
     /// Another view of the same moment, which reads database `db` by the same rules.
     pub fn again(&self, db: DbIndex) -> Self {
         let mut view = Self::new(self.dataset, db, self.now_ms);
+        view.skew_ms = self.skew_ms;
         view.touches = self.touches;
         view.order = self.order;
         view.entry_max_bytes = self.entry_max_bytes;
@@ -250,8 +254,9 @@ impl<'a> View<'a> {
             .map_or(self.dataset.limits().command_max_bytes, NonZeroUsize::get)
     }
 
-    /// Sets the element order and the memory limit of an entry.
-    pub(super) fn in_entry(mut self, order: TableOrder, max_bytes: usize) -> Self {
+    /// Sets the element order, the memory limit and the clock skew of an entry.
+    pub(super) fn in_entry(mut self, order: TableOrder, max_bytes: usize, skew_ms: u64) -> Self {
+        self.skew_ms = skew_ms;
         self.entry_max_bytes = NonZeroUsize::new(max_bytes);
         self.order = order;
         self
@@ -368,6 +373,11 @@ impl<'a> View<'a> {
     /// The time of the view, in milliseconds of Unix time.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
+    }
+
+    /// In an entry: the view's time by the wall clock, as in [`super::Txn::unix_now_ms`].
+    pub fn unix_now_ms(&self) -> u64 {
+        self.now_ms.saturating_sub(self.skew_ms)
     }
 
     /// The data set that is read, for its statistics.

@@ -85,7 +85,7 @@ impl<'e> Edit<'e> {
         self.hasher.hash(element)
     }
 
-    /// The entry's time, in milliseconds of Unix time.
+    /// The entry's time by the wall clock, for the ids of stream entries. See [`crate::dataset::Txn::unix_now_ms`].
     pub fn now_ms(&self) -> u64 {
         self.now_ms
     }

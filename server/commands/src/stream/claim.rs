@@ -274,7 +274,7 @@ pub(super) fn xclaim(
         just_id: false,
         level: ctx.txn.level(),
     };
-    let last_id = claim_options(args, &mut claim)?;
+    let last_id = claim_options(args, ctx.txn.skew_ms(), &mut claim)?;
     limits::check_name(ctx, &[key], consumer, ids.len())?;
     limits::check_repeated_ids(ctx, key, &ids)?;
     let is_new = ctx.txn.edit_groups(key, |stream, edit| {
@@ -299,8 +299,12 @@ pub(super) fn xclaim(
     Ok(())
 }
 
-/// Takes the options of XCLAIM into `claim`. Returns LASTID.
-fn claim_options(args: &mut Args<'_>, claim: &mut Claim<'_>) -> CommandResult<StreamId> {
+/// Takes the options of XCLAIM into `claim`. Returns LASTID. TIME is a Unix time, which is `skew_ms` behind the Region's.
+fn claim_options(
+    args: &mut Args<'_>,
+    skew_ms: u64,
+    claim: &mut Claim<'_>,
+) -> CommandResult<StreamId> {
     let (now_ms, mut last_id) = (claim.now_ms, StreamId::MIN);
     let mut delivered_ms = None;
     let number = |args: &mut Args<'_>, option: &str| {
@@ -317,7 +321,8 @@ fn claim_options(args: &mut Args<'_>, claim: &mut Claim<'_>) -> CommandResult<St
         } else if more && args.flag("IDLE") {
             delivered_ms = Some((now_ms as i64).wrapping_sub(number(args, "IDLE")?));
         } else if more && args.flag("TIME") {
-            delivered_ms = Some(number(args, "TIME")?);
+            let unix_ms = number(args, "TIME")?;
+            delivered_ms = (unix_ms >= 0).then(|| unix_ms.saturating_add_unsigned(skew_ms));
         } else if more && args.flag("RETRYCOUNT") {
             claim.retry_count = u64::try_from(number(args, "RETRYCOUNT")?).ok();
         } else if more && args.flag("LASTID") {

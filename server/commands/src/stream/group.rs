@@ -166,8 +166,9 @@ pub(super) fn create_consumer(
     })?;
     let created = known == Some(false);
     if created {
+        let now_ms = ctx.txn.now_ms();
         ctx.txn.edit_groups(key, |stream, edit| {
-            stream.see_consumer(group, consumer, edit.now_ms(), false, edit)
+            stream.see_consumer(group, consumer, now_ms, false, edit)
         })?;
         ctx.txn.notify("xgroup-createconsumer", key);
     }

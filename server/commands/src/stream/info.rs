@@ -3,7 +3,7 @@
 //! The fields that Redis 8 has added come last, unlike in Redis. So programs that read the other fields by position still find them.
 
 use resp::Writer;
-use storage::level::{Level, REDIS_8};
+use storage::level::{Level, REDIS_8, WALL_CLOCK_TIMES};
 use storage::types::stream::{Consumer, Group, StreamId, StreamRef};
 
 use super::super::args::Args;
@@ -35,7 +35,11 @@ pub(super) fn stream(
         .flat_map(|(_, group)| group.pending.values().take(count.unwrap_or(0)));
     Budget::of(&ctx.view).check(pending.map(|it| it.consumer.len()).sum())?;
     let level = ctx.view.dataset().level();
-    let idmp = (level >= REDIS_8).then(|| idmp_fields(stream));
+    let skew_ms = match level >= WALL_CLOCK_TIMES {
+        true => ctx.skew.ahead_ms(),
+        false => 0,
+    };
+    let idmp = (level >= REDIS_8).then(|| idmp_fields(stream.at_unix_time(skew_ms)));
     out.map(if count.is_some() { 9 } else { 10 } + idmp.map_or(0, |fields| fields.len()));
     write_number("length", stream.len() as u64, out);
     write_number("radix-tree-keys", stream.nodes() as u64, out);
@@ -45,7 +49,7 @@ pub(super) fn stream(
     write_number("entries-added", stream.entries_added(), out);
     write_id(stream.first_id(), out.field("recorded-first-entry-id"));
     match count {
-        Some(count) => write_full(stream, count, level, out),
+        Some(count) => write_full(stream, count, level, skew_ms, out),
         None => write_ends(stream, out),
     }
     for (name, number) in idmp.into_iter().flatten() {
@@ -111,7 +115,18 @@ fn write_ends(stream: StreamRef<'_>, out: &mut Writer<'_>) {
     }
 }
 
-fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Writer<'_>) {
+/// Groups store the Region's times, so that idle times never jump. The reply has Unix times.
+fn unix_ms(region_ms: u64, skew_ms: u64) -> i64 {
+    region_ms.saturating_sub(skew_ms) as i64
+}
+
+fn write_full(
+    stream: StreamRef<'_>,
+    count: usize,
+    level: Level,
+    skew_ms: u64,
+    out: &mut Writer<'_>,
+) {
     out.bulk(b"entries");
     write_entries(
         stream.entries(StreamId::MIN..=StreamId::MAX).take(count),
@@ -129,12 +144,12 @@ fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Write
             out.array(4);
             write_id(id, out);
             out.bulk(&pending.consumer);
-            out.integer(pending.delivered_ms as i64);
+            out.integer(unix_ms(pending.delivered_ms, skew_ms));
             out.integer(pending.count as i64);
         }
         out.field("consumers").array(group.consumers_len());
         for (name, consumer) in &group.consumers {
-            write_consumer(name, consumer, group, count, out);
+            write_consumer(name, consumer, group, count, skew_ms, out);
         }
         if level >= REDIS_8 {
             write_number("nacked-count", group.released_len() as u64, out);
@@ -160,13 +175,18 @@ fn write_consumer(
     consumer: &Consumer,
     group: &Group,
     count: usize,
+    skew_ms: u64,
     out: &mut Writer<'_>,
 ) {
     out.map(5);
     out.field("name").bulk(name);
-    write_number("seen-time", consumer.seen_ms, out);
-    out.field("active-time")
-        .integer(consumer.active_ms.map_or(-1, |at_ms| at_ms as i64));
+    out.field("seen-time")
+        .integer(unix_ms(consumer.seen_ms, skew_ms));
+    out.field("active-time").integer(
+        consumer
+            .active_ms
+            .map_or(-1, |at_ms| unix_ms(at_ms, skew_ms)),
+    );
     write_number("pel-count", consumer.pending_len() as u64, out);
     out.bulk(b"pending");
     let pending = consumer.pending.iter().take(count);
@@ -174,7 +194,7 @@ fn write_consumer(
     for (&id, pending) in pending.filter_map(|id| group.pending.get_key_value(id)) {
         out.array(3);
         write_id(id, out);
-        out.integer(pending.delivered_ms as i64);
+        out.integer(unix_ms(pending.delivered_ms, skew_ms));
         out.integer(pending.count as i64);
         written += 1;
     }

@@ -242,8 +242,9 @@ fn look<R>(
     key: &[u8],
     read: impl FnOnce(StreamRef<'_>) -> R,
 ) -> CommandResult<Option<R>> {
+    let skew_ms = ctx.txn.skew_ms();
     match ctx.txn.lookup(key)? {
-        Some(object) => Ok(Some(read(stream(&object)?))),
+        Some(object) => Ok(Some(read(stream(&object)?.at_unix_time(skew_ms)))),
         None => Ok(None),
     }
 }

@@ -134,6 +134,7 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         let (now_ms, expiry_ms, index) = (self.now_ms, self.expiry_ms, self.index);
+        let unix_ms = self.unix_now_ms();
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, scratch) = (&dataset.hasher, &mut dataset.scratch);
         let database = dataset.databases.of_mut(db);
@@ -156,7 +157,7 @@ impl Txn<'_> {
             let was_large = records.place.is_some();
             let mut value = take::<C>(entry, scratch)?;
             let mut edit =
-                Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
+                Edit::new(limits, hasher, unix_ms, &mut records).with_expiry_ms(expiry_ms);
             let result = change(&mut value, &mut edit);
             let changed = edit.is_changed();
             let vacant = value.is_vacant();
@@ -190,6 +191,7 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
+        let unix_ms = self.unix_now_ms();
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let hasher = &dataset.hasher;
         let database = dataset.databases.of_mut(db);
@@ -206,7 +208,7 @@ impl Txn<'_> {
         if C::KIND.is_always_large() {
             records.begin();
         }
-        let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
+        let mut edit = Edit::new(limits, hasher, unix_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
         if !edit.is_changed() || value.is_vacant() {
             // Discard its element records, if it has any.

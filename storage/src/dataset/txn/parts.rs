@@ -192,7 +192,7 @@ impl Txn<'_> {
     ) -> Result<R> {
         self.cached_part = None;
         let db = self.physical;
-        let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
+        let (unix_ms, expiry_ms) = (self.unix_now_ms(), self.expiry_ms);
         let record_key = self.record_key(db, at, key);
         let Part {
             stored,
@@ -220,7 +220,7 @@ impl Txn<'_> {
             place: Some(place),
         };
         let mut value = C::from_large(large);
-        let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
+        let mut edit = Edit::new(limits, hasher, unix_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
         let (changed, discards) = (edit.is_changed(), edit.into_discards());
         let (to, expire_at_ms, is_vacant) = (
@@ -231,7 +231,7 @@ impl Txn<'_> {
         match value.into_parts() {
             Parts::Large(_) if !changed && !is_vacant => return Ok(result),
             Parts::Large(mut large) if !is_vacant => {
-                large.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
+                large.write_unwritten(&mut Edit::new(limits, hasher, unix_ms, &mut records));
                 let mut outline = Outline::of_object(&C::wrap(large), place, expire_at_ms);
                 outline.size = outline
                     .size

@@ -76,7 +76,10 @@ impl SaveFacts {
         [
             (b"redis-ver", self.redis_version.clone()),
             (b"redis-bits", usize::BITS.to_string()),
-            (b"ctime", (self.now_ms / 1000).to_string()),
+            (
+                b"ctime",
+                (self.skew.unix_ms(self.now_ms) / 1000).to_string(),
+            ),
             (b"used-mem", self.memory_bytes.to_string()),
             (b"aof-base", "0".to_owned()),
             (WRITER, name(self.writer)),

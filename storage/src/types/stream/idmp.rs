@@ -418,6 +418,11 @@ impl Stream {
 pub type Remembered<'a> = (&'a [u8], StreamId);
 
 impl<'a> StreamRef<'a> {
+    /// The stream at Unix time, if the Region's time is `skew_ms` ahead. Messages expire by their ids, which are Unix times.
+    pub fn at_unix_time(self, skew_ms: u64) -> Self {
+        Self(self.0, self.1.saturating_sub(skew_ms))
+    }
+
     /// How long it remembers messages, and how many.
     pub fn window(self) -> IdmpWindow {
         self.0.idmp.head.window

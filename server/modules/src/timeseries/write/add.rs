@@ -5,7 +5,7 @@ use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use resp::Writer;
-use storage::dataset::Txn;
+use storage::dataset::{Txn, View};
 
 use super::create;
 use super::demand::Demand;
@@ -17,7 +17,7 @@ use crate::timeseries::{KIND, Sample, WRONG_TYPE};
 
 const NO_SERIES: CommandError = CommandError::of_text("ERR TSDB: the key is not a TSDB key");
 
-/// `*` is the entry's time, like the id of XADD. It never goes back.
+/// `*` is `now_ms`: the entry's time by the wall clock, like the id of XADD.
 pub(super) fn parse_time(word: &[u8], now_ms: u64) -> CommandResult<u64> {
     if word == b"*" {
         return Ok(now_ms);
@@ -44,12 +44,20 @@ fn parse_sample(time: &[u8], value: &[u8], now_ms: u64) -> CommandResult<Sample>
     Ok(Sample::new(parse_time(time, now_ms)?, value))
 }
 
-/// The time of TS.INCRBY or TS.DECRBY.
-pub(super) fn increment_time(args: &[&[u8]], now_ms: u64) -> CommandResult<u64> {
-    match Words(&args[3..]).after("TIMESTAMP") {
-        Some(rest) => parse_time(rest.get(0).unwrap_or_default(), now_ms),
-        None => Ok(now_ms),
+/// The time of TS.INCRBY or TS.DECRBY, whose default is `now_ms`.
+///
+/// An increment must not be older than the newest sample. If a clock that was ahead may have stamped that sample, the increment takes its
+/// time, so that a counter keeps counting after the clock is corrected.
+pub(super) fn increment_time(view: &View<'_>, args: &[&[u8]], now_ms: u64) -> CommandResult<u64> {
+    let word = Words(&args[3..])
+        .after("TIMESTAMP")
+        .map_or(&b"*"[..], |rest| rest.get(0).unwrap_or_default());
+    if word != b"*" || view.unix_now_ms() == view.now_ms() {
+        return parse_time(word, now_ms);
     }
+    let newest = links::inspect(view, args[1], |series| series.header.last())?.flatten();
+    let stamped = newest.filter(|it| it.time <= view.now_ms());
+    Ok(stamped.map_or(now_ms, |it| it.time.max(now_ms)))
 }
 
 /// TS.ADD key time value [option ...]
@@ -59,7 +67,7 @@ pub(crate) fn add(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let args = args.all();
-    let sample = parse_sample(args[2], args[3], ctx.txn.now_ms())?;
+    let sample = parse_sample(args[2], args[3], ctx.txn.unix_now_ms())?;
     // Redis does not look at this option when it creates the series.
     let policy = match Policy::parse(Words(&args[4..]), "ON_DUPLICATE") {
         Err(_) if !ctx.txn.exists(args[1])? => None,
@@ -87,7 +95,8 @@ pub(crate) fn increment(
         true => (-value, "ts.decrby"),
         false => (value, "ts.incrby"),
     };
-    let sample = Sample::new(increment_time(args, ctx.txn.now_ms())?, value);
+    let time = increment_time(&ctx.txn.view(), args, ctx.txn.unix_now_ms())?;
+    let sample = Sample::new(time, value);
     let addition = Addition {
         sample,
         policy: Some(Policy::Last),
@@ -126,7 +135,7 @@ pub(crate) fn madd(
 }
 
 fn add_item(txn: &mut Txn<'_>, [key, time, value]: &[&[u8]; 3]) -> CommandResult<u64> {
-    let sample = parse_sample(time, value, txn.now_ms())?;
+    let sample = parse_sample(time, value, txn.unix_now_ms())?;
     let addition = Addition {
         sample,
         policy: None,

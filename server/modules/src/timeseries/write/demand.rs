@@ -75,7 +75,7 @@ impl Demand {
             times.clear();
             times.extend(
                 run.iter()
-                    .filter_map(|[_, time, _]| parse_time(time, view.now_ms()).ok()),
+                    .filter_map(|[_, time, _]| parse_time(time, view.unix_now_ms()).ok()),
             );
             demand.add_to(view, run[0][0], &times)?;
         }
@@ -220,11 +220,12 @@ impl Demand {
 }
 
 pub(crate) fn add_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    Ok(Demand::of_sample(view, args[1], parse_time(args[2], view.now_ms())?)?.fuel)
+    Ok(Demand::of_sample(view, args[1], parse_time(args[2], view.unix_now_ms())?)?.fuel)
 }
 
 pub(crate) fn increment_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    Ok(Demand::of_sample(view, args[1], increment_time(args, view.now_ms())?)?.fuel)
+    let time = increment_time(view, args, view.unix_now_ms())?;
+    Ok(Demand::of_sample(view, args[1], time)?.fuel)
 }
 
 pub(crate) fn madd_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {

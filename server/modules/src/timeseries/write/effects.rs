@@ -67,7 +67,7 @@ fn on_duplicate(key: &[u8], txn: &Txn<'_>) -> Result<Option<[&'static [u8]; 2]>>
 }
 
 pub(crate) fn add(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    let (now, mut args) = (txn.now_ms().to_string(), write.args.to_vec());
+    let (now, mut args) = (txn.unix_now_ms().to_string(), write.args.to_vec());
     args[2] = resolve(args[2], &now);
     // A new series ignores a wrong ON_DUPLICATE. After `created`, the replica would not.
     if txn.series_defaults().is_some() && Policy::parse(Words(&args[4..]), "ON_DUPLICATE").is_err()
@@ -82,7 +82,7 @@ pub(crate) fn add(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -
 
 /// Only the samples that were accepted.
 pub(crate) fn madd(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    let (now, replies) = (txn.now_ms().to_string(), write.decoded_reply());
+    let (now, replies) = (txn.unix_now_ms().to_string(), write.decoded_reply());
     let (mut args, items) = (vec![write.args[0]], write.args[1..].as_chunks().0);
     for ([key, time, value], reply) in items.iter().zip(replies.as_slice().unwrap_or_default()) {
         if !matches!(reply, Frame::Integer(_)) {
@@ -110,7 +110,10 @@ pub(crate) fn madd(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) 
 }
 
 pub(crate) fn increment(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    let (now, (fixed, options)) = (txn.now_ms().to_string(), write.args.split_at(3));
+    // The reply is later than the clock if the increment has taken the time of the newest sample.
+    let replied_ms = write.decoded_reply().as_integer().unwrap_or(0) as u64;
+    let now = txn.unix_now_ms().max(replied_ms).to_string();
+    let (fixed, options) = write.args.split_at(3);
     let time = Words(options)
         .after("TIMESTAMP")
         .and_then(|rest| rest.get(0));
